@@ -11,10 +11,10 @@ from pathlib import Path
 
 from bench.declaration import declare
 from bench.figures import options
-from strongbox.inventory.cluster import load
-from strongbox.roles.access.acl_format import changed
-from strongbox.roles.access.plan import InForce, plan, received
-from strongbox.wiring.access import wanted
+from strongbox.inventory.cluster import build_cluster
+from strongbox.roles.access.acl_format import format_access_changes
+from strongbox.roles.access.plan import ObservedAccess, parse_desired_access, plan_access_changes
+from strongbox.wiring.access import desired_access_state
 
 _OF_EACH = 10
 
@@ -33,16 +33,16 @@ def main() -> None:
     for item in hosts.values():
         item.data["access_rights"] = rights  # type: ignore[index]
     began = time.process_time()
-    declared = wanted(load(hosts))
+    declared = desired_access_state(build_cluster(hosts))
     checked = time.process_time()
     # The rights of all but one application are in force, and half of those that are nobody's.
-    sent = received(declared.sent())
+    sent = parse_desired_access(declared.to_json())
     there = frozenset(item for item in sent.acls if item.principal != "User:application0")
     others = frozenset(item._replace(principal=f"User:old{item.principal}") for item in there)
-    found = InForce(acls=there | others)
+    found = ObservedAccess(acls=there | others)
     for complete in (frozenset[str](), frozenset({"rights"})):
-        changes = plan(found, type(sent)(acls=sent.acls, complete=complete))
-        lines = changed(changes, found)
+        changes = plan_access_changes(found, type(sent)(acls=sent.acls, complete=complete))
+        lines = format_access_changes(changes, found)
     planned = time.process_time()
     print(f"{len(sent.acls)} rights on {len(hosts)} hosts: {checked - began:.1f} s of processor "
           f"time to check, {planned - checked:.1f} s to plan {len(lines)} changes")  # fmt: skip

@@ -144,7 +144,7 @@ def _set_flags(flags: str) -> None:
     """With the key, as the kernel keeps none that a new table could refer to."""
     lab = LAB.lab
     dumped = json.loads(_ssh(f"cryptsetup luksDump --dump-json-metadata {DEVICE}"))
-    tokens = [token.parse(item) for item in dumped["tokens"].values()]
+    tokens = [token.parse_luks_token(item) for item in dumped["tokens"].values()]
     wrapped = next(item.wrapped for item in tokens if item is not None and item.wrapped)
     settings = CustodySettings(recipients=(lab.recipient,), identity_file=str(lab.identity))
     context = KeyContext("lab", lab.host(HOST).fqdn, "data1", "volume")

@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 
 from lab.dist.__main__ import KAFKA_4
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.rules import load
+from strongbox.roles.redaction.rules import load_redaction_rules
 from tests.machine.software import compiled, jars
 
 _HERE = Path(__file__).parent
@@ -49,7 +49,7 @@ def main() -> None:
     parser.add_argument("commit")
     parser.add_argument("--rounds", type=int, default=3)
     asked = parser.parse_args()
-    libs, redactor = jars(KAFKA_4), Redactor(load(), 2)
+    libs, redactor = jars(KAFKA_4), Redactor(load_redaction_rules(), 2)
     classes = redactor.directory.replace("/opt", compiled(redactor, libs), 1)
     current = f"{classes}:{libs}/*"
     with TemporaryDirectory() as earlier:

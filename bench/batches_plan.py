@@ -13,10 +13,10 @@ import time
 
 from bench.figures import options, table
 from strongbox.roles.kafka.facts import ClusterState
-from strongbox.roles.kafka.host.partition_state import answer_line
-from strongbox.roles.kafka.placement import batch_refusal, neighbours
-from strongbox.services.restart_batches import Placement
-from strongbox.services.restart_order import Server, in_batches
+from strongbox.roles.kafka.host.partition_state import encode_output_line
+from strongbox.roles.kafka.placement import explain_unsafe_batch, find_batch_conflicts
+from strongbox.services.restart_batches import ReplicaPlacement
+from strongbox.services.restart_order import TurnCandidate, plan_restart_batches
 
 
 def main() -> None:
@@ -33,14 +33,14 @@ def main() -> None:
     def done(step: str) -> None:
         marks.append((step, time.process_time()))
 
-    line = answer_line(answer)
+    line = encode_output_line(answer)
     done("Encode the answer, on a broker")
     found = ClusterState().read([line]).partitions or ()
     done("Read the answer")
-    placement = Placement(neighbours(found, ids, 2), leader="kafka0")
-    batches = in_batches(map(Server, ids), placement, asked.brokers // 2)
+    placement = ReplicaPlacement(find_batch_conflicts(found, ids, 2), leader="kafka0")
+    batches = plan_restart_batches(map(TurnCandidate, ids), placement, asked.brokers // 2)
     done(f"Plan {len(batches)} batches, without rack labels")
-    if refusal := batch_refusal(found, {name: ids[name] for name in batches[0]}, 2):
+    if refusal := explain_unsafe_batch(found, {name: ids[name] for name in batches[0]}, 2):
         raise SystemExit(refusal)
     done("Check one batch")
     rows = [(step, f"{end - marks[at][1]:.1f} s") for at, (step, end) in enumerate(marks[1:])]

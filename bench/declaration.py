@@ -10,13 +10,13 @@ import time
 from pathlib import Path
 
 from bench.figures import options
-from strongbox.inventory.cluster import Declared, load
-from strongbox.wiring import site
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.wiring import get_host_context
 
 _ZOOKEEPERS = 5
 
 
-def declare(count: int, archive: Path) -> dict[str, Declared]:
+def declare(count: int, archive: Path) -> dict[str, RawInventoryHost]:
     """Five ZooKeeper servers, and brokers, each with an encrypted disk."""
     hosts = {}
     for number in range(count):
@@ -24,7 +24,7 @@ def declare(count: int, archive: Path) -> dict[str, Declared]:
         service, identifier = (
             ("kafka", "kafka_broker_id") if broker else ("zookeeper", "zookeeper_id")
         )
-        hosts[f"{service}{number}"] = Declared(
+        hosts[f"{service}{number}"] = RawInventoryHost(
             ["brokers" if broker else "zookeepers"],
             {
                 identifier: number + 1,
@@ -46,12 +46,14 @@ def main() -> None:
     count = options(__doc__, hosts=1000).hosts
     with tempfile.NamedTemporaryFile(suffix=".tgz") as archive:
         hosts = declare(count, Path(archive.name))
-        site(load(declare(8, Path(archive.name))), "kafka5")  # reads templates and rules
+        get_host_context(
+            build_cluster(declare(8, Path(archive.name))), "kafka5"
+        )  # reads templates and rules
         began = time.process_time()
-        cluster = load(hosts)
+        cluster = build_cluster(hosts)
         checked = time.process_time()
         for name in hosts:
-            site(cluster, name)
+            get_host_context(cluster, name)
         planned = time.process_time()
     print(f"{count} hosts: {checked - began:.1f} s of processor time to check, "
           f"{planned - checked:.1f} s to plan")  # fmt: skip

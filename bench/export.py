@@ -17,11 +17,11 @@ from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.tls.operations import MODE as STORE_MODE
 from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.store_state import wanted_stores
+from strongbox.roles.tls.store_state import build_desired_stores
 from strongbox.roles.zookeeper.files import four_letter_command
 from strongbox.services.java_service import stores_digest_command
 from strongbox.system.distros import DEBIAN
-from strongbox.wiring import HostSite, site
+from strongbox.wiring import HostContext, get_host_context
 
 _USAGES = {
     ExtendedKeyUsageOID.SERVER_AUTH: "TLS Web Server Authentication",
@@ -31,14 +31,16 @@ _USAGES = {
 
 def export(lab: Lab, cluster: Cluster, folder: Path) -> Path:
     """Writes inventory and files for the hosts of the cluster; returns the inventory."""
-    hosts = {name: _host(lab, site(cluster, name), name, folder) for name in cluster.nodes}
+    hosts = {
+        name: _host(lab, get_host_context(cluster, name), name, folder) for name in cluster.nodes
+    }
     inventory = folder / "hosts.json"
     inventory.write_text(json.dumps({"all": {"hosts": hosts}}, indent=1))
     return inventory
 
 
-def _host(lab: Lab, here: HostSite, name: str, folder: Path) -> dict[str, Any]:
-    life, running = here.service.life, here.running
+def _host(lab: Lab, here: HostContext, name: str, folder: Path) -> dict[str, Any]:
+    life, running = here.service.life, here.service_host
     wanted = life.wanted(running)
     files = [item for item in wanted if isinstance(item, ManagedFile)]
     trusted = _stores(here)
@@ -55,8 +57,11 @@ def _host(lab: Lab, here: HostSite, name: str, folder: Path) -> dict[str, Any]:
         "ansible_ssh_private_key_file": str(lab.key),
         "ansible_ssh_common_args": f"-o UserKnownHostsFile={lab.known_hosts} -F /dev/null",
         # Ansible knows no alternatives; the first is of the release that hosts here have.
-        "packages": [name.partition("|")[0] for name in DEBIAN.named(here.base.packages)],
-        "account": here.base.accounts[0],
+        "packages": [
+            name.partition("|")[0]
+            for name in DEBIAN.resolve_package_names(here.base_setup.packages)
+        ],
+        "account": here.base_setup.accounts[0],
         "software": here.archive.directory,
         "directories": [_attributes(item) for item in wanted if isinstance(item, ManagedDirectory)],
         "files": [_attributes(item) for item in files],
@@ -75,18 +80,18 @@ def _attributes(item: ManagedDirectory | ManagedFile) -> dict[str, str]:
     return {"path": item.path, "owner": item.owner, "group": item.group, "mode": f"0{item.mode}"}
 
 
-def _stores(here: HostSite) -> list[dict[str, Any]]:
+def _stores(here: HostContext) -> list[dict[str, Any]]:
     now = datetime.datetime.now(datetime.UTC)
     found: list[dict[str, Any]] = []
-    for base, item in wanted_stores(here.certificates, now).items():
-        paths = here.certificates.paths(base)
+    for base, item in build_desired_stores(here.certificates, now).items():
+        paths = here.certificates.get_store_paths(base)
         spec = item.spec
         names = [f"DNS:{name}" for name in spec.dns_names]
         names += [f"IP Address:{address}" for address in spec.addresses]
         found.append({
             "keystore": paths.keystore,
             "truststore": paths.truststore,
-            "trusted": keystores.pem_truststore(item.trusted),
+            "trusted": keystores.encode_pem_certificates(item.trusted),
             "mode": f"0{STORE_MODE}",
             "subject": spec.subject.rfc4514_string(),
             "issuer": item.issuer.subject.rfc4514_string(),

@@ -19,10 +19,16 @@ from pathlib import Path
 
 from bench.figures import options, table
 from lab.dist.__main__ import unpack
-from strongbox.roles.moves.plan import TOLERATED, Broker, Copies, Name, plan
+from strongbox.roles.moves.plan import (
+    TOLERATED,
+    BrokerCapacity,
+    ReplicaSet,
+    TopicPartition,
+    plan_replica_placement,
+)
 
 RACKS, COPIES, OF_TOPIC = 5, 3, 50
-Placed = Mapping[Name, Sequence[int]]
+Placed = Mapping[TopicPartition, Sequence[int]]
 
 
 def generated(brokers: int, topics: int) -> list[list[int]]:
@@ -37,7 +43,7 @@ def generated(brokers: int, topics: int) -> list[list[int]]:
 
 
 def row(
-    what: str, before: Placed, after: Placed, size: Mapping[Name, int], brokers: int
+    what: str, before: Placed, after: Placed, size: Mapping[TopicPartition, int], brokers: int
 ) -> list[str]:
     held, count, copied = Counter[int](), Counter[int](), 0
     for name, replicas in after.items():
@@ -54,7 +60,7 @@ def row(
 def main() -> None:
     asked = options(__doc__, brokers=100, added=10, partitions=20_000)
     chance = random.Random(1)
-    names = [Name(f"t{at // OF_TOPIC}", at % OF_TOPIC) for at in range(asked.partitions)]
+    names = [TopicPartition(f"t{at // OF_TOPIC}", at % OF_TOPIC) for at in range(asked.partitions)]
     topics = len(names) // OF_TOPIC
     # All partitions of a topic have about the same size.
     of_topic = [min(200.0, chance.paretovariate(1.1)) for _ in range(topics)]
@@ -62,16 +68,18 @@ def main() -> None:
         name: round(2**28 * of_topic[int(name.topic[1:])] * chance.uniform(0.8, 1.2))
         for name in names
     }
-    before: dict[Name, Sequence[int]] = dict(
+    before: dict[TopicPartition, Sequence[int]] = dict(
         zip(names, generated(asked.brokers - asked.added, topics), strict=True)
     )
-    brokers = {id_: Broker(1, f"rack{id_ % RACKS}") for id_ in range(1, asked.brokers + 1)}
+    brokers = {id_: BrokerCapacity(1, f"rack{id_ % RACKS}") for id_ in range(1, asked.brokers + 1)}
     # As strongbox left them before brokers were added.
     old = {id_: brokers[id_] for id_ in range(1, asked.brokers - asked.added + 1)}
-    before |= plan({name: Copies(before[name], size[name]) for name in names}, old)
-    partitions = {name: Copies(before[name], size[name]) for name in names}
+    before |= plan_replica_placement(
+        {name: ReplicaSet(before[name], size[name]) for name in names}, old
+    )
+    partitions = {name: ReplicaSet(before[name], size[name]) for name in names}
     began = time.process_time()
-    goal = plan(partitions, brokers)
+    goal = plan_replica_placement(partitions, brokers)
     took = time.process_time() - began
     theirs = dict(zip(names, generated(asked.brokers, topics), strict=True))
     least = (1 - TOLERATED) * asked.added / asked.brokers

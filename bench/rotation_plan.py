@@ -11,30 +11,30 @@ import tracemalloc
 from pathlib import Path
 
 from bench.figures import options
-from strongbox.roles.tls.certificates import HostCertificates, Store
+from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
 from strongbox.roles.tls.pki import ca_lifecycle, keys, profiles
-from strongbox.roles.tls.pki.authority import Authorities, Authority
+from strongbox.roles.tls.pki.authority import CertificateAuthority, ClusterCas
 from strongbox.roles.tls.pki.keys import KeyType
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.plan import decide
-from strongbox.roles.tls.rotation.participants import successions
-from strongbox.roles.tls.rotation.plan import foresee
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.plan import decide_store_action
+from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
+from strongbox.roles.tls.rotation.plan import simulate_ca_rotation
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import StoreObservation, StoreWanted
+from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore
 
 CLUSTER, YEAR = "payments", datetime.timedelta(days=365)
-Seen = dict[str, dict[str, StoreObservation]]
+Seen = dict[str, dict[str, ObservedStore]]
 
 
 def make(
     count: int, now: datetime.datetime
-) -> tuple[Authorities, dict[str, HostCertificates], Seen]:
+) -> tuple[ClusterCas, dict[str, HostCertificates], Seen]:
     """Brokers with three stores each, as the fact reads them."""
-    issuers = {name: keys.generate(KeyType.EC_P256) for name in AuthorityName}
+    issuers = {name: keys.generate_private_key(KeyType.EC_P256) for name in CaName}
     generations = {
         name: (
-            Authority(
-                name, 1, ca_lifecycle.self_signed(CLUSTER, name, 1, key, 3650, now),
+            CertificateAuthority(
+                name, 1, ca_lifecycle.build_ca_certificate(CLUSTER, name, 1, key, 3650, now),
                 Path(f"{name}-g1.key.age"),
             ),
         )
@@ -47,7 +47,7 @@ def make(
         specs = {
             "internal": profiles.broker_internal(CLUSTER, name),
             "client": profiles.broker_client_listener(CLUSTER, name),
-            "zookeeper": profiles.broker_zookeeper_client(CLUSTER),
+            "zookeeper": profiles.zookeeper_client_cert_spec(CLUSTER),
         }
         hosts[name] = HostCertificates(
             name,
@@ -56,34 +56,36 @@ def make(
             "java",
             TlsSettings(),
             "kafka",
-            {store: Store(spec) for store, spec in specs.items()},
+            {store: StoreSpec(spec) for store, spec in specs.items()},
         )
         seen[name] = {}
         for store, spec in specs.items():
             issuer = generations[spec.authority][0].certificate
-            made = profiles.issue(spec, issuer, issuers[spec.authority], YEAR, now)
-            seen[name][store] = StoreObservation(
+            made = profiles.issue_leaf_certificate(spec, issuer, issuers[spec.authority], YEAR, now)
+            seen[name][store] = ObservedStore(
                 True, (made.certificate,), keys.spki_sha256(made.key), True, (issuer,)
             )  # fmt: skip
-    return Authorities(CLUSTER, Path("ca"), generations), hosts, seen
+    return ClusterCas(CLUSTER, Path("ca"), generations), hosts, seen
 
 
 def plan(
-    authorities: Authorities, hosts: dict[str, HostCertificates], seen: Seen, now: datetime.datetime
+    authorities: ClusterCas, hosts: dict[str, HostCertificates], seen: Seen, now: datetime.datetime
 ) -> int:
     """What `roles.tls.rotation.deploy` does between reading the hosts and printing the table."""
     due = set()
     for name, item in hosts.items():
         for base, store in item.stores.items():
             spec = store.spec
-            wanted = StoreWanted(
-                spec, authorities.current(spec.authority, now).certificate, authorities.known(),
-                authorities.trusted(spec.authority, now), YEAR, 1 / 3,
+            wanted = DesiredStore(
+                spec, authorities.get_host_issuer(spec.authority, now).certificate, authorities.all_certificates(),
+                authorities.trusted_certificates(spec.authority, now), YEAR, 1 / 3,
             )  # fmt: skip
-            if decide(seen[name][base], wanted, now).issue:
+            if decide_store_action(seen[name][base], wanted, now).issue:
                 due.add((name, base))
-    found = successions(authorities, hosts, seen, [], now)
-    forecasts = [foresee(item, due & item.stores.keys(), True) for item in found.values()]
+    found = build_ca_rotation_states(authorities, hosts, seen, [], now)
+    forecasts = [
+        simulate_ca_rotation(item, due & item.stores.keys(), True) for item in found.values()
+    ]
     return sum(len(places) for item in forecasts for places in item.steps.values())
 
 

@@ -7,8 +7,8 @@ Adapt this example. STRONGBOX_CLUSTER and AWS_REGION select the cluster. Credent
 import os as _os
 
 from strongbox.roles.ebs import discover as _discover
-from strongbox.roles.ebs.aws_client import Aws as _Aws
-from strongbox.roles.ebs.model import Place as _Place
+from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.model import VolumeRef
 
 _CLUSTER = _os.environ.get("STRONGBOX_CLUSTER", "payments")
 _REGION = _os.environ.get("AWS_REGION", "eu-central-1")
@@ -30,13 +30,13 @@ _NUMBERED = {
 }
 
 # A read-only client: loading the inventory must not change anything.
-_aws = _Aws(_REGION, dry=True)
+_aws = EbsAwsClient(_REGION, dry=True)
 _account, _partition = _aws.identity()
-_found = _discover.discover(_aws, _CLUSTER)
+_found = _discover.discover_cluster_hosts(_aws, _CLUSTER)
 _disks = _aws.volumes(_CLUSTER)
 
 
-def _host(item: _discover.Found) -> tuple[str, dict[str, object]]:
+def _host(item: _discover.DiscoveredHost) -> tuple[str, dict[str, object]]:
     sizes = _VOLUMES[item.role]
     identifier, base = _NUMBERED.get(item.role, ("", 0))
     return (
@@ -54,8 +54,8 @@ def _host(item: _discover.Found) -> tuple[str, dict[str, object]]:
             "ebs_key_administrators": [f"arn:{_partition}:iam::{_account}:role/security"],
             "ebs_key_users": [f"arn:{_partition}:iam::{_account}:role/kafka-provisioner"],
             "ebs_volumes": {name: {"size_gib": size} for name, size in sizes.items()},
-            "volumes_layout": _discover.layout(
-                sizes, lambda name: _disks.get(_Place(_CLUSTER, item.dns, name), [])
+            "volumes_layout": _discover.build_volumes_layout(
+                sizes, lambda name: _disks.get(VolumeRef(_CLUSTER, item.dns, name), [])
             ),
         },
     )

@@ -257,7 +257,7 @@ def run(lab: Lab, /, messages: int, verify: bool, **size: Any) -> None:
     strongbox = [sys.executable, "-m", "strongbox"]
     inventory = "inventories/lab.py"
     if not lab.identity.exists():
-        age_identity.create(lab.identity)
+        age_identity.create_age_identity(lab.identity)
     is_new = not lab.authority_dir.exists()
     _step("creating the CAs and the operator's age identity, unless they exist",
           *strongbox, "ca", "init", "-i", inventory, quiet=True)  # fmt: skip
@@ -304,12 +304,17 @@ def run(lab: Lab, /, messages: int, verify: bool, **size: Any) -> None:
 
 def _is_newest(lab: Lab, name: str, operator: bool) -> bool:
     """Whether nobody has renewed that identity elsewhere, as one does when authorities change."""
-    who = issued_certificates.principal(name, operator)
-    issued = {item.principal: item for item in issued_certificates.load(lab.authority_dir / "lab")}
+    who = issued_certificates.format_client_principal(name, operator)
+    issued = {
+        item.principal: item
+        for item in issued_certificates.load_identity_records(lab.authority_dir / "lab")
+    }
     if who not in issued:
         return True  # forgotten on purpose
     newest = issued[who].certificate
-    return newest in keystores.read_pem((lab.clients / name / "keystore.pem").read_bytes())
+    return newest in keystores.parse_pem_certificates(
+        (lab.clients / name / "keystore.pem").read_bytes()
+    )
 
 
 def _is_closed(lab: Lab, host: Host) -> bool:

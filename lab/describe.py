@@ -72,11 +72,11 @@ def listeners() -> dict[str, str]:
     # Takes longer than all that other commands of the lab need.
     from strongbox.engine.settings import SettingsError
     from strongbox.inventory.loader import read_cluster
-    from strongbox.wiring import servers
+    from strongbox.wiring import listener_addresses
 
     try:
         cluster = read_cluster(_INVENTORY)
     except SettingsError:
         return {}
     names = ("CLIENT", "INTERNAL", "zookeeper", "CONTROLLER", "CONNECT")
-    return {name: ",".join(found) for name in names if (found := servers(cluster, name))}
+    return {name: ",".join(found) for name in names if (found := listener_addresses(cluster, name))}

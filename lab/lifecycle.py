@@ -19,7 +19,7 @@ from lab.nspawn import Nspawn
 from lab.state import MOST_DATA_DISKS, Host, Lab, LabError, Plan, console_lines, plan_hosts
 from lab.uml import Uml
 from strongbox.operator_io import atomic_write
-from strongbox.runtime.output_format import counted
+from strongbox.runtime.output_format import format_count
 
 # A host that says nothing for so long while it boots hangs; how long it takes is the machine's.
 SILENT_S = 240.0
@@ -110,7 +110,7 @@ def up(lab: Lab, asked: Callable[[], Plan], say: Say) -> None:
         network.create(lab)
         began = time.monotonic()
         if down:
-            say(f"starting {counted(len(down), 'host')} in network namespace {lab.namespace}")
+            say(f"starting {format_count(len(down), 'host')} in network namespace {lab.namespace}")
         for host in wanted:
             if host in down:
                 drive.create(host)
@@ -121,7 +121,7 @@ def up(lab: Lab, asked: Callable[[], Plan], say: Say) -> None:
         if plan.pace is None and down:
             pace = _pace(drive, len(down), time.monotonic() - began)
             lab.write_plan(replace(plan, pace=pace))
-    say(f"{counted(len(wanted), 'host')} answer: {' '.join(host.name for host in wanted)}")
+    say(f"{format_count(len(wanted), 'host')} answer: {' '.join(host.name for host in wanted)}")
 
 
 def _pace(drive: HostDriver, booted: int, seconds: float) -> float:
@@ -154,7 +154,7 @@ def down(lab: Lab, say: Say) -> None:
     with lab.lock(say):
         hosts = lab.leftovers()
         if hosts:
-            say(f"stopping {counted(len(hosts), 'host')}")
+            say(f"stopping {format_count(len(hosts), 'host')}")
             with ThreadPoolExecutor(len(hosts)) as pool:
                 list(pool.map(lambda host: _destroy(lab, host), hosts))
         if others := network.users(lab):
@@ -176,7 +176,7 @@ def _secrets(lab: Lab, hosts: Sequence[Host]) -> None:
     public = {host: lab.host_key(host.name).with_suffix(".pub").read_text() for host in hosts}
     lab.known_hosts.write_text("".join(host.known_host(key) for host, key in public.items()))
     if not lab.passphrase.exists():
-        atomic_write.write(lab.passphrase, f"{secrets.token_urlsafe(32)}\n".encode())
+        atomic_write.write_atomically(lab.passphrase, f"{secrets.token_urlsafe(32)}\n".encode())
 
 
 def _wait_for_ssh(lab: Lab, drive: HostDriver, hosts: Sequence[Host], say: Say) -> None:

@@ -39,4 +39,4 @@ def names(lab: Lab, root: Path) -> None:
 
 def _put(path: Path, text: str, mode: int = 0o644) -> None:
     """A link that the host has put there is replaced, not followed."""
-    atomic_write.write(path, text.encode(), mode)
+    atomic_write.write_atomically(path, text.encode(), mode)

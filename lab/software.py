@@ -18,8 +18,8 @@ from lab import classes, fetch, image
 from lab.dist import __main__ as dist
 from lab.state import NSPAWN, UML, alone
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.rules import load
-from strongbox.system.archive import ZOOKEEPER, Archive, resolve
+from strongbox.roles.redaction.rules import load_redaction_rules
+from strongbox.system.archive import ZOOKEEPER, Archive, resolve_archive
 
 _JAVA = "/usr/bin/java"
 _SCRIPT = """
@@ -53,8 +53,8 @@ def name() -> str:
     if os.environ.get("STRONGBOX_LAB_BARE"):
         return image.key()
     pinned = f"{dist.KAFKA_3.pinned()}{ZOOKEEPER}"
-    redactor = Redactor(load(None))
-    install = redactor.install_command(_JAVA, "")
+    redactor = Redactor(load_redaction_rules(None))
+    install = redactor.build_install_command(_JAVA, "")
     recipe = f"{pinned}{redactor.digest}{install}{_SCRIPT}{classes.read()}"
     return f"{image.key()}-{hashlib.sha256(recipe.encode()).hexdigest()[:12]}"
 
@@ -73,7 +73,7 @@ def build(images: Path, archives: Path, say: Callable[[str], None]) -> str:
     with ThreadPoolExecutor(1) as pool:
         fetched = pool.submit(fetch.kafka, archives, say)
         base = image.build(images, say)
-    software, named = resolve(str(fetched.result()), None), name()
+    software, named = resolve_archive(str(fetched.result()), None), name()
     with alone(images, say):
         if not (images / named).is_dir():
             say("putting Kafka and the redactor of its logs into the image (once)")
@@ -88,15 +88,15 @@ def build(images: Path, archives: Path, say: Callable[[str], None]) -> str:
 
 
 def _make(base: Path, software: Archive, work: Path) -> None:
-    redactor = Redactor(load(None))
+    redactor = Redactor(load_redaction_rules(None))
     for folder in ("root", "work"):
         (work / folder).mkdir(parents=True)
-    install = redactor.install_command(_JAVA, software.libs)
+    install = redactor.build_install_command(_JAVA, software.libs)
     (work / "classes").write_text(classes.read())
-    (work / "jars").write_text(software.jars)
+    (work / "jars").write_text(software.packed_zookeeper_jars)
     image.by_script(
         "Kafka could not be put into the image", _SCRIPT,
-        str(base), str(work), software.source, software.directory, software.renew_command,
+        str(base), str(work), software.source, software.directory, software.replace_jars_command,
         install, classes.ARCHIVES[UML], classes.ARCHIVES[NSPAWN],
-        stdin=base64.b64encode(redactor.archive()).decode(),
+        stdin=base64.b64encode(redactor.build_source_archive()).decode(),
     )  # fmt: skip

@@ -3,9 +3,9 @@
 import json
 
 from strongbox.engine.facts import END
-from strongbox.engine.host.probe_dispatcher import plain
+from strongbox.engine.host.probe_dispatcher import to_json_value
 
 
 def answer(value):
     """What a host prints for a question that a function answers there."""
-    return [json.dumps({"answer": value}, default=plain), END]
+    return [json.dumps({"answer": value}, default=to_json_value), END]

@@ -28,7 +28,7 @@ from kmip.services.server.engine import KmipEngine
 from kmip.services.server.session import KmipSession
 
 from strongbox.roles.custody.kmip import custody, wire
-from strongbox.roles.custody.kmip.wire import Item
+from strongbox.roles.custody.kmip.wire import TtlvItem
 from tests import signing_ca
 
 CREATE, ACTIVATE, REVOKE, DESTROY = 0x01, 0x12, 0x13, 0x14
@@ -45,15 +45,15 @@ def _unpadded(_: int) -> Any:
 
 def refused(reason: int) -> Callable[[bytes], bytes]:
     """Of any request, for that reason."""
-    item = wire.structure(
+    item = wire.ttlv_structure(
         wire.Tag.BATCH_ITEM,
-        wire.enumeration(wire.Tag.RESULT_STATUS, 1),
-        wire.enumeration(wire.Tag.RESULT_REASON, reason),
+        wire.ttlv_enumeration(wire.Tag.RESULT_STATUS, 1),
+        wire.ttlv_enumeration(wire.Tag.RESULT_REASON, reason),
     )
-    answer = wire.structure(
-        wire.Tag.RESPONSE_MESSAGE, wire.structure(wire.Tag.RESPONSE_HEADER), item
+    answer = wire.ttlv_structure(
+        wire.Tag.RESPONSE_MESSAGE, wire.ttlv_structure(wire.Tag.RESPONSE_HEADER), item
     )
-    return lambda _: wire.encode(answer)
+    return lambda _: wire.encode_ttlv(answer)
 
 
 class Platform:
@@ -89,7 +89,9 @@ class Platform:
         self.server = f"127.0.0.1:{self._socket.getsockname()[1]}"
         self._thread = threading.Thread(target=self._serve)
         self._thread.start()
-        self.admin = wire.KmipClient([wire.server(self.server)], lambda: self.context("kafka"))
+        self.admin = wire.KmipClient(
+            [wire.parse_kmip_server(self.server)], lambda: self.context("kafka")
+        )
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -122,42 +124,44 @@ class Platform:
 
     def context(self, user: str) -> ssl.SSLContext:
         own = [Path(file).read_text() for file in self.certificate(user)]
-        return custody.tls(Path(self.ca_file).read_text(), *own)
+        return custody.make_kmip_tls_context(Path(self.ca_file).read_text(), *own)
 
     def create(self, name: str, active: bool = True) -> str:
         """A key of the user ``kafka``; its unique id."""
-        value = wire.structure(
+        value = wire.ttlv_structure(
             wire.Tag.ATTRIBUTE_VALUE,
-            wire.text(wire.Tag.NAME_VALUE, name),
-            wire.enumeration(wire.Tag.NAME_TYPE, 1),
+            wire.ttlv_text(wire.Tag.NAME_VALUE, name),
+            wire.ttlv_enumeration(wire.Tag.NAME_TYPE, 1),
         )
-        template = wire.structure(
+        template = wire.ttlv_structure(
             _TEMPLATE,
             _attribute("Name", value),
             _attribute(
                 "Cryptographic Algorithm",
-                wire.enumeration(wire.Tag.ATTRIBUTE_VALUE, 3),
+                wire.ttlv_enumeration(wire.Tag.ATTRIBUTE_VALUE, 3),
             ),
-            _attribute("Cryptographic Length", wire.integer(wire.Tag.ATTRIBUTE_VALUE, 256)),
-            _attribute("Cryptographic Usage Mask", wire.integer(wire.Tag.ATTRIBUTE_VALUE, 12)),
+            _attribute("Cryptographic Length", wire.ttlv_integer(wire.Tag.ATTRIBUTE_VALUE, 256)),
+            _attribute("Cryptographic Usage Mask", wire.ttlv_integer(wire.Tag.ATTRIBUTE_VALUE, 12)),
         )
-        answer = self.admin.ask(CREATE, (wire.enumeration(wire.Tag.OBJECT_TYPE, 2), template))
+        answer = self.admin.send_request(
+            CREATE, (wire.ttlv_enumeration(wire.Tag.OBJECT_TYPE, 2), template)
+        )
         (key,) = [str(item.value) for item in answer if item.tag == wire.Tag.UNIQUE_IDENTIFIER]
         if active:
-            self.admin.ask(ACTIVATE, (wire.text(wire.Tag.UNIQUE_IDENTIFIER, key),))
+            self.admin.send_request(ACTIVATE, (wire.ttlv_text(wire.Tag.UNIQUE_IDENTIFIER, key),))
         return key
 
     def revoke(self, key: str) -> None:
-        self.admin.ask(
+        self.admin.send_request(
             REVOKE,
             (
-                wire.text(wire.Tag.UNIQUE_IDENTIFIER, key),
-                wire.structure(_REVOCATION, wire.enumeration(_CODE, _SUPERSEDED)),
+                wire.ttlv_text(wire.Tag.UNIQUE_IDENTIFIER, key),
+                wire.ttlv_structure(_REVOCATION, wire.ttlv_enumeration(_CODE, _SUPERSEDED)),
             ),
         )
 
     def destroy(self, key: str) -> None:
-        self.admin.ask(DESTROY, (wire.text(wire.Tag.UNIQUE_IDENTIFIER, key),))
+        self.admin.send_request(DESTROY, (wire.ttlv_text(wire.Tag.UNIQUE_IDENTIFIER, key),))
 
     def _serve(self) -> None:
         while True:
@@ -186,5 +190,7 @@ class _Session(KmipSession):  # type: ignore[misc]
             self._connection.shutdown(socket.SHUT_RDWR)
 
 
-def _attribute(name: str, value: Item) -> Item:
-    return wire.structure(wire.Tag.ATTRIBUTE, wire.text(wire.Tag.ATTRIBUTE_NAME, name), value)
+def _attribute(name: str, value: TtlvItem) -> TtlvItem:
+    return wire.ttlv_structure(
+        wire.Tag.ATTRIBUTE, wire.ttlv_text(wire.Tag.ATTRIBUTE_NAME, name), value
+    )

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import (
 from pkcs11 import Attribute
 from pkcs11.util import ec
 
-from strongbox.roles.tls.key_services.pkcs11 import _id
+from strongbox.roles.tls.key_services.pkcs11 import _derive_object_id
 
 LIBRARY = "/usr/lib/softhsm/libsofthsm2.so"
 PIN = "a-pin-for-tests"
@@ -47,6 +47,6 @@ def import_key(token, name, key, halves=("private", "public")):
         "private": ec.decode_ec_private_key(private) | {Attribute.SIGN: True},
         "public": ec.decode_ec_public_key(public),
     }
-    named = {Attribute.LABEL: name, Attribute.ID: _id(name), Attribute.TOKEN: True}
+    named = {Attribute.LABEL: name, Attribute.ID: _derive_object_id(name), Attribute.TOKEN: True}
     for half in halves:
         token._session.create_object(templates[half] | named)

@@ -13,6 +13,6 @@ def create(lab: Lab) -> None:
     """Makes the authorities' passphrase and the operator's age identity where they are missing."""
     lab.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     if not lab.passphrase.exists():
-        atomic_write.write(lab.passphrase, f"{secrets.token_urlsafe(32)}\n".encode())
+        atomic_write.write_atomically(lab.passphrase, f"{secrets.token_urlsafe(32)}\n".encode())
     if not lab.identity.exists():
-        age_identity.create(lab.identity)
+        age_identity.create_age_identity(lab.identity)

@@ -148,7 +148,8 @@ class Proof:
         """Return lines that are safe to share: versions, step names and check IDs, and no output of
         a run."""
         lines = [
-            f"strongbox {version.running()} on the box {plan.read(os.environ).box.name}",
+            f"strongbox {version.get_running_version()} on the box "
+            f"{plan.read(os.environ).box.name}",
             *self.system,
         ]
         if self.open_checks is not None:

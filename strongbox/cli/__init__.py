@@ -23,15 +23,15 @@ from strongbox.cli.certs import certs as certs_command
 from strongbox.cli.certs import revoke
 from strongbox.cli.client import client
 from strongbox.cli.common import (
-    COULD_NOT_TELL,
-    DRIFTED,
-    IN_STEP,
-    Commands,
-    InventoryFirst,
-    OneLine,
-    declared,
+    EXIT_FINDINGS,
+    EXIT_OK,
+    EXIT_UNKNOWN,
+    CliError,
+    CliGroup,
+    InventoryFirstCommand,
+    build_table,
     inventory_option,
-    table,
+    load_cluster_for_cli,
 )
 from strongbox.cli.connectors import connectors
 from strongbox.cli.custody import custody as custody_commands
@@ -41,25 +41,25 @@ from strongbox.cli.messages import messages as messages_commands
 from strongbox.cli.metrics import metrics
 from strongbox.cli.mirror import mirror
 from strongbox.cli.new_project import new
-from strongbox.protocol.run_name import named_run
+from strongbox.protocol.run_name import set_run_name
 from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, passphrase
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.runtime.output_format import counted, step
-from strongbox.runtime.process_security import no_core_dumps
+from strongbox.runtime.output_format import format_count, format_step
+from strongbox.runtime.process_security import disable_core_dumps
 
 
-def _tell_version(context: click.Context, _: click.Parameter, asked: bool) -> None:
+def _print_version(context: click.Context, _: click.Parameter, asked: bool) -> None:
     if asked:
-        click.echo(f"strongbox, version {version.running()}")
+        click.echo(f"strongbox, version {version.get_running_version()}")
         context.exit()
 
 
 @click.group(
-    cls=Commands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100}
+    cls=CliGroup, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100}
 )
 @click.option(
-    "--version", is_flag=True, is_eager=True, expose_value=False, callback=_tell_version,
+    "--version", is_flag=True, is_eager=True, expose_value=False, callback=_print_version,
     help="Show the version and exit.",
 )  # fmt: skip
 def main() -> None:
@@ -80,9 +80,9 @@ def main() -> None:
       pyinfra INVENTORY deploys/access.py               # apply topics, ACLs and quotas
       pyinfra INVENTORY deploys/verify.py               # write a compliance report
     """
-    no_core_dumps()
+    disable_core_dumps()
     context = click.get_current_context()
-    context.with_resource(named_run(context.invoked_subcommand or ""))
+    context.with_resource(set_run_name(context.invoked_subcommand or ""))
 
 
 for _command in (new, show_manual, access, adopt, audit, certs_command, client, connectors,
@@ -91,7 +91,7 @@ for _command in (new, show_manual, access, adopt, audit, certs_command, client, 
     main.add_command(_command)
 
 
-@main.command(cls=InventoryFirst)
+@main.command(cls=InventoryFirstCommand)
 @click.argument("inventory")
 @click.argument("deploy")
 @click.option("-q", "--quiet", is_flag=True, help="Print nothing if there is no drift.")
@@ -114,21 +114,21 @@ def drift(inventory: str, deploy: str, quiet: bool) -> None:
         drifts, dry_run_output = drifting.compare(inventory, deploy)
     except drifting.DriftUnknown as error:
         click.echo(f"strongbox: could not check for drift: {error}", err=True)
-        sys.exit(COULD_NOT_TELL)
+        sys.exit(EXIT_UNKNOWN)
     if not drifts:
         if not quiet:
             click.echo(dry_run_output, err=True, nl=False)
             click.echo("in sync: every host is as declared")
-        sys.exit(IN_STEP)
+        sys.exit(EXIT_OK)
     click.echo(dry_run_output, nl=False)
     for change in drifts:
         if change.operation not in dry_run_output:  # pyinfra's own output format omits the step
-            click.echo(step(change.operation, change.hosts, {}))
-    click.echo(f"drift: {counted(len(drifts), 'step')} would change something")
-    sys.exit(DRIFTED)
+            click.echo(format_step(change.operation, change.hosts, {}))
+    click.echo(f"drift: {format_count(len(drifts), 'step')} would change something")
+    sys.exit(EXIT_FINDINGS)
 
 
-@main.command(cls=InventoryFirst)
+@main.command(cls=InventoryFirstCommand)
 @click.argument("inventory")
 @click.option("--confirm", default="",
               help="Name of the cluster, to confirm that its brokers may crash.")  # fmt: skip
@@ -151,12 +151,12 @@ def prove(inventory: str, confirm: str) -> None:
     sys.exit(subprocess.run([sys.executable, "-m", "pyinfra", "-y", *argv], check=False).returncode)
 
 
-_words = click.argument("words", nargs=-1, metavar="[WORD]...")
+_search_words_argument = click.argument("words", nargs=-1, metavar="[WORD]...")
 
 
 @main.command()
 @click.option("--markdown", is_flag=True, help="Print the page docs/settings.md.")
-@_words
+@_search_words_argument
 def settings(markdown: bool, words: Sequence[str]) -> None:
     """List or search the settings of inventories and group_data.
 
@@ -171,27 +171,34 @@ def settings(markdown: bool, words: Sequence[str]) -> None:
     from strongbox.cli import reference
 
     if markdown:
-        _print_page(reference.markdown, words)
+        _print_markdown_page(reference.render_settings_page, words)
         return
-    rows = [item for row in reference.rows() for item in row.with_nested()]
+    rows = [item for row in reference.list_setting_rows() for item in row.flatten()]
     exact_matches = [
-        item for row in rows if row.is_called(" ".join(words)) for item in row.with_nested()
+        item for row in rows if row.has_name(" ".join(words)) for item in row.flatten()
     ]
     matches = exact_matches or sorted(
-        search.matching(rows, words, lambda row: row.searched),
-        key=lambda row: not any(search.pattern(word).search(row.key) for word in words),
+        search.filter_by_words(rows, words, lambda row: row.search_text),
+        key=lambda row: (
+            not any(search.compile_search_pattern(word).search(row.key) for word in words)
+        ),
     )
     if not matches:
-        raise _nothing_found("setting", words)
+        raise _no_match_error("setting", words)
     width = min(shutil.get_terminal_size().columns, 100)
     click.echo(
-        "\n\n".join([counted(len(matches), "setting"), *(row.text(width) for row in matches)])
+        "\n\n".join(
+            [
+                format_count(len(matches), "setting"),
+                *(row.format_for_terminal(width) for row in matches),
+            ]
+        )
     )
 
 
 @main.command()
 @click.option("--markdown", is_flag=True, help="Print the page docs/commands.md.")
-@_words
+@_search_words_argument
 def commands(markdown: bool, words: Sequence[str]) -> None:
     """List or search all commands and deploys.
 
@@ -205,30 +212,35 @@ def commands(markdown: bool, words: Sequence[str]) -> None:
     from strongbox.cli import command_reference
 
     if markdown:
-        _print_page(lambda: command_reference.markdown(main), words)
+        _print_markdown_page(lambda: command_reference.render_commands_page(main), words)
         return
-    entries = [*command_reference.deploys(), *command_reference.commands(main)[1:]]
-    matches = search.matching(entries, words, lambda entry: entry.searched)
+    entries = [
+        *command_reference.list_deploy_help(),
+        *command_reference.list_command_help(main)[1:],
+    ]
+    matches = search.filter_by_words(entries, words, lambda entry: entry.search_text)
     if not matches:
-        raise _nothing_found("command", words)
+        raise _no_match_error("command", words)
     Console().print(
-        table(("command", "purpose"), ((command.name, command.summary) for command in matches))
+        build_table(
+            ("command", "purpose"), ((command.name, command.summary) for command in matches)
+        )
     )
 
 
-def _print_page(page: Callable[[], str], words: Sequence[str]) -> None:
+def _print_markdown_page(page: Callable[[], str], words: Sequence[str]) -> None:
     if words:
-        raise OneLine("--markdown prints the whole page: leave out the search words")
+        raise CliError("--markdown prints the whole page: leave out the search words")
     click.echo(page(), nl=False)
 
 
-def _nothing_found(kind: str, words: Sequence[str]) -> OneLine:
-    return OneLine(
+def _no_match_error(kind: str, words: Sequence[str]) -> CliError:
+    return CliError(
         f"no {kind} matches {' and '.join(words)}: run the command without words to list all"
     )
 
 
-def _list(
+def _print_matching_rows(
     markdown: bool,
     page: Callable[[], str],
     heads: Sequence[str],
@@ -239,17 +251,19 @@ def _list(
     set.
     """
     if markdown:
-        _print_page(page, words)
+        _print_markdown_page(page, words)
         return
-    matches = [row for row in rows if words == (row[0],)] or search.matching(rows, words, " ".join)
+    matches = [row for row in rows if words == (row[0],)] or search.filter_by_words(
+        rows, words, " ".join
+    )
     if not matches:
-        raise _nothing_found(heads[0], words)
-    Console().print(table(heads, matches))
+        raise _no_match_error(heads[0], words)
+    Console().print(build_table(heads, matches))
 
 
 @main.command()
 @click.option("--markdown", is_flag=True, help="Print the table of checks in docs/verify.md.")
-@_words
+@_search_words_argument
 def claims(markdown: bool, words: Sequence[str]) -> None:
     """List or search the checks of deploys/verify.py.
 
@@ -263,13 +277,17 @@ def claims(markdown: bool, words: Sequence[str]) -> None:
     from strongbox.cli import reference
     from strongbox.wiring import evidence
 
-    rows = [(check.id, check.claim, ", ".join(check.serves)) for check in evidence.claims()]
-    _list(markdown, reference.claims_markdown, ("check", "claim", "evidence of"), rows, words)
+    rows = [
+        (check.id, check.claim, ", ".join(check.serves)) for check in evidence.list_all_checks()
+    ]
+    _print_matching_rows(
+        markdown, reference.render_checks_table, ("check", "claim", "evidence of"), rows, words
+    )
 
 
 @main.command()
 @click.option("--markdown", is_flag=True, help="Print the page docs/refusals.md.")
-@_words
+@_search_words_argument
 def refusals(markdown: bool, words: Sequence[str]) -> None:
     """List or search the reasons why a disk is refused.
 
@@ -284,9 +302,11 @@ def refusals(markdown: bool, words: Sequence[str]) -> None:
 
     rows = [
         (problem, remedy or "declare another disk, or confirm that it may be wiped")
-        for _, problem, remedy in reference.refusals()
+        for _, problem, remedy in reference.list_disk_refusals()
     ]
-    _list(markdown, reference.refusals_markdown, ("problem", "remedy"), rows, words)
+    _print_matching_rows(
+        markdown, reference.render_refusals_page, ("problem", "remedy"), rows, words
+    )
 
 
 @main.group()
@@ -327,29 +347,25 @@ def ca_init(inventory: str) -> None:
     Example:
       strongbox ca init -i inventories/prod.py
     """
-    cluster = declared(inventory)
-    settings = cluster.shared.tls
-    keyring = authority.Keyring.of(settings)
+    cluster = load_cluster_for_cli(inventory)
+    settings = cluster.any_host.tls
+    keyring = authority.CaKeyring.from_settings(settings)
     if not keyring.service:
-        passphrase.require_strong(keyring.passphrase())
+        passphrase.require_strong_passphrase(keyring.get_passphrase())
     try:
-        authorities = ca_lifecycle.create(
+        authorities = ca_lifecycle.create_initial_cas(
             settings.authority_dir,
             cluster.name,
             keyring,
             datetime.datetime.now(datetime.UTC),
             days=settings.authority_days,
             key_type=settings.key_type,
-            names=[
-                name
-                for name in AuthorityName
-                if name is not AuthorityName.ZOOKEEPER or cluster.zookeepers
-            ],
+            names=[name for name in CaName if name is not CaName.ZOOKEEPER or cluster.zookeepers],
         )
-    except authority.AlreadyThere as error:
+    except authority.CaExistsError as error:
         click.echo(f"nothing to do: {error}")
         return
-    _show_authorities(authorities, settings)
+    _print_ca_table(authorities, settings)
 
 
 @ca.command(name="show")
@@ -363,24 +379,26 @@ def ca_show(inventory: str) -> None:
     Example:
       strongbox ca show -i inventories/prod.py
     """
-    cluster = declared(inventory)
-    settings = cluster.shared.tls
-    _show_authorities(authority.load(settings.authority_dir, cluster.name), settings)
+    cluster = load_cluster_for_cli(inventory)
+    settings = cluster.any_host.tls
+    _print_ca_table(authority.load_cluster_cas(settings.authority_dir, cluster.name), settings)
 
 
-def _show_authorities(authorities: authority.Authorities, settings: TlsSettings) -> None:
+def _print_ca_table(authorities: authority.ClusterCas, settings: TlsSettings) -> None:
     now = datetime.datetime.now(datetime.UTC)
     rows = [
         (
             entry.certificate.subject.rfc4514_string(),
             entry.stage.name.lower(),
             str((entry.certificate.not_valid_after_utc - now).days),
-            keystores.fingerprint(entry.certificate),
+            keystores.certificate_fingerprint(entry.certificate),
         )
-        for entry in authorities.all()
+        for entry in authorities.all_generations()
     ]
-    ca_table = table(("subject", "stage", "days left", "sha256"), rows)
+    ca_table = build_table(("subject", "stage", "days left", "sha256"), rows)
     Console(highlight=False, width=140).print(ca_table)
-    for entry in authorities.all():
+    for entry in authorities.all_generations():
         if ref := entry.reference:
-            click.echo(f"{entry.id}: key {ref.name} in {ref.place(settings.ca_key_services)}")
+            click.echo(
+                f"{entry.id}: key {ref.name} in {ref.describe_location(settings.ca_key_services)}"
+            )

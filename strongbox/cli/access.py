@@ -14,14 +14,14 @@ from rich.console import Console
 from rich.table import Table
 
 from strongbox.cli import common
-from strongbox.cli.common import OneLine, inventory_option
+from strongbox.cli.common import CliError, inventory_option
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.access.usage import needed, when
+from strongbox.roles.access.usage import format_utc_minute, suggest_acl_entry
 
 if TYPE_CHECKING:
-    from strongbox.cli.access_query import Holder
+    from strongbox.cli.access_query import PrincipalAccess
 
-_SHOWN = 3
+_MAX_LISTED = 3
 
 
 @click.command()
@@ -45,22 +45,22 @@ def access(inventory: str, as_json: bool, used: bool) -> None:
     from strongbox.cli import access_query
 
     if used:
-        show_used(inventory)
+        print_acl_usage(inventory)
         return
     now = datetime.datetime.now(datetime.UTC)
     try:
-        cluster, principals = access_query.look(inventory, now)
+        cluster, principals = access_query.list_principals(inventory, now)
     except OperatorError as error:
-        raise OneLine(f"could not list principals: {error}") from None
+        raise CliError(f"could not list principals: {error}") from None
     if as_json:
         at = now.isoformat(timespec="seconds")
         report = {"cluster": cluster, "at": at, "access": [*map(asdict, principals)]}
         click.echo(json.dumps(report, indent=2, default=datetime.datetime.isoformat))
         return
-    _console(sys.stdout).print(table(principals))
+    _make_console(sys.stdout).print(build_principals_table(principals))
 
 
-def show_used(inventory: str, plaintext: bool = False) -> None:
+def print_acl_usage(inventory: str, plaintext: bool = False) -> None:
     """Print a table of the applications that use the cluster, then the ACLs they need as a Python
     setting.
 
@@ -68,62 +68,65 @@ def show_used(inventory: str, plaintext: bool = False) -> None:
     """
     from strongbox.cli import access_query
 
-    usage = access_query.used(inventory, plaintext)
+    usage = access_query.fetch_usage_report(inventory, plaintext)
     for line in usage.unknown:
         click.echo(line, err=True)
     rows = [
-        (name, *map(_few, ({use.address for use in uses}, {use.client for use in uses},
-                           {use.library for use in uses})), when(max(uses).last))
+        (name, *map(_format_short_list, ({use.address for use in uses}, {use.client for use in uses},
+                           {use.library for use in uses})), format_utc_minute(max(uses).last))
         for name, uses in usage.applications.items()
-    ]  # fmt: skip
+    ]
     heads = ("application", "from", "client id", "library", "last seen")
-    _console(sys.stderr).print(
-        f"recorded since {when(usage.since)}",
-        *([common.table(heads, rows)] if rows else ["nobody"]),
+    _make_console(sys.stderr).print(
+        f"recorded since {format_utc_minute(usage.since)}",
+        *([common.build_table(heads, rows)] if rows else ["nobody"]),
     )
     for line in usage.locked_out:
         click.echo(line, err=True)
     lines = (
-        f"    {json.dumps(name)}: {json.dumps(needed(name, uses))},\n"
+        f"    {json.dumps(name)}: {json.dumps(suggest_acl_entry(name, uses))},\n"
         for name, uses in usage.applications.items()
     )
     click.echo(f"{usage.setting} = {{\n{''.join(lines)}}}")
 
 
-def _console(to: TextIO) -> Console:
+def _make_console(to: TextIO) -> Console:
     # Without a terminal, use a width that fits every row.
     width = None if to.isatty() else 160
     # No markup: clients choose the names of groups and topics.
     return Console(file=to, highlight=False, markup=False, emoji=False, width=width)
 
 
-def _few(texts: set[str]) -> str:
+def _format_short_list(texts: set[str]) -> str:
     """Return the first few non-empty `texts`, sorted and one per line, followed by a count of the
     rest.
     """
     ordered = sorted(filter(None, texts))
     return "\n".join(
-        [*ordered[:_SHOWN], *([f"{len(ordered) - _SHOWN} more"] * (len(ordered) > _SHOWN))]
+        [
+            *ordered[:_MAX_LISTED],
+            *([f"{len(ordered) - _MAX_LISTED} more"] * (len(ordered) > _MAX_LISTED)),
+        ]
     )
 
 
-def table(found: Iterable[Holder]) -> Table:
+def build_principals_table(found: Iterable[PrincipalAccess]) -> Table:
     heads = ("principal", "authentication", "listener", "renewed", "expires", "ACLs", "quotas", "")
     rows = (
         (
             principal.name,
             "\n".join(method.by for method in principal.ways_in),
             "\n".join(method.listener for method in principal.ways_in),
-            "\n".join(_day(method.renewed) for method in principal.ways_in),
-            "\n".join(_day(method.until) for method in principal.ways_in),
+            "\n".join(_format_date(method.renewed) for method in principal.ways_in),
+            "\n".join(_format_date(method.until) for method in principal.ways_in),
             "\n".join(principal.rights),
             "\n".join(principal.quotas),
             principal.problem,
         )
         for principal in found
     )
-    return common.table(heads, rows)
+    return common.build_table(heads, rows)
 
 
-def _day(at: datetime.datetime | None) -> str:
+def _format_date(at: datetime.datetime | None) -> str:
     return f"{at:%Y-%m-%d}" if at else ""

@@ -17,25 +17,31 @@ import pyinfra_cli  # noqa: F401
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import acl_format, revocations
-from strongbox.roles.access.operations import UsesNoted, in_force
-from strongbox.roles.access.plan import revoked
-from strongbox.roles.access.usage import ANONYMOUS, Noted, Use, of_applications, together
-from strongbox.roles.kafka.facts import runs_kafka_3_question
+from strongbox.roles.access.operations import ClientUsageFact, query_permissions
+from strongbox.roles.access.plan import find_revocation_acls
+from strongbox.roles.access.usage import (
+    ANONYMOUS,
+    UsageLog,
+    UsageRecord,
+    filter_application_usage,
+    merge_usage_logs,
+)
+from strongbox.roles.kafka.facts import make_kafka_3_probe
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.tls.pki import issued_certificates
-from strongbox.roles.tls.pki.issued_certificates import Identity
-from strongbox.runtime.adhoc_queries import Hosts, Unanswered, opened
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
+from strongbox.runtime.adhoc_queries import HostConnections, NoResponseError, open_inventory
 from strongbox.services.kafka_node import BROKER_PRINCIPAL
-from strongbox.wiring.access import noting, questions, super_users
-from strongbox.wiring.hosts import site
-from strongbox.wiring.kafka_upgrade import locked_out
+from strongbox.wiring.access import broker_admin_inputs, declared_super_users, usage_record_paths
+from strongbox.wiring.hosts import get_host_context
+from strongbox.wiring.kafka_upgrade import find_incompatible_clients
 
 _EVERYTHING, _STILL = "everything, as a super user", "everything, until the old ports close"
 _EACH = "what each of them may do"
 
 
 @dataclass(frozen=True)
-class WayIn:
+class AuthMethod:
     """One way in which a principal can authenticate on a listener.
 
     `renewed` and `until` are set for certificates only: brokers do not report a password's age.
@@ -48,56 +54,59 @@ class WayIn:
 
 
 @dataclass
-class Holder:
+class PrincipalAccess:
     """The authentication methods, ACLs and quotas of one principal, as ``--json`` prints them.
 
     `problem` is empty unless the principal is revoked, or has only credentials or only ACLs.
     """
 
     name: str
-    ways_in: list[WayIn] = field(default_factory=list)
+    ways_in: list[AuthMethod] = field(default_factory=list)
     rights: list[str] = field(default_factory=list)
     quotas: list[str] = field(default_factory=list)
     problem: str = ""
 
 
-def look(inventory: str, now: datetime.datetime) -> tuple[str, list[Holder]]:
+def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[PrincipalAccess]]:
     """Return the cluster's name, and all principals with their access, sorted by name."""
-    with opened(inventory) as hosts:
+    with open_inventory(inventory) as hosts:
         cluster = hosts.cluster
-        _, broker_state = from_any(hosts, "no broker listed its ACLs")
+        _, broker_state = query_broker_access(hosts, "no broker listed its ACLs")
     kafka = cluster.kafka
     assert kafka is not None
-    principals: dict[str, Holder] = {}
+    principals: dict[str, PrincipalAccess] = {}
 
-    def get_principal(name: str) -> Holder:
-        return principals.setdefault(name, Holder(name))
+    def get_principal(name: str) -> PrincipalAccess:
+        return principals.setdefault(name, PrincipalAccess(name))
 
-    for name, method in _ways(
-        kafka, issued_certificates.load(cluster.authority_folder), broker_state["logins"], now
+    for name, method in _list_auth_methods(
+        kafka,
+        issued_certificates.load_identity_records(cluster.ca_folder),
+        broker_state["logins"],
+        now,
     ):
         get_principal(name).ways_in.append(method)
-    for name in cluster.names_on_workers:
-        get_principal(name).ways_in.append(WayIn("certificate on each worker", "CLIENT"))
+    for name in cluster.connect_principals:
+        get_principal(name).ways_in.append(AuthMethod("certificate on each worker", "CLIENT"))
     acls = {Acl(*item) for item in broker_state["rights"]}
-    for name, acl_lines in acl_format.spoken(acls).items():
+    for name, acl_lines in acl_format.format_acls(acls).items():
         get_principal(name).rights.extend(acl_lines)
     for entity, values in broker_state["quotas"]:
-        name, _, client = acl_format.entity_name(entity).partition("/")
+        name, _, client = acl_format.format_quota_entity(entity).partition("/")
         get_principal(name or "*").quotas.extend(
             f"{f'{client}: ' if client else ''}{key}={value:.15g}" for key, value in values.items()
         )
-    for name, method in _people(kafka, [*principals]):
+    for name, method in _list_oidc_users(kafka, [*principals]):
         get_principal(name).ways_in.append(method)
-    denied = {acl.principal for acl in revoked(acls)}
-    unenforced = revocations.load(cluster.authority_folder).unenforced(acls)
+    denied = {acl.principal for acl in find_revocation_acls(acls)}
+    unenforced = revocations.load(cluster.ca_folder).find_unenforced(acls)
     for name in unenforced:
         get_principal(name)
     if kafka.plain:  # ACLs are not enforced while the old plaintext ports are open
         denied.clear()
         for principal in principals.values():
             principal.rights[:] = [_STILL] if principal.ways_in else principal.rights
-    for domain in kafka.domains:
+    for domain in kafka.all_user_domains:
         get_principal(f"*@{domain}").rights[:] = [_EACH]
     for name in kafka.super_user_names:
         get_principal(name).rights[:] = [_EVERYTHING]
@@ -114,7 +123,7 @@ def look(inventory: str, now: datetime.datetime) -> tuple[str, list[Holder]]:
 
 
 @dataclass(frozen=True)
-class Used:
+class UsageReport:
     """The requests that each application has made, as the servers recorded them.
 
     :param since: the time from which all servers have recorded usage, in epoch seconds.
@@ -123,92 +132,96 @@ class Used:
     :param locked_out: a message for each application that an upgrade to Kafka 4 would lock out.
     """
 
-    applications: dict[str, list[Use]]
+    applications: dict[str, list[UsageRecord]]
     since: int
     unknown: Sequence[str]
     setting: str = "access_acls"
     locked_out: Sequence[str] = ()
 
 
-def used(inventory: str, plaintext: bool) -> Used:
+def fetch_usage_report(inventory: str, plaintext: bool) -> UsageReport:
     """Fetch the recorded usage from all servers, and group it by application.
 
     :param plaintext: include only applications whose connections are not encrypted.
     :raises OperatorError: if no server reported any usage.
     """
-    with opened(inventory) as hosts:
-        files = noting(hosts.cluster)
-        responses = hosts.ask_all(
+    with open_inventory(inventory) as hosts:
+        files = usage_record_paths(hosts.cluster)
+        responses = hosts.query_all(
             files,
-            lambda host: host.get_fact(UsesNoted, file=files[host.name], _ignore_errors=True),
+            lambda host: host.get_fact(ClientUsageFact, file=files[host.name], _ignore_errors=True),
         )
-        super_user_names, settings = super_users(hosts.cluster), hosts.cluster.kafka
-        key = hosts.cluster.as_written("access_acls")
-        lockout_warnings = [] if plaintext else _locked_out(hosts, responses)
-    usage_records = [item for item in responses.values() if isinstance(item, Noted)]
+        super_user_names, settings = declared_super_users(hosts.cluster), hosts.cluster.kafka
+        key = hosts.cluster.with_user_spelling("access_acls")
+        lockout_warnings = [] if plaintext else _find_kafka_4_lockouts(hosts, responses)
+    usage_records = [item for item in responses.values() if isinstance(item, UsageLog)]
     unknown = [
         f"{name} reported no usage: {item or 'it does not record usage: run deploys/site.py'}"
         for name, item in responses.items()
-        if not isinstance(item, Noted)
+        if not isinstance(item, UsageLog)
     ]
     if not usage_records:
         raise OperatorError("\n".join(unknown))
-    applications: dict[str, list[Use]] = {}
-    since, uses = together(usage_records)
-    for item in of_applications(uses, super_user_names):
+    applications: dict[str, list[UsageRecord]] = {}
+    since, uses = merge_usage_logs(usage_records)
+    for item in filter_application_usage(uses, super_user_names):
         is_anonymous = item.who == ANONYMOUS
         if plaintext and is_anonymous:
-            applications.setdefault(item.application, []).append(item)
+            applications.setdefault(item.application_name, []).append(item)
         # Where clients need not authenticate, all anonymous ones share one set of ACLs.
         elif not plaintext and (not is_anonymous or (settings and settings.client_auth == "none")):
             applications.setdefault(item.who, []).append(item)
     in_order = {name: applications[name] for name in sorted(applications)}
-    return Used(in_order, since, unknown, key, lockout_warnings)
+    return UsageReport(in_order, since, unknown, key, lockout_warnings)
 
 
-def _locked_out(hosts: Hosts, notes: Mapping[str, object]) -> list[str]:
+def _find_kafka_4_lockouts(hosts: HostConnections, notes: Mapping[str, object]) -> list[str]:
     """Return a warning for each application that Kafka 4 would lock out; none if all brokers run
     Kafka 4.
     """
-    brokers = site(hosts.cluster, next(iter(hosts.cluster.brokers))).brokers
-    noted = {name: item for name in brokers if isinstance(item := notes[name], Noted)}
+    brokers = get_host_context(hosts.cluster, next(iter(hosts.cluster.brokers))).brokers
+    noted = {name: item for name in brokers if isinstance(item := notes[name], UsageLog)}
     if not (
-        warnings := locked_out(hosts.cluster, (use for it in noted.values() for use in it.uses))
+        warnings := find_incompatible_clients(
+            hosts.cluster, (use for it in noted.values() for use in it.uses)
+        )
     ):
         return []
-    runs_kafka_3 = hosts.ask_all(
-        noted, lambda host: runs_kafka_3_question(brokers[host.name]).of(host)
+    runs_kafka_3 = hosts.query_all(
+        noted, lambda host: make_kafka_3_probe(brokers[host.name]).run_on(host)
     )
     return [] if all(item is False for item in runs_kafka_3.values()) else warnings
 
 
-def from_any(hosts: Hosts, without: str) -> tuple[str, dict[str, Any]]:
+def query_broker_access(hosts: HostConnections, without: str) -> tuple[str, dict[str, Any]]:
     """Return the name of the first broker that responds, and the ACLs, quotas and SCRAM users it
     reports.
 
     :param without: the first line of the error that is raised if no broker responds.
     """
-    by_name = questions(hosts.cluster)
+    by_name = broker_admin_inputs(hosts.cluster)
     try:
-        return hosts.ask_first(by_name, lambda host: in_force(host, by_name[host.name]))
-    except Unanswered as reasons:
+        return hosts.query_first_available(
+            by_name, lambda host: query_permissions(host, by_name[host.name])
+        )
+    except NoResponseError as reasons:
         raise OperatorError(f"{without}:\n{reasons}") from None
 
 
-def _ways(
+def _list_auth_methods(
     kafka: KafkaSettings,
-    issued: Sequence[Identity],
+    issued: Sequence[ClientIdentity],
     logins: Sequence[tuple[str, str]],
     now: datetime.datetime,
-) -> Iterator[tuple[str, WayIn]]:
+) -> Iterator[tuple[str, AuthMethod]]:
     """Yield a principal and an authentication method for each known credential, except people's
     OIDC logins.
     """
-    yield BROKER_PRINCIPAL, WayIn("certificate of each broker", "INTERNAL")
+    yield BROKER_PRINCIPAL, AuthMethod("certificate of each broker", "INTERNAL")
     for listener in (*kafka.plain, *(["CLIENT"] if kafka.client_auth == "none" else [])):
-        yield ANONYMOUS, WayIn("nothing", listener)
+        yield ANONYMOUS, AuthMethod("nothing", listener)
     for identity in issued:
-        if identity.has_certificate and not identity.ended(now) and not identity.is_prometheus:
+        if identity.has_certificate and not identity.is_expired(now) and not identity.is_prometheus:
             listener_name = "INTERNAL" if identity.operator else identity.listener or "CLIENT"
             if listener_name == "CLIENT" and kafka.client_auth == "none":
                 continue
@@ -216,23 +229,25 @@ def _ways(
                 identity.certificate.not_valid_before_utc,
                 identity.certificate.not_valid_after_utc,
             )
-            yield identity.principal, WayIn("certificate", listener_name, *dates)
+            yield identity.principal, AuthMethod("certificate", listener_name, *dates)
     for listener, applications in kafka.outside.items():
         for name, application in applications.items():
             for subject in application.subject:
-                yield name, WayIn(f"certificate of {subject}", listener)
+                yield name, AuthMethod(f"certificate of {subject}", listener)
             for value in application.value:
-                yield name, WayIn(f"token of {value}", listener)
-    listeners = " ".join(identity.name for identity in kafka.with_passwords)
+                yield name, AuthMethod(f"token of {value}", listener)
+    listeners = " ".join(identity.name for identity in kafka.scram_listeners)
     for name, mechanism in logins if listeners else ():
-        yield name, WayIn(mechanism, listeners)
+        yield name, AuthMethod(mechanism, listeners)
 
 
-def _people(kafka: KafkaSettings, names: Sequence[str]) -> Iterator[tuple[str, WayIn]]:
+def _list_oidc_users(
+    kafka: KafkaSettings, names: Sequence[str]
+) -> Iterator[tuple[str, AuthMethod]]:
     """Yield the OIDC login of each e-mail address in `names`, and of ``*@DOMAIN`` for all other
     users.
     """
     for listener, domains in kafka.people.items():
         for domain in domains:
             for name in (f"*@{domain}", *(name for name in names if name.endswith(f"@{domain}"))):
-                yield name, WayIn("login with the company's account", listener)
+                yield name, AuthMethod("login with the company's account", listener)

@@ -7,17 +7,22 @@ import json
 import click
 
 from strongbox.cli import adopt_query
-from strongbox.cli.access import show_used
-from strongbox.cli.adopt_compatibility import classes, declared, exposed, in_the_way
+from strongbox.cli.access import print_acl_usage
+from strongbox.cli.adopt_compatibility import (
+    derive_join_settings,
+    find_join_obstacles,
+    find_old_broker_cves,
+    find_plugin_warnings,
+)
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.adoption.plan import weaker
+from strongbox.roles.adoption.plan import find_durability_warnings
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.settings import MoveSettings
-from strongbox.runtime.output_format import counted, duration
+from strongbox.runtime.output_format import format_count, format_duration
 
-_NEW = 3  # for the estimate of the takeover's duration
-_COPIES = KafkaSettings.model_fields["default_replication_factor"].default
-_RATE = MoveSettings.model_fields["throughput_mib"].default
+_ASSUMED_NEW_BROKERS = 3  # for the estimate of the takeover's duration
+_REPLICATION_FACTOR = KafkaSettings.model_fields["default_replication_factor"].default
+_THROUGHPUT_MIB = MoveSettings.model_fields["throughput_mib"].default
 
 
 @click.command()
@@ -43,41 +48,48 @@ def adopt(servers: str, topics: bool, applications: str | None) -> None:
       strongbox adopt --applications inventories/prod.py
     """
     if applications:
-        show_used(applications, plaintext=True)
+        print_acl_usage(applications, plaintext=True)
         return
     if not servers:
         raise click.UsageError(
             "give HOST:PORT of a broker of the existing cluster, such as kafka1.example:9092"
         )
-    old = adopt_query.look(servers)
-    mib = old.size / (1 << 20)
+    old = adopt_query.inspect_existing_cluster(servers)
+    mib = old.unreplicated_bytes / (1 << 20)
     click.echo(
-        f"{counted(len(old.brokers), 'broker')}, {counted(len(old.settings), 'topic')} with "
-        f"{mib / 1024:.1f} GiB, before replication",
+        f"{format_count(len(old.brokers), 'broker')}, {format_count(len(old.settings), 'topic')} "
+        f"with {mib / 1024:.1f} GiB, before replication",
         err=True,
     )
     if topics:
-        text, notes = old.declaration()
-        notes += filter(None, [old.hidden])
-    elif problems := [*in_the_way(old.brokers), *filter(None, [old.refused, old.hidden])]:
+        text, notes = old.render_access_topics()
+        notes += filter(None, [old.hidden_topics_problem])
+    elif problems := [
+        *find_join_obstacles(old.brokers),
+        *filter(None, [old.refused, old.hidden_topics_problem]),
+    ]:
         raise OperatorError("\n".join(problems))
     else:
-        settings, senders = declared(old.brokers).items(), min(_NEW, len(old.brokers))
-        text = "".join(f"{name} = {_python(value)}\n" for name, value in settings)
+        settings, senders = (
+            derive_join_settings(old.brokers).items(),
+            min(_ASSUMED_NEW_BROKERS, len(old.brokers)),
+        )
+        text = "".join(f"{name} = {_format_python_literal(value)}\n" for name, value in settings)
         notes = [
-            f"copying {_COPIES} replicas to {_NEW} new brokers takes about "
-            f"{duration(mib * _COPIES / senders / _RATE)} (move_throughput_mib {_RATE})",
-            *old.down,
-            *weaker(old.settings),
-            *classes(old.brokers),
-            *exposed(old.brokers),
+            f"copying {_REPLICATION_FACTOR} replicas to {_ASSUMED_NEW_BROKERS} new brokers takes "
+            f"about {format_duration(mib * _REPLICATION_FACTOR / senders / _THROUGHPUT_MIB)} "
+            f"(move_throughput_mib {_THROUGHPUT_MIB})",
+            *old.down_broker_warnings,
+            *find_durability_warnings(old.settings),
+            *find_plugin_warnings(old.brokers),
+            *find_old_broker_cves(old.brokers),
         ]
     for line in notes:
         click.echo(f"  {line}", err=True)
     click.echo(text, nl=False)
 
 
-def _python(value: object) -> str:
+def _format_python_literal(value: object) -> str:
     """Return `value` as Python source, with one line for each entry of a dictionary."""
     if not isinstance(value, dict):
         return repr(value)

@@ -7,26 +7,26 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from strongbox.protocol.kafka_api import BY_DEFAULT, FORGETS, Setting
-from strongbox.roles.kafka.settings import checked
+from strongbox.protocol.kafka_api import BY_DEFAULT, UNREGISTER_MIN_LEVEL, ConfigEntry
+from strongbox.roles.kafka.settings import validate_kafka_config
 from strongbox.services import kafka_configs
 from strongbox.services.kafka_node import CONTROLLER
 
-Settings = Mapping[str, Setting]
+Settings = Mapping[str, ConfigEntry]
 _PLAINTEXT = "PLAINTEXT"
 _KAFKA_4 = 22  # the first metadata.version level of Kafka 4
 # These differ between brokers, or belong in `kafka_joins`.
-_NOT_ALIKE = {"broker.rack", "host.name", "port", "inter.broker.protocol.version"}
+_NOT_COPIED = {"broker.rack", "host.name", "port", "inter.broker.protocol.version"}
 _CLASSES = re.compile(r".*(class|reporters|interceptors).*")
-_RIGHTS = "authorizer.class.name"
-_HERE = re.compile(r"(\d+@)?(localhost(?=[:/]|$)|127\.|\[::1\])")
-_OURS = {"INTERNAL", "CLIENT"}
+_AUTHORIZER = "authorizer.class.name"
+_LOOPBACK = re.compile(r"(\d+@)?(localhost(?=[:/]|$)|127\.|\[::1\])")
+_RESERVED_LISTENERS = {"INTERNAL", "CLIENT"}
 # The new controllers' listener name, if the old controllers use the default one.
-_BESIDE = "SECURED"
+_ALTERNATE_LISTENER = "SECURED"
 
 
 @dataclass(frozen=True)
-class Member:
+class ExistingBroker:
     """A broker of the cluster that is to be taken over.
 
     :param address: the HOST:PORT at which it responded.
@@ -41,19 +41,21 @@ class Member:
     sizes: Mapping[tuple[str, int], int] = field(default_factory=dict)
     defaults: Mapping[str, str | None] = field(default_factory=dict)
 
-    def value(self, name: str) -> str:
+    def get_setting(self, name: str) -> str:
         found = self.settings.get(name)
         return (found.value if found else None) or ""
 
     @property
-    def controllers(self) -> list[str]:
+    def controller_listeners(self) -> list[str]:
         """The listener names in ``controller.listener.names``, in upper case."""
-        return re.findall(r"[\w-]+", self.value("controller.listener.names").upper())
+        return re.findall(r"[\w-]+", self.get_setting("controller.listener.names").upper())
 
-    def protocol(self, name: str) -> str:
-        pairs = re.sub(r"\s", "", self.value("listener.security.protocol.map").upper()).split(",")
+    def get_security_protocol(self, name: str) -> str:
+        pairs = re.sub(r"\s", "", self.get_setting("listener.security.protocol.map").upper()).split(
+            ","
+        )
         # Kafka maps controller listeners to PLAINTEXT by default, without reporting that.
-        default = _PLAINTEXT if name in self.controllers else name
+        default = _PLAINTEXT if name in self.controller_listeners else name
         return dict(pair.rsplit(":", 1) for pair in pairs if ":" in pair).get(name, default)
 
     @property
@@ -62,35 +64,37 @@ class Member:
         listeners.
         """
         # Old releases fall back to `port` if `listeners` is not set.
-        port = self.value("port") or "9092"
-        bound = _endpoints(
-            self.value("listeners") or f"PLAINTEXT://{self.value('host.name')}:{port}"
+        port = self.get_setting("port") or "9092"
+        bound = _parse_listeners(
+            self.get_setting("listeners") or f"PLAINTEXT://{self.get_setting('host.name')}:{port}"
         )
         # Before Kafka 3, separate settings advertised the host and port of the default listener.
-        name = self.value("advertised.host.name") or self.value("host.name")
-        old = f"PLAINTEXT://{name}:{self.value('advertised.port') or port}"
-        has_old = self.value("advertised.host.name") or self.value("advertised.port")
-        advertised = bound | _endpoints(
-            self.value("advertised.listeners") or (old if has_old else "")
+        name = self.get_setting("advertised.host.name") or self.get_setting("host.name")
+        old = f"PLAINTEXT://{name}:{self.get_setting('advertised.port') or port}"
+        has_old = self.get_setting("advertised.host.name") or self.get_setting("advertised.port")
+        advertised = bound | _parse_listeners(
+            self.get_setting("advertised.listeners") or (old if has_old else "")
         )
         # Kafka advertises its own host name if none is set
         fallback_host = self.address.rpartition(":")[0]
         return {
             name: (f"{advertised[name][0] or fallback_host}:{advertised[name][1]}", int(port))
             for name, (_, port) in bound.items()
-            if name not in self.controllers
+            if name not in self.controller_listeners
         }
 
     @property
     def between(self) -> str:
         """The name of the inter-broker listener."""
-        if name := self.value("inter.broker.listener.name"):
+        if name := self.get_setting("inter.broker.listener.name"):
             return name.upper()
-        protocol = self.value("security.inter.broker.protocol") or _PLAINTEXT
-        return next((it for it in self.listeners if self.protocol(it) == protocol), protocol)
+        protocol = self.get_setting("security.inter.broker.protocol") or _PLAINTEXT
+        return next(
+            (it for it in self.listeners if self.get_security_protocol(it) == protocol), protocol
+        )
 
 
-def _endpoints(told: str) -> dict[str, tuple[str, str]]:
+def _parse_listeners(told: str) -> dict[str, tuple[str, str]]:
     """Parse a ``listeners`` value into host and port by name, in upper case since Kafka ignores
     case.
     """
@@ -98,13 +102,13 @@ def _endpoints(told: str) -> dict[str, tuple[str, str]]:
     return {name.upper(): (host, port) for name, host, port in found}
 
 
-def in_the_way(members: Mapping[int, Member]) -> list[str]:
+def find_join_obstacles(members: Mapping[int, ExistingBroker]) -> list[str]:
     """Return the problems that prevent new brokers from joining the existing cluster, each with its
     fix.
     """
     ids_by_problem: dict[str, list[int]] = {}
     for id_, member in sorted(members.items()):
-        for problem in _problems(member):
+        for problem in _find_broker_obstacles(member):
             ids_by_problem.setdefault(problem, []).append(id_)
     lines = [
         f"broker {', '.join(map(str, ids))}: {problem}" for problem, ids in ids_by_problem.items()
@@ -114,7 +118,7 @@ def in_the_way(members: Mapping[int, Member]) -> list[str]:
     return lines
 
 
-def _problems(member: Member) -> list[str]:
+def _find_broker_obstacles(member: ExistingBroker) -> list[str]:
     lines, listeners, between = [], member.listeners, member.between
     if any(
         name.startswith("confluent.") and item.source == BY_DEFAULT
@@ -124,26 +128,26 @@ def _problems(member: Member) -> list[str]:
             "is Confluent Server, whose metadata Apache Kafka cannot read: first replace it with "
             "Apache Kafka or Confluent's community packages"
         )
-    if (used := member.protocol(between)) != _PLAINTEXT:
+    if (used := member.get_security_protocol(between)) != _PLAINTEXT:
         lines.append(
             f"inter-broker traffic uses {used} (listener {between}), for which the new brokers "
             "have no credentials: add a PLAINTEXT listener to all brokers, and set "
             "inter.broker.listener.name to it"
         )
     lines += [
-        f"listener {name} uses {member.protocol(name)}, so its clients could not reach partitions "
-        "on the new brokers: move them to a PLAINTEXT listener, and remove this one. They are "
+        f"listener {name} uses {member.get_security_protocol(name)}, so its clients could not "
+        "reach partitions on the new brokers: move them to a PLAINTEXT listener, and remove this one. They are "
         "then unauthenticated until they switch to the new listeners, so User:ANONYMOUS needs "
         "their ACLs"
         for name in listeners
-        if member.protocol(name) != _PLAINTEXT and name != between
+        if member.get_security_protocol(name) != _PLAINTEXT and name != between
     ]
-    if member.value("delete.topic.enable") == "false":
+    if member.get_setting("delete.topic.enable") == "false":
         lines.append(
             "has topic deletion disabled, but the takeover tests connectivity with a temporary "
             "topic: set delete.topic.enable=true, and restart the broker"
         )
-    if member.value("remote.log.storage.system.enable") == "true":
+    if member.get_setting("remote.log.storage.system.enable") == "true":
         lines.append(
             "has tiered storage, which new brokers cannot read: bring its data back (set "
             "remote.storage.enable=false for each topic), and turn it off"
@@ -152,7 +156,7 @@ def _problems(member: Member) -> list[str]:
         f"is advertised as {address.rpartition(':')[0]}, a loopback address that other hosts "
         "cannot reach: put its host name in advertised.listeners"
         for address, _ in listeners.values()
-        if _HERE.match(address)
+        if _LOOPBACK.match(address)
     ]
     lines += [
         f"{name} has a loopback address ({value}), which the new hosts cannot reach: use the host "
@@ -162,16 +166,16 @@ def _problems(member: Member) -> list[str]:
             "controller.quorum.voters",
             "controller.quorum.bootstrap.servers",
         )
-        for value in member.value(name).split(",")
-        if _HERE.match(value.strip())
+        for value in member.get_setting(name).split(",")
+        if _LOOPBACK.match(value.strip())
     ]
     lines += [
         f"listener {name} has a name that the new brokers use for their own listener: rename it"
-        for name in sorted(_OURS & listeners.keys())
+        for name in sorted(_RESERVED_LISTENERS & listeners.keys())
     ]
-    if not member.value("process.roles"):
+    if not member.get_setting("process.roles"):
         return lines
-    if member.level < FORGETS:
+    if member.level < UNREGISTER_MIN_LEVEL:
         warning = (
             ". Kafka 4 drops support for client libraries older than 2.1: `strongbox help adopt` "
             "shows how to find them"
@@ -181,15 +185,15 @@ def _problems(member: Member) -> list[str]:
             f"ones: upgrade all nodes to 4.4 first{warning if member.level < _KAFKA_4 else ''}"
         )
     lines += [
-        f"the controllers use {member.protocol(name)} (listener {name}), for which the new "
-        "brokers have no credentials: give them a PLAINTEXT listener"
-        for name in member.controllers
-        if member.protocol(name) != _PLAINTEXT
+        f"the controllers use {member.get_security_protocol(name)} (listener {name}), for which "
+        "the new brokers have no credentials: give them a PLAINTEXT listener"
+        for name in member.controller_listeners
+        if member.get_security_protocol(name) != _PLAINTEXT
     ]
     return lines
 
 
-def declared(members: Mapping[int, Member]) -> dict[str, Any]:
+def derive_join_settings(members: Mapping[int, ExistingBroker]) -> dict[str, Any]:
     """Return the settings with which new brokers join the existing cluster.
 
     They are ``kafka_joins`` and, where needed, ``controller_listener`` and a ``kafka_config`` with
@@ -206,26 +210,28 @@ def declared(members: Mapping[int, Member]) -> dict[str, Any]:
             name: min(item.listeners[name][1] for item in members.values()) for name in names
         },
     }
-    if first.value("process.roles"):
-        voters = first.value("controller.quorum.voters")
-        joins["controllers"] = voters or first.value("controller.quorum.bootstrap.servers")
-        if (name := first.controllers[0]) != CONTROLLER:
+    if first.get_setting("process.roles"):
+        voters = first.get_setting("controller.quorum.voters")
+        joins["controllers"] = voters or first.get_setting("controller.quorum.bootstrap.servers")
+        if (name := first.controller_listeners[0]) != CONTROLLER:
             joins["controllers_listener"] = name
     else:
-        joins["zookeeper"] = _ensemble(first.value("zookeeper.connect"))
-        joins["protocol"] = first.value("inter.broker.protocol.version").partition("-")[0]
-    if first.value("auto.create.topics.enable") == "true":
+        joins["zookeeper"] = _normalize_zookeeper_connect(first.get_setting("zookeeper.connect"))
+        joins["protocol"] = first.get_setting("inter.broker.protocol.version").partition("-")[0]
+    if first.get_setting("auto.create.topics.enable") == "true":
         joins["creates_topics"] = True
-    if (min_isr := int(first.value("min.insync.replicas") or 1)) > 1:
+    if (min_isr := int(first.get_setting("min.insync.replicas") or 1)) > 1:
         joins["min_insync_replicas"] = min_isr
-    config = _config([item.settings for item in members.values()], "zookeeper" in joins)
+    config = _find_shared_broker_config(
+        [item.settings for item in members.values()], "zookeeper" in joins
+    )
     settings = {"kafka_joins": joins} | ({"kafka_config": config} if config else {})
     # The new controllers need a listener name that differs from the old one.
     is_taken = "controllers" in joins and "controllers_listener" not in joins
-    return settings | ({"controller_listener": _BESIDE} if is_taken else {})
+    return settings | ({"controller_listener": _ALTERNATE_LISTENER} if is_taken else {})
 
 
-def _ensemble(connect: str) -> str:
+def _normalize_zookeeper_connect(connect: str) -> str:
     """Return a ``zookeeper.connect`` value with the default port 2181 added to servers that have
     none.
     """
@@ -234,9 +240,9 @@ def _ensemble(connect: str) -> str:
     return ",".join(with_ports) + (slash + folder).rstrip("/")
 
 
-def exposed(members: Mapping[int, Member]) -> list[str]:
+def find_old_broker_cves(members: Mapping[int, ExistingBroker]) -> list[str]:
     """Return warnings about vulnerabilities that the old brokers' Kafka release may have."""
-    if all(member.level >= FORGETS for member in members.values()):
+    if all(member.level >= UNREGISTER_MIN_LEVEL for member in members.values()):
         return []
     return [
         "old brokers with Kafka 3.2 or later (except 4.2.2, 4.3.2 and 4.4) may disclose files on "
@@ -244,13 +250,13 @@ def exposed(members: Mapping[int, Member]) -> list[str]:
     ]
 
 
-def classes(members: Mapping[int, Member]) -> list[str]:
+def find_plugin_warnings(members: Mapping[int, ExistingBroker]) -> list[str]:
     """Return a warning for each old broker setting that names a Java class, which new
     brokers lack.
     """
     warnings = {
         f"{name} = {item.value} in the old cluster: the new brokers "
-        + ("enforce no ACLs until run 5" if name == _RIGHTS else "do not use it")
+        + ("enforce no ACLs until run 5" if name == _AUTHORIZER else "do not use it")
         for member in members.values()
         for name, item in member.settings.items()
         if item.value and item.value != item.by_default and _CLASSES.fullmatch(name)
@@ -258,7 +264,7 @@ def classes(members: Mapping[int, Member]) -> list[str]:
     return sorted(warnings)
 
 
-def _config(settings: Sequence[Settings], zookeeper: bool) -> dict[str, str]:
+def _find_shared_broker_config(settings: Sequence[Settings], zookeeper: bool) -> dict[str, str]:
     """Return the non-default settings that all old brokers share and that
     ``kafka_config`` accepts.
     """
@@ -268,14 +274,14 @@ def _config(settings: Sequence[Settings], zookeeper: bool) -> dict[str, str]:
         value = setting.value
         if value is None or value == setting.by_default:
             continue
-        if name in _NOT_ALIKE or _CLASSES.fullmatch(name):
+        if name in _NOT_COPIED or _CLASSES.fullmatch(name):
             continue
         if any(other.get(name, setting).value != value for other in settings):
             continue
         try:
-            checked({name: value})
+            validate_kafka_config({name: value})
         except ValueError:  # managed by strongbox, or known only to the old release
             continue
-        if not kafka_configs.problem("broker", name, value, release=release):
+        if not kafka_configs.find_config_problem("broker", name, value, release=release):
             shared[name] = value
     return shared

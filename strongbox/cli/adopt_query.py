@@ -11,77 +11,77 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 
-from strongbox.cli.adopt_compatibility import Member
+from strongbox.cli.adopt_compatibility import ExistingBroker
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import few
-from strongbox.protocol.connection import ask_over
+from strongbox.operator_io.text import abbreviate
+from strongbox.protocol.connection import exchange_frame
 from strongbox.protocol.kafka_api import (
     BROKER,
     BY_DEFAULT,
-    FORGETS,
     METADATA,
     OF_TOPIC,
     TOPIC,
-    Ask,
-    FrameError,
-    Metadata,
-    Setting,
-    configs,
-    configs_of,
-    describe_cluster,
-    describe_configs,
-    describe_log_dirs,
-    folders,
-    metadata,
-    versions,
+    UNREGISTER_MIN_LEVEL,
+    ClusterMetadata,
+    ConfigEntry,
+    ProtocolError,
+    Transport,
+    describe_configs_request,
+    describe_log_dirs_request,
+    fetch_api_versions,
+    metadata_request,
+    parse_config_entries,
+    parse_configs_by_resource,
+    parse_log_dirs,
+    parse_metadata,
 )
-from strongbox.roles.access.host.reconcile import batches
+from strongbox.roles.access.host.reconcile import split_into_requests
 from strongbox.roles.access.plan import INTERNAL
-from strongbox.roles.access.settings import settings_of_topic
-from strongbox.roles.adoption.plan import hidden
+from strongbox.roles.access.settings import validate_topic_properties
+from strongbox.roles.adoption.plan import explain_hidden_topics
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.moves.admin_client import SAFETY, largest
+from strongbox.roles.moves.admin_client import DURABILITY_SETTINGS, largest_replica_sizes
 from strongbox.services import kafka_configs
-from strongbox.services.host.quorum_admin import open_
+from strongbox.services.host.quorum_admin import upgrade_kraft_version
 
 _PORT = 9092
-_LEAST = KafkaSettings.model_fields["min_insync_replicas"].default
+_MIN_INSYNC_REPLICAS = KafkaSettings.model_fields["min_insync_replicas"].default
 _OURS = "the new brokers' default applies"
 _UNITS = {"hours": 3_600_000, "minutes": 60_000}
-_PATIENCE_S = 20
-_AT_ONCE = 16
-_NOT_THIS_TOPIC, _NOT_THE_CLUSTER = 29, 31  # Kafka's error codes
-_MOVES = 45  # AlterPartitionReassignments, added in Kafka 2.4
+_TIMEOUT_S = 20
+_PARALLEL_BROKERS = 16
+_TOPIC_AUTH_FAILED, _CLUSTER_AUTH_FAILED = 29, 31  # Kafka's error codes
+_REASSIGNMENT_API = 45  # AlterPartitionReassignments, added in Kafka 2.4
 
 
-class NotAnswered(OperatorError):
+class BrokerQueryError(OperatorError):
     """A broker of the existing cluster is unreachable, or rejected a request."""
 
 
 @dataclass(frozen=True)
-class Found:
+class ExistingCluster:
     """The metadata, topic settings and brokers of a cluster that is to be taken over.
 
     :param settings: each topic's settings, including those inherited from the brokers.
     :param refused: the reason why its controllers would not accept new voters, if any.
     """
 
-    known: Metadata
-    settings: Mapping[str, Sequence[Setting]]
-    brokers: Mapping[int, Member]
+    known: ClusterMetadata
+    settings: Mapping[str, Sequence[ConfigEntry]]
+    brokers: Mapping[int, ExistingBroker]
     refused: str = ""
 
     @property
-    def hidden(self) -> str:
+    def hidden_topics_problem(self) -> str:
         """A message about topics that exist but whose settings the brokers do not reveal; empty if
         none.
         """
         on_disk = {topic for broker in self.brokers.values() for topic, _ in broker.sizes}
         listed = {item.topic for item in self.known.partitions}
-        return hidden(on_disk | listed, self.settings.keys() | (listed & INTERNAL))
+        return explain_hidden_topics(on_disk | listed, self.settings.keys() | (listed & INTERNAL))
 
     @property
-    def down(self) -> list[str]:
+    def down_broker_warnings(self) -> list[str]:
         """A warning for each broker that has replicas but is not running."""
         replica_holders = {id_ for item in self.known.partitions for id_ in item.replicas}
         return [
@@ -91,11 +91,11 @@ class Found:
         ]
 
     @property
-    def size(self) -> int:
+    def unreplicated_bytes(self) -> int:
         """The total size of all partitions in bytes, counting one replica of each."""
-        return sum(largest(broker.sizes for broker in self.brokers.values()).values())
+        return sum(largest_replica_sizes(broker.sizes for broker in self.brokers.values()).values())
 
-    def declaration(self) -> tuple[str, list[str]]:
+    def render_access_topics(self) -> tuple[str, list[str]]:
         """Return the topics as an ``access_topics`` setting in Python, and notes on settings that
         it omits.
         """
@@ -105,23 +105,26 @@ class Found:
         lines, omitted = [], dict[str, list[str]]()
         for topic, settings in sorted(self.settings.items()):
             declared: dict[str, object] = {"partitions": len(replicas[topic])}
-            if (factor := min(replicas[topic])) > _LEAST:
+            if (factor := min(replicas[topic])) > _MIN_INSYNC_REPLICAS:
                 declared["replicas"] = factor
             else:
                 omitted.setdefault(
                     f"replication factor {factor} in the old cluster; {_OURS}", []
                 ).append(topic)
-            for setting in filter(_is_made, settings):
+            for setting in filter(_is_explicit_setting, settings):
                 value = setting.value or ""
-                if problem := _problem(setting.name, value):
+                if problem := _find_setting_problem(setting.name, value):
                     omitted.setdefault(problem, []).append(topic)
                 else:
                     declared[setting.name] = int(value) if re.fullmatch(r"-?\d+", value) else value
             lines.append(f"    {json.dumps(topic)}: {json.dumps(declared)},\n")
-        notes = [f"{few(topics)}: {problem}" for problem, topics in omitted.items()]
-        return f"access_topics = {{\n{''.join(lines)}}}\n", notes + self._differing()
+        notes = [f"{abbreviate(topics)}: {problem}" for problem, topics in omitted.items()]
+        return (
+            f"access_topics = {{\n{''.join(lines)}}}\n",
+            notes + self._find_conflicting_defaults(),
+        )
 
-    def _differing(self) -> list[str]:
+    def _find_conflicting_defaults(self) -> list[str]:
         """Return a note for each setting that topics inherit from the brokers, but on which brokers
         disagree.
         """
@@ -140,30 +143,32 @@ class Found:
         return lines
 
 
-def _is_made(setting: Setting) -> bool:
+def _is_explicit_setting(setting: ConfigEntry) -> bool:
     """Return whether a topic's setting was configured, and is not merely Kafka's default.
 
     Safety settings count only if they are set on the topic itself, not on its brokers.
     """
     if setting.value is None or setting.source == BY_DEFAULT:
         return False
-    return setting.source == OF_TOPIC or setting.name not in SAFETY
+    return setting.source == OF_TOPIC or setting.name not in DURABILITY_SETTINGS
 
 
-def _problem(name: str, value: str) -> str:
+def _find_setting_problem(name: str, value: str) -> str:
     """Return the reason why a topic setting cannot go into ``access_topics``, or an empty
     string.
     """
-    if name in SAFETY:
+    if name in DURABILITY_SETTINGS:
         return f"{name} = {value} in the old cluster; {_OURS}"
     try:
-        settings_of_topic({name: value})
+        validate_topic_properties({name: value})
     except ValueError as error:
         return str(error)
-    return kafka_configs.problem("topic", name, value, release=kafka_configs.RELEASES[-1])
+    return kafka_configs.find_config_problem(
+        "topic", name, value, release=kafka_configs.RELEASES[-1]
+    )
 
 
-def _as_topics_have_it(name: str, value: str | None) -> str | None:
+def _convert_to_milliseconds(name: str, value: str | None) -> str | None:
     """Convert a broker setting in hours or minutes to the milliseconds of the matching topic
     setting.
     """
@@ -171,7 +176,7 @@ def _as_topics_have_it(name: str, value: str | None) -> str | None:
     return str(int(value) * unit) if unit and value and int(value) >= 0 else value
 
 
-def look(servers: str) -> Found:
+def inspect_existing_cluster(servers: str) -> ExistingCluster:
     """Read the metadata, topic settings and broker settings of an existing cluster.
 
     :param servers: bootstrap servers, such as ``kafka1:9092,kafka2:9092``.
@@ -180,24 +185,26 @@ def look(servers: str) -> Found:
     problems = []
     for server in servers.split(","):
         try:
-            with _asking(server) as ask:
-                _level(ask)
-                cluster_metadata = metadata(ask(describe_cluster()))
+            with _connect_to_broker(server) as ask:
+                _fetch_metadata_level(ask)
+                cluster_metadata = parse_metadata(ask(metadata_request()))
                 topics = sorted({item.topic for item in cluster_metadata.partitions} - INTERNAL)
-                settings = dict(_settings(ask, topics))
-                refused = _refused(ask)
+                settings = dict(_fetch_topic_settings(ask, topics))
+                refused = _find_new_voter_problem(ask)
             break
-        except NotAnswered as error:
+        except BrokerQueryError as error:
             problems.append(str(error))
     else:
-        raise NotAnswered("\n".join(problems))
-    with ThreadPoolExecutor(_AT_ONCE) as pool:
+        raise BrokerQueryError("\n".join(problems))
+    with ThreadPoolExecutor(_PARALLEL_BROKERS) as pool:
         # Kafka reports IPv6 addresses without brackets.
         addresses = [
             re.sub(r"^(.*:.*):", r"[\1]:", server) for server in cluster_metadata.brokers.values()
         ]
-        brokers = pool.map(partial(_broker, [*settings][:1]), cluster_metadata.brokers, addresses)
-        return Found(
+        brokers = pool.map(
+            partial(_inspect_broker, [*settings][:1]), cluster_metadata.brokers, addresses
+        )
+        return ExistingCluster(
             cluster_metadata,
             settings,
             dict(zip(cluster_metadata.brokers, brokers, strict=True)),
@@ -205,79 +212,87 @@ def look(servers: str) -> Found:
         )
 
 
-def _settings(ask: Ask, topics: Sequence[str]) -> Iterator[tuple[str, list[Setting]]]:
-    for batch in batches(topics):
-        for topic, settings in configs_of(ask(describe_configs(TOPIC, *batch))).items():
-            if not isinstance(settings, FrameError):
+def _fetch_topic_settings(
+    ask: Transport, topics: Sequence[str]
+) -> Iterator[tuple[str, list[ConfigEntry]]]:
+    for batch in split_into_requests(topics):
+        for topic, settings in parse_configs_by_resource(
+            ask(describe_configs_request(TOPIC, *batch))
+        ).items():
+            if not isinstance(settings, ProtocolError):
                 yield topic, settings
-            elif settings.code != _NOT_THIS_TOPIC:  # unauthorized topics are reported as hidden
+            elif settings.code != _TOPIC_AUTH_FAILED:  # unauthorized topics are reported as hidden
                 raise settings
 
 
-def _broker(any_topic: Sequence[str], id_: int, server: str) -> Member:
-    with _asking(server) as ask:
-        log_dirs = folders(ask(describe_log_dirs(old=True)), old=True)
+def _inspect_broker(any_topic: Sequence[str], id_: int, server: str) -> ExistingBroker:
+    with _connect_to_broker(server) as ask:
+        log_dirs = parse_log_dirs(ask(describe_log_dirs_request(old=True)), old=True)
         sizes = {name: size for folder in log_dirs for name, size in folder.partitions.items()}
         defaults = {
-            item.name: _as_topics_have_it(*item.of_broker)
+            item.name: _convert_to_milliseconds(*item.of_broker)
             for topic in any_topic
-            for item in configs(ask(describe_configs(TOPIC, topic, synonyms=True)))
+            for item in parse_config_entries(
+                ask(describe_configs_request(TOPIC, topic, synonyms=True))
+            )
             if item.of_broker
         }
-        settings = configs(ask(describe_configs(BROKER, str(id_), synonyms=True)))
+        settings = parse_config_entries(
+            ask(describe_configs_request(BROKER, str(id_), synonyms=True))
+        )
         by_name = {item.name: item for item in settings}
-        return Member(server, by_name, _level(ask), sizes, defaults)
+        return ExistingBroker(server, by_name, _fetch_metadata_level(ask), sizes, defaults)
 
 
-def _level(ask: Ask) -> int:
+def _fetch_metadata_level(ask: Transport) -> int:
     """Return the highest ``metadata.version`` level that a broker supports; 0 with ZooKeeper.
 
     :raises FrameError: if the broker is older than Kafka 2.4.
     """
-    api_versions = versions(ask)
-    if _MOVES not in api_versions.apis:
-        raise FrameError(
+    api_versions = fetch_api_versions(ask)
+    if _REASSIGNMENT_API not in api_versions.apis:
+        raise ProtocolError(
             "this broker is older than Kafka 2.4, which added the partition reassignment API: "
             "upgrade it first"
         )
     return api_versions.newest.get(METADATA, 0)
 
 
-def _refused(ask: Ask) -> str:
+def _find_new_voter_problem(ask: Transport) -> str:
     """Return the reason why the old controllers would reject new voters, or an empty string.
 
     Controllers older than Kafka 4.4 are not tested.
     """
-    if _level(ask) >= FORGETS:
+    if _fetch_metadata_level(ask) >= UNREGISTER_MIN_LEVEL:
         try:
-            open_(ask, only_tries=True)
-        except FrameError as error:
-            if error.code == _NOT_THE_CLUSTER:
+            upgrade_kraft_version(ask, only_tries=True)
+        except ProtocolError as error:
+            if error.code == _CLUSTER_AUTH_FAILED:
                 raise
             return f"the old controllers would not accept new voters: {error}"
     return ""
 
 
 @contextmanager
-def _asking(server: str) -> Iterator[Ask]:
+def _connect_to_broker(server: str) -> Iterator[Transport]:
     """Open a plaintext connection to `server`, and yield a function that sends requests over it.
 
     :raises NotAnswered: for connection and protocol errors, also those inside the ``with`` block.
     """
     match = re.fullmatch(r"(?:\w+://)?(\[[^]]+\]|[^:/\s]+)(?::(\d{1,5}))?", server.strip())
     if not match:
-        raise NotAnswered(f"{server[:80]!r} is not HOST:PORT, such as kafka1:{_PORT}")
+        raise BrokerQueryError(f"{server[:80]!r} is not HOST:PORT, such as kafka1:{_PORT}")
     address = match[1].strip("[]"), int(match[2] or _PORT)
     try:
-        with socket.create_connection(address, _PATIENCE_S) as connection:
-            yield partial(ask_over, connection)
-    except FrameError as error:
+        with socket.create_connection(address, _TIMEOUT_S) as connection:
+            yield partial(exchange_frame, connection)
+    except ProtocolError as error:
         acl_hint = ": allow User:ANONYMOUS to Describe, DescribeConfigs and Alter the cluster"
-        remedy = acl_hint if error.code == _NOT_THE_CLUSTER else ""
-        raise NotAnswered(f"{server.strip()}: {error}{remedy}") from None
+        remedy = acl_hint if error.code == _CLUSTER_AUTH_FAILED else ""
+        raise BrokerQueryError(f"{server.strip()}: {error}{remedy}") from None
     except (OSError, OverflowError, UnicodeError) as error:
         reason = getattr(error, "strerror", None) or error
-        raise NotAnswered(
+        raise BrokerQueryError(
             f"{server.strip()}: {reason}: give a listener without TLS or authentication, and run "
             "this on a machine that reaches every broker at its advertised address"
         ) from None

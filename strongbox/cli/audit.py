@@ -15,30 +15,39 @@ import click
 from rich.console import Console
 
 from strongbox.cli.common import (
-    COULD_NOT_TELL,
-    DRIFTED,
-    IN_STEP,
-    Commands,
-    OneLine,
+    EXIT_FINDINGS,
+    EXIT_OK,
+    EXIT_UNKNOWN,
+    CliError,
+    CliGroup,
+    build_table,
     optional_inventory,
-    table,
 )
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 from strongbox.roles.audit import event_format
-from strongbox.roles.audit.checkpoints import by_log, format_checkpoint, parse_checkpoints
+from strongbox.roles.audit.checkpoints import (
+    checkpoints_by_log,
+    format_checkpoint,
+    parse_checkpoints,
+)
 from strongbox.roles.audit.exports import ORIGINAL_FIELDS, read_exports
-from strongbox.roles.audit.host.chain import BEGINS_AFTER, Checked, Checkpoints, check_export
-from strongbox.roles.audit.host.search import Wanted, select
-from strongbox.roles.evidence.report import visible
+from strongbox.roles.audit.host.chain import (
+    BEGINS_AFTER,
+    ChainReport,
+    Checkpoints,
+    verify_export_chains,
+)
+from strongbox.roles.audit.host.search import EventFilter, filter_events
+from strongbox.roles.evidence.report import escape_unprintable
 
 T = TypeVar("T")
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 _UNITS = {"m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
-_HEADS = ("time (UTC)", "who", "what", "client", "server")
+_COLUMNS = ("time (UTC)", "who", "what", "client", "server")
 
 
-class _Moment(click.ParamType[int]):
+class _TimestampParam(click.ParamType[int]):
     """A click parameter type that converts a date, a time or an age (``12h``) to epoch
     milliseconds.
     """
@@ -63,16 +72,18 @@ class _Moment(click.ParamType[int]):
         return int(at.timestamp() * 1000)
 
 
-@click.group(cls=Commands, invoke_without_command=True)
+@click.group(cls=CliGroup, invoke_without_command=True)
 @optional_inventory
 @click.option("--who", default="", help="Only this application, user or operator; * is a wildcard.")
 @click.option("--what", default="",
               help="Only this topic, consumer group or request, such as orders, 'pay*' or "
               "DeleteTopics.")  # fmt: skip
-@click.option("--since", type=_Moment(),
+@click.option("--since", type=_TimestampParam(),
               help="Start of the period: a UTC time such as 2026-03-01 or 2026-03-01T14:30, or an "
               "age such as 12h or 4w. Default: 1d on hosts; a file is searched whole.")  # fmt: skip
-@click.option("--until", type=_Moment(), help="End of the period, in the same form. Default: now.")
+@click.option(
+    "--until", type=_TimestampParam(), help="End of the period, in the same form. Default: now."
+)
 @click.option("--changes", is_flag=True,
               help="Only changes, such as those of topics, ACLs and configuration.")  # fmt: skip
 @click.option("--refused", is_flag=True, help="Only requests and logins that were denied.")
@@ -104,62 +115,69 @@ def audit(
     if context.invoked_subcommand:
         return
     is_last_day = since is None and not files
-    start = _Moment().convert("1d", None, None) if is_last_day else since or 0
+    start = _TimestampParam().convert("1d", None, None) if is_last_day else since or 0
     if until is not None and until < start:
         raise click.UsageError(
             "--until is before --since, which is 1d by default on hosts: give an earlier --since, "
             "or a later --until"
         )
-    event_filter = Wanted(who, what, start, until or Wanted.until, refused, changes)
-    results, all_answered = _told(
+    event_filter = EventFilter(who, what, start, until or EventFilter.until, refused, changes)
+    results, all_answered = _query_files_or_hosts(
         files, inventory,
-        lambda: select(read_exports(files), asdict(event_filter), most),
+        lambda: filter_events(read_exports(files), asdict(event_filter), most),
         lambda asked, inventory: asked.found(inventory, event_filter, most),
     )  # fmt: skip
     events = [line for result in results.values() for line in result.lines]
     if as_json:
         # Pipes and files get the exact text, which the hashes cover.
-        printable = map(_escaped, events) if sys.stdout.isatty() else events
+        printable = map(_escape_unprintable, events) if sys.stdout.isatty() else events
         click.echo("".join(f"{line}\n" for line in printable), nl=False, color=True)
     elif events:
         # Without a terminal, use a width that fits every row.
         width = None if sys.stdout.isatty() else 200
         # Clients choose topic names and client IDs.
         console = Console(highlight=False, markup=False, emoji=False, width=width)
-        console.print(table(_HEADS, ([*map(visible, row)] for row in event_format.rows(events))))
+        console.print(
+            build_table(
+                _COLUMNS,
+                ([*map(escape_unprintable, row)] for row in event_format.format_event_rows(events)),
+            )
+        )
     if not events:
         period = " in the last day: use --since to search further back" if is_last_day else ""
-        _warn(f"no matching audit events{period}")
+        _print_warning(f"no matching audit events{period}")
     for name, result in results.items():
         if result.left_out:
-            _warn(f"{name}: {result.left_out:,} older events omitted: raise --most")
+            _print_warning(f"{name}: {result.left_out:,} older events omitted: raise --most")
         if result.strange:
-            _warn(f"{name}: {result.strange:,} lines are not audit events, and were not searched")
+            _print_warning(
+                f"{name}: {result.strange:,} lines are not audit events, and were not searched"
+            )
         for folder in result.empty:
-            _warn(_no_events(name, folder))
+            _print_warning(_format_no_events_warning(name, folder))
         for loss in (*result.losses, *result.deleted):
-            _warn(f"the result may be incomplete: {event_format.describe_loss(loss)}")
+            _print_warning(f"the result may be incomplete: {event_format.describe_loss(loss)}")
     is_partial = not all_answered or any(result.empty for result in results.values())
     if is_partial or (not events and any(result.strange for result in results.values())):
-        sys.exit(COULD_NOT_TELL)
+        sys.exit(EXIT_UNKNOWN)
 
 
-def _no_events(host: str, folder: str) -> str:
+def _format_no_events_warning(host: str, folder: str) -> str:
     return (
         f"{host}: {folder} has no audit events: check that the host's volumes are open, and that "
         "deploys/site.py has run"
     )
 
 
-def _escaped(line: str) -> str:
+def _escape_unprintable(line: str) -> str:
     """Return a line of JSON with its unprintable characters escaped. The JSON value stays
     the same.
     """
     return "".join(it if it.isprintable() else json.dumps(it)[1:-1] for it in line)
 
 
-def _warn(line: str) -> None:
-    click.echo(visible(line), err=True)
+def _print_warning(line: str) -> None:
+    click.echo(escape_unprintable(line), err=True)
 
 
 @audit.command(name="check")
@@ -200,66 +218,72 @@ def check_(
     if not against and save and save.is_file() and save.stat().st_size:
         against = save
     checkpoints = _read_checkpoints(against) if against else {}
-    results, all_answered = _told(
+    results, all_answered = _query_files_or_hosts(
         files, inventory or context.parent.params["inventory"],
-        lambda: check_export(read_exports(files), checkpoints),
+        lambda: verify_export_chains(read_exports(files), checkpoints),
         lambda asked, inventory: asked.checked(inventory, checkpoints),
     )  # fmt: skip
     servers = [server for result in results.values() for server in result.servers]
     if not servers:
-        raise OneLine(
+        raise CliError(
             "no audit events found: check that the files are exports of the audit log, or that the "
             "hosts write one (see `strongbox help audit`)"
         )
-    unknown = _unchecked(results, checkpoints)
-    lines = [line for server in servers for line in event_format.checked(server)]
+    unknown = _describe_unchecked_logs(results, checkpoints)
+    lines = [line for server in servers for line in event_format.format_chain_summary(server)]
     foreign_line_warnings = [
         f"{name}: {result.strange:,} lines are not audit events, and were not checked"
         for name, result in results.items()
         if result.strange
     ]
     for line in (*lines, *foreign_line_warnings, *unknown):
-        click.echo(visible(line))
+        click.echo(escape_unprintable(line))
     if foreign_line_warnings or any(
         not (chain.is_intact or chain.is_reformatted) for chain in servers
     ):
-        sys.exit(DRIFTED)
+        sys.exit(EXIT_FINDINGS)
     if unknown or not all_answered:
-        sys.exit(COULD_NOT_TELL)
+        sys.exit(EXIT_UNKNOWN)
     if not against and not save:
-        _warn("the newest events could be changed or removed unnoticed: see --save and --against")
+        _print_warning(
+            "the newest events could be changed or removed unnoticed: see --save and --against"
+        )
     if save:
         try:
             with save.open("a") as file:
                 file.writelines(f"{format_checkpoint(server)}\n" for server in servers)
         except OSError as error:
-            raise OneLine(
+            raise CliError(
                 f"--save: {save}: {error.strerror}; the checkpoints were not saved: choose a "
                 "writable file"
             ) from None
-        _warn(f"checkpoints saved in {save}: compare the log with them later, with --against")
-    sys.exit(IN_STEP)
+        _print_warning(
+            f"checkpoints saved in {save}: compare the log with them later, with --against"
+        )
+    sys.exit(EXIT_OK)
 
 
 def _read_checkpoints(path: Path) -> Checkpoints:
     try:
-        checkpoints = by_log(parse_checkpoints(decode(path.read_bytes())))
+        checkpoints = checkpoints_by_log(parse_checkpoints(decode_text(path.read_bytes())))
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "it is damaged, or not a checkpoint file"
-        raise OneLine(
+        raise CliError(
             f"the checkpoints in {path} cannot be read: {reason}; give --against a file that "
             "`strongbox audit check --save` wrote"
         ) from None
     if not checkpoints:
-        raise OneLine(f"--against: {path} has no checkpoints: create it with --save")
+        raise CliError(f"--against: {path} has no checkpoints: create it with --save")
     return checkpoints
 
 
-def _unchecked(found: Mapping[str, Checked], checkpoints: Checkpoints) -> list[str]:
+def _describe_unchecked_logs(
+    found: Mapping[str, ChainReport], checkpoints: Checkpoints
+) -> list[str]:
     """Return a line for each host, chain or checkpoint that could not be checked."""
     lines, missing = list[str](), set(checkpoints)
     for name, result in found.items():
-        lines += (_no_events(name, folder) for folder in result.empty)
+        lines += (_format_no_events_warning(name, folder) for folder in result.empty)
         if not result.servers and not result.empty:
             lines.append(f"{name}: no audit events found: see `strongbox help audit`")
         if any(server.is_reformatted and not server.is_intact for server in result.servers):
@@ -284,7 +308,7 @@ def _unchecked(found: Mapping[str, Checked], checkpoints: Checkpoints) -> list[s
     ]
 
 
-def _told(
+def _query_files_or_hosts(
     files: Sequence[Path],
     inventory: str | None,
     read: Callable[[], T],
@@ -312,7 +336,7 @@ def _told(
         else:
             results[name] = result
     if errors and not results:
-        raise OneLine("\n".join(errors))
+        raise CliError("\n".join(errors))
     for line in errors:
         click.echo(line, err=True)
     return results, not errors

@@ -10,45 +10,63 @@ from typing import Any, TypeVar
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.engine.fact_cache import question
-from strongbox.roles.audit.host.chain import Checked, Checkpoints
-from strongbox.roles.audit.host.search import Found, Wanted, check_folders, search
-from strongbox.runtime.adhoc_queries import Unanswered, opened
-from strongbox.wiring.audit import folders, idle
+from strongbox.engine.fact_cache import make_probe
+from strongbox.roles.audit.host.chain import ChainReport, Checkpoints
+from strongbox.roles.audit.host.search import (
+    AuditSearchResult,
+    EventFilter,
+    search_audit_logs,
+    verify_log_folders,
+)
+from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory
+from strongbox.wiring.audit import audit_dirs_by_host, idle_controller_names
 
-T = TypeVar("T", Found, Checked)
+T = TypeVar("T", AuditSearchResult, ChainReport)
 
 
-def found(inventory: str, wanted: Wanted, most: int) -> Mapping[str, Found | Unanswered]:
+def search_host_logs(
+    inventory: str, wanted: EventFilter, most: int
+) -> Mapping[str, AuditSearchResult | NoResponseError]:
     """Return the newest `most` audit events that match `wanted` on each host, by host name."""
-    return _ask(inventory, search, asdict(wanted), most, blank=Found([], 0))
+    return _probe_audit_folders(
+        inventory, search_audit_logs, asdict(wanted), most, blank=AuditSearchResult([], 0)
+    )
 
 
-def checked(inventory: str, checkpoints: Checkpoints) -> Mapping[str, Checked | Unanswered]:
+def check_host_chains(
+    inventory: str, checkpoints: Checkpoints
+) -> Mapping[str, ChainReport | NoResponseError]:
     """Verify the audit log's hash chains on each host, and return the results by host name."""
-    return _ask(inventory, check_folders, checkpoints, blank=Checked([], 0))
+    return _probe_audit_folders(
+        inventory, verify_log_folders, checkpoints, blank=ChainReport([], 0)
+    )
 
 
-def _ask(
+def _probe_audit_folders(
     inventory: str, function: Callable[..., T], *arguments: Any, blank: T
-) -> Mapping[str, T | Unanswered]:
+) -> Mapping[str, T | NoResponseError]:
     """Run the probe `function` on each host's audit folders, and return its result or error by
     host.
 
     Idle controllers that have no audit events are left out.
     """
-    with opened(inventory) as hosts:
-        audit_folders = folders(hosts.cluster)
+    with open_inventory(inventory) as hosts:
+        audit_folders = audit_dirs_by_host(hosts.cluster)
 
         def probe_host(host: Any) -> T:
-            answer = question(function, audit_folders[host.name], *arguments, blank=blank).of(host)
+            answer = make_probe(function, audit_folders[host.name], *arguments, blank=blank).run_on(
+                host
+            )
             if answer is None:
-                raise Unanswered(
+                raise NoResponseError(
                     "the host did not respond: check that SSH and sudo work there, then run again"
                 )
             return answer
 
-        answers, idle_hosts = hosts.ask_all(audit_folders, probe_host), idle(hosts.cluster)
+        answers, idle_hosts = (
+            hosts.query_all(audit_folders, probe_host),
+            idle_controller_names(hosts.cluster),
+        )
         return {
             name: result
             for name, result in answers.items()

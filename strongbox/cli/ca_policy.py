@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
-from strongbox.cli.common import OneLine, declared, inventory_option
-from strongbox.roles.tls.key_services.settings import connect
+from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.roles.tls.key_services.settings import get_key_service_client
 
 
 @click.command(name="policy")
@@ -20,13 +20,13 @@ def ca_policy(inventory: str) -> None:
     Example:
       strongbox ca policy -i inventories/prod.py
     """
-    cluster = declared(inventory)
-    if not (service := cluster.shared.tls.ca_key_service):
-        raise OneLine(
+    cluster = load_cluster_for_cli(inventory)
+    if not (service := cluster.any_host.tls.ca_key_service):
+        raise CliError(
             "the CA keys are files, which need no policy: to keep them in an HSM, Vault or AWS "
             "KMS, set tls_ca_key_service (strongbox help ca-keys)"
         )
-    click.echo(connect(service).policy(cluster.name))
+    click.echo(get_key_service_client(service).policy(cluster.name))
     if service.aws_kms:  # JSON has no comments
         click.echo(
             "Create each of these with `aws iam create-policy --policy-name NAME --policy-document "

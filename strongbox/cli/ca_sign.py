@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import click
 
-from strongbox.cli.common import OneLine, declared, inventory_option
-from strongbox.roles.clients.client_bundle import Issuer
+from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.tls.pki import manifest
-from strongbox.roles.tls.pki.manifest import Manifest, ManifestError
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.manifest import CaManifest, ManifestError
+from strongbox.roles.tls.pki.profiles import CaName
 
 
 @click.command(name="sign")
@@ -26,11 +26,12 @@ def ca_sign(inventory: str, yes: bool) -> None:
     Example:
       strongbox ca sign -i inventories/prod.py
     """
-    cluster = declared(inventory)
-    issuer = Issuer.of(cluster.shared.tls, cluster.name)
-    manifests = [_read(issuer, name) for name in issuer.authorities.generations]
+    cluster = load_cluster_for_cli(inventory)
+    issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
+    manifests = [_read_manifest(issuer, name) for name in issuer.authorities.generations]
     listed = [
-        (ca_manifest, ca_manifest.contents | ca_manifest.outputs()) for ca_manifest in manifests
+        (ca_manifest, ca_manifest.required_entries | ca_manifest.load_output_entries())
+        for ca_manifest in manifests
     ]
     outdated = [
         (ca_manifest, new)
@@ -43,33 +44,35 @@ def ca_sign(inventory: str, yes: bool) -> None:
     for ca_manifest, entries in outdated:
         added = [
             it
-            for it in ca_manifest.trusted
-            if ca_manifest.unsigned(manifest.generation_entries(it))
+            for it in ca_manifest.trusted_generations
+            if ca_manifest.describe_unsigned(manifest.make_generation_entries(it))
         ]
-        for generation in (*ca_manifest.signers, *added):
-            ca_manifest.prove_key(generation, issuer.keyring)
+        for generation in (*ca_manifest.signing_generations, *added):
+            ca_manifest.authenticate_generation(generation, issuer.keyring)
         click.echo(f"{ca_manifest.path}:")
-        for text in ca_manifest.unsigned(entries):
+        for text in ca_manifest.describe_unsigned(entries):
             click.echo(f"  + {text}")
         for entry in sorted(
             ca_manifest.signed.entries - entries.keys() if ca_manifest.signed else ()
         ):
             click.echo(f"  - {entry}")
     if not (yes or click.confirm("Sign these changes?")):
-        raise OneLine(
+        raise CliError(
             "nothing was signed, as the changes were not confirmed: run again and answer y"
         )
     for ca_manifest, entries in outdated:
-        ca_manifest.write(entries, map(issuer.keyring.key, ca_manifest.signers))
+        ca_manifest.sign_and_write(
+            entries, map(issuer.keyring.get_private_key, ca_manifest.signing_generations)
+        )
     click.echo(f"signed: commit {issuer.authorities.folder}")
 
 
-def _read(issuer: Issuer, name: AuthorityName) -> Manifest:
+def _read_manifest(issuer: ClientCertIssuer, name: CaName) -> CaManifest:
     """Return a CA's manifest. An invalid one is treated as unsigned, so that all entries are
     listed.
     """
-    manifest.refuse_reversed_rotation(issuer.authorities, name)
+    manifest.reject_impossible_generations(issuer.authorities, name)
     try:
-        return manifest.read(issuer.authorities, name, issuer.now)
+        return manifest.read_ca_manifest(issuer.authorities, name, issuer.now)
     except ManifestError:
-        return Manifest(issuer.authorities, name, issuer.now, None)
+        return CaManifest(issuer.authorities, name, issuer.now, None)

@@ -10,20 +10,20 @@ import click
 from rich.console import Console
 
 from strongbox.cli.common import (
-    COULD_NOT_TELL,
-    DRIFTED,
-    IN_STEP,
-    InventoryFirst,
-    OneLine,
+    EXIT_FINDINGS,
+    EXIT_OK,
+    EXIT_UNKNOWN,
+    CliError,
+    InventoryFirstCommand,
+    fill_in_inventory,
     inventory_argument,
     inventory_option,
-    told,
 )
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.access.revocations import FILE
 
 
-@click.command(cls=InventoryFirst)
+@click.command(cls=InventoryFirstCommand)
 @inventory_argument
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @click.option("--prometheus", metavar="FILE", default=None,
@@ -56,28 +56,36 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
     from strongbox.cli import certs_query, certs_report
 
     try:
-        overview = certs_query.look(inventory, datetime.datetime.now(datetime.UTC))
+        overview = certs_query.collect_certificates(inventory, datetime.datetime.now(datetime.UTC))
     except OperatorError as error:
-        raise OneLine(f"could not check certificates: {error}") from None
+        raise CliError(f"could not check certificates: {error}") from None
     if prometheus:
         try:
-            certs_report.write(prometheus, certs_report.metrics(overview))
+            certs_report.write_metrics_file(
+                prometheus, certs_report.format_certificate_metrics(overview)
+            )
         except OSError as error:
-            raise OneLine(
+            raise CliError(
                 f"{prometheus}: {error.strerror}: give --prometheus a file in a writable directory"
             ) from None
-    code = DRIFTED if overview.problems else COULD_NOT_TELL if overview.unknown else IN_STEP
+    code = (
+        EXIT_FINDINGS
+        if overview.entries_with_problems
+        else EXIT_UNKNOWN
+        if overview.unknown
+        else EXIT_OK
+    )
     if as_json:
-        click.echo(told(certs_report.as_json(overview)))
-    elif code != IN_STEP or not quiet:
+        click.echo(fill_in_inventory(certs_report.format_overview_json(overview)))
+    elif code != EXIT_OK or not quiet:
         # No markup: the name of an external CA can contain any character.
         console = Console(
             highlight=False, markup=False, emoji=False, soft_wrap=True,
             width=None if sys.stdout.isatty() else 160,  # for example in cron mail
         )  # fmt: skip
-        console.print(certs_report.table(overview))
-        for remedy in certs_report.remedies(overview):
-            console.print(f"to do: {told(remedy)}")
+        console.print(certs_report.build_certificate_table(overview))
+        for remedy in certs_report.list_remedies(overview):
+            console.print(f"to do: {fill_in_inventory(remedy)}")
     for host, reason in overview.unknown.items():
         click.echo(f"strongbox: could not check certificates: {host}: {reason}", err=True)
     sys.exit(code)
@@ -122,7 +130,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
     try:
         done = revoke.revoke(inventory, name, operator, dry)
     except OSError as error:
-        raise OneLine(
+        raise CliError(
             f"the revocation of {name} did not finish, so it may still have access: {error}; "
             "run the same command again, and if the error names a file, check its permissions first"
         ) from None
@@ -140,4 +148,4 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
         click.echo(f"commit the revocation list, {FILE} in the cluster's CA folder")
     click.echo("next, to give its owner new credentials:")
     for line in revoke.advice(done):
-        click.echo(f"  {told(line)}")
+        click.echo(f"  {fill_in_inventory(line)}")

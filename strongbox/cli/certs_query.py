@@ -13,81 +13,87 @@ import pyinfra_cli  # noqa: F401
 
 from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.expiry_report import Entry, Overview
+from strongbox.roles.tls.expiry_report import CertificateReport, CertificateStatus
 from strongbox.roles.tls.facts import (
-    HostStores,
-    Served,
-    read_stores,
-    served_question,
-    stores_question,
+    ObservedHostStores,
+    PortHandshake,
+    make_handshake_probe,
+    make_stores_probe,
+    parse_stores_report,
 )
 from strongbox.roles.tls.pki import authority, external_ca, issued_certificates
-from strongbox.roles.tls.pki.authority import Authorities
-from strongbox.roles.tls.store_state import spread, strangers
-from strongbox.runtime.adhoc_queries import Unanswered, opened
-from strongbox.wiring import fleet
+from strongbox.roles.tls.pki.authority import ClusterCas
+from strongbox.roles.tls.store_state import find_ca_mismatches, jitter_renew_fraction
+from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory
+from strongbox.wiring import build_rotation_hosts
 
 #: A host's stores, and the certificates that its ports present. None if they could not be read.
-_Seen = tuple[HostStores | None, dict[int, Served] | None]
+_ObservedCertificates = tuple[ObservedHostStores | None, dict[int, PortHandshake] | None]
 
 
-def look(inventory: str, now: datetime.datetime) -> Overview:
+def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateReport:
     """Return an overview of the CAs, the issued client certificates, and all hosts' stores and
     ports.
     """
-    with opened(inventory) as hosts:
-        all_hosts = fleet(hosts.cluster)
+    with open_inventory(inventory) as hosts:
+        all_hosts = build_rotation_hosts(hosts.cluster)
         desired = {**all_hosts.hosts, **all_hosts.absent}
-        settings = hosts.cluster.shared.tls
-        authorities = authority.load(settings.authority_dir, hosts.cluster.name)
-        issued = issued_certificates.load(authorities.folder)
+        settings = hosts.cluster.any_host.tls
+        authorities = authority.load_cluster_cas(settings.authority_dir, hosts.cluster.name)
+        issued = issued_certificates.load_identity_records(authorities.folder)
         stores = [store for item in desired.values() for store in item.stores.values()]
         files = sorted({store.issuers for store in stores if store.issuers})
-        external_issuers = {file: external_ca.issuers(file) for file in files}
-        answers = hosts.ask_all(hosts.cluster.nodes, lambda host: _read(host, desired[host.name]))
+        external_issuers = {file: external_ca.read_external_client_cas(file) for file in files}
+        answers = hosts.query_all(
+            hosts.cluster.nodes, lambda host: _read_host_certificates(host, desired[host.name])
+        )
     entries = [
-        *expiry_report.of_authorities(authorities, settings, now),
+        *expiry_report.report_ca_certificates(authorities, settings, now),
         *(
             entry
             for file, issuers in external_issuers.items()
-            for entry in expiry_report.of_issuers(file, issuers, settings, now)
+            for entry in expiry_report.report_external_client_cas(file, issuers, settings, now)
         ),
-        *expiry_report.of_identities(issued, authorities, settings.renew_fraction, now),
+        *expiry_report.report_client_certificates(
+            issued, authorities, settings.renew_fraction, now
+        ),
     ]
     unknown: dict[str, str] = {}
     for name, answer in answers.items():
-        if isinstance(answer, Unanswered):
+        if isinstance(answer, NoResponseError):
             unknown[name] = str(answer).removeprefix(f"{name}: ")
             continue
-        host_entries, problem = _of_host(name, desired[name], answer, authorities, now)
+        host_entries, problem = _build_host_entries(name, desired[name], answer, authorities, now)
         entries += host_entries
         if problem:
             unknown[name] = problem
-    return Overview(hosts.cluster.name, now, tuple(entries), unknown)
+    return CertificateReport(hosts.cluster.name, now, tuple(entries), unknown)
 
 
-def _read(host: Any, certificates: HostCertificates) -> _Seen:
-    raw_stores = stores_question(certificates).of(host, _ignore_errors=True)
-    disk = read_stores(raw_stores) if raw_stores else None
-    return disk, served_question(certificates).of(host, _ignore_errors=True)
+def _read_host_certificates(host: Any, certificates: HostCertificates) -> _ObservedCertificates:
+    raw_stores = make_stores_probe(certificates).run_on(host, _ignore_errors=True)
+    disk = parse_stores_report(raw_stores) if raw_stores else None
+    return disk, make_handshake_probe(certificates).run_on(host, _ignore_errors=True)
 
 
-def _of_host(
+def _build_host_entries(
     name: str,
     certificates: HostCertificates,
-    answer: _Seen,
-    authorities: Authorities,
+    answer: _ObservedCertificates,
+    authorities: ClusterCas,
     now: datetime.datetime,
-) -> tuple[list[Entry], str]:
+) -> tuple[list[CertificateStatus], str]:
     """Return a host's overview entries, and a message about anything that could not be read."""
     disk, ports = answer
     if disk is None or ports is None:
         return [], "its certificates could not be read, see above"
     observed = disk.stores
-    fraction = spread(certificates.settings.renew_fraction, certificates.hostname)
-    foreign = strangers(certificates, observed, authorities, now)
-    silent_ports = expiry_report.silent(certificates.listeners, ports)
+    fraction = jitter_renew_fraction(certificates.settings.renew_fraction, certificates.hostname)
+    foreign = find_ca_mismatches(certificates, observed, authorities, now)
+    silent_ports = expiry_report.find_unresponsive_ports(certificates.listeners, ports)
     return [
-        *expiry_report.of_stores(name, observed, fraction, now, foreign, authorities.retired()),
-        *expiry_report.of_ports(name, observed, certificates.listeners, ports),
+        *expiry_report.report_keystore_certificates(
+            name, observed, fraction, now, foreign, authorities.retired_certificates()
+        ),
+        *expiry_report.report_port_certificates(name, observed, certificates.listeners, ports),
     ], f"no answer on port {', '.join(map(str, silent_ports))}" if silent_ports else ""

@@ -1,6 +1,6 @@
 """Formats a cluster's certificate overview as a table, JSON or Prometheus metrics.
 
-Pure, except for `write`.
+Pure, except for `write_metrics_file`.
 """
 
 from __future__ import annotations
@@ -14,13 +14,17 @@ from cryptography import x509
 from rich.table import Table
 
 from strongbox.operator_io import atomic_write
-from strongbox.roles.tls.expiry_report import Entry, Kind, Overview
+from strongbox.roles.tls.expiry_report import (
+    CertificateLocation,
+    CertificateReport,
+    CertificateStatus,
+)
 from strongbox.roles.tls.pki import keystores
 
 _METRIC = "strongbox_certificate"
 
 
-def table(overview: Overview) -> Table:
+def build_certificate_table(overview: CertificateReport) -> Table:
     result = Table("host", "kind", "certificate", "issued by", "days left", "", box=None,
                   pad_edge=False)  # fmt: skip
     for entry in overview.entries:
@@ -35,35 +39,35 @@ def table(overview: Overview) -> Table:
     return result
 
 
-def remedies(overview: Overview) -> list[str]:
+def list_remedies(overview: CertificateReport) -> list[str]:
     """Return the fixes for all certificate problems in `overview`, without duplicates."""
-    return list(dict.fromkeys(entry.remedy for entry in overview.problems))
+    return list(dict.fromkeys(entry.remedy for entry in overview.entries_with_problems))
 
 
-def _days_left(certificate: x509.Certificate, overview: Overview) -> int:
+def _days_left(certificate: x509.Certificate, overview: CertificateReport) -> int:
     return (certificate.not_valid_after_utc - overview.at).days
 
 
-def as_json(overview: Overview) -> str:
+def format_overview_json(overview: CertificateReport) -> str:
     return json.dumps(
         {
             "cluster": overview.cluster,
             "at": overview.at.isoformat(timespec="seconds"),
-            "certificates": [_json(entry, overview) for entry in overview.entries],
+            "certificates": [_entry_to_dict(entry, overview) for entry in overview.entries],
             "unknown": dict(overview.unknown),
         },
         indent=2,
     )
 
 
-def _json(entry: Entry, overview: Overview) -> dict[str, Any]:
+def _entry_to_dict(entry: CertificateStatus, overview: CertificateReport) -> dict[str, Any]:
     details: dict[str, Any] = {}
     if certificate := entry.certificate:
         details = {
             "subject": certificate.subject.rfc4514_string(),
             "issuer": certificate.issuer.rfc4514_string(),
             "serial": f"{certificate.serial_number:x}",
-            "sha256": keystores.fingerprint(certificate),
+            "sha256": keystores.certificate_fingerprint(certificate),
             "not_before": certificate.not_valid_before_utc.isoformat(),
             "not_after": certificate.not_valid_after_utc.isoformat(),
             "days_left": _days_left(certificate, overview),
@@ -79,7 +83,7 @@ def _json(entry: Entry, overview: Overview) -> dict[str, Any]:
     }
 
 
-def metrics(overview: Overview) -> str:
+def format_certificate_metrics(overview: CertificateReport) -> str:
     """Return the certificate overview as metrics in Prometheus' text format.
 
     The labels stay the same when a certificate is renewed.
@@ -93,26 +97,26 @@ def metrics(overview: Overview) -> str:
     certificates = [(labels, item.certificate) for labels, item in labelled if item.certificate]
     renewals = [(labels, item.renew_from) for labels, item in labelled if item.renew_from]
     lines = [
-        *_gauge(
+        *_format_gauge(
             "not_after_timestamp_seconds",
             "When the certificate expires.",
             ((labels, item.not_valid_after_utc.timestamp()) for labels, item in certificates),
         ),
-        *_gauge(
+        *_format_gauge(
             "renewal_timestamp_seconds",
             "When the certificate becomes due for renewal.",
             ((labels, moment.timestamp()) for labels, moment in renewals),
         ),
-        *_gauge(
+        *_format_gauge(
             "port_differs",
             "1 when a port presents or trusts certificates other than those on disk.",
             (
                 (labels, bool(entry.problem))
                 for labels, entry in labelled
-                if entry.kind is Kind.PORT
+                if entry.kind is CertificateLocation.PORT
             ),
         ),
-        *_gauge(
+        *_format_gauge(
             "host_readable",
             "0 when a host, or one of its ports, did not answer.",
             (
@@ -120,7 +124,7 @@ def metrics(overview: Overview) -> str:
                 for host in sorted(hosts)
             ),
         ),
-        *_gauge(
+        *_format_gauge(
             "check_timestamp_seconds",
             "When the certificates were checked.",
             [(cluster_label, overview.at.timestamp())],
@@ -129,14 +133,16 @@ def metrics(overview: Overview) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def _gauge(
+def _format_gauge(
     name: str, meaning: str, values: Iterable[tuple[Mapping[str, str], float]]
 ) -> Iterator[str]:
     yield f"# HELP {_METRIC}_{name} {meaning}"
     yield f"# TYPE {_METRIC}_{name} gauge"
     samples: dict[str, int] = {}
     for labels, value in values:
-        label_text = ",".join(f'{key}="{_escaped(text)}"' for key, text in labels.items())
+        label_text = ",".join(
+            f'{key}="{_escape_label_value(text)}"' for key, text in labels.items()
+        )
         # An external CA and its successor can have the same name: report the later time.
         samples[label_text] = max(int(value), samples.get(label_text, 0))
     yield from (
@@ -144,10 +150,10 @@ def _gauge(
     )
 
 
-def _escaped(text: str) -> str:
+def _escape_label_value(text: str) -> str:
     return text.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
 
 
-def write(path: Path, text: str) -> None:
+def write_metrics_file(path: Path, text: str) -> None:
     """Write `text` to `path` atomically, as a world-readable file."""
-    atomic_write.write(path, text.encode(), 0o644)
+    atomic_write.write_atomically(path, text.encode(), 0o644)

@@ -11,20 +11,30 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli.common import OneLine, declared, inventory_option
-from strongbox.cli.messages import to_do, warn_if_unsigned
+from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.cli.messages import list_signing_key_steps, warn_if_unsigned
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.clients import client_bundle
-from strongbox.roles.clients.client_bundle import Client, Issuer, Login
-from strongbox.roles.clients.oauth_config import Bearer
-from strongbox.roles.kafka.scram_passwords import MECHANISMS, password
+from strongbox.roles.clients.client_bundle import BundleClient, ClientCertIssuer, ScramLogin
+from strongbox.roles.clients.oauth_config import OAuthClientConfig
+from strongbox.roles.kafka.scram_passwords import MECHANISMS, read_scram_password
 from strongbox.roles.tls.pki import issued_certificates
-from strongbox.roles.tls.pki.authority import can_open_keys
-from strongbox.roles.tls.pki.issued_certificates import Identity, IdentityError, Told
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.store_diff import summary
-from strongbox.wiring import bearer, compression, name_problem, outside, servers
-from strongbox.wiring.messages import ApplicationMessages
+from strongbox.roles.tls.pki.authority import can_open_ca_keys
+from strongbox.roles.tls.pki.issued_certificates import (
+    ClientIdentity,
+    IssuedRecordError,
+    RecordedBundleOptions,
+)
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.store_diff import summarize_certificate
+from strongbox.wiring import (
+    build_oauth_client_config,
+    choose_bundle_compression,
+    external_applications,
+    listener_addresses,
+    principal_clash_problem,
+)
+from strongbox.wiring.messages import ApplicationEncryption
 
 
 @click.command()
@@ -99,22 +109,22 @@ def client(
         raise click.UsageError(
             "operators connect to INTERNAL: leave --listener out when you give --operator"
         )
-    cluster = declared(inventory)
-    folder = cluster.authority_folder
+    cluster = load_cluster_for_cli(inventory)
+    folder = cluster.ca_folder
     if forget:
-        _forget(folder, name, operator, listener, outside(cluster))
+        _forget_client(folder, name, operator, listener, external_applications(cluster))
         return
-    previous = _recorded(folder, name, operator, listener) if renew else None
-    saved_options = previous.told if previous else Told()
+    previous = _find_client_to_renew(folder, name, operator, listener) if renew else None
+    saved_options = previous.told if previous else RecordedBundleOptions()
     is_out_given, out = bool(out), out or Path(saved_options.out or "clients")
     is_location_unknown = renew and not (saved_options.out or location or (out / name).exists())
-    login = _login(cluster, name, listener, mechanism) if listener else None
-    own_key = not login and _has_own_key(cluster, name, listener)
-    if not (operator or login or own_key) and (problem := name_problem(cluster, name)):
-        raise OneLine(problem)
-    issuer = Issuer.of(cluster.shared.tls, cluster.name)
+    login = _resolve_listener_login(cluster, name, listener, mechanism) if listener else None
+    own_key = not login and _uses_external_certificate(cluster, name, listener)
+    if not (operator or login or own_key) and (problem := principal_clash_problem(cluster, name)):
+        raise CliError(problem)
+    issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     has_certificate = not own_key and (not login or login.certificate)
-    if not (has_certificate or can_open_keys(cluster.shared.tls)):
+    if not (has_certificate or can_open_ca_keys(cluster.any_host.tls)):
         issuer = replace(issuer, unanchored=True)
         click.echo(
             "strongbox: the CA certificates in this bundle are not proven, as the CA passphrase is "
@@ -123,48 +133,55 @@ def client(
         )
     if previous and not is_out_given:
         issuer.require_signed_output(previous)
-    proven = partial(issuer.proven, AuthorityName.CLIENTS)
-    application = ApplicationMessages(
-        cluster, issued_certificates.principal(name, operator), proven=proven
+    proven = partial(issuer.verified_manifest, CaName.CLIENTS)
+    application = ApplicationEncryption(
+        cluster, issued_certificates.format_client_principal(name, operator), proven=proven
     )
     signing_keys = application.signing_keys()
-    bundle = client_bundle.create(
+    bundle = client_bundle.create_bundle(
         out,
-        Client(name, operator, listener, login, own_key, compression(cluster, application.name)),
+        BundleClient(
+            name,
+            operator,
+            listener,
+            login,
+            own_key,
+            choose_bundle_compression(cluster, application.name),
+        ),
         issuer,
-        bootstrap=servers(cluster, "INTERNAL" if operator else listener or "CLIENT"),
+        bootstrap=listener_addresses(cluster, "INTERNAL" if operator else listener or "CLIENT"),
         location=location,
         days=days,
         renew=renew,
-        more=partial(application.bundled, issuer),
+        more=partial(application.build_bundle_files, issuer),
     )
     if application.reads or not operator:
         warn_if_unsigned(proven())
-    notes = to_do(application, inventory, signing_keys)
+    notes = list_signing_key_steps(application, inventory, signing_keys)
     click.echo(f"{bundle.folder}: {bundle.principal}")
     if bundle.place != str(bundle.folder):
         click.echo(f"  for use in {bundle.place}")
         if bundle.in_doubt:
-            click.echo(f"  {client_bundle.doubt(bundle.folder)}")
+            click.echo(f"  {client_bundle.uncertain_location_hint(bundle.folder)}")
     elif is_location_unknown:
         click.echo(
             "  for use in that folder, as the previous bundle's location was not recorded: if it "
             "was elsewhere, renew it again with --location"
         )
-    if isinstance(bundle.login, Bearer):
-        click.echo(f"  {bundle.login.to_do}")
+    if isinstance(bundle.login, OAuthClientConfig):
+        click.echo(f"  {bundle.login.next_step_hint}")
     elif own_key:
         click.echo(f"  put its key and certificate into {client_bundle.OWN}: see the properties")
     elif login is None or login.certificate:
-        for line in summary(bundle.certificate):
+        for line in summarize_certificate(bundle.certificate):
             click.echo(f"  {line}")
     for line in notes:
         click.echo(f"  {line}")
 
 
-def _login(
+def _resolve_listener_login(
     cluster: Cluster, name: str, listener: str, mechanism: str | None
-) -> Login | Bearer | None:
+) -> ScramLogin | OAuthClientConfig | None:
     """Return the SCRAM or OIDC credentials with which `name` authenticates on `listener`.
 
     Return None if the listener authenticates by certificate only.
@@ -172,52 +189,54 @@ def _login(
     settings = cluster.kafka
     assert settings is not None
     declared_listener = next(
-        (item for item in settings.entrances[1:] if item.name == listener), None
+        (item for item in settings.client_listeners[1:] if item.name == listener), None
     )
     if declared_listener is None:
         names = ", ".join(settings.listeners) or "no listeners"
-        raise OneLine(
+        raise CliError(
             f"{listener} is not in kafka_listeners, which declares {names}: give --listener a "
             "declared listener, or leave the option out for the CLIENT listener"
         )
     if declared_listener.provider:
-        return bearer(declared_listener, name)
+        return build_oauth_client_config(declared_listener, name)
     if not declared_listener.login:
         return None
     if name not in settings.users:
-        raise OneLine(
+        raise CliError(
             f"{name} is not in kafka_users, so {listener} would refuse it: declare it there, then "
             "run deploys/site.py"
         )
     user = settings.users[name]
     chosen_mechanism = mechanism or user.mechanisms[0]
     if chosen_mechanism not in user.mechanisms or (not mechanism and len(user.mechanisms) > 1):
-        raise OneLine(
+        raise CliError(
             f"the bundle must use one of the SCRAM mechanisms that {name} has in kafka_users: give "
             + " or ".join(f"--mechanism {item}" for item in user.mechanisms)
         )
-    return Login(
+    return ScramLogin(
         MECHANISMS[chosen_mechanism],
-        password(name, user, chosen_mechanism),
+        read_scram_password(name, user, chosen_mechanism),
         declared_listener.certificate,
     )
 
 
-def _has_own_key(cluster: Cluster, name: str, listener: str) -> bool:
+def _uses_external_certificate(cluster: Cluster, name: str, listener: str) -> bool:
     """Return whether `name` authenticates on `listener` with a certificate from an external CA.
 
     :raises OneLine: if the listener declares its applications, and `name` is not among them.
     """
-    applications = outside(cluster).get(listener)
+    applications = external_applications(cluster).get(listener)
     if applications is not None and name not in applications:
-        raise OneLine(
+        raise CliError(
             f"{name} is not among the applications of {listener} in kafka_listeners, so it would "
             "be refused: declare it there, then run deploys/site.py"
         )
     return applications is not None
 
 
-def _recorded(folder: Path, name: str, operator: bool, listener: str = "") -> Identity:
+def _find_client_to_renew(
+    folder: Path, name: str, operator: bool, listener: str = ""
+) -> ClientIdentity:
     """Return the client's entry in the list of issued certificates, or raise an error if it has
     none.
 
@@ -225,15 +244,15 @@ def _recorded(folder: Path, name: str, operator: bool, listener: str = "") -> Id
     would wait for, and a different listener would change how an application connects.
     """
     try:
-        (identity,) = issued_certificates.given(
-            folder, issued_certificates.principal(name, operator), listener
+        (identity,) = issued_certificates.load_principal_records(
+            folder, issued_certificates.format_client_principal(name, operator), listener
         )
         return identity
-    except IdentityError as error:
-        raise OneLine(f"{error} (for a new or forgotten client, leave out --renew)") from None
+    except IssuedRecordError as error:
+        raise CliError(f"{error} (for a new or forgotten client, leave out --renew)") from None
 
 
-def _forget(
+def _forget_client(
     folder: Path, name: str, operator: bool, listener: str = "", outside: Collection[str] = ()
 ) -> None:
     """Remove a client from the list of issued certificates, and print which credentials stay valid.
@@ -241,13 +260,13 @@ def _forget(
     :param listener: remove only the entry for this listener; empty for all listeners.
     :param outside: the listeners that accept certificates from external CAs.
     """
-    principal = issued_certificates.principal(name, operator)
+    principal = issued_certificates.format_client_principal(name, operator)
     listener_filter = {"": None, "CLIENT": ""}.get(listener, listener)
-    removed = issued_certificates.given(folder, principal, listener_filter)
+    removed = issued_certificates.load_principal_records(folder, principal, listener_filter)
     try:
-        issued_certificates.forget(folder, name, operator, listener_filter)
+        issued_certificates.delete_identity_records(folder, name, operator, listener_filter)
     except OSError as error:
-        raise OneLine(
+        raise CliError(
             f"{error.filename}: {error.strerror}; the client's record was not removed: make the CA "
             "directory writable, then run again"
         ) from None
@@ -255,13 +274,13 @@ def _forget(
         scope = f" for {identity.listener}" if identity.listener else ""
         click.echo(
             f"{principal} was removed from the list of issued certificates{scope}. "
-            f"{_still_works(identity, outside)}"
+            f"{_describe_remaining_access(identity, outside)}"
         )
 
 
-def _still_works(identity: Identity, outside: Collection[str]) -> str:
+def _describe_remaining_access(identity: ClientIdentity, outside: Collection[str]) -> str:
     """Return a sentence that says for how long a forgotten client can still authenticate."""
-    if identity.operator or identity.is_application:
+    if identity.operator or identity.is_mtls_application:
         return (
             "Its certificate stays valid until "
             f"{identity.certificate.not_valid_after_utc:%Y-%m-%d}: if somebody else may have the "

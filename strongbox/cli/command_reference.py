@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli.reference import cell, escaped
+from strongbox.cli.reference import escape_markdown, escape_table_cell
 
 _DEPLOYS = Path(__file__).parents[1] / "deploys"
 _HEAD = """\
@@ -37,7 +37,7 @@ again to finish it. These options of pyinfra are the ones that you need most:
 
 
 @dataclass(frozen=True)
-class Entry:
+class HelpEntry:
     """The help of one command or deploy.
 
     :param text: a summary line, paragraphs, and indented blocks such as examples.
@@ -54,21 +54,21 @@ class Entry:
         return self.text.partition("\n")[0]
 
     @property
-    def searched(self) -> str:
+    def search_text(self) -> str:
         return " ".join([self.name, *self.text.split(), *map(" ".join, self.options)])
 
 
-def deploys() -> list[Entry]:
+def list_deploy_help() -> list[HelpEntry]:
     """Return the help of each deploy, parsed from its docstring: an import needs a
     running pyinfra.
     """
     return [
-        Entry(f"deploys/{path.name}", ast.get_docstring(ast.parse(path.read_bytes())) or "")
+        HelpEntry(f"deploys/{path.name}", ast.get_docstring(ast.parse(path.read_bytes())) or "")
         for path in sorted(_DEPLOYS.glob("[!_]*.py"))
     ]
 
 
-def contexts(
+def walk_command_contexts(
     command: click.Command, name: str = "strongbox", parent: click.Context | None = None
 ) -> Iterator[click.Context]:
     """Yield the click context of `command` and, recursively, of its subcommands in order
@@ -78,17 +78,17 @@ def contexts(
     yield context
     if isinstance(command, click.Group):
         for inner in sorted(command.commands):
-            yield from contexts(command.commands[inner], inner, context)
+            yield from walk_command_contexts(command.commands[inner], inner, context)
 
 
-def commands(main: click.Command) -> list[Entry]:
-    return [*map(_entry, contexts(main))]
+def list_command_help(main: click.Command) -> list[HelpEntry]:
+    return [*map(_make_help_entry, walk_command_contexts(main))]
 
 
-def _entry(context: click.Context) -> Entry:
+def _make_help_entry(context: click.Context) -> HelpEntry:
     command = context.command
     options = (it.get_help_record(context) for it in command.params if isinstance(it, click.Option))
-    return Entry(
+    return HelpEntry(
         context.command_path,
         inspect.cleandoc(command.help or ""),
         " ".join([context.command_path, *command.collect_usage_pieces(context)]),
@@ -96,10 +96,10 @@ def _entry(context: click.Context) -> Entry:
     )
 
 
-def _block(paragraph: str) -> str:
+def _paragraph_to_markdown(paragraph: str) -> str:
     """Return a paragraph of a help text in Markdown."""
     if not paragraph.startswith(("\b", "Example")):
-        text = escaped(" ".join(paragraph.split()))
+        text = escape_markdown(" ".join(paragraph.split()))
         return textwrap.fill(text, 100, break_on_hyphens=False, break_long_words=False)
     title, _, rest = (text := paragraph.removeprefix("\b\n")).partition("\n")
     if not title.endswith(":"):
@@ -108,29 +108,37 @@ def _block(paragraph: str) -> str:
     return f"{title}\n\n```{language}\n{textwrap.dedent(rest)}\n```"
 
 
-def _section(entry: Entry) -> Iterator[str]:
-    summary, *rest = map(_block, entry.text.split("\n\n"))
+def _render_entry_section(entry: HelpEntry) -> Iterator[str]:
+    summary, *rest = map(_paragraph_to_markdown, entry.text.split("\n\n"))
     yield from (f"### {entry.name}", summary)
     if entry.usage:
         yield f"```text\n{entry.usage}\n```"
     yield from rest
     if entry.options:
-        rows = (f"| {cell(f'`{flags}`')} | {cell(text)} |" for flags, text in entry.options)
+        rows = (
+            f"| {escape_table_cell(f'`{flags}`')} | {escape_table_cell(text)} |"
+            for flags, text in entry.options
+        )
         yield "\n".join(["| Option | Description |", "|---|---|", *rows])
 
 
-def _chapter(entries: list[Entry], kind: str) -> str:
+def _render_chapter(entries: list[HelpEntry], kind: str) -> str:
     """Return a Markdown index table of `entries`, followed by a section for each entry."""
     rows = [f"| {kind} | Purpose |", "|---|---|"]
     for entry in entries:
         anchor = entry.name.translate(str.maketrans(" ", "-", "/."))
-        rows.append(f"| [`{entry.name}`](#{anchor}) | {cell(entry.summary)} |")
-    return "\n\n".join(["\n".join(rows), *(part for it in entries for part in _section(it))]) + "\n"
+        rows.append(f"| [`{entry.name}`](#{anchor}) | {escape_table_cell(entry.summary)} |")
+    return (
+        "\n\n".join(
+            ["\n".join(rows), *(part for it in entries for part in _render_entry_section(it))]
+        )
+        + "\n"
+    )
 
 
-def markdown(main: click.Command) -> str:
+def render_commands_page(main: click.Command) -> str:
     deploys_chapter, commands_chapter = (
-        _chapter(deploys(), "Deploy"),
-        _chapter(commands(main), "Command"),
+        _render_chapter(list_deploy_help(), "Deploy"),
+        _render_chapter(list_command_help(main), "Command"),
     )
     return f"{_HEAD}{_DEPLOYS_HEAD}{deploys_chapter}\n## Commands\n\n{commands_chapter}"

@@ -12,27 +12,31 @@ from typing import Any, TypeVar
 import click
 from rich.table import Table
 
-from strongbox.engine.setting_aliases import both_given
+from strongbox.engine.setting_aliases import alias_conflict_message
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
-from strongbox.roles.evidence.report import visible
-from strongbox.runtime.process_security import take_passphrase
+from strongbox.roles.evidence.report import escape_unprintable
+from strongbox.runtime.process_security import remove_passphrase_from_env
 
-IN_STEP, COULD_NOT_TELL, DRIFTED = 0, 1, 2
+EXIT_OK, EXIT_UNKNOWN, EXIT_FINDINGS = 0, 1, 2
 _INVENTORY = "strongbox.inventory"
 _F = TypeVar("_F", bound=Callable[..., Any])
 
 
-def _remember(context: click.Context, _: click.Parameter, inventory: str | None) -> str | None:
-    """Store the inventory's path in the click context for `told`. A parameter callback."""
+def _remember_inventory(
+    context: click.Context, _: click.Parameter, inventory: str | None
+) -> str | None:
+    """Store the inventory's path in the click context for `fill_in_inventory`. A parameter
+    callback.
+    """
     if inventory:
         context.meta[_INVENTORY] = shlex.quote(inventory)
     return inventory
 
 
-def told(text: str) -> str:
+def fill_in_inventory(text: str) -> str:
     """Replace the placeholder ``INVENTORY`` in a message with the path given on the
     command line.
     """
@@ -40,25 +44,25 @@ def told(text: str) -> str:
     return text.replace("INVENTORY", context.meta.get(_INVENTORY, "INVENTORY")) if context else text
 
 
-inventory_argument = click.argument("inventory", callback=_remember)
+inventory_argument = click.argument("inventory", callback=_remember_inventory)
 optional_inventory, inventory_option = (
     click.option(
         "-i",
         "--inventory",
         envvar="STRONGBOX_INVENTORY",
         required=required,
-        callback=_remember,
+        callback=_remember_inventory,
         help="Inventory file of the cluster. Default: $STRONGBOX_INVENTORY.",
     )
     for required in (False, True)
 )
 
 
-class OneLine(click.ClickException):
+class CliError(click.ClickException):
     """An error that is printed with ``strongbox:`` before each line and exits with code 1."""
 
     def __init__(self, message: str) -> None:
-        super().__init__(told(message))
+        super().__init__(fill_in_inventory(message))
 
     def show(self, file: object = None) -> None:
         for line in self.message.splitlines():
@@ -74,13 +78,13 @@ def _errors_exit_with_1() -> Iterator[None]:
     try:
         yield
     except click.UsageError as error:
-        error.exit_code = COULD_NOT_TELL  # type: ignore[misc]
+        error.exit_code = EXIT_UNKNOWN  # type: ignore[misc]
         raise
     except (OperatorError, CustodyError) as error:
-        raise OneLine(str(error)) from None
+        raise CliError(str(error)) from None
 
 
-class Commands(click.Group):
+class CliGroup(click.Group):
     """A click group whose errors exit with code 1, which reserves code 2 for drift and findings."""
 
     def make_context(self, *arguments: Any, **options: Any) -> click.Context:
@@ -92,7 +96,7 @@ class Commands(click.Group):
             return super().invoke(ctx)
 
 
-class InventoryFirst(click.Command):
+class InventoryFirstCommand(click.Command):
     """A click command whose first argument, the inventory, can also be given with ``-i``."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -105,7 +109,7 @@ class InventoryFirst(click.Command):
         return super().parse_args(ctx, args)
 
 
-class FormerOption(click.Option):
+class OptionAlias(click.Option):
     """The former name of a renamed option, which still works but is hidden from ``--help``."""
 
     def __init__(self, *arguments: Any, current: str, **options: Any) -> None:
@@ -115,14 +119,14 @@ class FormerOption(click.Option):
 
 def renamed_option(flag: str, parameter: str, *, former: str, **options: Any) -> Callable[[_F], _F]:
     """Declare a `click.option` that also accepts its `former` flag. Use it on a
-    `WithFormerOptions`.
+    `CommandWithAliases`.
     """
     new = click.option(flag, parameter, **options)
-    old = click.option(former, parameter, cls=FormerOption, current=flag, **options)
+    old = click.option(former, parameter, cls=OptionAlias, current=flag, **options)
     return lambda function: new(old(function))
 
 
-class WithFormerOptions(click.Command):
+class CommandWithAliases(click.Command):
     """A click command that raises an error if an option is given under both its current and former
     name.
     """
@@ -130,14 +134,14 @@ class WithFormerOptions(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         given = self.make_parser(ctx).parse_args([*args])[2]
         for parameter in given:
-            if isinstance(parameter, FormerOption) and any(
+            if isinstance(parameter, OptionAlias) and any(
                 parameter.current in other.opts for other in given
             ):
-                raise OneLine(both_given(parameter.current, parameter.opts[0]))
+                raise CliError(alias_conflict_message(parameter.current, parameter.opts[0]))
         return super().parse_args(ctx, args)
 
 
-def table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
+def build_table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
     """Return a borderless table of `rows` for the terminal.
 
     Control characters in cells are escaped, because clients choose some of the names shown. A
@@ -145,14 +149,14 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
     """
     result = Table(*heads, box=None, pad_edge=False)
     for row in rows:
-        result.add_row(*("\n".join(map(visible, cell.split("\n"))) for cell in row))
+        result.add_row(*("\n".join(map(escape_unprintable, cell.split("\n"))) for cell in row))
     return result
 
 
-def declared(inventory: str) -> Cluster:
+def load_cluster_for_cli(inventory: str) -> Cluster:
     """Return the cluster that an inventory declares, and remove the CA passphrase from the
     environment.
     """
     cluster = read_cluster(inventory)
-    take_passphrase(cluster)
+    remove_passphrase_from_env(cluster)
     return cluster

@@ -10,12 +10,12 @@ from typing import Any
 import click
 from rich.console import Console
 
-from strongbox.cli.common import DRIFTED, IN_STEP, inventory_option, table
+from strongbox.cli.common import EXIT_FINDINGS, EXIT_OK, build_table, inventory_option
 
-_DO = ("pause", "resume", "restart")
+_ACTIONS = ("pause", "resume", "restart")
 
 
-def _state(item: Mapping[str, Any]) -> str:
+def _format_connector_state(item: Mapping[str, Any]) -> str:
     """Return a connector's state for display, taking its tasks into account.
 
     Connect reports a connector as RUNNING even when its tasks have failed.
@@ -28,7 +28,7 @@ def _state(item: Mapping[str, Any]) -> str:
 @click.command()
 @inventory_option
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
-@click.argument("do", required=False, type=click.Choice(_DO))
+@click.argument("do", required=False, type=click.Choice(_ACTIONS))
 @click.argument("names", nargs=-1, metavar="[NAME]...")
 def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[str]) -> None:
     """List, pause, resume or restart Kafka Connect connectors.
@@ -48,27 +48,28 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
       strongbox connectors -i inventories/prod.py restart shop-db
     """
     from strongbox.cli import connectors_query
-    from strongbox.roles.evidence.report import visible
+    from strongbox.roles.evidence.report import escape_unprintable
 
     if do and not names:
         raise click.UsageError(
             f"name the connectors to {do}: `strongbox connectors -i INVENTORY` lists them"
         )
     if do:
-        connectors_query.ask(inventory, do, names)
+        connectors_query.run_connector_action(inventory, do, names)
         click.echo(f"{do}: {', '.join(names)}")
         return
-    statuses = connectors_query.ask(inventory, "look")["connectors"]
+    statuses = connectors_query.run_connector_action(inventory, "look")["connectors"]
     if as_json:
         click.echo(json.dumps(statuses, indent=2))
     else:
         rows = [
-            (visible(status["name"]), _state(status), str(status["tasks"]),
-             visible(", ".join(status["workers"])), "\n".join(map(visible, status["why"])))
+            (escape_unprintable(status["name"]), _format_connector_state(status), str(status["tasks"]),
+             escape_unprintable(", ".join(status["workers"])),
+             "\n".join(map(escape_unprintable, status["why"])))
             for status in statuses
         ]  # fmt: skip
         width = None if sys.stdout.isatty() else 160
         # No markup: a connector's error text can contain any character.
         console = Console(highlight=False, markup=False, emoji=False, width=width)
-        console.print(table(("connector", "state", "tasks", "workers", ""), rows))
-    sys.exit(IN_STEP if all(status["runs"] for status in statuses) else DRIFTED)
+        console.print(build_table(("connector", "state", "tasks", "workers", ""), rows))
+    sys.exit(EXIT_OK if all(status["runs"] for status in statuses) else EXIT_FINDINGS)

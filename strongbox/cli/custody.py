@@ -12,19 +12,19 @@ import click
 from rich.console import Console
 
 from strongbox.cli.common import (
-    OneLine,
-    WithFormerOptions,
-    declared,
+    CliError,
+    CommandWithAliases,
+    build_table,
     inventory_option,
+    load_cluster_for_cli,
     renamed_option,
-    table,
 )
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.roles.custody import age_identity, kms_policy, recovery_key
-from strongbox.roles.custody.key_backups import RecordError, Records
-from strongbox.roles.custody.kms_policy import Principals
+from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
+from strongbox.roles.custody.kms_policy import KmsKeyPrincipals
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError, KeyContext
 from strongbox.roles.custody.recovery_key import RecoveryKeyError
 
@@ -70,11 +70,11 @@ def init(inventory: str, path: Path) -> None:
       strongbox custody init --identity ~/payments.age
     """
     path = path.expanduser()  # shells do not expand --identity=~/…
-    recipient = age_identity.create(path)
+    recipient = age_identity.create_age_identity(path)
     existing_recipients: tuple[str, ...] = ()
     if inventory:
         try:
-            existing_recipients = read_cluster(inventory).shared.custody.recipients
+            existing_recipients = read_cluster(inventory).any_host.custody.recipients
         except SettingsError:
             click.echo(
                 (
@@ -108,13 +108,16 @@ def show(inventory: str) -> None:
     Example:
       strongbox custody show -i inventories/prod.py
     """
-    cluster = declared(inventory)
-    settings = cluster.shared.custody
+    cluster = load_cluster_for_cli(inventory)
+    settings = cluster.any_host.custody
     backend = settings.custody()
-    records = Records(settings.records_dir, backend)
+    records = KeyBackupStore(settings.records_dir, backend)
     rows = []
-    for context in _contexts(cluster, records):
-        recoveries, headers = records.recoveries(context), records.headers(context)
+    for context in _list_volume_contexts(cluster, records):
+        recoveries, headers = (
+            records.list_recovery_keys(context),
+            records.list_header_backups(context),
+        )
         newest = [
             f"epoch {backups[0].epoch}" if backups else "none" for backups in (recoveries, headers)
         ]
@@ -125,7 +128,7 @@ def show(inventory: str) -> None:
     click.echo(backend.describe())
     click.echo(f"key backups in {settings.records_dir}")
     heads = ("host", "volume", "recovery key", "header backup", "wrapped")
-    Console(highlight=False, width=140).print(table(heads, rows))
+    Console(highlight=False, width=140).print(build_table(heads, rows))
 
 
 @custody.command()
@@ -152,29 +155,29 @@ def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print
     Example:
       strongbox custody recover -i inventories/prod.py kafka1 main
     """
-    cluster = declared(inventory)
-    settings = cluster.shared.custody
+    cluster = load_cluster_for_cli(inventory)
+    settings = cluster.any_host.custody
     if not (sys.stdout.isatty() or yes_print):
-        raise OneLine(
+        raise CliError(
             "the output is not a terminal, and anyone who reads the recovery key can open the "
             "volume: add --yes-print to print it anyway"
         )
     backend = settings.custody()
-    context = KeyContext(cluster.name, _hostname(cluster, host), volume, "recovery")
-    backups = Records(settings.records_dir, backend).recoveries(context)
+    context = KeyContext(cluster.name, _resolve_hostname(cluster, host), volume, "recovery")
+    backups = KeyBackupStore(settings.records_dir, backend).list_recovery_keys(context)
     matches = [item for item in backups if epoch in (None, item.epoch)]
     if not matches:
-        raise OneLine(
+        raise CliError(
             f"there is no {context} in {settings.records_dir}"
             + (f" with epoch {epoch}" if backups else "")
             + ": `strongbox custody show -i INVENTORY` lists the key backups"
         )
     try:
-        key = recovery_key.parse(
+        key = recovery_key.parse_recovery_key(
             backend.unwrap(matches[0].wrapped, context).decode("ascii", "replace")
         )
     except RecoveryKeyError:
-        raise OneLine(
+        raise CliError(
             f"the key backup of the {context} does not contain a valid recovery key: "
             f"restore {matches[0].path} from version control"
         ) from None
@@ -196,14 +199,14 @@ def rewrap(inventory: str) -> None:
     Example:
       strongbox custody rewrap -i inventories/prod.py
     """
-    cluster = declared(inventory)
-    settings = cluster.shared.custody
-    records = Records(settings.records_dir, settings.custody())
+    cluster = load_cluster_for_cli(inventory)
+    settings = cluster.any_host.custody
+    records = KeyBackupStore(settings.records_dir, settings.custody())
     changed, failed, is_unreachable = 0, [], False
-    for context in records.contexts(cluster.name):
+    for context in records.list_volume_contexts(cluster.name):
         try:
             count = records.rewrap(context)
-        except (RecordError, CustodyError) as error:
+        except (KeyBackupError, CustodyError) as error:
             failed.append(str(error))
             if is_unreachable := isinstance(error, CustodyAway):
                 break  # each further request would wait for a timeout too
@@ -219,12 +222,12 @@ def rewrap(inventory: str) -> None:
             f"{changed} key backups were rewrapped; run the command again to "
             f"finish{'' if is_unreachable else removal_hint}"
         )
-        raise OneLine("\n".join(dict.fromkeys(failed)))
+        raise CliError("\n".join(dict.fromkeys(failed)))
     if not changed:
         click.echo("nothing to do: every key backup is wrapped as declared")
 
 
-@custody.command(cls=WithFormerOptions)
+@custody.command(cls=CommandWithAliases)
 @inventory_option
 @click.option("--admin-role", default=f"{_ACCOUNT}strongbox-admin", show_default=True,
               help="IAM role that administers the key but cannot use it.")  # fmt: skip
@@ -251,8 +254,8 @@ def policy(
       strongbox custody policy -i inventories/prod.py --key >key.json
       aws kms put-key-policy --key-id ARN --policy-name default --policy file://key.json
     """
-    cluster = declared(inventory)
-    settings = cluster.shared.custody
+    cluster = load_cluster_for_cli(inventory)
+    settings = cluster.any_host.custody
     boot_unlock_hosts = [
         node.common.hostname
         for node in cluster.nodes.values()
@@ -261,24 +264,26 @@ def policy(
     if settings.kind != "aws-kms":
         text = settings.permissions(cluster.name, boot_unlock_hosts)
         if not text:
-            raise OneLine(
+            raise CliError(
                 f"custody_kind is {settings.kind!r}: it uses no key service, so there is no policy "
                 "to print"
             )
         click.echo(text)
         return
     arn = settings.kms_key
-    role = partial(kms_policy.in_account_of, arn)
+    role = partial(kms_policy.fill_role_account, arn)
     hosts = {name: role(host_role).replace("{host}", name) for name in boot_unlock_hosts}
-    principals = Principals(role(admin_role), role(controller_role), hosts)
-    host_policies = {host: kms_policy.host_policy(arn, cluster.name, host) for host in hosts}
-    key = kms_policy.key_policy(arn, cluster.name, principals)
-    controller = kms_policy.controller_policy(arn, cluster.name)
+    principals = KmsKeyPrincipals(role(admin_role), role(controller_role), hosts)
+    host_policies = {
+        host: kms_policy.build_host_kms_policy(arn, cluster.name, host) for host in hosts
+    }
+    key = kms_policy.build_wrapping_key_policy(arn, cluster.name, principals)
+    controller = kms_policy.build_operator_kms_policy(arn, cluster.name)
     document: object = {"key": key, "controller": controller, "hosts": host_policies}
     if only:
-        name = _hostname(cluster, only)
+        name = _resolve_hostname(cluster, only)
         if name not in host_policies:
-            raise OneLine(
+            raise CliError(
                 f"{only} needs no IAM role, so it has no policy: only hosts with encrypted volumes "
                 "and volumes_unlock = 'boot' call KMS"
             )
@@ -288,10 +293,10 @@ def policy(
     if part != "key":
         click.echo(json.dumps(document, indent=2))
         return
-    click.echo(kms_policy.printed(key, "set volumes_unlock = 'boot' on fewer hosts"))
+    click.echo(kms_policy.format_policy_json(key, "set volumes_unlock = 'boot' on fewer hosts"))
 
 
-def _hostname(cluster: Cluster, host: str) -> str:
+def _resolve_hostname(cluster: Cluster, host: str) -> str:
     """Return the hostname for an inventory name. Any other name, such as a removed host's, is
     unchanged.
     """
@@ -299,7 +304,7 @@ def _hostname(cluster: Cluster, host: str) -> str:
     return node.common.hostname if node else host
 
 
-def _contexts(cluster: Cluster, records: Records) -> list[KeyContext]:
+def _list_volume_contexts(cluster: Cluster, records: KeyBackupStore) -> list[KeyContext]:
     """Return the key context of each LUKS volume that is declared or has key backups."""
     declared_volumes = {
         KeyContext(cluster.name, node.common.hostname, volume, "")
@@ -307,5 +312,5 @@ def _contexts(cluster: Cluster, records: Records) -> list[KeyContext]:
         for volume, item in node.volumes.layout.items()
         if item.encryption == "luks"
     }
-    all_volumes = declared_volumes | set(records.contexts(cluster.name))
+    all_volumes = declared_volumes | set(records.list_volume_contexts(cluster.name))
     return sorted(all_volumes, key=lambda item: (item.host, item.volume))

@@ -15,16 +15,16 @@ from typing import NoReturn
 
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.loader import read_cluster
-from strongbox.runtime.output_format import duration
-from strongbox.runtime.process_security import end, take_passphrase
-from strongbox.runtime.terminal import progress
+from strongbox.runtime.output_format import format_duration
+from strongbox.runtime.process_security import exit_forked_process, remove_passphrase_from_env
+from strongbox.runtime.terminal import show_progress
 
 _TICK_S = 1.0
 # pyinfra prints this before it loads config.py, which replaces its output.
-_FIRST = "--> Loading config...\n"
+_PYINFRA_BANNER = "--> Loading config...\n"
 
 
-class DriftUnknown(Exception):
+class DriftUnknownError(Exception):
     """The dry run did not complete, so it is unknown whether the hosts have drifted."""
 
 
@@ -50,24 +50,24 @@ def parse_plan(text: str) -> list[Drift]:
             if item["hosts_with_change"]
         ]
     except (ValueError, KeyError, TypeError):
-        raise DriftUnknown(
+        raise DriftUnknownError(
             "pyinfra's dry run printed no complete plan and may have been interrupted: run "
             "again, or run the deploy with pyinfra --dry to see why"
         ) from None
 
 
-def detect(inventory: str, deploy: str, quiet: bool = False) -> list[Drift]:
+def detect_drift(inventory: str, deploy: str, quiet: bool = False) -> list[Drift]:
     """Return the operations that `deploy` would change.
 
     The dry run's messages go to standard error, unless `quiet` is set.
     """
-    drifts, messages = compare(inventory, deploy)
+    drifts, messages = dry_run_deploy(inventory, deploy)
     if not quiet:
         sys.stderr.write(messages)
     return drifts
 
 
-def compare(inventory: str, deploy: str) -> tuple[list[Drift], str]:
+def dry_run_deploy(inventory: str, deploy: str) -> tuple[list[Drift], str]:
     """Run `deploy` as a dry run against the inventory, in the current directory.
 
     :return: the operations that would change something, and the dry run's messages.
@@ -76,25 +76,25 @@ def compare(inventory: str, deploy: str) -> tuple[list[Drift], str]:
     """
     try:
         # A dry run decrypts no key, so none of its child processes needs the passphrase.
-        take_passphrase(read_cluster(inventory))
+        remove_passphrase_from_env(read_cluster(inventory))
     except SettingsError as error:
-        raise DriftUnknown(f"the inventory was refused:\n{error}") from None
-    code, plan, messages = _run([inventory, deploy, "--dry", "--json"])
+        raise DriftUnknownError(f"the inventory was refused:\n{error}") from None
+    code, plan, messages = _run_pyinfra_in_fork([inventory, deploy, "--dry", "--json"])
     sys.stderr.flush()  # erases the progress line before anything goes to standard output
-    messages = messages.removeprefix(_FIRST)
+    messages = messages.removeprefix(_PYINFRA_BANNER)
     try:
         if code != 0:
-            raise DriftUnknown(
+            raise DriftUnknownError(
                 f"the dry run failed with exit code {code}, see above for the cause; fix that, "
                 "then run again"
             )
         return parse_plan(plan), messages
-    except DriftUnknown:
+    except DriftUnknownError:
         sys.stderr.write(messages)
         raise
 
 
-def _run(words: Sequence[str]) -> tuple[int, str, str]:
+def _run_pyinfra_in_fork(words: Sequence[str]) -> tuple[int, str, str]:
     """Run pyinfra with the arguments `words`, and return its exit code, standard output and error.
 
     A fork is faster than a new process, which would have to import the same modules again.
@@ -107,11 +107,11 @@ def _run(words: Sequence[str]) -> tuple[int, str, str]:
         if (pid := os.fork()) == 0:
             os.dup2(stdout_file.fileno(), 1)
             os.dup2(stderr_file.fileno(), 2)
-            _become_pyinfra(words)
+            _run_pyinfra_and_exit(words)
         os.close(write_end)
         while True:
             seconds = time.monotonic() - began
-            progress(f"comparing hosts with their declaration, {duration(seconds)}")
+            show_progress(f"comparing hosts with their declaration, {format_duration(seconds)}")
             if select.select([read_end], [], [], _TICK_S)[0]:
                 break
         os.close(read_end)
@@ -121,7 +121,7 @@ def _run(words: Sequence[str]) -> tuple[int, str, str]:
         return code, stdout_file.read(), stderr_file.read()
 
 
-def _become_pyinfra(words: Sequence[str]) -> NoReturn:
+def _run_pyinfra_and_exit(words: Sequence[str]) -> NoReturn:
     # With PYINFRA_YES set pyinfra would skip change detection and report "no change".
     os.environ.pop("PYINFRA_YES", None)
     os.environ["PYINFRA_PROGRESS"] = "off"
@@ -136,4 +136,4 @@ def _become_pyinfra(words: Sequence[str]) -> NoReturn:
     except BaseException:
         traceback.print_exc()
         code = 1
-    end(code)
+    exit_forked_process(code)

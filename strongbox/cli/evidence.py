@@ -12,26 +12,26 @@ import click
 from rich.console import Console
 
 from strongbox.cli.common import (
-    COULD_NOT_TELL,
-    DRIFTED,
-    IN_STEP,
-    InventoryFirst,
-    OneLine,
+    EXIT_FINDINGS,
+    EXIT_OK,
+    EXIT_UNKNOWN,
+    CliError,
+    InventoryFirstCommand,
+    build_table,
     inventory_argument,
-    table,
 )
-from strongbox.compliance.checks import counted
+from strongbox.compliance.checks import count_with_noun
 from strongbox.inventory.cluster import FORMER_KEYS
 from strongbox.inventory.loader import read_cluster
 
 if TYPE_CHECKING:
-    from strongbox.roles.evidence.history import History
+    from strongbox.roles.evidence.history import ReportHistory
 
 _YEAR = datetime.timedelta(days=365)
 _day = click.DateTime(["%Y-%m-%d"])
 
 
-@click.command(cls=InventoryFirst)
+@click.command(cls=InventoryFirstCommand)
 @inventory_argument
 @click.option("--from", "begins", type=_day,
               help="First day. Default: one year before the last day.")  # fmt: skip
@@ -63,58 +63,58 @@ def evidence(
     Example:
       strongbox evidence inventories/prod.py --from 2026-01-01 --to 2026-12-31
     """
-    from strongbox.cli.evidence_git_history import NoCommits, of_settings
+    from strongbox.cli.evidence_git_history import GitHistoryError, find_setting_commits
     from strongbox.operator_io import atomic_write
-    from strongbox.roles.evidence.history import History
-    from strongbox.roles.evidence.stored_reports import filed
+    from strongbox.roles.evidence.history import ReportHistory
+    from strongbox.roles.evidence.stored_reports import load_stored_reports
 
     cluster = read_cluster(inventory)
     root = Path(cluster.evidence_dir) / cluster.name
     last = ends.date() if ends else datetime.datetime.now(datetime.UTC).date()
     first = begins.date() if begins else last - _YEAR + datetime.timedelta(days=1)
     if first > last:
-        raise OneLine(
+        raise CliError(
             f"--from {first} is after --to {last}: swap them"
             if ends
             else f"--from {first} is in the future: give a date up to {last} (UTC)"
         )
-    stored = filed(root)
+    stored = load_stored_reports(root)
     reports = [item for item in stored.reports if item.time.date() <= last]
     if not any(item.time.date() >= first for item in reports):
         for name, reason in stored.unread.items():
             click.echo(f"strongbox: invalid report, not counted: {root / name}: {reason}", err=True)
-        raise OneLine(
+        raise CliError(
             f"{root} has no report from {first} to {last}: `pyinfra INVENTORY deploys/verify.py` "
             "writes one"
         )
-    history = History(reports, stored.unread, first, last, renamed=FORMER_KEYS)
+    history = ReportHistory(reports, stored.unread, first, last, renamed=FORMER_KEYS)
     try:
-        commits = of_settings(Path(inventory), {item.setting for item in history.choices})
+        commits = find_setting_commits(Path(inventory), {item.setting for item in history.choices})
         history = replace(history, commits=commits)
-    except NoCommits as error:
+    except GitHistoryError as error:
         history = replace(history, uncommitted=str(error))
     if as_json:
         click.echo(history.as_json())
     else:
         output = output or root / "history.html"
         try:
-            atomic_write.write(output, history.as_html().encode())
+            atomic_write.write_atomically(output, history.as_html().encode())
         except OSError as error:
-            raise OneLine(
+            raise CliError(
                 f"{output}: {error.strerror}; the history was not written: give --output a "
                 "writable file"
             ) from None
-        _show(history)
+        _print_history(history)
         click.echo(f"page: {output}")
     for name, reason in stored.unread.items():
         click.echo(f"strongbox: invalid report, not counted: {root / name}: {reason}", err=True)
     if stored.unread:
-        sys.exit(COULD_NOT_TELL)
-    sys.exit(DRIFTED if history.open else COULD_NOT_TELL if history.is_unknown else IN_STEP)
+        sys.exit(EXIT_UNKNOWN)
+    sys.exit(EXIT_FINDINGS if history.open else EXIT_UNKNOWN if history.is_unknown else EXIT_OK)
 
 
-def _show(history: History) -> None:
-    from strongbox.roles.evidence.history import lasted
+def _print_history(history: ReportHistory) -> None:
+    from strongbox.roles.evidence.history import format_failure_duration
 
     console = Console(
         highlight=False, markup=False, emoji=False, soft_wrap=True,
@@ -126,12 +126,12 @@ def _show(history: History) -> None:
                 failure.id, f"{failure.found:%Y-%m-%d %H:%M}",
                 "exempted" if failure.is_exempted
                 else f"{failure.mended:%Y-%m-%d %H:%M}" if failure.mended else "not fixed",
-                lasted(failure.lasted(history.newest)), " ".join(failure.hosts),
+                format_failure_duration(failure.lasted(history.newest)), " ".join(failure.hosts),
             )
             for failure in history.failures
         ]  # fmt: skip
-        console.print(table(("check", "found", "fixed", "duration", "hosts"), rows))
+        console.print(build_table(("check", "found", "fixed", "duration", "hosts"), rows))
     console.print(
         f"{history.cluster}, {history.begins} to {history.ends}, "
-        f"{counted(len(history.shown), 'report')}: {history.headline}"
+        f"{count_with_noun(len(history.shown), 'report')}: {history.headline}"
     )

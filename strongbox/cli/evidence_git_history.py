@@ -9,17 +9,19 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from strongbox.inventory.cluster import FORMER_KEYS
-from strongbox.roles.evidence.history import Commit
-from strongbox.roles.evidence.report import visible
+from strongbox.roles.evidence.history import SettingCommit
+from strongbox.roles.evidence.report import escape_unprintable
 
-_LIMIT_S = 60
+_TIMEOUT_S = 60
 
 
-class NoCommits(Exception):
+class GitHistoryError(Exception):
     """The Git history is not available. The message gives the reason in one line."""
 
 
-def of_settings(inventory: Path, settings: Iterable[str]) -> dict[str, list[Commit]]:
+def find_setting_commits(
+    inventory: Path, settings: Iterable[str]
+) -> dict[str, list[SettingCommit]]:
     """Return the commits that changed a line with each of `settings`, newest first.
 
     Searches the inventory, and ``group_data`` both next to it and in the current directory.
@@ -28,17 +30,17 @@ def of_settings(inventory: Path, settings: Iterable[str]) -> dict[str, list[Comm
     """
     inventory = inventory.resolve()
     folder = inventory.parent
-    top = Path(_git(folder, "rev-parse", "--show-toplevel").strip())
-    _git(folder, "rev-parse", "--verify", "--quiet", "HEAD")
+    top = Path(_run_git(folder, "rev-parse", "--show-toplevel").strip())
+    _run_git(folder, "rev-parse", "--verify", "--quiet", "HEAD")
     declared = [inventory, folder / "group_data", Path("group_data").resolve()]
     paths = [path for path in declared if path.is_relative_to(top)]
-    return {setting: _commits(folder, setting, paths) for setting in settings}
+    return {setting: _search_git_log(folder, setting, paths) for setting in settings}
 
 
-def _commits(folder: Path, setting: str, places: Sequence[Path]) -> list[Commit]:
+def _search_git_log(folder: Path, setting: str, places: Sequence[Path]) -> list[SettingCommit]:
     current = FORMER_KEYS.get(setting, setting)
     names = "|".join([current, *(old for old, new in FORMER_KEYS.items() if new == current)])
-    log = _git(
+    log = _run_git(
         folder, "log", f"-G{names}", "-p", "--unified=0", "--no-color", "--no-ext-diff",
         "--no-textconv", "--format=%x00%h%x01%an%x01%aI%x01%s%x01", "--", *map(str, places),
     )  # fmt: skip
@@ -50,21 +52,27 @@ def _commits(folder: Path, setting: str, places: Sequence[Path]) -> list[Commit]
             net_added = signs.count("+") - signs.count("-")
             action = "declared" if net_added > 0 else "withdrew" if net_added < 0 else "changed"
             at = datetime.datetime.fromisoformat(time)
-            commits.append(Commit(id, visible(author), at, visible(subject), action))
+            commits.append(
+                SettingCommit(
+                    id, escape_unprintable(author), at, escape_unprintable(subject), action
+                )
+            )
     return commits
 
 
-def _git(folder: Path, *words: str) -> str:
+def _run_git(folder: Path, *words: str) -> str:
     try:
         process = subprocess.run(
             ["git", "-C", str(folder), *words],
-            capture_output=True, check=False, timeout=_LIMIT_S,
+            capture_output=True, check=False, timeout=_TIMEOUT_S,
         )  # fmt: skip
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise NoCommits(f"git could not be run: {error}") from None
+        raise GitHistoryError(f"git could not be run: {error}") from None
     if process.returncode:
         error_lines = process.stderr.decode(errors="replace").strip().splitlines()
-        raise NoCommits(
-            visible(error_lines[-1]) if error_lines else "the Git repository has no commits"
+        raise GitHistoryError(
+            escape_unprintable(error_lines[-1])
+            if error_lines
+            else "the Git repository has no commits"
         )
     return process.stdout.decode(errors="replace")

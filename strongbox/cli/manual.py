@@ -11,11 +11,11 @@ from pathlib import Path
 import click
 
 from strongbox.cli import search
-from strongbox.cli.common import COULD_NOT_TELL, OneLine
+from strongbox.cli.common import EXIT_UNKNOWN, CliError
 
 _MANUAL = Path(__file__).parents[1] / "docs"
 #: The aliases of each page. A real page or example of the same name takes precedence.
-OTHER_NAMES = {
+PAGE_ALIASES = {
     "access": "authentication listeners mtls principal-mapping principals sasl scram users",
     "adopt": "existing-cluster takeover",
     "audit": "audit-log siem",
@@ -95,59 +95,59 @@ def show_manual(words: Sequence[str], searches: bool) -> None:
     """
     pages = {path.stem: path for path in sorted(_MANUAL.glob("*.md"))}
     examples = {f"examples/{path.name}": path for path in sorted(_MANUAL.glob("examples/*"))}
-    name = _name(words, [*pages, *examples])
+    name = _resolve_page_name(words, [*pages, *examples])
     if not words:
-        _list(pages, examples)
+        _print_contents(pages, examples)
     elif searches:
-        if not (results := _search(pages, words)):
-            raise OneLine(
+        if not (results := _search_pages(pages, words)):
+            raise CliError(
                 f"no page mentions {' and '.join(words)}: `strongbox help` lists all pages"
             )
         click.echo(results)
     elif name in pages:
-        click.echo_via_pager(_text(pages[name]))
+        click.echo_via_pager(_read_text(pages[name]))
     elif name in examples:
-        click.echo(_text(examples[name]), nl=False)  # unchanged, so that it can be saved
+        click.echo(_read_text(examples[name]), nl=False)  # unchanged, so that it can be saved
     elif name == "examples":
         click.echo("\n".join(examples))
     else:
         missing = f"there is no page {' '.join(words)!r}"
-        if not (results := _search(pages, words)):
-            raise OneLine(f"{missing}: `strongbox help` lists them")
-        OneLine(f"{missing}, but these pages mention it:").show()
+        if not (results := _search_pages(pages, words)):
+            raise CliError(f"{missing}: `strongbox help` lists them")
+        CliError(f"{missing}, but these pages mention it:").show()
         click.echo(results)
-        sys.exit(COULD_NOT_TELL)
+        sys.exit(EXIT_UNKNOWN)
 
 
-def _name(words: Sequence[str], names: Sequence[str]) -> str:
+def _resolve_page_name(words: Sequence[str], names: Sequence[str]) -> str:
     """Return the name of the page or example that `words` refer to, accepting paths and aliases
     too.
     """
     name = re.sub(r"[ _]", "-", "-".join(words).lower())
     name = name.removeprefix("docs/").removesuffix(".md").removesuffix("/")
-    others = (page for page, text in OTHER_NAMES.items() if name in text.split())
+    others = (page for page, text in PAGE_ALIASES.items() if name in text.split())
     return next((it for it in (name, f"examples/{name}", *others) if it in names), name)
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     return path.read_text(encoding="utf-8")
 
 
-def _title(path: Path) -> str:
-    return _text(path).partition("\n")[0].removeprefix("# ")
+def _read_page_title(path: Path) -> str:
+    return _read_text(path).partition("\n")[0].removeprefix("# ")
 
 
-def _list(pages: Mapping[str, Path], examples: Mapping[str, Path]) -> None:
+def _print_contents(pages: Mapping[str, Path], examples: Mapping[str, Path]) -> None:
     width = max(map(len, pages))
     click.echo("Pages (`strongbox help PAGE` shows one, `strongbox help -s WORD` searches all):")
     for name, path in pages.items():
-        click.echo(f"  {name:<{width}}  {_title(path)}")
+        click.echo(f"  {name:<{width}}  {_read_page_title(path)}")
     click.echo("\nExample files (`strongbox help examples/NAME >FILE` saves one):")
     for name in examples:
         click.echo(f"  {name}")
 
 
-def _passages(page: str, text: str) -> Iterator[_Passage]:
+def _split_into_passages(page: str, text: str) -> Iterator[_Passage]:
     """Yield the passages of a page, each joined into one line so that a search finds wrapped
     phrases.
     """
@@ -161,14 +161,18 @@ def _passages(page: str, text: str) -> Iterator[_Passage]:
             yield _Passage(page, line, line.startswith("#"))
 
 
-def _search(pages: Mapping[str, Path], words: Sequence[str]) -> str:
+def _search_pages(pages: Mapping[str, Path], words: Sequence[str]) -> str:
     """Return the passages that contain all `words`, as text grouped by page.
 
     Pages with the most matching headings come first.
     """
-    passages = [item for name, path in pages.items() for item in _passages(name, _text(path))]
+    passages = [
+        item
+        for name, path in pages.items()
+        for item in _split_into_passages(name, _read_text(path))
+    ]
     by_page: dict[str, list[_Passage]] = {}
-    for item in search.matching(passages, words, lambda item: item.text):
+    for item in search.filter_by_words(passages, words, lambda item: item.text):
         by_page.setdefault(item.page, []).append(item)
     ranked = sorted(
         by_page, key=lambda page: (-sum(it.is_heading for it in by_page[page]), -len(by_page[page]))
@@ -176,8 +180,8 @@ def _search(pages: Mapping[str, Path], words: Sequence[str]) -> str:
     lines = []
     for page in ranked[:_PAGES]:
         best = sorted(by_page[page], key=lambda item: not item.is_heading)
-        lines.append(f"{page}: {_title(pages[page])}")
-        lines += [f"    {_excerpt(item.text, words[0])}" for item in best[:_PASSAGES]]
+        lines.append(f"{page}: {_read_page_title(pages[page])}")
+        lines += [f"    {_excerpt_around_word(item.text, words[0])}" for item in best[:_PASSAGES]]
         if best[_PASSAGES:]:
             lines.append(f"    and {len(best) - _PASSAGES} more")
     if ranked[_PAGES:]:
@@ -185,9 +189,9 @@ def _search(pages: Mapping[str, Path], words: Sequence[str]) -> str:
     return "\n".join(lines)
 
 
-def _excerpt(text: str, word: str) -> str:
+def _excerpt_around_word(text: str, word: str) -> str:
     """Return a line's worth of `text` around the first occurrence of `word`, cut between words."""
-    match = search.pattern(word).search(text)
+    match = search.compile_search_pattern(word).search(text)
     at = match.start() if match else text.lower().find(word.lower())
     start = text.rfind(" ", 0, max(0, min(at - _WIDTH // 3, len(text) - _WIDTH))) + 1
     end = text.find(" ", start + _WIDTH - _WIDTH // 8)

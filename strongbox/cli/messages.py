@@ -15,21 +15,28 @@ from typing import NoReturn
 
 import click
 
-from strongbox.cli.common import OneLine, declared, inventory_option
+from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.clients import client_bundle
-from strongbox.roles.clients.client_bundle import MESSAGES, Issuer
-from strongbox.roles.custody.kms_policy import LIMIT, in_account_of, printed
-from strongbox.roles.messages.policy import kms, vault
-from strongbox.roles.messages.settings import MessagesSettings, key_name
+from strongbox.roles.clients.client_bundle import MESSAGES, ClientCertIssuer
+from strongbox.roles.custody.kms_policy import LIMIT, fill_role_account, format_policy_json
+from strongbox.roles.messages.policy import (
+    build_message_kms_statements,
+    build_message_vault_policies,
+)
+from strongbox.roles.messages.settings import MessagesSettings, validate_message_key_name
 from strongbox.roles.tls.pki import issued_certificates, manifest
-from strongbox.roles.tls.pki.issued_certificates import Told
-from strongbox.roles.tls.pki.manifest import Manifest
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.wiring.messages import ApplicationMessages, other_use, place_in
+from strongbox.roles.tls.pki.issued_certificates import RecordedBundleOptions
+from strongbox.roles.tls.pki.manifest import CaManifest
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.wiring.messages import (
+    ApplicationEncryption,
+    find_volume_key_setting,
+    read_bundle_location,
+)
 
-_MOST = LIMIT - 2_500  # leaves room for the statements of the key's administrators
+_MAX_POLICY_SIZE = LIMIT - 2_500  # leaves room for the statements of the key's administrators
 _TOO_MANY = (
     "give some of the topics another key, or declare topics that have the same writers and "
     "readers as one prefix ending in '*'"
@@ -67,44 +74,51 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
     Example:
       strongbox messages settings -i inventories/prod.py billing >messages.properties
     """
-    cluster = declared(inventory)
-    application = ApplicationMessages(cluster, name, proven=partial(_clients_manifest, cluster))
+    cluster = load_cluster_for_cli(inventory)
+    application = ApplicationEncryption(
+        cluster, name, proven=partial(_load_clients_manifest, cluster)
+    )
     if not (application.writes or application.reads):
-        raise OneLine(
+        raise CliError(
             f"messages_topics has no topic that {name} writes or reads: correct the name, or add "
             "it to a topic's writers or readers"
         )
     # The entry for the CLIENT listener comes first.
     issued = (
-        it for it in issued_certificates.load(cluster.authority_folder) if it.principal == name
+        it
+        for it in issued_certificates.load_identity_records(cluster.ca_folder)
+        if it.principal == name
     )
     identity = next(issued, None)
-    saved_options = identity.told if identity and not out else Told()
+    saved_options = identity.told if identity and not out else RecordedBundleOptions()
     folder = (out or Path(saved_options.out or "clients")) / (identity.name if identity else name)
-    bundle_path = location or place_in(folder) or saved_options.location
+    bundle_path = location or read_bundle_location(folder) or saved_options.location
     signing_keys = application.signing_keys()
     if application.writes and not signing_keys:
-        raise OneLine(
+        raise CliError(
             f"{name} has no signing key yet: run `strongbox client -i {inventory} {name}`, with "
             "--listener if it does not use the CLIENT listener"
         )
     if application.writes and not bundle_path:
-        raise OneLine(f"no bundle in {folder}: pass --location with its path on {name}'s machine")
-    click.echo(application.properties(client_bundle.place_of(folder, bundle_path)), nl=False)
-    for line in to_do(application, inventory, signing_keys):
+        raise CliError(f"no bundle in {folder}: pass --location with its path on {name}'s machine")
+    click.echo(
+        application.render_properties(client_bundle.resolve_bundle_location(folder, bundle_path)),
+        nl=False,
+    )
+    for line in list_signing_key_steps(application, inventory, signing_keys):
         click.echo(f"strongbox: {line}", err=True)
 
 
-def _clients_manifest(cluster: Cluster) -> Manifest:
+def _load_clients_manifest(cluster: Cluster) -> CaManifest:
     """Return the clients CA's manifest, which lists the writers' public keys.
 
     The manifest is authenticated if the CA passphrase is available; otherwise a warning is printed.
     """
-    issuer = Issuer.of(cluster.shared.tls, cluster.name)
+    issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     try:
-        loaded = issuer.proven(AuthorityName.CLIENTS)
+        loaded = issuer.verified_manifest(CaName.CLIENTS)
     except SecretError:
-        loaded = manifest.load(issuer.authorities, AuthorityName.CLIENTS, issuer.now)
+        loaded = manifest.load_checked_manifest(issuer.authorities, CaName.CLIENTS, issuer.now)
         click.echo(
             "strongbox: the writers' public keys could not be authenticated, as the CA "
             "passphrase is not available: provide it, or run deploys/verify.py before you hand "
@@ -115,11 +129,11 @@ def _clients_manifest(cluster: Cluster) -> Manifest:
     return loaded
 
 
-def warn_if_unsigned(found: Manifest) -> None:
+def warn_if_unsigned(found: CaManifest) -> None:
     """Print a warning that lists the external roots and writers' keys that no signed manifest
     covers.
     """
-    if not found.signed and (unsigned := found.unsigned(found.foreign_keys)):
+    if not found.signed and (unsigned := found.describe_unsigned(found.external_key_entries)):
         warning = (
             f"strongbox: {found.path} does not exist, so these are used without authentication: "
             f"{'; '.join(unsigned)}. To sign them, run deploys/site.py with the CA passphrase"
@@ -143,15 +157,16 @@ def policy(inventory: str, role: str) -> None:
     Example:
       strongbox messages policy -i inventories/prod.py
     """
-    declared_topics = declared(inventory).messages
-    statements = kms(
-        declared_topics, lambda arn, name: in_account_of(arn, role).replace("{name}", name)
+    declared_topics = load_cluster_for_cli(inventory).messages
+    statements = build_message_kms_statements(
+        declared_topics, lambda arn, name: fill_role_account(arn, role).replace("{name}", name)
     )
-    policies = vault(declared_topics)
+    policies = build_message_vault_policies(declared_topics)
     if not (statements or policies):
-        raise OneLine("messages_topics has no key in AWS KMS or Vault: no policy is needed")
+        raise CliError("messages_topics has no key in AWS KMS or Vault: no policy is needed")
     texts = {
-        arn: printed(key_statements, _TOO_MANY, _MOST) for arn, key_statements in statements.items()
+        arn: format_policy_json(key_statements, _TOO_MANY, _MAX_POLICY_SIZE)
+        for arn, key_statements in statements.items()
     }
     if texts:
         members = ",\n".join(f'"{arn}": {text}' for arn, text in texts.items())
@@ -184,11 +199,11 @@ def keys(inventory: str, topics: Sequence[str], client: Path) -> None:
       strongbox messages keys -i inventories/prod.py
       strongbox messages keys -i inventories/prod.py '*'
     """
-    message_settings = declared(inventory).messages
+    message_settings = load_cluster_for_cli(inventory).messages
     names = topics or [*message_settings.topics]
     if not names:
-        raise OneLine("messages_topics is empty: name a topic, or '*' for all topics")
-    _ask("messages_key_usage", inventory, client, message_settings, names=names)
+        raise CliError("messages_topics is empty: name a topic, or '*' for all topics")
+    _run_topic_scanner("messages_key_usage", inventory, client, message_settings, names=names)
 
 
 @messages.command()
@@ -227,25 +242,25 @@ def disable(
     Example:
       strongbox messages disable -i inventories/prod.py vault:transit/orders 3 --dry
     """
-    cluster = declared(inventory)
+    cluster = load_cluster_for_cli(inventory)
     try:
-        key_name(key)
+        validate_message_key_name(key)
     except ValueError as error:
-        raise OneLine(f"{key}: {error}") from None
+        raise CliError(f"{key}: {error}") from None
     if erase not in ("", key):
-        raise OneLine(
+        raise CliError(
             f"--erase must repeat the key {key}, to confirm that its records become unreadable"
         )
-    if user := other_use(cluster, key):
-        raise OneLine(
+    if user := find_volume_key_setting(cluster, key):
+        raise CliError(
             f"{key} is also used by {user}: disabling it would prevent unlocking volumes, so "
             "nothing was disabled. Use separate keys for volumes and messages"
         )
-    _ask("messages_disable_key", inventory, client, cluster.messages, key=key, version=version or 0,
-         token_file=token_file, erase=bool(erase), dry=dry)  # fmt: skip
+    _run_topic_scanner("messages_disable_key", inventory, client, cluster.messages, key=key, version=version or 0,
+         token_file=token_file, erase=bool(erase), dry=dry)
 
 
-def _ask(
+def _run_topic_scanner(
     module: str, inventory: str, client: Path, settings: MessagesSettings, **asked: object
 ) -> NoReturn:
     """Run the topic-scanning `module` in a subprocess with the message settings, and exit with its
@@ -254,10 +269,10 @@ def _ask(
     # Omit defaults: a default is not always valid as an explicit value.
     declared = settings.model_dump_json(exclude_defaults=True)
     files = {client: f"create it with `strongbox client -i {inventory} --operator admin`"}
-    run_apart(module, files, declared=declared, client=str(client), **asked)
+    run_module_and_exit(module, files, declared=declared, client=str(client), **asked)
 
 
-def run_apart(module: str, files: Mapping[Path, str], **asked: object) -> NoReturn:
+def run_module_and_exit(module: str, files: Mapping[Path, str], **asked: object) -> NoReturn:
     """Run a module of this package that reads topics in a subprocess, and exit with its exit code.
 
     :param files: the files that the module needs, each with a hint on how to create it.
@@ -265,19 +280,21 @@ def run_apart(module: str, files: Mapping[Path, str], **asked: object) -> NoRetu
     """
     for needed in ("confluent_kafka", "strongbox_messages"):
         if find_spec(needed) is None:
-            raise OneLine(
+            raise CliError(
                 f"{needed} is not installed on this machine: install confluent-kafka and the "
                 "Python message library in strongbox's environment (see `strongbox help "
                 "messages-python`)"
             )
     for file, remedy in files.items():
         if not file.exists():
-            raise OneLine(f"{file} is missing: {remedy}")
+            raise CliError(f"{file} is missing: {remedy}")
     argv = [sys.executable, "-m", f"strongbox.cli.{module}"]
     sys.exit(subprocess.run(argv, input=json.dumps(asked), text=True).returncode)
 
 
-def to_do(application: ApplicationMessages, inventory: str, before: Sequence[str]) -> list[str]:
+def list_signing_key_steps(
+    application: ApplicationEncryption, inventory: str, before: Sequence[str]
+) -> list[str]:
     """Return the steps that the operator must still take so that readers accept the writers'
     signatures.
 
@@ -292,11 +309,11 @@ def to_do(application: ApplicationMessages, inventory: str, before: Sequence[str
     lines = [
         f"{writer} has no signing key yet, so {name} would refuse its messages: create the "
         f"bundle of {writer}, then {replace_step(name)}"
-        for writer in application.unknown_writers()
+        for writer in application.writers_without_keys()
     ]
     if application.signing_keys() != before:
         lines += [
             f"the signing key is new: before {name} uses it, {replace_step(reader)}"
-            for reader in application.readers()
+            for reader in application.readers_with_bundles()
         ]
     return lines

@@ -1,6 +1,6 @@
 """Disables a message encryption key, unless a record in any topic still needs it.
 
-Runs as a separate process, for the reasons given in `message_keys`.
+Runs as a separate process, for the reasons given in `list_message_keys`.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from confluent_kafka.admin import (
 from strongbox_messages import load, topic_scan
 from strongbox_messages.scan import Needed
 
-from strongbox.cli.common import OneLine
-from strongbox.cli.messages_key_usage import ERRORS, TIMEOUT, main, reason
+from strongbox.cli.common import CliError
+from strongbox.cli.messages_key_usage import ERRORS, TIMEOUT, format_client_error, main
 from strongbox.roles.messages import key_disabling
-from strongbox.roles.messages.key_disabling import DisablingError, ServedKey
+from strongbox.roles.messages.key_disabling import KeyDisableError, ServedKey
 from strongbox.roles.messages.settings import MessagesSettings
 
 # Records in a later version of the format do not reveal their key, so they may need this one.
 _UNKNOWN = {Needed("", "version", ""), Needed("", "flags", "")}
 
 
-def disable(
+def disable_message_key(
     declared: MessagesSettings,
     client: str,
     key: str,
@@ -47,19 +47,19 @@ def disable(
     :raises OneLine: if nothing was disabled.
     """
     try:
-        served = key_disabling.find(declared, key, version, token_file)
+        served = key_disabling.find_key_to_disable(declared, key, version, token_file)
         writing = [name for name, topic in declared.topics.items() if topic.keys[0] == key]
         if served.newest and writing:
-            raise OneLine(
+            raise CliError(
                 f"writers of {', '.join(writing)} still use {key}: list another key before it in "
                 "messages_topics, or rotate a Vault key and disable only its earlier versions"
             )
         records = 0
-        for line, count in _needing(client, key, served):
+        for line, count in _find_records_needing_key(client, key, served):
             yield line
             records += count
         if records and not erase:
-            raise OneLine(
+            raise CliError(
                 f"nothing was disabled, as {records} records need the key: run again when "
                 f"retention has deleted them; or, to make them unreadable, add --erase {key}"
             )
@@ -68,15 +68,17 @@ def disable(
             yield f"{key} would be disabled: {lost}"
             return
         notes = served.disable()
-    except DisablingError as error:
-        raise OneLine(str(error)) from None
+    except KeyDisableError as error:
+        raise CliError(str(error)) from None
     yield f"{key} is disabled: {lost}"
     if records:
         yield "  running readers cache data keys for up to 48 hours: restart them"
     yield from (f"  {note}" for note in notes)
 
 
-def _needing(client: str, key: str, served: ServedKey) -> Iterator[tuple[str, int]]:
+def _find_records_needing_key(
+    client: str, key: str, served: ServedKey
+) -> Iterator[tuple[str, int]]:
     """Scan all topics for records that need `key`, and yield each output line with its record
     count.
 
@@ -86,40 +88,43 @@ def _needing(client: str, key: str, served: ServedKey) -> Iterator[tuple[str, in
     try:
         settings = load(client)
         admin = AdminClient({"log_level": 0, **settings})
-        if not _sees_all(admin):
-            raise OneLine(
+        if not _can_describe_all_topics(admin):
+            raise CliError(
                 f"the principal in {client} is not authorized to describe every topic: pass a "
                 "super user's librdkafka.properties with --client"
             )
-        for topic in _topics(admin):
+        for topic in _list_topics(admin):
             try:
                 scan_result = topic_scan.scan(topic, settings)
             except ERRORS as error:
-                if topic in _topics(admin):  # it was not deleted meanwhile
-                    failed.append(reason(error))
+                if topic in _list_topics(admin):  # it was not deleted meanwhile
+                    failed.append(format_client_error(error))
                 continue
             lines = [
                 (f"  {line}", scan_result.needed[needed].count)
                 for needed, line in topic_scan.lines(scan_result)
                 if needed in _UNKNOWN
-                or (f"{needed.scheme}:{needed.key_id}" == key and served.ends(needed.key_version))
+                or (
+                    f"{needed.scheme}:{needed.key_id}" == key
+                    and served.disables_version(needed.key_version)
+                )
             ]
             yield from [(f"{topic}:", 0), *lines] if lines else []
     except ERRORS as error:
-        raise OneLine(reason(error)) from None
+        raise CliError(format_client_error(error)) from None
     if failed:
         failed.append(
             "nothing was disabled, as these topics could not be read and may need the key: start "
             "their brokers, or delete a topic whose brokers are permanently lost"
         )
-        raise OneLine("\n".join(failed))
+        raise CliError("\n".join(failed))
 
 
-def _topics(admin: AdminClient) -> list[str]:
+def _list_topics(admin: AdminClient) -> list[str]:
     return sorted(admin.list_topics(timeout=TIMEOUT).topics)
 
 
-def _sees_all(admin: AdminClient) -> bool:
+def _can_describe_all_topics(admin: AdminClient) -> bool:
     """Return whether the client's principal may describe every topic. Brokers list only those it
     may.
 
@@ -149,4 +154,4 @@ def _sees_all(admin: AdminClient) -> bool:
 
 
 if __name__ == "__main__":
-    main(disable)
+    main(disable_message_key)

@@ -18,14 +18,16 @@ from strongbox_messages import SettingsError, load, topic_scan
 from strongbox_messages.by_topic import ALL
 from strongbox_messages.scan import Needed
 
-from strongbox.cli.common import OneLine
+from strongbox.cli.common import CliError
 from strongbox.roles.messages.settings import EncryptedTopic, MessagesSettings
 
 TIMEOUT = 30.0  # seconds
 ERRORS = (KafkaException, SettingsError)
 
 
-def report(declared: MessagesSettings, names: Sequence[str], client: str) -> Iterator[str]:
+def report_key_usage(
+    declared: MessagesSettings, names: Sequence[str], client: str
+) -> Iterator[str]:
     """Yield output lines on the keys that each topic needs, as soon as that topic has been scanned.
 
     :param names: topic names; a trailing ``*`` matches all topics with that prefix.
@@ -35,23 +37,25 @@ def report(declared: MessagesSettings, names: Sequence[str], client: str) -> Ite
     try:
         settings = load(client)
         admin = AdminClient({"log_level": 0, **settings})
-        topics = _there(admin, names)
+        topics = _expand_topic_patterns(admin, names)
     except ERRORS as error:
-        raise OneLine(reason(error)) from None
+        raise CliError(format_client_error(error)) from None
     failed = []
     for topic in topics:
         if topic.endswith(ALL):
             yield f"{topic}: no topic has this prefix"
             continue
         try:
-            yield from _lines(admin, settings, topic, declared.of(topic))
+            yield from _describe_topic_keys(
+                admin, settings, topic, declared.find_declaration(topic)
+            )
         except ERRORS as error:
-            failed.append(reason(error))
+            failed.append(format_client_error(error))
     if failed:
-        raise OneLine("\n".join(failed))
+        raise CliError("\n".join(failed))
 
 
-def _there(admin: AdminClient, names: Sequence[str]) -> list[str]:
+def _expand_topic_patterns(admin: AdminClient, names: Sequence[str]) -> list[str]:
     """Expand each ``PREFIX*`` in `names` to the existing topics with that prefix.
 
     A name that matches no topic is kept, so that the caller can report it.
@@ -68,20 +72,20 @@ def _there(admin: AdminClient, names: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(expanded))
 
 
-def _lines(
+def _describe_topic_keys(
     admin: AdminClient, settings: Mapping[str, str], topic: str, declared: EncryptedTopic | None
 ) -> Iterator[str]:
     scan_result = topic_scan.scan(topic, settings)
     yield f"{topic}:"
     for key, line in topic_scan.lines(scan_result):
-        yield f"  {line}{'' if _accepted(declared, key) else '; readers refuse them'}"
+        yield f"  {line}{'' if _is_accepted_by_readers(declared, key) else '; readers refuse them'}"
     resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
     (future,) = admin.describe_configs([resource], request_timeout=TIMEOUT).values()
     if "compact" in future.result()["cleanup.policy"].value:
         yield "  compacted topic: old records can stay, and need their keys, indefinitely"
 
 
-def _accepted(topic: EncryptedTopic | None, key: Needed) -> bool:
+def _is_accepted_by_readers(topic: EncryptedTopic | None, key: Needed) -> bool:
     if topic is None or key.key_id == "null":
         return True
     if key.key_id == "clear":
@@ -89,7 +93,7 @@ def _accepted(topic: EncryptedTopic | None, key: Needed) -> bool:
     return f"{key.scheme}:{key.key_id}" in topic.keys
 
 
-def reason(error: Exception) -> str:
+def format_client_error(error: Exception) -> str:
     """Return the message of an error, unwrapping a `KafkaException`."""
     return str(error.args[0].str() if isinstance(error, KafkaException) else error)
 
@@ -106,10 +110,10 @@ def main(work: Callable[..., Iterator[str]]) -> None:
     try:
         for line in work(**arguments):
             print(line, flush=True)
-    except OneLine as error:
+    except CliError as error:
         error.show()
         sys.exit(error.exit_code)
 
 
 if __name__ == "__main__":
-    main(report)
+    main(report_key_usage)

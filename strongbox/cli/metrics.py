@@ -11,17 +11,17 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli.common import OneLine, declared, inventory_option
+from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
 from strongbox.operator_io import atomic_write
 from strongbox.roles.clients import client_bundle
-from strongbox.roles.clients.client_bundle import Issuer
+from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.tls.pki import issued_certificates, manifest
-from strongbox.roles.tls.pki.issued_certificates import Told
+from strongbox.roles.tls.pki.issued_certificates import RecordedBundleOptions
 from strongbox.roles.tls.pki.profiles import EXPORTER_NAME
-from strongbox.wiring import exporters
+from strongbox.wiring import metrics_scrape_targets
 
-_PLACE = re.compile(r'^rule_files: \["(.+)/rules\.yml"\]$', re.MULTILINE)
+_LOCATION_PATTERN = re.compile(r'^rule_files: \["(.+)/rules\.yml"\]$', re.MULTILINE)
 
 
 @click.command()
@@ -53,51 +53,55 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
             "--forget and --renew cannot be used together: use --renew to issue a new certificate "
             "for Prometheus, or --forget to remove it from the list of issued certificates"
         )
-    cluster = declared(inventory)
-    issuer = Issuer.of(cluster.shared.tls, cluster.name)
+    cluster = load_cluster_for_cli(inventory)
+    issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     record = (issuer.authorities.folder, "prometheus", True, issued_certificates.METRICS)
     if forget:
-        issued_certificates.forget(*record)
+        issued_certificates.delete_identity_records(*record)
         click.echo("CA rotations no longer wait for Prometheus")
         return
-    if not (hosts := exporters(cluster)):
-        raise OneLine(
+    if not (hosts := metrics_scrape_targets(cluster)):
+        raise CliError(
             "no host serves metrics: set metrics_port in group_data/all.py, such as 9100, and run "
             "deploys/site.py"
         )
-    previous = issued_certificates.last(*record)
-    saved_options = previous.told if previous else Told()
+    previous = issued_certificates.find_identity_record(*record)
+    saved_options = previous.told if previous else RecordedBundleOptions()
     is_out_given, out = bool(out), out or Path(saved_options.out or "metrics")
     folder = out / cluster.name
     needs_certificate = renew or not (previous and (folder / client_bundle.IDENTITY).exists())
     if needs_certificate and previous and not is_out_given:
         issuer.require_signed_output(previous)
-    location, in_doubt = client_bundle.place_before(
-        location, saved_options, folder / "prometheus.yml", _PLACE
+    location, in_doubt = client_bundle.previous_bundle_location(
+        location, saved_options, folder / "prometheus.yml", _LOCATION_PATTERN
     )
-    target_dir = client_bundle.place_of(folder, location)
+    target_dir = client_bundle.resolve_bundle_location(folder, location)
     config = folder / "prometheus.yml"
     try:
         had_server_name = config.exists() and EXPORTER_NAME.encode() in config.read_bytes()
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if needs_certificate:
-            client_bundle.for_prometheus(folder, issuer)
-        for name, content in monitoring_config.files(cluster.name, hosts, target_dir).items():
-            atomic_write.write(folder / name, content, 0o644)
-        new_options = Told(str(out), location and target_dir)
-        current = issued_certificates.last(*record)
+            client_bundle.write_prometheus_bundle(folder, issuer)
+        for name, content in monitoring_config.render_monitoring_files(
+            cluster.name, hosts, target_dir
+        ).items():
+            atomic_write.write_atomically(folder / name, content, 0o644)
+        new_options = RecordedBundleOptions(str(out), location and target_dir)
+        current = issued_certificates.find_identity_record(*record)
         if current and needs_certificate:
-            issuer.sign(current.authority, manifest.output_entry(current, new_options.out))
+            issuer.sign(
+                current.ca_name, manifest.make_output_folder_entry(current, new_options.out)
+            )
         if current and current.told != new_options:
-            issued_certificates.record(record[0], replace(current, told=new_options))
+            issued_certificates.save_identity_record(record[0], replace(current, told=new_options))
     except OSError as error:
-        raise OneLine(
+        raise CliError(
             f"{error.filename or folder}: {error.strerror}: check that this path is writable, then "
             "run again"
         ) from None
     click.echo(f"{folder}: {len(hosts)} hosts; copy it to {target_dir} on the Prometheus server")
     if in_doubt:
-        click.echo(f"  {client_bundle.doubt(folder)}")
+        click.echo(f"  {client_bundle.uncertain_location_hint(folder)}")
     if previous and not had_server_name:
         click.echo(
             f"  The scrape job checks server_name {EXPORTER_NAME}. After an upgrade of strongbox, "

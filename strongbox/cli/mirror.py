@@ -15,37 +15,37 @@ from typing import NoReturn
 import click
 
 from strongbox.cli.common import (
-    OneLine,
-    WithFormerOptions,
-    declared,
+    CliError,
+    CommandWithAliases,
     inventory_option,
+    load_cluster_for_cli,
     renamed_option,
 )
-from strongbox.cli.messages import run_apart
+from strongbox.cli.messages import run_module_and_exit
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
-from strongbox.operator_io.text import few
-from strongbox.roles.access.settings import Application
+from strongbox.operator_io.text import abbreviate
+from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.clients import client_bundle
-from strongbox.roles.clients.client_bundle import Bundle, Client, Issuer
-from strongbox.roles.connectors.mirrors import CONSUMER, COPIES, PRODUCER, TASKS
-from strongbox.roles.connectors.settings import names_of_mirror
-from strongbox.wiring import name_problem, servers
+from strongbox.roles.clients.client_bundle import Bundle, BundleClient, ClientCertIssuer
+from strongbox.roles.connectors.mirrors import CONSUMER, PRODUCER, REPLICATION_PROPERTIES, TASKS
+from strongbox.roles.connectors.settings import mirror_connector_names
+from strongbox.wiring import listener_addresses, principal_clash_problem
 
 _NAME, _FILE = "mirror", "mirror.properties"
 # ACLs are declared in each cluster, not mirrored: a principal that may copy ACLs could grant itself
 # any.
-RIGHTS = (
+MIRROR_ACLS = (
     "Read, Write, Create, Alter, Describe, DescribeConfigs, AlterConfigs topic *",
     "Read, Describe group *",
     "Describe cluster",
 )
 _SETTINGS = {
-    **COPIES,
+    **REPLICATION_PROPERTIES,
     "tasks.max": str(TASKS),  # in each direction
     **{f"{topic}.storage.replication.factor": "-1" for topic in ("config", "offset", "status")},
 }
-_OF_CLUSTERS = {
+_PER_CLUSTER_SETTINGS = {
     # If MirrorMaker is killed, the records copied since the last flush are duplicated.
     "offset.flush.interval.ms": "10000",
     **{f"consumer.{name}": value for name, value in CONSUMER.items()},
@@ -58,7 +58,7 @@ _LARGEST, _LARGEST_OF_TOPIC = "message.max.bytes", "max.message.bytes"
 _NEVER_COPIED = re.compile(r"(__|\.).*|.*[.-]internal|.*\.replica")
 
 
-@click.command(cls=WithFormerOptions)
+@click.command(cls=CommandWithAliases)
 @inventory_option
 @click.option("--to", "other", required=True, metavar="INVENTORY",
               help="Inventory of the other cluster.")  # fmt: skip
@@ -97,61 +97,71 @@ def mirror(
       bin/connect-mirror-maker.sh mirror/mirror.properties
       strongbox mirror -i inventories/payments.py --to inventories/standby.py --lag
     """
-    clusters = [declared(inventory), declared(other)]
+    clusters = [load_cluster_for_cli(inventory), load_cluster_for_cli(other)]
     names = [cluster.name for cluster in clusters]
     if names[0] == names[1]:
-        raise OneLine(
+        raise CliError(
             f"both inventories have common_cluster = {names[0]!r}: mirroring needs two clusters "
             "with different names"
         )
     if both := {*clusters[0].access.topics} & {*clusters[1].access.topics}:
-        raise OneLine(
+        raise CliError(
             f"access_topics: both clusters have {', '.join(sorted(both))}: declare a topic only "
             "in the cluster where applications write to it"
         )
-    for line in _warnings(clusters):
+    for line in _find_mirroring_warnings(clusters):
         click.echo(line, err=True)
-    location = location and client_bundle.place_of(out, location)
+    location = location and client_bundle.resolve_bundle_location(out, location)
     if renew + left + resume > 1:
-        raise OneLine(
+        raise CliError(
             "--renew, --lag and --resume cannot be combined: use one at a time (--renew replaces "
             "the bundles, --lag shows the lag, --resume sets MirrorMaker's offsets)"
         )
     if left or resume:
-        _ask(clusters, out, resume, _places(clusters, (inventory, other), out) if resume else {})
+        _run_lag_or_resume(
+            clusters,
+            out,
+            resume,
+            _prepare_offset_files(clusters, (inventory, other), out) if resume else {},
+        )
     lines: list[str] = []
     for cluster in clusters:
-        bundle = _identity(cluster, out, location, renew)
-        lines += _connects(cluster, bundle)
+        bundle = _create_mirror_bundle(cluster, out, location, renew)
+        lines += _render_cluster_properties(cluster, bundle)
     target_dir = bundle.place.removesuffix(f"/{cluster.name}/{_NAME}")
-    atomic_write.write(out / _FILE, "\n".join([*_both_ways(clusters), *lines, ""]).encode())
+    atomic_write.write_atomically(
+        out / _FILE, "\n".join([*_render_flow_properties(clusters), *lines, ""]).encode()
+    )
     click.echo(f"{out}: copy it to {target_dir} on the MirrorMaker machine, and run there")
     click.echo(f"  bin/connect-mirror-maker.sh {target_dir}/{_FILE}")
     if bundle.in_doubt:
-        click.echo(f"  {client_bundle.doubt(out)}")
-    if lacking_acls := [cluster for cluster in clusters if not _is_allowed(cluster)]:
+        click.echo(f"  {client_bundle.uncertain_location_hint(out)}")
+    if lacking_acls := [cluster for cluster in clusters if not _has_mirror_acls(cluster)]:
         have = "have" if lacking_acls[1:] else "has"
         cluster_names = " and ".join(cluster.name for cluster in lacking_acls)
         click.echo(f"  {cluster_names} {have} to grant MirrorMaker these ACLs in access_acls:")
-        denied = [*chain(*map(_denied, lacking_acls))]
+        denied = [*chain(*map(_worker_topic_denials, lacking_acls))]
         more = f', "may_not": {denied}' if denied else ""
-        click.echo(f'  "{_NAME}": {{"may": {[*RIGHTS]}{more}}}')
+        click.echo(f'  "{_NAME}": {{"may": {[*MIRROR_ACLS]}{more}}}')
 
 
-def _is_allowed(cluster: Cluster) -> bool:
-    allowed = cluster.access.rights.get(_NAME, Application()).rights(_NAME)
-    return Application(may=RIGHTS, may_not=_denied(cluster)).rights(_NAME) <= allowed
+def _has_mirror_acls(cluster: Cluster) -> bool:
+    allowed = cluster.access.rights.get(_NAME, PrincipalAcls()).rights(_NAME)
+    return (
+        PrincipalAcls(may=MIRROR_ACLS, may_not=_worker_topic_denials(cluster)).rights(_NAME)
+        <= allowed
+    )
 
 
-def _denied(cluster: Cluster) -> tuple[str, ...]:
+def _worker_topic_denials(cluster: Cluster) -> tuple[str, ...]:
     """Return the DENY rules that keep MirrorMaker out of the Connect workers' internal topics.
 
     A principal that can write to those topics can make the workers run any connector.
     """
-    return tuple(f"All topic {name}*" for name in cluster.topics_of_workers)
+    return tuple(f"All topic {name}*" for name in cluster.connect_topic_prefixes)
 
 
-def _warnings(clusters: Sequence[Cluster]) -> Iterator[str]:
+def _find_mirroring_warnings(clusters: Sequence[Cluster]) -> Iterator[str]:
     """Yield a warning for each topic that MirrorMaker would skip, rename or fail to copy."""
     if not any(cluster.access.topics for cluster in clusters):
         yield (
@@ -170,7 +180,7 @@ def _warnings(clusters: Sequence[Cluster]) -> Iterator[str]:
                     f"{name}: MirrorMaker names the mirrored topic {source.name}.{name}, and "
                     "never mirrors it back: use a name that does not end in heartbeats"
                 )
-        limit, lower = (_largest_message(cluster) for cluster in (source, target))
+        limit, lower = (_max_message_bytes(cluster) for cluster in (source, target))
         if limit > lower and (
             topics := [
                 name
@@ -181,27 +191,27 @@ def _warnings(clusters: Sequence[Cluster]) -> Iterator[str]:
             yield (
                 f"{source.name} accepts messages of up to {limit} bytes, but {target.name} only "
                 f"{lower}: the first larger message stops the mirroring. Raise {_LARGEST} in the "
-                f"target's kafka_config, or declare {_LARGEST_OF_TOPIC} for {few(topics)}"
+                f"target's kafka_config, or declare {_LARGEST_OF_TOPIC} for {abbreviate(topics)}"
             )
 
 
-def _largest_message(cluster: Cluster) -> int:
+def _max_message_bytes(cluster: Cluster) -> int:
     """Return the cluster's message size limit for topics that set no limit of their own."""
     return int((cluster.kafka.config if cluster.kafka else {}).get(_LARGEST, 1048588))
 
 
-def _places(
+def _prepare_offset_files(
     clusters: Sequence[Cluster], inventories: Sequence[str], out: Path
 ) -> dict[str, tuple[str, str]]:
-    """Return the `places` argument of `mirror_progress.report`, and delete offset files of earlier
-    runs.
+    """Return the `places` argument of `mirror_progress.report_lag_or_resume`, and delete offset
+    files of earlier runs.
 
     For each cluster whose Connect workers mirror, it has the offset file's path and the command
     that starts the mirror.
     """
     by_cluster = {}
     for target, source, inventory in zip(clusters, reversed(clusters), inventories, strict=True):
-        file = out / target.name / "places" / f"{names_of_mirror(source.name)[0]}.json"
+        file = out / target.name / "places" / f"{mirror_connector_names(source.name)[0]}.json"
         file.unlink(missing_ok=True)
         if source.name in target.connectors.mirrors:
             start = shlex.join(["pyinfra", inventory, "deploys/connectors.py"])
@@ -209,7 +219,7 @@ def _places(
     return by_cluster
 
 
-def _ask(
+def _run_lag_or_resume(
     clusters: Sequence[Cluster], out: Path, resume: bool, places: Mapping[str, tuple[str, str]]
 ) -> NoReturn:
     """Run `mirror_progress` in a subprocess for ``--lag`` or ``--resume``, and exit with its exit
@@ -217,7 +227,7 @@ def _ask(
     """
     topics = {cluster.name: [*cluster.access.topics] for cluster in clusters}
     files = {name: out / name / _NAME / client_bundle.LIBRDKAFKA for name in topics}
-    run_apart(
+    run_module_and_exit(
         "mirror_progress",
         dict.fromkeys(files.values(), "run the same command without --lag and --resume"),
         sides=[(name, str(file)) for name, file in files.items()],
@@ -227,27 +237,27 @@ def _ask(
     )
 
 
-def _identity(cluster: Cluster, out: Path, location: str, renew: bool) -> Bundle:
-    if problem := name_problem(cluster, _NAME):
-        raise OneLine(problem)
-    return client_bundle.create(
+def _create_mirror_bundle(cluster: Cluster, out: Path, location: str, renew: bool) -> Bundle:
+    if problem := principal_clash_problem(cluster, _NAME):
+        raise CliError(problem)
+    return client_bundle.create_bundle(
         out / cluster.name,
-        Client(_NAME),
-        Issuer.of(cluster.shared.tls, cluster.name),
-        bootstrap=servers(cluster, "CLIENT"),
+        BundleClient(_NAME),
+        ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name),
+        bootstrap=listener_addresses(cluster, "CLIENT"),
         location=location and f"{location}/{cluster.name}/{_NAME}",
         renew=renew,
     )
 
 
-def _connects(cluster: Cluster, bundle: Bundle) -> Iterator[str]:
+def _render_cluster_properties(cluster: Cluster, bundle: Bundle) -> Iterator[str]:
     """Yield the lines of mirror.properties with which MirrorMaker connects to `cluster`."""
     for line in (bundle.folder / client_bundle.JAVA).read_text().splitlines():
         yield line if line.startswith("#") else f"{cluster.name}.{line}"
-    yield from (f"{cluster.name}.{name}={value}" for name, value in _OF_CLUSTERS.items())
+    yield from (f"{cluster.name}.{name}={value}" for name, value in _PER_CLUSTER_SETTINGS.items())
 
 
-def _both_ways(clusters: Sequence[Cluster]) -> Iterator[str]:
+def _render_flow_properties(clusters: Sequence[Cluster]) -> Iterator[str]:
     """Yield the lines of mirror.properties that hold the common settings and both replication
     flows.
     """
@@ -263,7 +273,7 @@ def _both_ways(clusters: Sequence[Cluster]) -> Iterator[str]:
         # configuration gets its own storage topic.
         digest_inputs = (
             topics,
-            *(server for each in clusters for server in servers(each, "CLIENT")),
+            *(server for each in clusters for server in listener_addresses(each, "CLIENT")),
         )
         digest = sha256(" ".join(digest_inputs).encode()).hexdigest()[:8]
         yield f"{target.name}.config.storage.topic=mm2-configs.{source.name}.{digest}.internal"

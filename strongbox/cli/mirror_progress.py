@@ -2,7 +2,7 @@
 
 Progress is found by searching the source for the target's newest messages. The last match counts,
 because some messages are duplicated and others are removed by compaction. Runs as a separate
-process, for the reasons given in `message_keys`.
+process, for the reasons given in `list_message_keys`.
 """
 
 from __future__ import annotations
@@ -31,21 +31,21 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, ConfigResource
 from strongbox_messages import load
 
-from strongbox.cli.common import OneLine
-from strongbox.cli.messages_key_usage import ERRORS, TIMEOUT, main, reason
+from strongbox.cli.common import CliError
+from strongbox.cli.messages_key_usage import ERRORS, TIMEOUT, format_client_error, main
 from strongbox.operator_io import atomic_write
 
 # An out-of-range offset, which makes MirrorMaker start at the partition's beginning. Workers offer
 # no other way: they reject -1, and in Kafka 3.9 they never answer a request to delete an offset.
 _BEGINNING = 1 << 62
-_AT_ONCE = 8
-_COUNTED = 10_000  # a larger lag is estimated from offsets, without reading the messages
-_LAST = 100  # enough to include a message, as transaction markers take offsets too
+_PARALLEL_TOPICS = 8
+_MAX_EXACT_COUNT = 10_000  # a larger lag is estimated from offsets, without reading the messages
+_TAIL_OFFSETS = 100  # enough to include a message, as transaction markers take offsets too
 # Key, value and timestamp, which identify a message in both clusters.
-Mark = tuple[bytes | None, bytes | None, int]
+MessageFingerprint = tuple[bytes | None, bytes | None, int]
 
 
-class Part(NamedTuple):
+class PartitionRange(NamedTuple):
     """A range of offsets in a partition, from `first` up to but excluding `end`."""
 
     number: int
@@ -54,7 +54,7 @@ class Part(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Side:
+class ClusterClient:
     """A client for one of the two mirrored clusters. Each thread needs its own instance.
 
     :param settings: librdkafka's settings.
@@ -65,48 +65,50 @@ class Side:
 
     @cached_property
     def consumer(self) -> Consumer:
-        return self._consumer("read_committed")
+        return self._create_consumer("read_committed")
 
-    def _consumer(self, isolation: str) -> Consumer:
+    def _create_consumer(self, isolation: str) -> Consumer:
         own = {"group.id": "mirror", "log_level": 0, "enable.auto.commit": False,
                "enable.partition.eof": True, "auto.offset.reset": "earliest",
                "isolation.level": isolation}  # fmt: skip
         return Consumer({**own, **self.settings})
 
-    def silent(self) -> str:
+    def find_connection_error(self) -> str:
         """Return the reason why no broker responds, or an empty string if one does."""
         try:
             self.consumer.list_topics(timeout=TIMEOUT)
         except KafkaException as error:
-            return reason(error)
+            return format_client_error(error)
         return ""
 
-    def numbers(self, topic: str) -> list[int]:
+    def list_partitions(self, topic: str) -> list[int]:
         """Return the topic's partition numbers; empty if the topic does not exist."""
         metadata = self.consumer.list_topics(topic, TIMEOUT).topics[topic]
         if metadata.error and metadata.error.code() != KafkaError.UNKNOWN_TOPIC_OR_PART:
             raise KafkaException(metadata.error)
         return [*metadata.partitions]
 
-    def parts(self, topic: str) -> list[Part]:
+    def fetch_offset_ranges(self, topic: str) -> list[PartitionRange]:
         return [
-            Part(
+            PartitionRange(
                 number, *self.consumer.get_watermark_offsets(TopicPartition(topic, number), TIMEOUT)
             )
-            for number in self.numbers(topic)
+            for number in self.list_partitions(topic)
         ]
 
-    def hidden(self, topic: str, parts: Sequence[Part]) -> int:
+    def count_uncommitted(self, topic: str, parts: Sequence[PartitionRange]) -> int:
         """Return the number of offsets beyond the ends of `parts`, which open transactions still
         hide.
         """
-        reader = self._consumer("read_uncommitted")
+        reader = self._create_consumer("read_uncommitted")
         return sum(
             reader.get_watermark_offsets(TopicPartition(topic, item.number), TIMEOUT)[1] - item.end
             for item in parts
         )
 
-    def read(self, topic: str, parts: Sequence[Part], done: set[int]) -> Iterator[Message]:
+    def read_ranges(
+        self, topic: str, parts: Sequence[PartitionRange], done: set[int]
+    ) -> Iterator[Message]:
         """Yield all messages in the offset ranges `parts`, and none that were written later.
 
         :param done: partitions to stop reading; the caller may add to the set while iterating.
@@ -118,7 +120,7 @@ class Side:
         while ends.keys() - done:
             message = self.consumer.poll(TIMEOUT)
             if message is None:
-                raise OneLine(
+                raise CliError(
                     f"{topic}: no response from the brokers of {self.name} for {TIMEOUT:.0f} s: "
                     "check that they run and that this machine reaches their client listener"
                 )
@@ -135,7 +137,9 @@ class Side:
             if next_ >= ends[number]:
                 del ends[number]
 
-    def since(self, topic: str, parts: Sequence[Part], times: Mapping[int, int]) -> list[Part]:
+    def narrow_ranges_by_time(
+        self, topic: str, parts: Sequence[PartitionRange], times: Mapping[int, int]
+    ) -> list[PartitionRange]:
         """Return `parts`, each starting at its first offset at or after ``times[partition]``."""
         queries = [
             TopicPartition(topic, item.number, times[item.number])
@@ -153,13 +157,13 @@ class Side:
             for item in parts
         ]  # fmt: skip
 
-    def setting(self, topic: str, name: str) -> str:
+    def fetch_topic_config(self, topic: str, name: str) -> str:
         admin = AdminClient({"log_level": 0, **self.settings})
         resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
         (future,) = admin.describe_configs([resource], request_timeout=TIMEOUT).values()
         return str(future.result()[name].value)
 
-    def write(self, topic: str, messages: Iterable[tuple[bytes, bytes]]) -> None:
+    def produce_records(self, topic: str, messages: Iterable[tuple[bytes, bytes]]) -> None:
         """Produce key-value pairs to `topic` in order, partitioned by key as the Java
         client does.
         """
@@ -175,7 +179,7 @@ class Side:
             raise KafkaException(errors[0])
 
 
-def _mark(message: Message, own_time: bool) -> Mark:
+def _fingerprint_message(message: Message, own_time: bool) -> MessageFingerprint:
     """Return a message's key, value and timestamp, which MirrorMaker preserves in the copy.
 
     :param own_time: the target topic uses LogAppendTime, so the timestamp is ignored.
@@ -183,36 +187,41 @@ def _mark(message: Message, own_time: bool) -> Mark:
     return message.key(), message.value(), 0 if own_time else message.timestamp()[1]
 
 
-def _newest(topic: str, side: Side) -> dict[int, list[Message]]:
+def _read_latest_messages(topic: str, side: ClusterClient) -> dict[int, list[Message]]:
     """Return the last messages of each partition of `topic`, by partition number."""
     by_partition = dict[int, list[Message]]()
-    tails = [item._replace(first=max(item.first, item.end - _LAST)) for item in side.parts(topic)]
-    for message in side.read(topic, tails, set()):
+    tails = [
+        item._replace(first=max(item.first, item.end - _TAIL_OFFSETS))
+        for item in side.fetch_offset_ranges(topic)
+    ]
+    for message in side.read_ranges(topic, tails, set()):
         by_partition.setdefault(message.partition() or 0, []).append(message)
     return by_partition
 
 
-def copied(topic: str, source: Side, target: Side) -> tuple[list[Part], list[int]]:
+def find_unmirrored_ranges(
+    topic: str, source: ClusterClient, target: ClusterClient
+) -> tuple[list[PartitionRange], list[int]]:
     """Find the offsets of `topic` in the source cluster that the target does not have yet.
 
     :return: the unmirrored range of each partition, and the numbers of the partitions whose newest
         message in the target is missing from the source.
     :raises OneLine: if the source has no such topic.
     """
-    parts = source.parts(topic)
+    parts = source.fetch_offset_ranges(topic)
     if not parts:
-        raise OneLine(
+        raise CliError(
             f"{topic}: there is no such topic in {source.name}: run deploys/access.py for that "
             "cluster"
         )
-    newest = _newest(topic, target)
+    newest = _read_latest_messages(topic, target)
     # Compaction may have removed the newest message from the source, but not all before it.
-    is_compacted = bool(newest) and "compact" in source.setting(topic, "cleanup.policy")
+    is_compacted = bool(newest) and "compact" in source.fetch_topic_config(topic, "cleanup.policy")
     start_times = {
         number: min(item.timestamp()[1] for item in (messages if is_compacted else messages[-1:]))
         for number, messages in newest.items()
     }
-    recent_ranges = source.since(topic, parts, start_times)
+    recent_ranges = source.narrow_ranges_by_time(topic, parts, start_times)
     uses_append_time = {
         number: messages[-1].timestamp()[0] == TIMESTAMP_LOG_APPEND_TIME
         for number, messages in newest.items()
@@ -221,17 +230,20 @@ def copied(topic: str, source: Side, target: Side) -> tuple[list[Part], list[int
     begin = [whole if uses_append_time.get(item.number) else item
              for item, whole in zip(recent_ranges, parts, strict=True)]  # fmt: skip
     marks = {
-        number: [_mark(item, uses_append_time[number]) for item in messages]
+        number: [_fingerprint_message(item, uses_append_time[number]) for item in messages]
         for number, messages in newest.items()
     }
     # Counted, as several messages can be identical.
     unmatched = {number: Counter(messages) for number, messages in marks.items()}
-    recent = {number: deque[Mark](maxlen=len(messages)) for number, messages in marks.items()}
+    recent = {
+        number: deque[MessageFingerprint](maxlen=len(messages))
+        for number, messages in marks.items()
+    }
     resume_at, matched = dict[int, int](), set[int]()
     done = {item.number for item in parts} - newest.keys()
-    for message in source.read(topic, begin, done):
+    for message in source.read_ranges(topic, begin, done):
         number, next_ = message.partition() or 0, (message.offset() or 0) + 1
-        mark, last = _mark(message, uses_append_time[number]), marks[number][-1]
+        mark, last = _fingerprint_message(message, uses_append_time[number]), marks[number][-1]
         # Compaction may have replaced the message by a newer one with the same key.
         if mark == last or (is_compacted and mark[0] == last[0] and mark[2] >= last[2]):
             matched.add(number)
@@ -258,14 +270,16 @@ def copied(topic: str, source: Side, target: Side) -> tuple[list[Part], list[int
     return [item._replace(first=resume_at.get(item.number, item.first)) for item in begin], diverged
 
 
-def _count(topic: str, source: Side, rest: Sequence[Part]) -> int:
+def _count_unmirrored_messages(
+    topic: str, source: ClusterClient, rest: Sequence[PartitionRange]
+) -> int:
     count = sum(item.end - item.first for item in rest)
-    if count <= _COUNTED:
-        count = sum(1 for _ in source.read(topic, rest, set()))
-    return count + source.hidden(topic, rest)
+    if count <= _MAX_EXACT_COUNT:
+        count = sum(1 for _ in source.read_ranges(topic, rest, set()))
+    return count + source.count_uncommitted(topic, rest)
 
 
-class Said(NamedTuple):
+class TopicResult(NamedTuple):
     """The outcome of a lag or resume request for one topic.
 
     :ivar line: the text to print.
@@ -276,7 +290,9 @@ class Said(NamedTuple):
     place: Sequence[object] = ()
 
 
-def go_on(topic: str, source: Side, target: Side, by_workers: bool = False) -> Said:
+def set_resume_offsets(
+    topic: str, source: ClusterClient, target: ClusterClient, by_workers: bool = False
+) -> TopicResult:
     """Set MirrorMaker's offsets for `topic` so that it skips the messages that the target already
     has.
 
@@ -287,59 +303,64 @@ def go_on(topic: str, source: Side, target: Side, by_workers: bool = False) -> S
         them.
     :raises OneLine: if the target has messages that the source lacks.
     """
-    lag, diverged = copied(topic, source, target)
+    lag, diverged = find_unmirrored_ranges(topic, source, target)
     if diverged:
-        raise OneLine(
+        raise CliError(
             f"{topic}: {target.name} has messages that {source.name} does not have: first run "
             f"MirrorMaker from {target.name} to {source.name} until they are copied, then run "
             "--resume again (see `strongbox help other-site`)"
         )
-    target_ends = {item.number: item.end for item in target.parts(topic)}
+    target_ends = {item.number: item.end for item in target.fetch_offset_ranges(topic)}
     offsets_topic = f"mm2-offsets.{source.name}.internal"
     # A rebuilt cluster has neither messages nor an offsets topic.
-    if not by_workers and (any(target_ends.values()) or target.numbers(offsets_topic)):
-        target.write(offsets_topic, (_offset(source.name, topic, item) for item in lag))
-    syncs_topic = f"mm2-offset-syncs.{target.name}.internal"
-    if source.numbers(syncs_topic):
-        source.write(
-            syncs_topic, (_sync(topic, item, target_ends.get(item.number, 0)) for item in lag)
+    if not by_workers and (any(target_ends.values()) or target.list_partitions(offsets_topic)):
+        target.produce_records(
+            offsets_topic, (_encode_offset_record(source.name, topic, item) for item in lag)
         )
-    return Said(
-        f"{topic}: {target.name} will receive {_count(topic, source, lag)} remaining messages, "
-        "and all new ones",
-        [_of_workers(source.name, topic, item) for item in lag if by_workers],
+    syncs_topic = f"mm2-offset-syncs.{target.name}.internal"
+    if source.list_partitions(syncs_topic):
+        source.produce_records(
+            syncs_topic,
+            (_encode_offset_sync(topic, item, target_ends.get(item.number, 0)) for item in lag),
+        )
+    return TopicResult(
+        f"{topic}: {target.name} will receive {_count_unmirrored_messages(topic, source, lag)} "
+        "remaining messages, and all new ones",
+        [_make_rest_offset(source.name, topic, item) for item in lag if by_workers],
     )
 
 
-def _offset(source: str, topic: str, item: Part) -> tuple[bytes, bytes]:
+def _encode_offset_record(source: str, topic: str, item: PartitionRange) -> tuple[bytes, bytes]:
     """Return the key and value of the offsets record that makes MirrorMaker resume at
     `item.first`.
     """
-    partition = _partition(source, topic, item)
-    return _packed(["MirrorSourceConnector", partition]), _packed({"offset": item.first - 1})
+    partition = _make_source_partition(source, topic, item)
+    return _encode_compact_json(["MirrorSourceConnector", partition]), _encode_compact_json(
+        {"offset": item.first - 1}
+    )
 
 
-def _of_workers(source: str, topic: str, item: Part) -> object:
+def _make_rest_offset(source: str, topic: str, item: PartitionRange) -> object:
     """Return the offset for Connect's REST API that makes mirroring resume at `item.first`."""
     after = item.first - 1 if item.first else _BEGINNING
-    return {"partition": _partition(source, topic, item), "offset": {"offset": after}}
+    return {"partition": _make_source_partition(source, topic, item), "offset": {"offset": after}}
 
 
-def _partition(source: str, topic: str, item: Part) -> object:
+def _make_source_partition(source: str, topic: str, item: PartitionRange) -> object:
     """Return Connect's source partition object, with its keys in the order that
     MirrorMaker uses.
     """
     return {"cluster": source, "partition": item.number, "topic": topic}
 
 
-def _packed(value: object) -> bytes:
+def _encode_compact_json(value: object) -> bytes:
     """Encode `value` as JSON without spaces, exactly as MirrorMaker does, since it compares the
     bytes.
     """
     return json.dumps(value, separators=(",", ":")).encode()
 
 
-def _sync(topic: str, item: Part, end: int) -> tuple[bytes, bytes]:
+def _encode_offset_sync(topic: str, item: PartitionRange, end: int) -> tuple[bytes, bytes]:
     """Return the key and value of an offset-sync record, with which MirrorMaker translates group
     offsets.
 
@@ -353,26 +374,29 @@ def _sync(topic: str, item: Part, end: int) -> tuple[bytes, bytes]:
     return struct.pack(f">h{len(name)}si", len(name), name, item.number), struct.pack(">qq", *last)
 
 
-def told(topic: str, source: Side, target: Side) -> Said:
-    lag, _ = copied(topic, source, target)
-    return Said(
-        f"{topic}: {_count(topic, source, lag)} messages are not mirrored to {target.name} yet"
+def report_topic_lag(topic: str, source: ClusterClient, target: ClusterClient) -> TopicResult:
+    lag, _ = find_unmirrored_ranges(topic, source, target)
+    return TopicResult(
+        f"{topic}: {_count_unmirrored_messages(topic, source, lag)} messages are not mirrored to "
+        f"{target.name} yet"
     )
 
 
-def last(topic: str, source: Side, target: Side) -> Said:
+def report_last_mirrored(topic: str, source: ClusterClient, target: ClusterClient) -> TopicResult:
     """Report the time of the newest message in the target, for use when the source is
     unreachable.
     """
-    times = [some[-1].timestamp()[1] / 1000 for some in _newest(topic, target).values()]
+    times = [
+        some[-1].timestamp()[1] / 1000 for some in _read_latest_messages(topic, target).values()
+    ]
     at = f"{datetime.fromtimestamp(max(times), UTC):%Y-%m-%d %H:%M:%S} UTC" if times else "never"
-    return Said(
+    return TopicResult(
         f"{topic}: the last message in {target.name} was written {at}, and {source.name} is "
         "unreachable"
     )
 
 
-def report(
+def report_lag_or_resume(
     sides: Sequence[tuple[str, str]],
     topics: Mapping[str, Sequence[str]],
     resume: bool,
@@ -388,17 +412,19 @@ def report(
     :raises OneLine: at the end, if a cluster or topic failed.
     """
     failed = []
-    first, second = (Side(name, _settings(Path(file))) for name, file in sides)
-    down = {side.name: cause for side in (first, second) if (cause := side.silent())}
+    first, second = (ClusterClient(name, _load_client_settings(Path(file))) for name, file in sides)
+    down = {side.name: cause for side in (first, second) if (cause := side.find_connection_error())}
     failed += [f"{name} does not answer: {cause}" for name, cause in down.items()]
     for source, target in ((first, second), (second, first)):
         if target.name in down or (resume and down):
             continue
         file, start = (places or {}).get(target.name, ("", ""))
         offsets, earlier_failures = list[object](), len(failed)
-        resumed = partial(go_on, by_workers=bool(file))
-        action = last if source.name in down else resumed if resume else told
-        with ThreadPoolExecutor(_AT_ONCE) as pool:
+        resumed = partial(set_resume_offsets, by_workers=bool(file))
+        action = (
+            report_last_mirrored if source.name in down else resumed if resume else report_topic_lag
+        )
+        with ThreadPoolExecutor(_PARALLEL_TOPICS) as pool:
             jobs = {
                 topic: pool.submit(action, topic, replace(source), replace(target))
                 for topic in topics[source.name]
@@ -408,32 +434,32 @@ def report(
                     result = job.result()
                     offsets += result.place
                     yield result.line
-                except OneLine as error:
+                except CliError as error:
                     failed.append(error.message)
                 except ERRORS as error:
-                    failed.append(f"{topic}: {reason(error)}")
+                    failed.append(f"{topic}: {format_client_error(error)}")
         # With incomplete offsets, the workers would copy the other topics from the beginning.
         if file and len(failed) == earlier_failures:
             if offsets:
-                _keep(Path(file), offsets)
+                _write_offsets_file(Path(file), offsets)
                 start += f" --data {shlex.quote(f'connectors_offsets={Path(file).parent}')}"
             yield f"to resume the workers of {target.name} from these offsets, run: {start}"
     if failed:
-        raise OneLine("\n".join(failed))
+        raise CliError("\n".join(failed))
 
 
-def _keep(file: Path, place: Sequence[object]) -> None:
+def _write_offsets_file(file: Path, place: Sequence[object]) -> None:
     try:
         file.parent.mkdir(exist_ok=True)
-        atomic_write.write(file, json.dumps({"offsets": place}).encode())
+        atomic_write.write_atomically(file, json.dumps({"offsets": place}).encode())
     except OSError as error:
-        raise OneLine(
+        raise CliError(
             f"{file} cannot be written: {error.strerror}; make its directory writable, then run "
             "again"
         ) from None
 
 
-def _settings(file: Path) -> dict[str, str]:
+def _load_client_settings(file: Path) -> dict[str, str]:
     """Load a bundle's librdkafka settings, rewriting its paths from the MirrorMaker machine to this
     one.
     """
@@ -446,4 +472,4 @@ def _settings(file: Path) -> dict[str, str]:
 
 
 if __name__ == "__main__":
-    main(report)
+    main(report_lag_or_resume)

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from strongbox import project
-from strongbox.cli.common import OneLine
+from strongbox.cli.common import CliError
 
 
 @click.command()
@@ -33,9 +33,9 @@ def new(name: str, place: str) -> None:
     try:
         added = project.write(folder, place)
     except project.ProjectError as error:
-        raise OneLine(str(error)) from None
+        raise CliError(str(error)) from None
     except OSError as error:
-        raise OneLine(
+        raise CliError(
             f"{error.filename}: {error.strerror}: choose another name, or another folder to run "
             "this in"
         ) from None

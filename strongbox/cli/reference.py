@@ -16,11 +16,11 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 from pydantic.fields import FieldInfo
 
-from strongbox.engine.setting_aliases import RenamedValue, names_of
+from strongbox.engine.setting_aliases import RenamedValue, field_keys
 from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.inventory.cluster import ROLES
-from strongbox.roles.volumes.plan import CONFIRMABLE, Reason
-from strongbox.wiring.evidence import claims
+from strongbox.roles.volumes.plan import CONFIRMABLE, VolumeRefusalReason
+from strongbox.wiring.evidence import list_all_checks
 
 _HEAD = """\
 # Settings
@@ -78,7 +78,7 @@ _KINDS = {str: "string", int: "integer", bool: "boolean", float: "number"}
 
 
 @dataclass(frozen=True)
-class Row:
+class SettingRow:
     """A setting or nested key in the settings reference. Its texts are Markdown.
 
     :param key: the full path, such as ``kafka_listeners.NAME.port``.
@@ -92,31 +92,31 @@ class Row:
     meaning: str
     former: Sequence[str] = ()
     values: Sequence[RenamedValue] = ()
-    nested: Sequence[Row] = ()
+    nested: Sequence[SettingRow] = ()
 
-    def with_nested(self) -> list[Row]:
+    def flatten(self) -> list[SettingRow]:
         """Return this row and, recursively, the rows of its nested keys."""
-        return [self, *(item for row in self.nested for item in row.with_nested())]
+        return [self, *(item for row in self.nested for item in row.flatten())]
 
-    def is_called(self, name: str) -> bool:
+    def has_name(self, name: str) -> bool:
         return name.lower() in map(str.lower, (self.key, *self.former))
 
     @property
-    def renamed(self) -> list[tuple[str, str]]:
+    def name_changes(self) -> list[tuple[str, str]]:
         """Pairs of former and current name, for this setting and for its values."""
         values = ((f"{self.key}: {it.former}", f"{self.key}: {it.to}") for it in self.values)
         return [*((name, self.key) for name in self.former), *values]
 
     @property
-    def searched(self) -> str:
-        former = (name for name, _ in self.renamed)
+    def search_text(self) -> str:
+        former = (name for name, _ in self.name_changes)
         choices = re.findall("`(.*?)`", self.kind)
         return " ".join([self.key, *former, *choices, self.default, self.meaning])
 
-    def text(self, width: int) -> str:
+    def format_for_terminal(self, width: int) -> str:
         """Return the setting's key, type, default and description as text wrapped at `width`."""
         default = self.default if self.default == "required" else f"default: {self.default}"
-        facts = [self.kind, default, *(f"formerly {name}" for name, _ in self.renamed)]
+        facts = [self.kind, default, *(f"formerly {name}" for name, _ in self.name_changes)]
         lines = (
             line
             for text in ("; ".join(facts).replace("`", ""), self.meaning)
@@ -127,30 +127,32 @@ class Row:
         return "\n    ".join([self.key, *lines])
 
 
-def _bare(annotation: Any) -> Any:
+def _unwrap_annotation(annotation: Any) -> Any:
     """Return the type inside an annotation, without ``Annotated`` validators and without ``|
     None``.
     """
     if get_origin(annotation) in (Annotated, Union, UnionType):
-        return _bare(next(item for item in get_args(annotation) if item is not NoneType))
+        return _unwrap_annotation(
+            next(item for item in get_args(annotation) if item is not NoneType)
+        )
     return annotation
 
 
-def _shown(value: Any, renamed: Sequence[RenamedValue]) -> str:
+def _format_value(value: Any, renamed: Sequence[RenamedValue]) -> str:
     """Return a value as it is written in group_data."""
     if isinstance(value, tuple):
-        return f"[{', '.join(_shown(item, renamed) for item in value)}]"
+        return f"[{', '.join(_format_value(item, renamed) for item in value)}]"
     for item in renamed:
-        value = item.shown(value)
+        value = item.current_name(value)
     if isinstance(value, float) and round(value, 6) != value:
         return str(Fraction(value).limit_denominator(1000))
     return json.dumps(value) if isinstance(value, str) else repr(value)
 
 
-def _kind(annotation: Any, renamed: Sequence[RenamedValue]) -> str:
-    kind = _bare(annotation)
+def _describe_type(annotation: Any, renamed: Sequence[RenamedValue]) -> str:
+    kind = _unwrap_annotation(annotation)
     if get_origin(kind) is Literal or (isinstance(kind, type) and issubclass(kind, Enum)):
-        *first, last = (f"`{_shown(value, renamed)}`" for value in get_args(kind) or kind)
+        *first, last = (f"`{_format_value(value, renamed)}`" for value in get_args(kind) or kind)
         return f"{', '.join(first)} or {last}"
     if get_origin(kind) is tuple:
         return "list"
@@ -161,84 +163,93 @@ def _is_model(kind: Any) -> bool:
     return isinstance(kind, type) and issubclass(kind, Settings)
 
 
-def _default(field: FieldInfo, renamed: Sequence[RenamedValue]) -> str:
+def _describe_default(field: FieldInfo, renamed: Sequence[RenamedValue]) -> str:
     if field.is_required():
         return "required"
     value = field.get_default(call_default_factory=True)
     if value is None:
         return "not set"
-    return "empty" if value in ("", (), {}) else f"`{_shown(value, renamed)}`"
+    return "empty" if value in ("", (), {}) else f"`{_format_value(value, renamed)}`"
 
 
-def _row(keys: Sequence[str], field: FieldInfo) -> Row:
+def _make_setting_row(keys: Sequence[str], field: FieldInfo) -> SettingRow:
     """Return the reference row for a pydantic field, with its nested keys.
 
     :param keys: the field's current key, followed by its former keys.
     """
     renamed = [item for item in field.metadata if isinstance(item, RenamedValue)]
-    inner, path = _bare(field.annotation), keys[0]
+    inner, path = _unwrap_annotation(field.annotation), keys[0]
     if get_origin(inner) is dict:
-        inner, path = _bare(get_args(inner)[1]), f"{path}.NAME"
+        inner, path = _unwrap_annotation(get_args(inner)[1]), f"{path}.NAME"
     nested = [
-        _row([f"{path}.{item.title or name}" for name in names_of(attribute, item)], item)
+        _make_setting_row(
+            [f"{path}.{item.title or name}" for name in field_keys(attribute, item)], item
+        )
         for attribute, item in (inner.model_fields.items() if _is_model(inner) else ())
     ]
     meaning = " ".join((field.description or "").split())
-    kind, default = _kind(field.annotation, renamed), _default(field, renamed)
-    return Row(keys[0], kind, default, meaning, keys[1:], renamed, nested)
+    kind, default = _describe_type(field.annotation, renamed), _describe_default(field, renamed)
+    return SettingRow(keys[0], kind, default, meaning, keys[1:], renamed, nested)
 
 
-def _rows(role: type[RoleSettings]) -> Iterator[Row]:
+def _list_role_settings(role: type[RoleSettings]) -> Iterator[SettingRow]:
     for name, field in role.model_fields.items():
         key = role.key(name)
         others = (other for other in ROLES if other is not role)
         if not key.startswith(role.prefix) and any(key in it.setting_keys() for it in others):
             continue
-        yield _row([*map(role.key, names_of(name, field))], field)
+        yield _make_setting_row([*map(role.key, field_keys(name, field))], field)
 
 
-def rows() -> list[Row]:
+def list_setting_rows() -> list[SettingRow]:
     """Return the top-level settings, each with its nested keys."""
-    return [row for role in ROLES for row in _rows(role)]
+    return [row for role in ROLES for row in _list_role_settings(role)]
 
 
-def escaped(text: str) -> str:
+def escape_markdown(text: str) -> str:
     """Escape a help text for Markdown, so that only its backticks act as markup."""
     return re.sub(r"(`[^`]*`)|[*<]", lambda found: found[1] or f"\\{found[0]}", text)
 
 
-def cell(text: str) -> str:
+def escape_table_cell(text: str) -> str:
     """Escape a help text for a Markdown table cell.
 
     Code that contains ``|`` loses its backticks, because renderers disagree on an escaped bar in
     code.
     """
     text = re.sub(r"`([^`]*)`", lambda code: code[1] if "|" in code[1] else code[0], text)
-    return escaped(text).replace("|", "\\|")
+    return escape_markdown(text).replace("|", "\\|")
 
 
-def _table(kind: str, found: Sequence[Row]) -> Iterator[str]:
+def _render_settings_table(kind: str, found: Sequence[SettingRow]) -> Iterator[str]:
     yield f"\n| {kind} | Type | Default | Description |\n|---|---|---|---|\n"
     for row in found:
         name = row.key.rpartition(".")[2]
-        yield f"| `{name}` | {row.kind} | {cell(row.default)} | {cell(row.meaning)} |\n"
+        yield f"| `{name}` | {row.kind} | {escape_table_cell(row.default)} | {escape_table_cell(row.meaning)} |\n"
     for row in found:
         if row.nested:
             yield f"\n### Keys of `{row.nested[0].key.rpartition('.')[0]}`\n"
-            yield from _table("Key", row.nested)
+            yield from _render_settings_table("Key", row.nested)
 
 
-def markdown() -> str:
+def render_settings_page() -> str:
     parts = [_HEAD]
     for role in ROLES:
         subject = f"\n{_SUBJECTS[role.prefix]}\n" if role.prefix in _SUBJECTS else ""
-        parts += [f"\n## {role.prefix}\n{subject}", *_table("Setting", [*_rows(role)])]
-    renamed = (pair for row in rows() for item in row.with_nested() for pair in item.renamed)
+        parts += [
+            f"\n## {role.prefix}\n{subject}",
+            *_render_settings_table("Setting", [*_list_role_settings(role)]),
+        ]
+    renamed = (
+        pair for row in list_setting_rows() for item in row.flatten() for pair in item.name_changes
+    )
     return "".join([*parts, _FORMER_HEAD, *(f"| `{old}` | `{new}` |\n" for old, new in renamed)])
 
 
-def claims_markdown() -> str:
-    rows = [f"| `{item.id}` | {item.claim} | {', '.join(item.serves)} |\n" for item in claims()]
+def render_checks_table() -> str:
+    rows = [
+        f"| `{item.id}` | {item.claim} | {', '.join(item.serves)} |\n" for item in list_all_checks()
+    ]
     return "| check | claim | evidence of |\n|---|---|---|\n" + "".join(rows)
 
 
@@ -267,7 +278,7 @@ _OTHERS_HEAD = """
 |---|---|
 """
 # The placeholders that the manual shows for the fields of refusal messages.
-_FILLED_IN = {
+_PLACEHOLDERS = {
     "device": "DEVICE",
     "detail": "…",
     "mount": "MOUNT",
@@ -280,21 +291,21 @@ _FILLED_IN = {
 }
 
 
-def refusals() -> list[tuple[Reason, str, str]]:
+def list_disk_refusals() -> list[tuple[VolumeRefusalReason, str, str]]:
     """Return each reason for refusing a volume, with the text of its problem and of its fix."""
     return [
         (
             reason,
-            reason.problem.format(**_FILLED_IN),
-            reason.remedy.format(**_FILLED_IN).removesuffix("; "),
+            reason.problem.format(**_PLACEHOLDERS),
+            reason.remedy.format(**_PLACEHOLDERS).removesuffix("; "),
         )
-        for reason in Reason
+        for reason in VolumeRefusalReason
     ]
 
 
-def refusals_markdown() -> str:
+def render_refusals_page() -> str:
     confirmable, others = [], []
-    for reason, problem, remedy in refusals():
+    for reason, problem, remedy in list_disk_refusals():
         if reason in CONFIRMABLE:
             line = f"- {problem}{remedy and f': {remedy}'}"
             confirmable.append(textwrap.fill(line, 100, subsequent_indent="    ") + "\n")

@@ -11,24 +11,24 @@ from dataclasses import dataclass
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.cli.access_query import from_any
-from strongbox.engine.operations import run_hidden
+from strongbox.cli.access_query import query_broker_access
+from strongbox.engine.operations import run_unlogged
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocations
-from strongbox.roles.access.commands import command, hand_over
+from strongbox.roles.access.commands import copy_acls_arguments, reconcile_command
 from strongbox.roles.access.host.super_users import SuperUsers
-from strongbox.roles.access.plan import Wanted, denials
+from strongbox.roles.access.plan import DesiredAccess, revocation_acls
 from strongbox.roles.access.revocations import RevocationListError
 from strongbox.roles.connect import rest_access
-from strongbox.roles.kafka.external_principals import Application
-from strongbox.roles.kafka.scram_passwords import User
+from strongbox.roles.kafka.external_principals import ExternalApplication
+from strongbox.roles.kafka.scram_passwords import ScramUser
 from strongbox.roles.tls.pki import issued_certificates
-from strongbox.runtime.adhoc_queries import Hosts, Unanswered, opened
-from strongbox.wiring.access import questions, super_user_probes
-from strongbox.wiring.access import revocations as declared_revocations
-from strongbox.wiring.role_inputs import outside, users_of
+from strongbox.runtime.adhoc_queries import HostConnections, NoResponseError, open_inventory
+from strongbox.wiring.access import broker_admin_inputs, load_cluster_revocations, super_user_probes
+from strongbox.wiring.role_inputs import declared_scram_users
+from strongbox.wiring.role_inputs import external_applications as role_inputs_external_applications
 
 ROTATE = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
 
@@ -40,7 +40,7 @@ class RevokeError(OperatorError):
 
 
 @dataclass(frozen=True)
-class Revoked:
+class RevocationResult:
     """The outcome of revoking a principal, with the facts needed to advise on replacing its
     credentials.
 
@@ -58,8 +58,8 @@ class Revoked:
     principal: str
     before: Collection[Acl]
     changed: bool
-    user: User | None = None
-    outside: Sequence[Application] = ()
+    user: ScramUser | None = None
+    outside: Sequence[ExternalApplication] = ()
     declared: bool = False
     listeners: Sequence[str] = ()
     person: bool = False
@@ -67,23 +67,23 @@ class Revoked:
     workers: Sequence[str] = ()
 
 
-def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
+def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> RevocationResult:
     """Deny a principal every operation with DENY ACLs, which also apply to open connections.
 
     The principal is added to the revocation list, and an operator is blocked on the Connect workers
     too.
     """
-    with opened(inventory) as hosts:
-        oidc_domains = _domains(hosts.cluster)
-        principal = _principal(hosts.cluster, name, operator)
+    with open_inventory(inventory) as hosts:
+        oidc_domains = _get_oidc_domains(hosts.cluster)
+        principal = _resolve_principal(hosts.cluster, name, operator)
         operator, name = principal.endswith("@operators"), principal.removesuffix("@operators")
         person = principal.partition("@")[2] in oidc_domains
-        check(hosts.cluster, name, principal)
-        folder = hosts.cluster.authority_folder
-        user = users_of(hosts.cluster).get(principal)
+        check_revocable(hosts.cluster, name, principal)
+        folder = hosts.cluster.ca_folder
+        user = declared_scram_users(hosts.cluster).get(principal)
         external_applications = {
             listener: names[principal]
-            for listener, names in outside(hosts.cluster).items()
+            for listener, names in role_inputs_external_applications(hosts.cluster).items()
             if principal in names
         }
         if principal.lower() in oidc_domains:
@@ -91,31 +91,35 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
                 f"{principal} is the login bundle of all users in that domain: revoke one user by "
                 f"e-mail address instead, such as anna@{principal.lower()}"
             )
-        declared = hosts.cluster.shared.access.rights
-        all_listeners = hosts.cluster.kafka.entrances if hosts.cluster.kafka else ()
+        declared = hosts.cluster.any_host.access.rights
+        all_listeners = hosts.cluster.kafka.client_listeners if hosts.cluster.kafka else ()
         listeners = [
             item.listener
-            for item in issued_certificates.load(folder)
+            for item in issued_certificates.load_identity_records(folder)
             if item.principal == principal and item.listener
         ] or [
             item.name
             for item in all_listeners
             if item.name in external_applications or (user and item.login)
         ]
-        broker, broker_state = from_any(hosts, "no broker answered, so nothing was revoked")
+        broker, broker_state = query_broker_access(
+            hosts, "no broker answered, so nothing was revoked"
+        )
         before = {Acl(*item) for item in broker_state["rights"]}
         if not (
             user
             or external_applications
             or person
-            or _is_listed(hosts.cluster, principal)
+            or _is_on_revocation_list(hosts.cluster, principal)
             or any(acl.principal == f"User:{principal}" for acl in before)
         ):
-            issued_certificates.named(issued_certificates.load(folder), principal)
-        denied = denials(f"User:{principal}")
+            issued_certificates.get_identity_by_principal(
+                issued_certificates.load_identity_records(folder), principal
+            )
+        denied = revocation_acls(f"User:{principal}")
         needs_acls = not denied <= before
         if needs_acls and not dry:
-            _change(hosts, broker, Wanted(acls=frozenset(denied)))
+            _apply_acl_change(hosts, broker, DesiredAccess(acls=frozenset(denied)))
         workers = [*hosts.cluster.workers] if operator else []
         still_open = _block_on_workers(hosts, workers, principal, dry)
         # After the ACLs, so that an unwritable folder cannot delay them.
@@ -124,7 +128,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
                 revocations.update(folder, add=[principal])
             except RevocationListError as error:
                 raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
-        unchecked = _check_servers(hosts, principal, dry)
+        unchecked = _check_not_super_user(hosts, principal, dry)
         if still_open:
             heading = (
                 f"{principal} {'would be' if dry else 'is'} denied in Kafka, but not in Connect:"
@@ -133,7 +137,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
     if not dry:
         # CA rotations must not wait for a revoked client.
         try:
-            issued_certificates.forget(folder, name, operator)
+            issued_certificates.delete_identity_records(folder, name, operator)
         except OSError as error:
             unless = " unless it is a super user" if unchecked else ""
             raise RevokeError(
@@ -141,7 +145,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
                 f"wait for it, as {error.filename} could not be removed: {error.strerror}; make "
                 "its directory writable, then run the same command again"
             ) from None
-    return Revoked(
+    return RevocationResult(
         principal,
         before,
         needs_acls,
@@ -155,59 +159,63 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool) -> Revoked:
     )
 
 
-def lift(inventory: str, name: str, operator: bool, dry: bool) -> tuple[str, bool]:
+def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tuple[str, bool]:
     """Delete a principal's DENY ACLs and its entry in the revocation list.
 
     :return: the principal, and whether it was revoked.
     """
-    with opened(inventory) as hosts:
-        principal = _principal(hosts.cluster, name, operator)
-        folder, denied = hosts.cluster.authority_folder, denials(f"User:{principal}")
-        lifted = denied - declared_revocations(hosts.cluster).declared
+    with open_inventory(inventory) as hosts:
+        principal = _resolve_principal(hosts.cluster, name, operator)
+        folder, denied = hosts.cluster.ca_folder, revocation_acls(f"User:{principal}")
+        lifted = denied - load_cluster_revocations(hosts.cluster).declared
         if not lifted:
             raise RevokeError(
                 f"the revocation cannot be lifted while access_acls denies {principal} everything: "
                 "remove its may_not entries first"
             )
         listed = principal in revocations.load(folder).principals
-        broker, broker_state = from_any(hosts, "no broker answered, so nothing was lifted")
+        broker, broker_state = query_broker_access(
+            hosts, "no broker answered, so nothing was lifted"
+        )
         is_revoked = listed or denied <= {Acl(*item) for item in broker_state["rights"]}
         if is_revoked and not dry:
             # Keep it listed until the last ACL is gone, so that a rerun finishes a killed command.
             revocations.update(folder, add=[principal])
         on_workers = _lift_on_workers(hosts, principal, dry)
         if is_revoked and not dry:
-            _change(hosts, broker, Wanted(lifted=frozenset(lifted)))
+            _apply_acl_change(hosts, broker, DesiredAccess(lifted=frozenset(lifted)))
             revocations.update(folder, remove=[principal])
     return principal, is_revoked or on_workers
 
 
-def _block_on_workers(hosts: Hosts, names: Sequence[str], principal: str, dry: bool) -> list[str]:
+def _block_on_workers(
+    hosts: HostConnections, names: Sequence[str], principal: str, dry: bool
+) -> list[str]:
     """Block an operator on the Connect workers. Return a message for each worker that may still
     accept it.
     """
-    block = rest_access.revoke_command(principal, dry)
-    answers = hosts.ask_all(names, lambda host: run_hidden(host, block))
+    block = rest_access.revoke_operator_command(principal, dry)
+    answers = hosts.query_all(names, lambda host: run_unlogged(host, block))
     return [
         f"{name}: {answer}: stop that worker, or run this again once its host is reachable"
-        if isinstance(answer, Unanswered)
+        if isinstance(answer, NoResponseError)
         else f"{name}: the worker is starting, or was installed by an earlier release, which "
         "accepts every operator: run `pyinfra INVENTORY deploys/site.py`, then this again"
         for name, answer in answers.items()
-        if isinstance(answer, Unanswered) or rest_access.OUTDATED in answer
+        if isinstance(answer, NoResponseError) or rest_access.OUTDATED in answer
     ]
 
 
-def _lift_on_workers(hosts: Hosts, principal: str, dry: bool) -> bool:
+def _lift_on_workers(hosts: HostConnections, principal: str, dry: bool) -> bool:
     """Unblock an operator on all Connect workers, and return whether any had blocked it.
 
     :raises RevokeError: if a worker is unreachable.
     """
     names = hosts.cluster.workers if principal.endswith(rest_access.SUFFIX) else ()
-    lifts = rest_access.lift_command(principal, dry)
-    answers = hosts.ask_all(names, lambda host: run_hidden(host, lifts))
+    lifts = rest_access.lift_revocation_command(principal, dry)
+    answers = hosts.query_all(names, lambda host: run_unlogged(host, lifts))
     for name, answer in answers.items():
-        if isinstance(answer, Unanswered):
+        if isinstance(answer, NoResponseError):
             raise RevokeError(
                 f"{name}: {answer}: {principal} stays revoked; run this again once every Connect "
                 "worker is reachable"
@@ -215,34 +223,34 @@ def _lift_on_workers(hosts: Hosts, principal: str, dry: bool) -> bool:
     return any(answers.values())
 
 
-def _domains(cluster: Cluster) -> Collection[str]:
-    return cluster.kafka.domains if cluster.kafka else ()
+def _get_oidc_domains(cluster: Cluster) -> Collection[str]:
+    return cluster.kafka.all_user_domains if cluster.kafka else ()
 
 
-def _principal(cluster: Cluster, name: str, operator: bool) -> str:
+def _resolve_principal(cluster: Cluster, name: str, operator: bool) -> str:
     """Return the Kafka principal for the client `name`, without the ``User:`` prefix."""
     # Accept NAME@operators too, as all listings show operators that way.
     operator, name = operator or name.endswith("@operators"), name.removesuffix("@operators")
-    principal = issued_certificates.principal(name, operator)
-    is_person = principal.lower().partition("@")[2] in _domains(cluster)
+    principal = issued_certificates.format_client_principal(name, operator)
+    is_person = principal.lower().partition("@")[2] in _get_oidc_domains(cluster)
     return principal.lower() if is_person else principal
 
 
-def _is_listed(cluster: Cluster, principal: str) -> bool:
+def _is_on_revocation_list(cluster: Cluster, principal: str) -> bool:
     """Return whether `principal` is on the revocation list.
 
     An unreadable list counts as empty, as it must not stop a revocation.
     """
     with suppress(RevocationListError):
-        return principal in revocations.load(cluster.authority_folder).principals
+        return principal in revocations.load(cluster.ca_folder).principals
     return False
 
 
-def _change(hosts: Hosts, broker: str, wanted: Wanted) -> None:
-    change = command(questions(hosts.cluster)[broker], "change")
+def _apply_acl_change(hosts: HostConnections, broker: str, wanted: DesiredAccess) -> None:
+    change = reconcile_command(broker_admin_inputs(hosts.cluster)[broker], "change")
     try:
-        hosts.ask(broker, lambda host: run_hidden(host, change, wanted.sent()))
-    except Unanswered as reason:
+        hosts.query(broker, lambda host: run_unlogged(host, change, wanted.to_json()))
+    except NoResponseError as reason:
         # The program's own advice is for a deploy, and would not finish this command.
         cause = str(reason).partition("; run deploys/access.py")[0]
         raise RevokeError(
@@ -251,7 +259,7 @@ def _change(hosts: Hosts, broker: str, wanted: Wanted) -> None:
         ) from None
 
 
-def _check_servers(hosts: Hosts, principal: str, dry: bool) -> list[str]:
+def _check_not_super_user(hosts: HostConnections, principal: str, dry: bool) -> list[str]:
     """Raise an error if a running broker or controller treats `principal` as a super user.
 
     :return: the servers that did not respond; empty unless the principal is an operator, as only
@@ -260,7 +268,9 @@ def _check_servers(hosts: Hosts, principal: str, dry: bool) -> list[str]:
         restart.
     """
     probes = super_user_probes(hosts.cluster)
-    answers = hosts.ask_all(probes, lambda host: probes[host.name].of(host, _ignore_errors=True))
+    answers = hosts.query_all(
+        probes, lambda host: probes[host.name].run_on(host, _ignore_errors=True)
+    )
     responses = {name: item for name, item in answers.items() if isinstance(item, SuperUsers)}
     is_operator = principal.endswith("@operators")
     if super_user_on := [
@@ -278,7 +288,7 @@ def _check_servers(hosts: Hosts, principal: str, dry: bool) -> list[str]:
     )
 
 
-def check(cluster: Cluster, name: str, principal: str) -> None:
+def check_revocable(cluster: Cluster, name: str, principal: str) -> None:
     """Raise `RevokeError` if ACLs cannot block the principal, such as a super user or a host."""
     brokers = [node.kafka for node in cluster.brokers.values() if node.kafka]
     is_super = any(f"User:{principal}" in item.super_user_principals for item in brokers)
@@ -304,7 +314,7 @@ def check(cluster: Cluster, name: str, principal: str) -> None:
     if principal == name and not any(
         item.certificate or item.login or item.provider
         for settings in brokers
-        for item in settings.entrances
+        for item in settings.client_listeners
     ):
         raise RevokeError(
             "applications present no certificate (kafka_client_auth is none), so a leaked key "
@@ -313,7 +323,7 @@ def check(cluster: Cluster, name: str, principal: str) -> None:
         )
 
 
-def advice(revoked: Revoked) -> list[str]:
+def list_replacement_steps(revoked: RevocationResult) -> list[str]:
     """Return the steps that give the owner of a revoked principal new credentials, or disable a
     person's account.
     """
@@ -330,7 +340,7 @@ def advice(revoked: Revoked) -> list[str]:
     new_principal = "NEW_NAME" + revoked.principal.removeprefix(revoked.principal.partition("@")[0])
     operator = " --operator" if "@" in new_principal else ""
     steps = []
-    credentials: list[Application | User] = [*revoked.outside]
+    credentials: list[ExternalApplication | ScramUser] = [*revoked.outside]
     if revoked.user:
         credentials.append(revoked.user)
         steps.append(
@@ -363,6 +373,6 @@ def advice(revoked: Revoked) -> list[str]:
             "pyinfra INVENTORY deploys/access.py",
         ]
     else:
-        rules = hand_over(revoked.before, revoked.principal, new_principal)
+        rules = copy_acls_arguments(revoked.before, revoked.principal, new_principal)
         steps += [f"sudo kafka-cli acls {shlex.join(arguments)}" for arguments in rules]
     return steps

@@ -11,7 +11,7 @@ T = TypeVar("T")
 _ABBREVIATION = 3  # letters at most
 
 
-def pattern(word: str) -> re.Pattern[str]:
+def compile_search_pattern(word: str) -> re.Pattern[str]:
     """Return a case-insensitive regular expression that finds `word`.
 
     An abbreviation matches only as a whole word, or "CA" would find "can".
@@ -21,12 +21,12 @@ def pattern(word: str) -> re.Pattern[str]:
     return re.compile(re.escape(word), re.IGNORECASE)
 
 
-def matching(items: Sequence[T], words: Sequence[str], text: Callable[[T], str]) -> list[T]:
+def filter_by_words(items: Sequence[T], words: Sequence[str], text: Callable[[T], str]) -> list[T]:
     """Return the items whose `text` contains all `words`.
 
     If nothing matches, abbreviations may match inside longer words too.
     """
-    patterns = [*map(pattern, words)]
+    patterns = [*map(compile_search_pattern, words)]
     return [item for item in items if all(it.search(text(item)) for it in patterns)] or [
         item for item in items if all(word.lower() in text(item).lower() for word in words)
     ]

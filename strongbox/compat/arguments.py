@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-def formerly(*arguments: str, **renamed: str) -> Callable[[F], F]:
+def accepts_former_args(*arguments: str, **renamed: str) -> Callable[[F], F]:
     """Return a decorator that lets a function also be called with its former arguments.
 
     :param arguments: the whole former argument list, in order, if some were removed. Those are

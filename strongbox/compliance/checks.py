@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 
-class CouldNotLook(Exception):
+class InspectionError(Exception):
     """The state that a check needs could not be read, so its outcome is unknown. One line
     says why.
     """
@@ -31,7 +31,7 @@ class Check:
 
 
 @dataclass(frozen=True)
-class Observed:
+class PassEvidence:
     """The evidence for a passing check: the number of objects examined, and their description.
 
     :param count: how many objects the host reported and the check examined, never how many are
@@ -50,7 +50,7 @@ class Observed:
 
 
 @dataclass(frozen=True)
-class Judgement:
+class CheckResult:
     """The result of a check on one host.
 
     :param wrong: one line for each deviation.
@@ -60,42 +60,42 @@ class Judgement:
     """
 
     wrong: Sequence[str]
-    seen: Observed | str
+    seen: PassEvidence | str
     unclear: Sequence[str] = ()
     off: Sequence[str] = ()
 
 
 @dataclass(frozen=True)
-class RoleClaim:
+class RoleCheck:
     """A check, with the function by which its role evaluates it on a host.
 
-    :param ask: evaluates the check. Returns a `Judgement`, or only the deviations, one line each.
+    :param ask: evaluates the check. Returns a `CheckResult`, or only the deviations, one line each.
     :param seen: the evidence, or a function that returns it, where ``ask`` returns only deviations.
-    :param off: the setting that disables the check; see `switched_off`.
+    :param off: the setting that disables the check; see `disabled_check`.
     """
 
     check: Check
-    ask: Callable[[], Judgement | Sequence[str]]
-    seen: str | Callable[[], Observed | str] = ""
+    ask: Callable[[], CheckResult | Sequence[str]]
+    seen: str | Callable[[], PassEvidence | str] = ""
     off: str = ""
 
-    def judged(self) -> Judgement:
+    def evaluate(self) -> CheckResult:
         if self.off:
-            return Judgement((), "", off=(self.off,))
+            return CheckResult((), "", off=(self.off,))
         outcome = self.ask()
-        if isinstance(outcome, Judgement):
+        if isinstance(outcome, CheckResult):
             return outcome
-        return Judgement(outcome, self.seen if isinstance(self.seen, str) else self.seen())
+        return CheckResult(outcome, self.seen if isinstance(self.seen, str) else self.seen())
 
 
-def switched_off(check: Check, setting: str) -> RoleClaim:
+def disabled_check(check: Check, setting: str) -> RoleCheck:
     """Return a check that does not run because of a setting, so that reports still list it.
 
     :param setting: its name and state, such as ``audit_siem is not set``.
     """
-    return RoleClaim(check, tuple, off=setting)
+    return RoleCheck(check, tuple, off=setting)
 
 
-def counted(count: int, noun: str, plural: str = "") -> str:
+def count_with_noun(count: int, noun: str, plural: str = "") -> str:
     """Return a number with its noun: ``1 host``, ``2 hosts``."""
     return f"{count} {noun if count == 1 else plural or f'{noun}s'}"

@@ -14,7 +14,7 @@ from enum import StrEnum
 
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.compliance.checks import CouldNotLook
+from strongbox.compliance.checks import InspectionError
 from strongbox.operator_io.errors import OperatorError
 
 
@@ -80,7 +80,7 @@ class Asset:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Key(Asset):
+class KeyAsset(Asset):
     """A key or password in the cryptographic inventory.
 
     :param material: as CycloneDX names it: ``secret-key``, ``private-key``, ``password``, …
@@ -109,7 +109,7 @@ class Key(Asset):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Certificate(Key):
+class CertificateAsset(KeyAsset):
     """An X.509 certificate with its key pair."""
 
     subject: str
@@ -120,7 +120,7 @@ class Certificate(Key):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Protocol(Asset):
+class ProtocolAsset(Asset):
     """One version of a protocol on one port.
 
     :param family: ``tls`` or ``ssh``.
@@ -135,7 +135,7 @@ class Protocol(Asset):
 
 
 @dataclass(frozen=True)
-class Listing:
+class AssetListing:
     """Entries of the cryptographic inventory, with the gaps in it.
 
     :param gaps: one line for each thing that could not be listed.
@@ -144,25 +144,25 @@ class Listing:
     assets: tuple[Asset, ...] = ()
     gaps: tuple[str, ...] = ()
 
-    def __add__(self, other: Listing) -> Listing:
-        return Listing((*self.assets, *other.assets), (*self.gaps, *other.gaps))
+    def __add__(self, other: AssetListing) -> AssetListing:
+        return AssetListing((*self.assets, *other.assets), (*self.gaps, *other.gaps))
 
 
-def collect(source: Callable[[], Iterable[Asset]]) -> Listing:
+def collect_assets(source: Callable[[], Iterable[Asset]]) -> AssetListing:
     """Return the assets of a source. If it fails, keep those so far and record the gap."""
     assets: list[Asset] = []
     try:
         for asset in source():
             assets.append(asset)
-    except (CouldNotLook, OperatorError, PyinfraError) as error:
-        return Listing(tuple(assets), (str(error),))
+    except (InspectionError, OperatorError, PyinfraError) as error:
+        return AssetListing(tuple(assets), (str(error),))
     except Exception as error:  # unexpected output of a host must not end the verification
         gap = f"some keys could not be listed ({type(error).__name__}: {error})"
-        return Listing(tuple(assets), (gap[:300],))
-    return Listing(tuple(assets))
+        return AssetListing(tuple(assets), (gap[:300],))
+    return AssetListing(tuple(assets))
 
 
-def all_of(*sources: Iterable[Asset]) -> Iterator[Asset]:
+def chain_assets(*sources: Iterable[Asset]) -> Iterator[Asset]:
     """Chain generators so that one that fails does not hide the keys of the others.
 
     :raises CouldNotLook: at the end, with the reasons of all that failed.
@@ -171,12 +171,12 @@ def all_of(*sources: Iterable[Asset]) -> Iterator[Asset]:
     for source in sources:
         try:
             yield from source
-        except CouldNotLook as error:
+        except InspectionError as error:
             reasons.append(str(error))
     if reasons:
-        raise CouldNotLook("; ".join(reasons))
+        raise InspectionError("; ".join(reasons))
 
 
-def short_id(kind: str, identity: str) -> str:
+def make_asset_id(kind: str, identity: str) -> str:
     """Return an id such as ``volume-3f2a…`` for a key with this public identity."""
     return f"{kind}-{hashlib.sha256(identity.encode()).hexdigest()[:16]}"

@@ -6,7 +6,7 @@ import datetime
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from strongbox.compliance.crypto_assets import Key
+from strongbox.compliance.crypto_assets import KeyAsset
 
 SETTING, DATES_SETTING = "evidence_cryptoperiod_days", "evidence_key_dates"
 #: A key is due this long before its cryptoperiod ends, or for the last quarter of a short one.
@@ -15,7 +15,7 @@ WARNING_DAYS = 30
 _CLOCK_TOLERANCE = datetime.timedelta(days=1)
 
 
-def today() -> datetime.date:
+def today_utc() -> datetime.date:
     return datetime.datetime.now(datetime.UTC).date()
 
 
@@ -29,38 +29,38 @@ class Cryptoperiods:
     recorded one.
 
     :param days: the maximum age, by `KeyKind`.
-    :param dates: declared creation dates, by `Key.id`.
+    :param dates: declared creation dates, by `KeyAsset.id`.
     """
 
     days: Mapping[str, int] = field(default_factory=dict)
     dates: Mapping[str, datetime.date] = field(default_factory=dict)
 
-    def limit(self, key: Key) -> int:
+    def max_age_days(self, key: KeyAsset) -> int:
         """Return the key's maximum age in days, or 0 if it has none."""
         return self.days.get(key.kind, 0) if key.kind else 0
 
-    def created(self, key: Key) -> datetime.date | None:
+    def creation_date(self, key: KeyAsset) -> datetime.date | None:
         """Return the key's recorded creation date, or else the declared one."""
         return key.created or (None if key.date_error else self.dates.get(key.id))
 
-    def without_refuted(self, first_listed: Mapping[str, datetime.date]) -> Cryptoperiods:
+    def drop_disproved_dates(self, first_listed: Mapping[str, datetime.date]) -> Cryptoperiods:
         """Drop each declared date that is later than the first report that listed its key."""
         dates = {key: day for key, day in self.dates.items() if day <= first_listed.get(key, day)}
         return replace(self, dates=dates)
 
-    def last_day(self, key: Key) -> datetime.date | None:
+    def last_day(self, key: KeyAsset) -> datetime.date | None:
         """Return the last day of the key's cryptoperiod, if it has one and its age is known."""
-        created, limit = self.created(key), self.limit(key)
+        created, limit = self.creation_date(key), self.max_age_days(key)
         return created + datetime.timedelta(days=limit) if created and limit else None
 
-    def due_from(self, key: Key) -> datetime.date | None:
+    def rotation_due_date(self, key: KeyAsset) -> datetime.date | None:
         last_day = self.last_day(key)
-        warning = datetime.timedelta(days=min(WARNING_DAYS, self.limit(key) // 4))
+        warning = datetime.timedelta(days=min(WARNING_DAYS, self.max_age_days(key) // 4))
         return last_day - warning if last_day else None
 
-    def is_due(self, key: Key, now: datetime.date) -> bool:
+    def is_rotation_due(self, key: KeyAsset, now: datetime.date) -> bool:
         """Whether a key should be rotated now. One without a credible date should."""
-        created, due_from = self.created(key), self.due_from(key)
+        created, due_from = self.creation_date(key), self.rotation_due_date(key)
         if created is None or due_from is None:
-            return bool(self.limit(key))
+            return bool(self.max_age_days(key))
         return now >= due_from or is_in_future(created, now)

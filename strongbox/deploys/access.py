@@ -9,14 +9,21 @@ Examples:
     pyinfra INVENTORY deploys/access.py --data access_delete_topics=bills
 """
 
-from strongbox.engine.operations import once
-from strongbox.roles.access.deploy import declare, restore_revocations
-from strongbox.runtime.session import begin
-from strongbox.wiring.access import questions, revocations, wanted
+from strongbox.engine.operations import once_per_run
+from strongbox.roles.access.deploy import apply_declared_access, restore_revocations
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring.access import (
+    broker_admin_inputs,
+    desired_access_state,
+    load_cluster_revocations,
+)
 
 
 def access() -> None:
-    cluster = begin()
-    revoked = once("revocations", lambda: revocations(cluster))
-    restore_revocations(revoked, questions(cluster), in_kafka=False)
-    declare(once("declared access", lambda: wanted(cluster)), questions(cluster))
+    cluster = begin_deploy()
+    revoked = once_per_run("revocations", lambda: load_cluster_revocations(cluster))
+    restore_revocations(revoked, broker_admin_inputs(cluster), in_kafka=False)
+    apply_declared_access(
+        once_per_run("declared access", lambda: desired_access_state(cluster)),
+        broker_admin_inputs(cluster),
+    )

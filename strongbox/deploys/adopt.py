@@ -14,75 +14,94 @@ Examples:
 from pyinfra import host
 
 from strongbox.deploys import site
-from strongbox.engine.operations import in_run, once, refuse
-from strongbox.inventory.cluster import Cluster, in_phase
-from strongbox.roles.adoption.plan import Phase, goal
+from strongbox.engine.operations import host_error, is_in_limit, once_per_run
+from strongbox.inventory.cluster import Cluster, with_takeover_phase
+from strongbox.roles.adoption.plan import Phase, next_adoption_phase
 from strongbox.roles.controller import deploy as controller
-from strongbox.roles.moves.deploy import forget, move, reach
-from strongbox.runtime.session import begin
-from strongbox.services.lifecycle import next_phase
-from strongbox.wiring import site as declared
-from strongbox.wiring.access import questions
+from strongbox.roles.moves.deploy import (
+    check_broker_connectivity,
+    move_partitions_and_drain,
+    unregister_removed_brokers,
+)
+from strongbox.runtime.session import begin_deploy
+from strongbox.services.lifecycle import decide_next_phase
+from strongbox.wiring import get_host_context
+from strongbox.wiring.access import broker_admin_inputs
 from strongbox.wiring.adoption import (
-    gone,
-    joined,
-    old_controllers,
-    our_controllers,
-    standing,
-    wanted,
-    without,
+    adopted_controller_ids,
+    adoption_placement,
+    declared_controller_ids,
+    observe_adoption_status,
+    placement_after_takeover,
+    placement_without_broker,
+    require_adopted_cluster,
 )
 
 
 def adopt() -> None:
-    cluster = begin()
+    cluster = begin_deploy()
     if cluster.left:  # finish a run that was killed
         site(cluster)  # type: ignore[operator]
         return
-    joined(cluster)
-    if not all(map(in_run, cluster.nodes)):
-        raise refuse("a takeover works on all hosts, so --limit and --exclude cannot be used")
-    is_rollback, broker_to_replace = cluster.shared.adopt.back, cluster.shared.adopt.replace
+    require_adopted_cluster(cluster)
+    if not all(map(is_in_limit, cluster.nodes)):
+        raise host_error("a takeover works on all hosts, so --limit and --exclude cannot be used")
+    is_rollback, broker_to_replace = cluster.any_host.adopt.back, cluster.any_host.adopt.replace
     if broker_to_replace is not None:
-        move(
-            once("wanted partitions", lambda: without(cluster, broker_to_replace)),
-            questions(cluster),
+        move_partitions_and_drain(
+            once_per_run(
+                "wanted partitions", lambda: placement_without_broker(cluster, broker_to_replace)
+            ),
+            broker_admin_inputs(cluster),
         )
         return
-    may_close = cluster.shared.adopt.finalise == cluster.name
-    phase = next_phase(lambda: goal(standing(cluster, is_rollback), is_rollback, may_close))
+    may_close = cluster.any_host.adopt.finalise == cluster.name
+    phase = decide_next_phase(
+        lambda: next_adoption_phase(
+            observe_adoption_status(cluster, is_rollback), is_rollback, may_close
+        )
+    )
     if phase >= Phase.SHARED or (is_rollback and phase is Phase.MOVED):
-        _take_over(cluster, phase)
+        _run_late_takeover_phase(cluster, phase)
         return
-    partitions = once("wanted partitions", lambda: wanted(cluster, phase))
+    partitions = once_per_run("wanted partitions", lambda: adoption_placement(cluster, phase))
     if phase is Phase.JOINED and not is_rollback:
         site(cluster)  # type: ignore[operator]
     if not is_rollback and phase < Phase.MOVED:
-        reach(partitions, questions(cluster))
+        check_broker_connectivity(partitions, broker_admin_inputs(cluster))
     if is_rollback or phase > Phase.JOINED:
-        move(partitions, questions(cluster))
+        move_partitions_and_drain(partitions, broker_admin_inputs(cluster))
 
 
-def _take_over(cluster: Cluster, phase: Phase) -> None:
+def _run_late_takeover_phase(cluster: Cluster, phase: Phase) -> None:
     """Move into or out of a takeover phase that comes after all partitions are on the new brokers.
 
     These phases hand over the KRaft quorum and detach the cluster from the old servers.
     """
     broker, is_first_broker = (
-        declared(cluster, host.name).broker,
+        get_host_context(cluster, host.name).broker,
         host.name == next(iter(cluster.brokers)),
     )
-    controllers, shared = joined(cluster).controllers, joined(cluster).phase is Phase.SHARED
+    controllers, shared = (
+        require_adopted_cluster(cluster).controllers,
+        require_adopted_cluster(cluster).phase is Phase.SHARED,
+    )
     quorum = broker.quorum if broker and is_first_broker and controllers else None
-    vote_arguments = quorum, our_controllers(cluster), old_controllers(cluster)
+    vote_arguments = quorum, declared_controller_ids(cluster), adopted_controller_ids(cluster)
     if phase is Phase.KEPT:
-        controller.take_votes(*vote_arguments)
+        controller.remove_quorum_voters(*vote_arguments)
         return
     if phase is Phase.SHARED:
-        ours, taken = our_controllers(cluster), joined(cluster).taken
-        controller.let_vote(quorum, ours, taken, first=not shared)
+        ours, taken = (
+            declared_controller_ids(cluster),
+            require_adopted_cluster(cluster).used_node_ids,
+        )
+        controller.prepare_quorum_for_joining(quorum, ours, taken, first=not shared)
     elif phase is Phase.MOVED and shared:
-        controller.take_votes(*vote_arguments, of_ours=True)
+        controller.remove_quorum_voters(*vote_arguments, of_ours=True)
     elif phase is Phase.ALONE and controllers:
-        forget(once("brokers that left", lambda: gone(cluster)), questions(cluster))
-    site(once("cluster after", lambda: in_phase(cluster, phase)))  # type: ignore[operator]
+        unregister_removed_brokers(
+            once_per_run("brokers that left", lambda: placement_after_takeover(cluster)),
+            broker_admin_inputs(cluster),
+        )
+    site(once_per_run("cluster after", lambda: with_takeover_phase(cluster, phase)))  # type: ignore[operator]

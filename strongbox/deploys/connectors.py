@@ -9,16 +9,18 @@ Example:
 """
 
 from strongbox.roles.connect.files import USER
-from strongbox.roles.connectors.deploy import declare
-from strongbox.runtime.session import begin
-from strongbox.wiring import site
-from strongbox.wiring.connectors import questions, read
+from strongbox.roles.connectors.deploy import apply_declared_connectors
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import get_host_context
+from strongbox.wiring.connectors import load_declared_connectors, worker_rest_inputs
 
 
 def connectors() -> None:
-    cluster = begin()
-    declare(
-        questions(cluster),
+    cluster = begin_deploy()
+    apply_declared_connectors(
+        worker_rest_inputs(cluster),
         USER,
-        lambda: read(cluster, lambda name: site(cluster, name).certificates),
+        lambda: load_declared_connectors(
+            cluster, lambda name: get_host_context(cluster, name).certificates
+        ),
     )

@@ -8,10 +8,10 @@ Example:
     pyinfra INVENTORY deploys/ebs.py
 """
 
-from strongbox.roles.ebs.deploy import provision
-from strongbox.runtime.session import begin
-from strongbox.wiring import ebs_hosts
+from strongbox.roles.ebs.deploy import provision_ebs_volumes
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import build_ebs_hosts
 
 
 def ebs() -> None:
-    provision(ebs_hosts(begin()))
+    provision_ebs_volumes(build_ebs_hosts(begin_deploy()))

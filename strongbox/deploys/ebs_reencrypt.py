@@ -12,20 +12,20 @@ from functools import partial
 
 from pyinfra import host
 
-from strongbox.roles.ebs.deploy import reencrypt
-from strongbox.roles.ebs.operations import Service
+from strongbox.roles.ebs.deploy import reencrypt_ebs_volumes
+from strongbox.roles.ebs.operations import BrokerControl
 from strongbox.roles.kafka.operations import KAFKA, come_up, gate, in_sync_command
-from strongbox.runtime.session import begin
-from strongbox.wiring import ebs_hosts, site
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import build_ebs_hosts, get_host_context
 
 
 def ebs_reencrypt() -> None:
-    cluster = begin()
-    brokers = site(cluster, host.name).brokers
-    reencrypt(
-        ebs_hosts(cluster),
+    cluster = begin_deploy()
+    brokers = get_host_context(cluster, host.name).brokers
+    reencrypt_ebs_volumes(
+        build_ebs_hosts(cluster),
         {
-            name: Service(
+            name: BrokerControl(
                 unit="kafka",
                 gate=partial(gate, name, brokers),
                 come_up=partial(come_up, node, "start"),

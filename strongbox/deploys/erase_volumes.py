@@ -8,9 +8,9 @@ Example:
 """
 
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime.session import begin
-from strongbox.wiring import volume_keys
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import volumes_by_host
 
 
 def erase_volumes() -> None:
-    keys.erase_volume(volume_keys(begin()))
+    keys.erase_volume(volumes_by_host(begin_deploy()))

@@ -11,10 +11,10 @@ Example:
 from pyinfra import host
 
 from strongbox.roles.hardening import deploy as hardening
-from strongbox.runtime.session import begin
-from strongbox.wiring import hardened, spared
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import hardening_by_host, make_safe_to_stop_check
 
 
 def heap_dump() -> None:
-    cluster = begin()
-    hardening.dump_heap(hardened(cluster), spared(cluster, host.name))
+    cluster = begin_deploy()
+    hardening.dump_heap(hardening_by_host(cluster), make_safe_to_stop_check(cluster, host.name))

@@ -9,17 +9,17 @@ Examples:
     pyinfra INVENTORY deploys/move_partitions.py --data move_cancel=True
 """
 
-from strongbox.engine.operations import once
-from strongbox.roles.moves.deploy import move
-from strongbox.runtime.session import begin
-from strongbox.wiring.access import questions
-from strongbox.wiring.moves import wanted
+from strongbox.engine.operations import once_per_run
+from strongbox.roles.moves.deploy import move_partitions_and_drain
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring.access import broker_admin_inputs
+from strongbox.wiring.moves import reassignment_placement
 
 
 def move_partitions() -> None:
-    cluster = begin()
-    move(
-        once("wanted partitions", lambda: wanted(cluster)),
-        questions(cluster),
-        cluster.shared.move.cancel,
+    cluster = begin_deploy()
+    move_partitions_and_drain(
+        once_per_run("wanted partitions", lambda: reassignment_placement(cluster)),
+        broker_admin_inputs(cluster),
+        cluster.any_host.move.cancel,
     )

@@ -18,62 +18,74 @@ from strongbox.deploys import unlock
 from strongbox.engine.operations import Commands
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.kafka.operations import KAFKA
-from strongbox.roles.patches.operations import PatchedHost, patch, patched, patched_in_batch
+from strongbox.roles.patches.operations import (
+    PatchTarget,
+    check_patching_is_safe,
+    install_updates,
+    install_updates_in_batch,
+)
 from strongbox.roles.volumes import deploy as volumes
-from strongbox.roles.volumes.keys.operations import opened_again
-from strongbox.roles.volumes.operations import mounted_volumes
-from strongbox.runtime.session import begin
-from strongbox.services.lifecycle import start, turn_by_turn
-from strongbox.services.restart_rounds import Rounds
-from strongbox.wiring import HostSite, in_turn, site, spared
+from strongbox.roles.volumes.keys.operations import verify_volumes_can_reopen
+from strongbox.roles.volumes.operations import ensure_volumes_mounted
+from strongbox.runtime.session import begin_deploy
+from strongbox.services.lifecycle import ensure_service_started, loop_with_barriers
+from strongbox.services.restart_rounds import BatchSchedule
+from strongbox.wiring import (
+    HostContext,
+    get_host_context,
+    hosts_in_restart_order,
+    make_safe_to_stop_check,
+)
 
 
 def patch_hosts() -> None:
-    cluster = begin()
+    cluster = begin_deploy()
     unlock()  # type: ignore[operator]
-    host_site = site(cluster, host.name)
-    node = PatchedHost(
+    host_site = get_host_context(cluster, host.name)
+    node = PatchTarget(
         unit=host_site.service.unit,
         java=host_site.java,
-        reboot=cluster.shared.patch.reboot,
-        gate=spared(cluster, host.name),
-        check=partial(kafka.refuse_what_never_can, host_site.brokers, host.name),
-        opens=partial(opened_again, host_site.keys),
+        reboot=cluster.any_host.patch.reboot,
+        gate=make_safe_to_stop_check(cluster, host.name),
+        check=partial(kafka.check_broker_restartable, host_site.brokers, host.name),
+        opens=partial(verify_volumes_can_reopen, host_site.keys),
     )
-    patch(node)
-    order = in_turn(cluster)
+    check_patching_is_safe(node)
+    order = hosts_in_restart_order(cluster)
     brokers = [name for name in order if name in host_site.brokers]
-    rounds = KAFKA.rounds(host_site.brokers, brokers, "patch")
+    rounds = KAFKA.get_batches(host_site.brokers, brokers, "patch")
     groups = groupby(order, key=lambda name: rounds if name in host_site.brokers else None)
     for batches, names in host.loop(groups):  # type: ignore[no-untyped-call]
         if batches:
-            _in_batches(batches, host_site, node)
+            _patch_brokers_in_batches(batches, host_site, node)
         else:
-            _one_at_a_time([*names], host_site, node)
+            _patch_one_at_a_time([*names], host_site, node)
 
 
-def _one_at_a_time(names: list[str], here: HostSite, node: PatchedHost) -> None:
-    for name in turn_by_turn(names, lambda name: f"{name} is up to date"):
+def _patch_one_at_a_time(names: list[str], here: HostContext, node: PatchTarget) -> None:
+    for name in loop_with_barriers(names, lambda name: f"{name} is up to date"):
         if host.name == name:
-            patched(name=f"Packages on {name}", node=node)
-            volumes.unlock(here.volumes)
-            if host.name not in here.idle:
-                here.service.life.start_here(here.peers)
+            install_updates(name=f"Packages on {name}", node=node)
+            volumes.unlock_volumes(here.volumes)
+            if host.name not in here.idle_controllers:
+                here.service.life.start_on_current_host(here.peers)
 
 
-def _in_batches(rounds: Rounds, here: HostSite, node: PatchedHost) -> None:
+def _patch_brokers_in_batches(rounds: BatchSchedule, here: HostContext, node: PatchTarget) -> None:
     def resume() -> Commands:
         if not here.volumes.settings.unencrypted:
-            yield from mounted_volumes._inner(volumes=here.volumes, set_up=False)
-        yield from start._inner(service=here.service.life, hosts=here.peers)
+            yield from ensure_volumes_mounted._inner(volumes=here.volumes, set_up=False)
+        yield from ensure_service_started._inner(service=here.service.life, hosts=here.peers)
 
-    for step in turn_by_turn(rounds.steps, lambda step: f"{rounds.label(step)} is up to date"):
+    for step in loop_with_barriers(
+        rounds.steps, lambda step: f"{rounds.step_label(step)} is up to date"
+    ):
         if host.name in here.brokers:
-            patched_in_batch(
-                name=f"Packages on brokers, {rounds.label(step)}",
+            install_updates_in_batch(
+                name=f"Packages on brokers, {rounds.step_label(step)}",
                 node=node,
                 rounds=rounds,
                 step=step,
                 resume=resume,
-                _parallel=rounds.parallel,
+                _parallel=rounds.parallelism,
             )

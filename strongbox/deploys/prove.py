@@ -8,13 +8,15 @@ Example:
     strongbox prove INVENTORY --confirm CLUSTER
 """
 
-from strongbox.engine.operations import once
+from strongbox.engine.operations import once_per_run
 from strongbox.roles.evidence import deploy
-from strongbox.runtime.session import begin
-from strongbox.wiring.evidence import crashing, evidence
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring.evidence import build_crash_test_brokers, build_expected_hosts
 
 
 def prove() -> None:
-    cluster = begin()
-    declared = once("declared evidence", lambda: evidence(cluster))
-    deploy.prove(cluster.name, declared, crashing(cluster), cluster.evidence_dir)
+    cluster = begin_deploy()
+    declared = once_per_run("declared evidence", lambda: build_expected_hosts(cluster))
+    deploy.crash_test_and_verify(
+        cluster.name, declared, build_crash_test_brokers(cluster), cluster.evidence_dir
+    )

@@ -8,9 +8,9 @@ Example:
 """
 
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime.session import begin
-from strongbox.wiring import volume_keys
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import volumes_by_host
 
 
 def reencrypt_volumes() -> None:
-    keys.reencrypt(volume_keys(begin()))
+    keys.reencrypt_confirmed_volume(volumes_by_host(begin_deploy()))

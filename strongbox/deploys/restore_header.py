@@ -7,9 +7,9 @@ Example:
 """
 
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime.session import begin
-from strongbox.wiring import volume_keys
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import volumes_by_host
 
 
 def restore_header() -> None:
-    keys.restore(volume_keys(begin()))
+    keys.restore_selected_header(volumes_by_host(begin_deploy()))

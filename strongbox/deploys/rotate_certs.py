@@ -11,75 +11,83 @@ Examples:
 
 from pyinfra import host
 
-from strongbox.engine.operations import barrier, in_run, refuse
+from strongbox.engine.operations import barrier, host_error, is_in_limit
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
-from strongbox.roles.tls.csr import all_are_signed
+from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.rotation import deploy as rotation
 from strongbox.roles.tls.rotation import recovery
-from strongbox.roles.tls.rotation.participants import Fleet
-from strongbox.roles.tls.rotation.plan import Step
+from strongbox.roles.tls.rotation.participants import RotationHosts
+from strongbox.roles.tls.rotation.plan import RotationStep
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.runtime.session import begin
-from strongbox.wiring import HostSite, fleet, site
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
 
 
 def rotate_certs() -> None:
-    cluster = begin()
-    host_site, hosts = site(cluster, host.name), fleet(cluster)
-    if not all(map(in_run, hosts.hosts)):
-        raise refuse("a rotation works on all hosts, so --limit and --exclude cannot be used")
-    _recover(host_site, hosts) if hosts.recovers else _rotate(host_site, hosts)
+    cluster = begin_deploy()
+    host_site, hosts = get_host_context(cluster, host.name), build_rotation_hosts(cluster)
+    if not all(map(is_in_limit, hosts.hosts)):
+        raise host_error("a rotation works on all hosts, so --limit and --exclude cannot be used")
+    _recover_from_expiry(host_site, hosts) if hosts.is_recovery else _rotate_without_restart(
+        host_site, hosts
+    )
 
 
-def _recover(here: HostSite, hosts: Fleet) -> None:
+def _recover_from_expiry(here: HostContext, hosts: RotationHosts) -> None:
     """Write new stores and restart all services, for a cluster whose certificates have expired."""
-    recovery.outlook(hosts, lambda: _serves(here))
-    recovery.write_stores(hosts)
+    recovery.plan_expiry_recovery(hosts, lambda: _is_cluster_serving(here))
+    recovery.write_recovery_stores(hosts)
     zookeeper.restart_all(here.ensemble)
     controller.restart_all(here.controllers)
     kafka.restart_all(here.brokers)
     if here.workers:
         connect.restart_all(here.workers)
-    all_are_signed(name="TLS: every certificate was signed", certificates=here.certificates)
+    fail_on_unsigned_csrs(name="TLS: every certificate was signed", certificates=here.certificates)
 
 
-def _serves(here: HostSite) -> bool:
+def _is_cluster_serving(here: HostContext) -> bool:
     has_leader = zookeeper.has_leader(here.ensemble) or controller.has_leader(here.controllers)
-    return has_leader and kafka.all_serve(here.brokers, here.stores_usable)
+    return has_leader and kafka.is_cluster_serving(here.brokers, here.stores_usable)
 
 
-def _rotate(here: HostSite, hosts: Fleet) -> None:
+def _rotate_without_restart(here: HostContext, hosts: RotationHosts) -> None:
     """Rotate in three steps: trust the new CAs, issue certificates host by host, then drop the old
     CAs.
     """
-    plan = rotation.outlook(hosts)
-    rotation.announce(hosts, plan)
-    rotation.write_trust(hosts, plan, Step.TRUST)
-    _all_use(here, hosts, plan, Step.TRUST)
-    for name in host.loop(hosts.order):  # type: ignore[no-untyped-call]
+    plan = rotation.plan_cert_rotation(hosts)
+    rotation.run_create_cas_step(hosts, plan)
+    rotation.run_truststore_step(hosts, plan, RotationStep.TRUST)
+    _reload_stores_and_advance(here, hosts, plan, RotationStep.TRUST)
+    for name in host.loop(hosts.issue_order):  # type: ignore[no-untyped-call]
         if host.name == name:
-            rotation.issue(hosts, plan)
-            zookeeper.use_stores(here.ensemble, plan.changed_by(Step.ISSUE), here.differs)
-            controller.use_stores(here.controllers, plan.changed_by(Step.ISSUE))
-            kafka.use_stores(here.brokers, plan.changed_by(Step.ISSUE))
-            connect.use_stores(here.workers, plan.changed_by(Step.ISSUE))
+            rotation.run_issue_step(hosts, plan)
+            zookeeper.use_stores(
+                here.ensemble, plan.make_changed_host_filter(RotationStep.ISSUE), here.differs
+            )
+            controller.use_stores(
+                here.controllers, plan.make_changed_host_filter(RotationStep.ISSUE)
+            )
+            kafka.use_stores(here.brokers, plan.make_changed_host_filter(RotationStep.ISSUE))
+            connect.use_stores(here.workers, plan.make_changed_host_filter(RotationStep.ISSUE))
         barrier(
             name=f"wait for all hosts: {name} has its certificates", label=f"certificates of {name}"
         )
-    rotation.advance(hosts, Step.ISSUE)
-    rotation.write_trust(hosts, plan, Step.DROP)
-    _all_use(here, hosts, plan, Step.DROP)
-    rotation.finish(hosts)
+    rotation.run_advance_cas_step(hosts, RotationStep.ISSUE)
+    rotation.run_truststore_step(hosts, plan, RotationStep.DROP)
+    _reload_stores_and_advance(here, hosts, plan, RotationStep.DROP)
+    rotation.check_rotation_complete(hosts)
 
 
-def _all_use(here: HostSite, hosts: Fleet, plan: rotation.Outlook, step: Step) -> None:
+def _reload_stores_and_advance(
+    here: HostContext, hosts: RotationHosts, plan: rotation.RotationPlan, step: RotationStep
+) -> None:
     """Make every service load the stores that `step` wrote, then advance the rotation past that
     step.
     """
-    zookeeper.take_over(here.ensemble, plan.changed_by(step), here.differs)
-    controller.take_over(here.controllers, plan.changed_by(step))
-    kafka.take_over(here.brokers, plan.changed_by(step))
-    connect.take_over(here.workers, plan.changed_by(step))
-    rotation.advance(hosts, step)
+    zookeeper.take_over(here.ensemble, plan.make_changed_host_filter(step), here.differs)
+    controller.take_over(here.controllers, plan.make_changed_host_filter(step))
+    kafka.take_over(here.brokers, plan.make_changed_host_filter(step))
+    connect.take_over(here.workers, plan.make_changed_host_filter(step))
+    rotation.run_advance_cas_step(hosts, step)

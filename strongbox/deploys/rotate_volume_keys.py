@@ -10,9 +10,9 @@ Example:
 """
 
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime.session import begin
-from strongbox.wiring import volume_keys
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import volumes_by_host
 
 
 def rotate_volume_keys() -> None:
-    keys.rotate(volume_keys(begin()))
+    keys.rotate_keyslot_keys(volumes_by_host(begin_deploy()))

@@ -10,11 +10,11 @@ Examples:
 
 from pyinfra import host
 
-from strongbox.engine.fact_cache import expect
-from strongbox.engine.operations import barrier, once
+from strongbox.engine.fact_cache import announce_queries
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.inventory.cluster import Cluster
-from strongbox.roles.access.deploy import allow, restore_revocations
-from strongbox.roles.common.deploy import install_software, make_folders, prepare_host
+from strongbox.roles.access.deploy import grant_service_acls, restore_revocations
+from strongbox.roles.common.deploy import create_host_folders, install_software, prepare_host
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.hardening import deploy as hardening
@@ -25,14 +25,18 @@ from strongbox.roles.tls.deploy import distribute_stores, remove_old_stores
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.boot import deploy as boot
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.roles.volumes.operations import being_set_up
+from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.runtime.session import begin
-from strongbox.wiring import site as declared
-from strongbox.wiring.access import of_workers, questions, revocations
-from strongbox.wiring.host_self_test import try_new_host
-from strongbox.wiring.kafka_upgrade import warn_of_locked_out
-from strongbox.wiring.prechecks import refuse_obstacles
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import get_host_context
+from strongbox.wiring.access import (
+    broker_admin_inputs,
+    connect_worker_access,
+    load_cluster_revocations,
+)
+from strongbox.wiring.host_self_test import self_test_new_host
+from strongbox.wiring.kafka_upgrade import warn_of_incompatible_clients
+from strongbox.wiring.prechecks import run_prechecks
 
 
 def site(cluster: Cluster | None = None) -> None:
@@ -41,28 +45,28 @@ def site(cluster: Cluster | None = None) -> None:
     :param cluster: the cluster in the migration or takeover phase to move to. By default, the
         declared cluster in the hosts' current phase.
     """
-    cluster = cluster or begin()
-    host_site = declared(cluster, host.name)
-    expect(*host_site.questions)
-    refuse_obstacles(cluster)
+    cluster = cluster or begin_deploy()
+    host_site = get_host_context(cluster, host.name)
+    announce_queries(*host_site.questions)
+    run_prechecks(cluster)
 
-    prepare_host(host_site.base)
-    try_new_host(host_site)
-    hardening.protect(host_site.hardening)
+    prepare_host(host_site.base_setup)
+    self_test_new_host(host_site)
+    hardening.harden_kernel(host_site.hardening)
     if host_site.key_service:
-        boot.install(host_site.key_service)
-    volumes.provision(host_site.volumes, host_site.all_volumes)
+        boot.install_boot_unlock(host_site.key_service)
+    volumes.provision_volumes(host_site.volumes, host_site.all_volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
-    keys.complete(host_site.keys, being_set_up(host_site.volumes))
-    make_folders(host_site.base)
-    hardening.keep_private(host_site.hardening)
+    keys.complete_volume_keys(host_site.keys, find_pending_header_writes(host_site.volumes))
+    create_host_folders(host_site.base_setup)
+    hardening.restrict_file_permissions(host_site.hardening)
     if not host_site.key_service:
-        boot.remove()
+        boot.remove_boot_unlock()
     install_software(host_site.archive)
-    redaction.install(host_site.redactor, host_site.java, host_site.archive.libs)
+    redaction.install_log_redactor(host_site.redactor, host_site.java, host_site.archive.libs)
     for part in host.loop(host_site.parts):  # type: ignore[no-untyped-call]
         part.install()
-    hardening.record_software(host_site.hardening)
+    hardening.record_installed_software(host_site.hardening)
     barrier(name="wait for all hosts: hosts are prepared", label="hosts are prepared")
 
     distribute_stores(host_site.certificates)
@@ -76,7 +80,7 @@ def site(cluster: Cluster | None = None) -> None:
         controller.configure(host_site.controller)
     if host_site.ensemble:
         barrier(name="wait for all hosts: ZooKeeper is configured", label="ZooKeeper is configured")
-        zookeeper.roll(
+        zookeeper.roll_zookeepers(
             host_site.ensemble,
             lambda: kafka.have_data(host_site.brokers),
             host_site.stores_due,
@@ -87,27 +91,34 @@ def site(cluster: Cluster | None = None) -> None:
             name="wait for all hosts: controllers are configured",
             label="controllers are configured",
         )
-        controller.roll(
+        controller.roll_controllers(
             host_site.controllers, lambda: kafka.have_data(host_site.brokers), host_site.stores_due
         )
-    if host_site.idle:
-        controller.dismiss(host_site.idle, lambda: kafka.are_configured(host_site.brokers))
-        migration.leave(host_site.asks_zookeeper)
+    if host_site.idle_controllers:
+        controller.stop_and_wipe_controllers(
+            host_site.idle_controllers, lambda: kafka.is_any_broker_configured(host_site.brokers)
+        )
+        migration.return_control_to_brokers(host_site.migration_ensemble)
 
     if host_site.broker:
         kafka.configure(host_site.broker)
     if host_site.worker:
         connect.configure(host_site.worker)
     barrier(name="wait for all hosts: Kafka is configured", label="Kafka is configured")
-    warn_of_locked_out(cluster)
-    kafka.roll(host_site.brokers, host_site.stores_due, host_site.stores_usable)
-    controller.settle_min_isr(host_site.controllers)
-    kafka.set_passwords(host_site.brokers)
+    warn_of_incompatible_clients(cluster)
+    kafka.roll_brokers(host_site.brokers, host_site.stores_due, host_site.stores_usable)
+    controller.finish_quorum_changes(host_site.controllers)
+    kafka.set_scram_passwords(host_site.brokers)
     if host_site.workers:
-        allow("Connect's workers", of_workers(cluster), questions(cluster))
+        grant_service_acls(
+            "Connect's workers", connect_worker_access(cluster), broker_admin_inputs(cluster)
+        )
         barrier(name="wait for all hosts: workers have their ACLs", label="workers have their ACLs")
-        connect.roll(host_site.workers, host_site.stores_due)
+        connect.roll_workers(host_site.workers, host_site.stores_due)
 
     if cluster.brokers:
-        restore_revocations(once("revocations", lambda: revocations(cluster)), questions(cluster))
+        restore_revocations(
+            once_per_run("revocations", lambda: load_cluster_revocations(cluster)),
+            broker_admin_inputs(cluster),
+        )
     remove_old_stores(host_site.certificates)

@@ -9,9 +9,9 @@ Example:
 """
 
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime.session import begin
-from strongbox.wiring import volume_keys
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import volumes_by_host
 
 
 def try_keys() -> None:
-    keys.rehearse(volume_keys(begin()))
+    keys.run_recovery_drills(volumes_by_host(begin_deploy()))

@@ -17,23 +17,22 @@ from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.runtime.session import begin
-from strongbox.wiring import HostSite
-from strongbox.wiring import site as declared
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import HostContext, get_host_context
 
 
 def unlock() -> None:
-    host_site = declared(begin(), host.name)
+    host_site = get_host_context(begin_deploy(), host.name)
 
-    volumes.unlock(host_site.volumes)
+    volumes.unlock_volumes(host_site.volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
     for role, hosts in ((zookeeper, host_site.ensemble), (controller, host_site.controllers)):
         if hosts:
             role.start_down(hosts, lambda: _brokers_have_data(host_site), host_site.was_closed)
-    kafka.start_down(host_site.brokers, lambda _: False, lambda _: True, host_site.was_closed)
+    kafka.start_stopped(host_site.brokers, lambda _: False, lambda _: True, host_site.was_closed)
     if host_site.workers:
-        connect.start_down(host_site.workers, host_site.was_closed)
+        connect.start_stopped(host_site.workers, host_site.was_closed)
 
 
-def _brokers_have_data(here: HostSite) -> bool:
+def _brokers_have_data(here: HostContext) -> bool:
     return kafka.have_data(here.brokers) or any(map(here.was_closed, here.brokers))

@@ -10,19 +10,21 @@ Example:
 
 from pyinfra import host
 
-from strongbox.engine.fact_cache import expect
-from strongbox.engine.operations import in_run, once
-from strongbox.engine.session import begin_looking
+from strongbox.engine.fact_cache import announce_queries
+from strongbox.engine.operations import is_in_limit, once_per_run
+from strongbox.engine.session import begin_read_only_run
 from strongbox.roles.evidence import deploy
-from strongbox.runtime.session import cluster
-from strongbox.wiring.evidence import evidence
-from strongbox.wiring.hosts import site
+from strongbox.runtime.session import get_current_cluster
+from strongbox.wiring.evidence import build_expected_hosts
+from strongbox.wiring.hosts import get_host_context
 
 
 def verify() -> None:
-    unreachable = begin_looking()
-    current_cluster = cluster(unreachable.keys())
-    expect(*site(current_cluster, host.name).questions)
-    skipped = {*unreachable, *(name for name in current_cluster.nodes if not in_run(name))}
-    declared = once("declared evidence", lambda: evidence(current_cluster, skipped))
-    deploy.verify(current_cluster.name, declared, unreachable, current_cluster.evidence_dir)
+    unreachable = begin_read_only_run()
+    current_cluster = get_current_cluster(unreachable.keys())
+    announce_queries(*get_host_context(current_cluster, host.name).questions)
+    skipped = {*unreachable, *(name for name in current_cluster.nodes if not is_in_limit(name))}
+    declared = once_per_run(
+        "declared evidence", lambda: build_expected_hosts(current_cluster, skipped)
+    )
+    deploy.verify_cluster(current_cluster.name, declared, unreachable, current_cluster.evidence_dir)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from strongbox.protocol.run_name import RUN_VARIABLE, run_name
+from strongbox.protocol.run_name import RUN_VARIABLE, current_run_name
 
 _PROJECT = Path(__file__).parents[2]
 
@@ -31,10 +31,10 @@ class _Statement:
 
 
 @cache
-def program(path: Path) -> str:
+def bundle_program(path: Path) -> str:
     """Return a module's source as a self-contained script, for a file or for ``python3 -I -c``."""
-    docstring, *own = _statements(path)
-    others = _needed(path)
+    docstring, *own = _split_statements(path)
+    others = _imported_statements(path)
     used_names = frozenset[str]().union(*(statement.uses for statement in own))
     while (
         more := used_names.union(
@@ -49,17 +49,17 @@ def program(path: Path) -> str:
     return "".join([docstring.text, "\nfrom __future__ import annotations\n\n", *imports, *rest])
 
 
-def command(path: Path, limit_s: int, *arguments: str) -> str:
+def bundled_program_command(path: Path, limit_s: int, *arguments: str) -> str:
     """Return the shell command that runs a module as a bundled script, for at most *limit_s*
     seconds.
     """
-    run_env = ["env", f"{RUN_VARIABLE}={run_name()}"] if run_name() else []
-    argv = [*run_env, "python3", "-I", "-c", program(path), *arguments]
+    run_env = ["env", f"{RUN_VARIABLE}={current_run_name()}"] if current_run_name() else []
+    argv = [*run_env, "python3", "-I", "-c", bundle_program(path), *arguments]
     return f"timeout {limit_s} {shlex.join(argv)}"
 
 
 @cache
-def _needed(path: Path) -> list[_Statement]:
+def _imported_statements(path: Path) -> list[_Statement]:
     """Return a module's imports, and all statements of the project modules that it imports from."""
     statements: dict[_Statement, None] = {}
     for node in ast.parse(path.read_text()).body:
@@ -68,7 +68,9 @@ def _needed(path: Path) -> list[_Statement]:
         module = getattr(node, "module", None) or ""
         if module.startswith("strongbox."):
             source = _PROJECT / f"{module.replace('.', '/')}.py"
-            statements |= dict.fromkeys((*_needed(source), *_statements(source)[1:]))
+            statements |= dict.fromkeys(
+                (*_imported_statements(source), *_split_statements(source)[1:])
+            )
         elif module != "__future__":
             for alias in node.names:
                 text = (
@@ -80,7 +82,7 @@ def _needed(path: Path) -> list[_Statement]:
     return [*statements]
 
 
-def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
+def _walk_without_annotations(node: ast.AST) -> Iterator[ast.AST]:
     """Yield a node and its descendants, except annotations.
 
     No program needs names that only annotations use, and an older Python could not define them all.
@@ -89,11 +91,11 @@ def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
     for name, value in ast.iter_fields(node):
         for item in value if isinstance(value, list) else [value]:
             if isinstance(item, ast.AST) and name not in ("annotation", "returns"):
-                yield from _evaluated(item)
+                yield from _walk_without_annotations(item)
 
 
 @cache
-def _statements(path: Path) -> list[_Statement]:
+def _split_statements(path: Path) -> list[_Statement]:
     """Return a module's top-level statements without its imports. The first is its docstring."""
     text, statements, end = path.read_text(), [], 0
     lines = text.splitlines(keepends=True)
@@ -101,7 +103,7 @@ def _statements(path: Path) -> list[_Statement]:
         begin, end = end, node.end_lineno or 0
         if isinstance(node, ast.Import | ast.ImportFrom):
             continue
-        names = [item for item in _evaluated(node) if isinstance(item, ast.Name)]
+        names = [item for item in _walk_without_annotations(node) if isinstance(item, ast.Name)]
         defined = {item.id for item in names if isinstance(item.ctx, ast.Store)}
         if isinstance(node, ast.ClassDef | ast.FunctionDef):
             defined = {node.name}

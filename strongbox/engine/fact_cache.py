@@ -22,13 +22,20 @@ from pyinfra.api.facts import FactBase
 from pyinfra.api.state import BaseStateCallback
 from typing_extensions import override
 
-from strongbox.engine.probes import Answer, Asked, Sent, Untold, answers, command
+from strongbox.engine.probes import (
+    Probe,
+    ProbeError,
+    ProbeFact,
+    ProbePayload,
+    build_probe_command,
+    parse_probe_results,
+)
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class Question(Generic[T]):
+class HostQuery(Generic[T]):
     """A read-only query to a host: a pyinfra fact with its arguments.
 
     :param arguments: the fact's arguments; two queries with the same ones are equal.
@@ -37,36 +44,36 @@ class Question(Generic[T]):
     fact: type[FactBase[T | None]]
     arguments: Mapping[str, Any] = field(repr=False)
 
-    def of(self, host: Any, **options: Any) -> T | None:
+    def run_on(self, host: Any, **options: Any) -> T | None:
         """Run the query on a host, bypassing the cache. Return None if the host did not respond.
 
         :param options: pyinfra's global arguments, such as ``_ignore_errors``.
         :raises Untold: with the reason, if a probe failed on the host.
         """
-        answer: T | Untold | None = host.get_fact(self.fact, **self.arguments, **options)
-        if isinstance(answer, Untold):
-            raise Untold(f"{host.name}: the probe {self.arguments['asked']} failed: {answer}")
+        answer: T | ProbeError | None = host.get_fact(self.fact, **self.arguments, **options)
+        if isinstance(answer, ProbeError):
+            raise ProbeError(f"{host.name}: the probe {self.arguments['asked']} failed: {answer}")
         return answer
 
 
-def question(function: Callable[..., T], *arguments: Any, blank: T) -> Question[T]:
+def make_probe(function: Callable[..., T], *arguments: Any, blank: T) -> HostQuery[T]:
     """Return a query that calls a function on a host and has its return value as the result.
 
     :param blank: the result to assume for a new host, which has no Python yet.
     """
-    probe = Asked(function, arguments, blank)
-    return Question(Answer, {"asked": probe, "_stdin": Sent((probe,))})
+    probe = Probe(function, arguments, blank)
+    return HostQuery(ProbeFact, {"asked": probe, "_stdin": ProbePayload((probe,))})
 
 
 @dataclass(frozen=True)
-class _Reading:
-    question: Question[Any]
+class _CacheEntry:
+    question: HostQuery[Any]
     answer: Any
     step: object  # the operation in which it was read
 
 
 @dataclass
-class _Readings:
+class _FactCache:
     """The cached query results of one run, by host name.
 
     :param changing: the last operation that has changed a host. Nothing is cached while it runs, as
@@ -74,34 +81,34 @@ class _Readings:
     :param questions: how often the operator may have been prompted.
     """
 
-    of: dict[str, list[_Reading]] = field(default_factory=dict)
-    expected: dict[str, Sequence[Question[Any]]] = field(default_factory=dict)
+    of: dict[str, list[_CacheEntry]] = field(default_factory=dict)
+    expected: dict[str, Sequence[HostQuery[Any]]] = field(default_factory=dict)
     locks: dict[str, RLock] = field(default_factory=dict)
     changed: bool = False
     changing: object = None
     questions: int = 0
 
-    def find(self, name: str, question: Question[Any]) -> _Reading | None:
+    def find(self, name: str, question: HostQuery[Any]) -> _CacheEntry | None:
         return next((item for item in self.of.get(name, ()) if item.question == question), None)
 
-    def keep(self, name: str, question: Question[Any], answer: Any) -> None:
-        if answer is None or (self.changed and self.changing == _step()):
+    def store(self, name: str, question: HostQuery[Any], answer: Any) -> None:
+        if answer is None or (self.changed and self.changing == _current_operation()):
             return
         others = [item for item in self.of.get(name, ()) if item.question != question]
-        self.of[name] = [*others, _Reading(question, answer, _step())]
+        self.of[name] = [*others, _CacheEntry(question, answer, _current_operation())]
 
 
-def _step() -> object:
+def _current_operation() -> object:
     return host.executing_op_hash
 
 
-def _readings() -> _Readings:
+def _get_fact_cache() -> _FactCache:
     """Return the run's cache, emptied if the operator may have been prompted since its last use."""
-    cache: _Readings | None = getattr(state, "strongbox_readings", None)
+    cache: _FactCache | None = getattr(state, "strongbox_readings", None)
     if cache is None:
-        cache = _Readings()
+        cache = _FactCache()
         state.strongbox_readings = cache  # type: ignore[attr-defined]
-        state.add_callback_handler(_OthersChanges())  # type: ignore[no-untyped-call]
+        state.add_callback_handler(_CacheInvalidator())  # type: ignore[no-untyped-call]
     # pyinfra prompts before it executes a plan, and before it goes on without a failed host. With
     # -y it does neither; the second is still counted, which only costs a fresh read.
     prompts = len(state.failed_hosts) + (state.is_executing and state.check_for_changes)
@@ -111,116 +118,118 @@ def _readings() -> _Readings:
     return cache
 
 
-class _OthersChanges(BaseStateCallback):
-    """Clears the cache after operations that do not call `forget`, such as pyinfra's own in a
-    deploy.
+class _CacheInvalidator(BaseStateCallback):
+    """Clears the cache after operations that do not call `clear_fact_cache`, such as pyinfra's own
+    in a deploy.
     """
 
     @staticmethod
     def operation_end(of: Any, operation: str) -> None:
         done = (ops[operation].operation_meta for ops in of.ops.values() if operation in ops)
         if any(item.executed for item in done):
-            _readings().of.clear()
+            _get_fact_cache().of.clear()
 
     @staticmethod
     def operation_host_success(_state: Any, of: Any, operation: str, _retries: int = 0) -> None:
         # a nested operation: the outer one would end too late
         if of.executing_op_hash != operation:
-            _readings().of.clear()
+            _get_fact_cache().of.clear()
 
 
-def expect(*questions: Question[Any]) -> None:
+def announce_queries(*questions: HostQuery[Any]) -> None:
     """Announce the queries for the current host that precede any change, so that one command runs
     them all.
     """
-    _readings().expected[host.name] = questions
+    _get_fact_cache().expected[host.name] = questions
 
 
-def recall(question: Question[T], name: str = "") -> T | None:
+def get_cached(question: HostQuery[T], name: str = "") -> T | None:
     """Return a query's cached result, or run the query if there is none. None means it could not be
     read.
 
     :param name: the host; by default the current one.
     """
     name = name or host.name
-    cache = _readings()
+    cache = _get_fact_cache()
     with cache.locks.setdefault(name, RLock()):
         if (entry := cache.find(name, question)) is None and not cache.changed:
-            _ask_together(name, question, cache)
+            _prefetch_announced(name, question, cache)
             entry = cache.find(name, question)
         if entry is None:
-            return ask(question, name)
+            return query_uncached(question, name)
     answer: T | None = entry.answer
     return answer
 
 
-def read(question: Question[T], name: str = "") -> T | None:
+def read_before_change(question: HostQuery[T], name: str = "") -> T | None:
     """Return a query's result as of the current operation, to decide on a change. None means
     unreadable.
 
-    During planning nothing is about to change, so this is the same as `recall`.
+    During planning nothing is about to change, so this is the same as `get_cached`.
     """
     name = name or host.name
-    entry = _readings().find(name, question)
-    if not state.is_executing or entry is None or entry.step == _step():
-        return recall(question, name)
-    return ask(question, name)
+    entry = _get_fact_cache().find(name, question)
+    if not state.is_executing or entry is None or entry.step == _current_operation():
+        return get_cached(question, name)
+    return query_uncached(question, name)
 
 
-def remembered(question: Question[T]) -> T | None:
+def peek_cached(question: HostQuery[T]) -> T | None:
     """Return the current host's cached result of a query, or None. It never contacts the host."""
-    entry = _readings().find(host.name, question)
+    entry = _get_fact_cache().find(host.name, question)
     return entry.answer if entry else None
 
 
-def held(function: Callable[..., T], name: str = "") -> list[T]:
+def cached_probe_results(function: Callable[..., T], name: str = "") -> list[T]:
     """Return all of a host's cached results of a probe function, whatever its arguments were.
 
     :param name: the host; by default the current one.
     """
-    entries = _readings().of.get(name or host.name, ())
+    entries = _get_fact_cache().of.get(name or host.name, ())
     return [
         entry.answer
         for entry in entries
-        for probe in _functions([entry.question])
+        for probe in _extract_probes([entry.question])
         if probe.function is function
     ]
 
 
-def forget() -> None:
+def clear_fact_cache() -> None:
     """Discard all cached results. Every operation that is about to change a host must call this."""
     if state.is_executing:
-        readings = _readings()
+        readings = _get_fact_cache()
         readings.of.clear()
-        readings.changed, readings.changing = True, _step()
+        readings.changed, readings.changing = True, _current_operation()
 
 
-def ask(question: Question[T], name: str) -> T | None:
+def query_uncached(question: HostQuery[T], name: str) -> T | None:
     """Run a query on the named host now, and cache the result. None means it could not be read."""
-    answer = question.of(inventory.get_host(name))
-    _readings().keep(name, question, answer)
+    answer = question.run_on(inventory.get_host(name))
+    _get_fact_cache().store(name, question, answer)
     return answer
 
 
-def _ask_together(name: str, question: Question[Any], readings: _Readings) -> None:
+def _prefetch_announced(name: str, question: HostQuery[Any], readings: _FactCache) -> None:
     """If the query was announced, run all of the host's announced and uncached queries in one
     command.
     """
     expected = readings.expected.get(name, ())
     missing = [item for item in expected if readings.find(name, item) is None]
     if question in missing and len(missing) > 1:
-        missing.sort(key=lambda item: item.fact is not Answer)
-        payload = Sent(probes) if (probes := _functions(missing)) else None
-        results = inventory.get_host(name).get_fact(Together, questions=missing, _stdin=payload)
+        missing.sort(key=lambda item: item.fact is not ProbeFact)
+        payload = ProbePayload(probes) if (probes := _extract_probes(missing)) else None
+        results = inventory.get_host(name).get_fact(
+            BatchedQueries, questions=missing, _stdin=payload
+        )
         for item, answer in zip(missing, results or (), strict=False):
-            readings.keep(name, item, answer)
+            readings.store(name, item, answer)
 
 
-def _functions(questions: Sequence[Question[Any]]) -> list[Asked[Any]]:
-    return [item.arguments["asked"] for item in questions if item.fact is Answer]
+def _extract_probes(questions: Sequence[HostQuery[Any]]) -> list[Probe[Any]]:
+    return [item.arguments["asked"] for item in questions if item.fact is ProbeFact]
 
 
-class Together(FactBase[list[Any] | None]):
+class BatchedQueries(FactBase[list[Any] | None]):
     """The pyinfra fact that runs several queries in one command.
 
     An incomplete or unparsable result becomes None. That query is later run alone, and reports why.
@@ -234,11 +243,13 @@ class Together(FactBase[list[Any] | None]):
     _ONE = "set -- $(unset IFS; set +f\n", "\n); echo $#; [ $# = 0 ] || printf '%s\\n' \"$@\"\n"
 
     @override
-    def command(self, questions: Sequence[Question[Any]]) -> StringCommand:
-        self.asked = _functions(questions)
+    def command(self, questions: Sequence[HostQuery[Any]]) -> StringCommand:
+        self.asked = _extract_probes(questions)
         others = questions[len(self.asked) :]
         self.facts = [question.fact() for question in others]
-        commands: list[str | StringCommand] = [command(self.asked)] if self.asked else []
+        commands: list[str | StringCommand] = (
+            [build_probe_command(self.asked)] if self.asked else []
+        )
         commands += [
             fact.command(**question.arguments)
             for fact, question in zip(self.facts, others, strict=True)
@@ -260,8 +271,10 @@ class Together(FactBase[list[Any] | None]):
             return None
         results: list[Any] = []
         if self.asked:
-            probe_results = answers(self.asked, parts.pop(0)) or [None] * len(self.asked)
-            results += (None if isinstance(item, Untold) else item for item in probe_results)
+            probe_results = parse_probe_results(self.asked, parts.pop(0)) or [None] * len(
+                self.asked
+            )
+            results += (None if isinstance(item, ProbeError) else item for item in probe_results)
         for fact, lines in zip(self.facts, parts, strict=True):
             try:
                 results.append(fact.process(lines))

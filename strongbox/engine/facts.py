@@ -22,7 +22,7 @@ Missing = tuple[tuple[str, ...], tuple[str, ...]]  # packages and accounts
 END = "--end--"
 
 
-def complete(output: list[str]) -> list[str] | None:
+def lines_before_sentinel(output: list[str]) -> list[str] | None:
     """Return a command's output up to the sentinel, or None if the command did not reach
     its end.
     """
@@ -30,7 +30,7 @@ def complete(output: list[str]) -> list[str] | None:
     return lines[:-1] if lines and lines[-1] == END else None
 
 
-class Fact(FactBase[T | None], Generic[T]):
+class SentinelFact(FactBase[T | None], Generic[T]):
     """A fact whose output must end with the sentinel.
 
     A subclass's ``read`` parses the lines before the sentinel, or raises ValueError.
@@ -40,7 +40,7 @@ class Fact(FactBase[T | None], Generic[T]):
 
     @override
     def process(self, output: list[str]) -> T | None:
-        lines = complete(output)
+        lines = lines_before_sentinel(output)
         try:
             return None if lines is None else self.read(lines)
         except ValueError as error:
@@ -51,16 +51,16 @@ class Fact(FactBase[T | None], Generic[T]):
             ) from None
 
 
-def marked(lines: Iterable[str], mark: str) -> tuple[str, ...]:
+def lines_with_prefix(lines: Iterable[str], mark: str) -> tuple[str, ...]:
     """Return the rest of each line whose first word is *mark*."""
     return tuple(line.removeprefix(f"{mark} ") for line in lines if line.startswith(f"{mark} "))
 
 
-def shell_words(words: Sequence[str]) -> list[QuoteString]:
+def quote_shell_words(words: Sequence[str]) -> list[QuoteString]:
     return [QuoteString(word) for word in words]
 
 
-class HostBaseState(Fact[Missing]):
+class MissingPrerequisites(SentinelFact[Missing]):
     """The fact that lists the packages that are not installed and the accounts that do
     not exist.
     """
@@ -71,15 +71,15 @@ class HostBaseState(Fact[Missing]):
     ) -> StringCommand:
         return StringCommand(
             manager.missing(packages),
-            "set --", *shell_words(accounts),
+            "set --", *quote_shell_words(accounts),
             '; for a; do getent passwd "$a" >/dev/null || echo "absent $a"; done; echo', END,
         )  # fmt: skip
 
     def read(self, lines: list[str]) -> Missing:
-        return marked(lines, "missing"), marked(lines, "absent")
+        return lines_with_prefix(lines, "missing"), lines_with_prefix(lines, "absent")
 
 
-class UnknownPackages(Fact[tuple[tuple[str, ...], tuple[str, ...]]]):
+class UnavailablePackages(SentinelFact[tuple[tuple[str, ...], tuple[str, ...]]]):
     """The fact that lists the packages that no repository has, and the errors of unreachable
     repositories.
     """
@@ -89,4 +89,4 @@ class UnknownPackages(Fact[tuple[tuple[str, ...], tuple[str, ...]]]):
         return StringCommand(manager.unknown(packages), "echo", END)
 
     def read(self, lines: list[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        return marked(lines, "unknown"), marked(lines, "unfetched")
+        return lines_with_prefix(lines, "unknown"), lines_with_prefix(lines, "unfetched")

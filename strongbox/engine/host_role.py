@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from strongbox.compliance.checks import Check, RoleClaim
+from strongbox.compliance.checks import Check, RoleCheck
 from strongbox.compliance.crypto_assets import Asset
-from strongbox.engine.fact_cache import Question
+from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.listener import Listener
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 
 if TYPE_CHECKING:  # the only type of a higher layer that roles refer to
-    from strongbox.wiring.hosts import HostSite
+    from strongbox.wiring.hosts import HostContext
 
 
-class Part:
+class HostRole:
     """One role's additions to one host: packages, files, keystores, ports, probes and checks.
 
     A subclass overrides what it needs. Each property is read only when it is needed.
@@ -30,7 +30,7 @@ class Part:
 
     checks: ClassVar[Sequence[Check]] = ()
 
-    def __init__(self, here: HostSite) -> None:
+    def __init__(self, here: HostContext) -> None:
         self.here = here
 
     def install(self) -> None:
@@ -45,7 +45,7 @@ class Part:
 
     @property
     def packages(self) -> Iterable[str]:
-        """The packages that the role needs, each a `Need` or a package name."""
+        """The packages that the role needs, each a `PackageNeed` or a package name."""
         return ()
 
     @property
@@ -76,7 +76,7 @@ class Part:
         return ()
 
     @property
-    def questions(self) -> Iterable[Question[Any]]:
+    def questions(self) -> Iterable[HostQuery[Any]]:
         """The queries that the role's operations will send to the host, so that they can be
         batched.
         """
@@ -91,7 +91,9 @@ class Part:
 
     @property
     def stores(self) -> Mapping[str, Any]:
-        """The role's keystores: each `tls.certificates.Store` by its path without the suffix."""
+        """The role's keystores: each `tls.certificates.StoreSpec` by its path without the
+        suffix.
+        """
         return {}
 
     @property
@@ -100,7 +102,7 @@ class Part:
         return ()
 
     @property
-    def claims(self) -> Iterable[RoleClaim]:
+    def claims(self) -> Iterable[RoleCheck]:
         """The role's own checks, which a verification runs beside comparing its files, stores and
         ports.
         """

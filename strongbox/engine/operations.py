@@ -27,57 +27,57 @@ from pyinfra.api.operation import operation
 from pyinfra.api.output import format_text
 from pyinfra.context import ctx_inventory
 
-from strongbox.compat.arguments import formerly
+from strongbox.compat.arguments import accepts_former_args
 from strongbox.engine.fact_cache import (
-    Question,
-    ask,
-    forget,
-    held,
-    question,
-    read,
-    recall,
-    remembered,
+    HostQuery,
+    cached_probe_results,
+    clear_fact_cache,
+    get_cached,
+    make_probe,
+    peek_cached,
+    query_uncached,
+    read_before_change,
 )
-from strongbox.engine.facts import HostBaseState, Missing, UnknownPackages
-from strongbox.engine.host.paths import path_states
-from strongbox.engine.host.text_files import properties, texts
+from strongbox.engine.facts import Missing, MissingPrerequisites, UnavailablePackages
+from strongbox.engine.host.paths import probe_paths
+from strongbox.engine.host.text_files import probe_properties, read_masked_files
 from strongbox.engine.plan import (
-    Change,
-    Kind,
     ManagedDirectory,
     ManagedFile,
+    PathChange,
+    PathKind,
     PathState,
     PlanError,
     plan_paths,
 )
-from strongbox.operator_io.mask_secrets import mask
-from strongbox.system.archive import ZOOKEEPER, Archive, ArchiveError, check_local
-from strongbox.system.distros import System, system_of, unserved
+from strongbox.operator_io.mask_secrets import mask_config_secrets
+from strongbox.system.archive import ZOOKEEPER, Archive, ArchiveError, verify_local_archive
+from strongbox.system.distros import Distro, explain_unsupported_hosts, find_distro
 
 T = TypeVar("T")
 Commands = Generator[StringCommand | FunctionCommand | FileUploadCommand, None, None]
 _MOST_JOINED = 50  # an argument can have at most 128 KiB
 
 
-def in_run(name: str) -> bool:
+def is_in_limit(name: str) -> bool:
     """Return whether the run may change a host. It reads all hosts, but ``--limit`` excludes some
     from changes.
     """
     return bool(state.is_host_in_limit(inventory.get_host(name)))
 
 
-def refuse(reason: str) -> OperationError:
+def host_error(reason: str) -> OperationError:
     """Return an error that names the current host. Raising it stops the whole run."""
     return OperationError(f"{host.name}: {reason}")
 
 
-class Unanswered(OperationError):
+class NoResponseError(OperationError):
     """A command on a host failed or got no response. The message is the reason, without the host's
     name.
     """
 
 
-def run_hidden(of: Any, command: str, sent: str = "") -> str:
+def run_unlogged(of: Any, command: str, sent: str = "") -> str:
     """Run a command as root on the host *of*, and return its output.
 
     Neither the output nor the text *sent* to its stdin is shown to the operator.
@@ -90,59 +90,65 @@ def run_hidden(of: Any, command: str, sent: str = "") -> str:
             _stdin=sent or None,
         )  # fmt: skip
     except (OSError, EOFError, SSHException) as error:
-        raise Unanswered(f"the host is no longer reachable: {error}") from None
+        raise NoResponseError(f"the host is no longer reachable: {error}") from None
     if not succeeded:
-        raise Unanswered(
+        raise NoResponseError(
             output.stderr.strip().rpartition("\n")[2][-300:]
             or "the command failed without an error message"
         )
     return str(output.stdout)
 
 
-def ask_program(of: Any, command: str, sent: str = "") -> dict[str, Any]:
-    """Run a program on a host like `run_hidden`, and return its JSON output.
+def run_json_program(of: Any, command: str, sent: str = "") -> dict[str, Any]:
+    """Run a program on a host like `run_unlogged`, and return its JSON output.
 
     :raises Unanswered: also if the output is empty or has a ``problem``.
     """
-    reply = json.loads(run_hidden(of, command, sent) or '{"problem": "no answer"}')
+    reply = json.loads(run_unlogged(of, command, sent) or '{"problem": "no answer"}')
     if "problem" in reply:
-        raise Unanswered(reply["problem"])
+        raise NoResponseError(reply["problem"])
     return dict(reply)
 
 
-def known(value: T | None, what: str) -> T:
+def require_fact(value: T | None, what: str) -> T:
     """Return a fact's value, or stop the run if it could not be read: unknown is not absent."""
     if value is None:
-        raise refuse(f"{what} could not be read, so nothing was changed here; see the error above")
+        raise host_error(
+            f"{what} could not be read, so nothing was changed here; see the error above"
+        )
     return value
 
 
-def settled(question: Question[T], what: str, due: Callable[[T], bool]) -> T:
+def read_confirmed(question: HostQuery[T], what: str, due: Callable[[T], bool]) -> T:
     """Return the current host's cached result of a query, but read it again if it calls for a
     change.
 
     :param what: describes the query, for an error.
     :param due: says whether a result calls for a change.
     """
-    cached = remembered(question)
-    return known(read(question), what) if cached is None or due(cached) else cached
+    cached = peek_cached(question)
+    return (
+        require_fact(read_before_change(question), what)
+        if cached is None or due(cached)
+        else cached
+    )
 
 
-def showing_changes() -> bool:
+def is_reporting_changes() -> bool:
     """Return whether this pass prints changes: the planning pass, or with ``-y`` the execution."""
     return not state.is_executing or not bool(state.should_check_for_changes())  # type: ignore[no-untyped-call]
 
 
-def changing(what: str) -> None:
+def report_change(what: str) -> None:
     """Announce that an operation is about to do *what* on the current host, and clear the fact
     cache.
     """
-    forget()
-    if showing_changes():
+    clear_fact_cache()
+    if is_reporting_changes():
         host.log(what)
 
 
-def write_command(
+def write_file_command(
     file: ManagedFile, convert: Callable[[str, str], Sequence[str]] | None = None
 ) -> StringCommand:
     """Return a command that writes a file atomically, without ever exposing its content to other
@@ -188,19 +194,20 @@ def write_command(
     )  # fmt: skip
 
 
-def directory_command(directory: ManagedDirectory) -> StringCommand:
+def create_directory_command(directory: ManagedDirectory) -> StringCommand:
     """Return a command that creates a folder. Missing parents are created for root, with
     mode 755.
     """
     return StringCommand(
         "umask 022 && mkdir -p", QuoteString(str(PurePosixPath(directory.path).parent)),
-        "&& umask 077 && mkdir", QuoteString(directory.path), "&&", attributes_command(directory),
+        "&& umask 077 && mkdir", QuoteString(directory.path), "&&",
+        set_attributes_command(directory),
     )  # fmt: skip
 
 
-def attributes_command(item: ManagedFile | ManagedDirectory) -> StringCommand:
+def set_attributes_command(item: ManagedFile | ManagedDirectory) -> StringCommand:
     """Return a command that sets a path's owner and mode. Its folder must be root's: see
-    `write_command`.
+    `write_file_command`.
     """
     path = QuoteString(item.path)
     return StringCommand(
@@ -215,7 +222,7 @@ def show_diff(path: str, old: list[str], new: list[str]) -> None:
         logger.info(f"{host.print_prefix}{format_text(line, colour) if colour else line}")
 
 
-def _describe(steps: list[Change]) -> None:
+def _log_path_changes(steps: list[PathChange]) -> None:
     for step in steps:
         host.log(f"{step.item.path}: {step.reason}")
     if not state.config.DIFF:
@@ -226,55 +233,66 @@ def _describe(steps: list[Change]) -> None:
         if step.write and isinstance(step.item, ManagedFile)
     }
     readable = [file.path for file, present in changed.items() if present and not file.secret]
-    query = question(texts, readable, blank=dict[str, list[str]]())
-    old = known(ask(query, host.name), "the files that change") if readable else {}
+    query = make_probe(read_masked_files, readable, blank=dict[str, list[str]]())
+    old = (
+        require_fact(query_uncached(query, host.name), "the files that change") if readable else {}
+    )
     for file in changed:
         if file.secret:
             logger.info(f"{host.print_prefix}{file.path}: secret content differs (not shown)")
             continue
-        new = mask(file.content).decode(errors="replace").splitlines()
+        new = mask_config_secrets(file.content).decode(errors="replace").splitlines()
         show_diff(file.path, old.get(file.path, []), new)
 
 
-def paths_question(paths: Sequence[str]) -> Question[dict[str, PathState]]:
-    nothing = dict.fromkeys(paths, PathState(Kind.ABSENT))
-    return question(path_states, [*paths], blank=nothing)
+def make_paths_probe(paths: Sequence[str]) -> HostQuery[dict[str, PathState]]:
+    nothing = dict.fromkeys(paths, PathState(PathKind.ABSENT))
+    return make_probe(probe_paths, [*paths], blank=nothing)
 
 
-def properties_question(file: str, names: Sequence[str]) -> Question[dict[str, str]]:
+def make_properties_probe(file: str, names: Sequence[str]) -> HostQuery[dict[str, str]]:
     """Return the query for the named keys of a properties file; its result is empty without the
     file.
     """
-    return question(properties, file, [*names], blank={})
+    return make_probe(probe_properties, file, [*names], blank={})
 
 
-def observed(paths: Sequence[str], now: bool = False, name: str = "") -> Mapping[str, PathState]:
+def observe_paths(
+    paths: Sequence[str], now: bool = False, name: str = ""
+) -> Mapping[str, PathState]:
     """Return the state of paths on a host, from any cached probe that covers them all.
 
     :param now: read them again, to decide on a change.
     :param name: the host; by default the current one.
     """
-    if not now and (cached := _held_paths(paths, name)):
+    if not now and (cached := _find_cached_paths(paths, name)):
         return cached
-    fetch = read if now else recall
-    return known(fetch(paths_question(paths), name), ", ".join(paths[:3]))
+    fetch = read_before_change if now else get_cached
+    return require_fact(fetch(make_paths_probe(paths), name), ", ".join(paths[:3]))
 
 
-def _held_paths(paths: Sequence[str], name: str = "") -> Mapping[str, PathState] | None:
-    return next((states for states in held(path_states, name) if states.keys() >= set(paths)), None)
+def _find_cached_paths(paths: Sequence[str], name: str = "") -> Mapping[str, PathState] | None:
+    return next(
+        (
+            states
+            for states in cached_probe_results(probe_paths, name)
+            if states.keys() >= set(paths)
+        ),
+        None,
+    )
 
 
-def _settled_paths(
+def _read_confirmed_paths(
     paths: Sequence[str], due: Callable[[Mapping[str, PathState]], object]
 ) -> Mapping[str, PathState]:
-    """Return the cached state of paths, but read it again if it calls for a change, as `settled`
-    does.
+    """Return the cached state of paths, but read it again if it calls for a change, as
+    `read_confirmed` does.
     """
-    cached = _held_paths(paths)
-    return observed(paths, now=True) if cached is None or due(cached) else cached
+    cached = _find_cached_paths(paths)
+    return observe_paths(paths, now=True) if cached is None or due(cached) else cached
 
 
-def _in_one(commands: Iterable[StringCommand]) -> Commands:
+def _merge_commands(commands: Iterable[StringCommand]) -> Commands:
     """Join consecutive commands that have no stdin with ``&&``, as each costs an SSH session and a
     sudo.
     """
@@ -284,7 +302,7 @@ def _in_one(commands: Iterable[StringCommand]) -> Commands:
 
 
 @operation()
-def managed_paths(
+def ensure_paths(
     wanted: Sequence[ManagedDirectory | ManagedFile], after: Sequence[str] = ()
 ) -> Commands:
     """Give files and folders exactly the desired content, owner, group and mode.
@@ -294,29 +312,29 @@ def managed_paths(
     """
     plan = partial(plan_paths, wanted)
     try:
-        steps = plan(_settled_paths([item.path for item in wanted], plan))
+        steps = plan(_read_confirmed_paths([item.path for item in wanted], plan))
     except PlanError as error:
-        raise refuse(str(error)) from None
+        raise host_error(str(error)) from None
     if not steps:
         host.noop("files and folders are up to date")
         return
-    forget()
-    if showing_changes():
-        _describe(steps)
-    yield from _in_one(map(_change_command, steps))
+    clear_fact_cache()
+    if is_reporting_changes():
+        _log_path_changes(steps)
+    yield from _merge_commands(map(_path_change_command, steps))
     for command in after:
         yield StringCommand(command)
 
 
-def _change_command(step: Change) -> StringCommand:
+def _path_change_command(step: PathChange) -> StringCommand:
     item = step.item
     if isinstance(item, ManagedFile):
         rewrite = step.write or item.owner != "root"
-        return write_command(item) if rewrite else attributes_command(item)
-    return directory_command(item) if step.write else attributes_command(item)
+        return write_file_command(item) if rewrite else set_attributes_command(item)
+    return create_directory_command(item) if step.write else set_attributes_command(item)
 
 
-def system(name: str = "") -> System:
+def host_distro(name: str = "") -> Distro:
     """Return the distribution that a host reported when the run began.
 
     A host that was never asked, such as a recorded one in tests, counts as Debian.
@@ -325,53 +343,63 @@ def system(name: str = "") -> System:
     :raises OperationError: if it is unsupported, naming all unsupported hosts of the run.
     """
     is_run = ctx_inventory.get() is not None  # type: ignore[no-untyped-call]
-    if distro := system_of(_said_by(inventory.get_host(name) if name and is_run else host)):
+    if distro := find_distro(
+        _reported_os_release(inventory.get_host(name) if name and is_run else host)
+    ):
         return distro
-    others = {other.name: _said_by(other) for other in inventory if in_run(other.name)}
-    raise OperationError("\n    ".join(unserved(others)))
+    others = {
+        other.name: _reported_os_release(other) for other in inventory if is_in_limit(other.name)
+    }
+    raise OperationError("\n    ".join(explain_unsupported_hosts(others)))
 
 
-def _said_by(of: Any) -> str:
+def _reported_os_release(of: Any) -> str:
     return getattr(getattr(of, "connector", None), "strongbox_system", "debian 12")
 
 
-def base_question(packages: Sequence[str], accounts: Sequence[str]) -> Question[Missing]:
-    """Return the query for missing packages and accounts that `host_base` uses."""
-    distro = system()
+def make_prerequisites_query(
+    packages: Sequence[str], accounts: Sequence[str]
+) -> HostQuery[Missing]:
+    """Return the query for missing packages and accounts that `ensure_prerequisites` uses."""
+    distro = host_distro()
     arguments = {
-        "packages": distro.named(packages),
+        "packages": distro.resolve_package_names(packages),
         "accounts": list(accounts),
         "manager": distro.manager,
     }
-    return Question(HostBaseState, arguments)
+    return HostQuery(MissingPrerequisites, arguments)
 
 
-def refuse_unknown_packages(packages: Sequence[str], accounts: Sequence[str] = ()) -> None:
+def require_available_packages(packages: Sequence[str], accounts: Sequence[str] = ()) -> None:
     """Stop the run if a missing package is in none of the host's repositories.
 
-    Call it during planning with the arguments of `host_base`, so that both share one query.
+    Call it during planning with the arguments of `ensure_prerequisites`, so that both share one
+    query.
     """
-    missing, _ = known(recall(base_question(packages, accounts)), "installed packages")
+    missing, _ = require_fact(
+        get_cached(make_prerequisites_query(packages, accounts)), "installed packages"
+    )
     if not missing:
         return
-    arguments = {"packages": missing, "manager": system().manager}
-    unknown, unfetched = known(
-        read(Question(UnknownPackages, arguments)), "the host's package repositories"
+    arguments = {"packages": missing, "manager": host_distro().manager}
+    unknown, unfetched = require_fact(
+        read_before_change(HostQuery(UnavailablePackages, arguments)),
+        "the host's package repositories",
     )
     if unknown:
         reached = f" that the host can reach ({unfetched[0]})" if unfetched else ""
-        raise refuse(
+        raise host_error(
             f"no package repository{reached} has {' or '.join(unknown)}: see "
             "`strongbox help systems`"
         )
 
 
-def install_command(packages: Sequence[str]) -> str:
+def install_packages_command(packages: Sequence[str]) -> str:
     """Return the shell command that installs packages on the current host.
 
     :param packages: named as the query for missing packages returns them.
     """
-    return system().manager.install(packages)
+    return host_distro().manager.install(packages)
 
 
 _ADD_ACCOUNT = (
@@ -380,33 +408,35 @@ _ADD_ACCOUNT = (
 )
 
 
-@formerly("packages", "accounts", "paths")
+@accepts_former_args("packages", "accounts", "paths")
 @operation()
-def host_base(packages: Sequence[str], accounts: Sequence[str]) -> Commands:
+def ensure_prerequisites(packages: Sequence[str], accounts: Sequence[str]) -> Commands:
     """Install missing packages, and create locked system accounts for the services.
 
-    + packages: each a `Need` or a package name; of alternatives separated by '|', one is enough
-    + accounts: user names, each with a group of the same name, no shell and no home
+    + packages: each a `PackageNeed` or a package name; of alternatives separated by '|', one is
+    enough + accounts: user names, each with a group of the same name, no shell and no home
     """
-    missing, absent = settled(base_question(packages, accounts), "installed packages", any)
+    missing, absent = read_confirmed(
+        make_prerequisites_query(packages, accounts), "installed packages", any
+    )
     if not missing and not absent:
         host.noop("packages and accounts are present")
         return
     if missing:
-        changing(f"install {' '.join(missing)}")
-        yield StringCommand(install_command(missing))
+        report_change(f"install {' '.join(missing)}")
+        yield StringCommand(install_packages_command(missing))
     for account in absent:
-        changing(f"create system account {account}")
-    yield from _in_one(StringCommand(_ADD_ACCOUNT, account) for account in absent)
+        report_change(f"create system account {account}")
+    yield from _merge_commands(StringCommand(_ADD_ACCOUNT, account) for account in absent)
 
 
-def lock_lost(of: Any) -> bool:
+def is_lock_lost(of: Any) -> bool:
     """Whether the process that holds the host's lock for this run has ended."""
     lock = getattr(of.connector, "strongbox_lock", None)
     return lock is not None and (lock.closed or lock.exit_status_ready())
 
 
-def stop_run(state: Any, host: Any, why: str) -> bool:
+def fail_operation(state: Any, host: Any, why: str) -> bool:
     """Log a reason and fail the operation on this host. For use in a FunctionCommand.
 
     pyinfra passes *state* and *host* only to functions whose arguments have these names.
@@ -415,7 +445,7 @@ def stop_run(state: Any, host: Any, why: str) -> bool:
     return False
 
 
-def lock_holder(of: Any) -> str:
+def lock_holder_pid(of: Any) -> str:
     """Return the PID of the host's process that holds this run's lock, or an empty string.
 
     It lives as long as the run's connection. Without a terminal, nothing else tells a command on
@@ -434,7 +464,7 @@ def barrier(label: str) -> Commands:
     """
     failed = sorted(item.name for item in state.failed_hosts)
     why = ""
-    if lock_lost(host):
+    if is_lock_lost(host):
         why = (
             f"this run's lock on {host.name} is gone, so another run may be active: make sure that "
             "none is, then run again"
@@ -442,12 +472,12 @@ def barrier(label: str) -> Commands:
     elif failed:
         why = f"{', '.join(failed)} failed"
     if state.is_executing and why:
-        yield FunctionCommand(stop_run, (f"stopped before {label!r}: {why}",), {})
+        yield FunctionCommand(fail_operation, (f"stopped before {label!r}: {why}",), {})
     else:
         host.noop(f"all hosts have reached {label!r}")
 
 
-def once(key: str, compute: Callable[[], T]) -> T:
+def once_per_run(key: str, compute: Callable[[], T]) -> T:
     """Compute a value once per run, and return the same value to every host.
 
     Deploy code runs in one greenlet for each host; the first to arrive computes, and the others
@@ -482,25 +512,25 @@ mv -T "$work/dist" {target}"""
 
 
 @operation()
-def installed_archive(archive: Archive) -> Commands:
+def ensure_archive_installed(archive: Archive) -> Commands:
     """Unpack a software archive into a folder named by its digest. A wrong digest installs nothing.
 
     + archive: a local path or URL, and its expected SHA-512
     """
     marker = archive.held
     # The folder appears by one rename after the digest was checked, so if it exists it is complete.
-    seen = _settled_paths([marker], lambda seen: seen[marker].kind is Kind.ABSENT)
-    if seen[marker].kind is not Kind.ABSENT:
-        if showing_changes():
+    seen = _read_confirmed_paths([marker], lambda seen: seen[marker].kind is PathKind.ABSENT)
+    if seen[marker].kind is not PathKind.ABSENT:
+        if is_reporting_changes():
             _warn_of_old_zookeeper(archive)
         host.noop(f"{archive.directory} is installed")
         return
     if not archive.is_url:
         try:
-            once(f"digest of {archive.source}", lambda: check_local(archive))
+            once_per_run(f"digest of {archive.source}", lambda: verify_local_archive(archive))
         except ArchiveError as error:
-            raise refuse(str(error)) from None
-    changing(f"install {archive.source} into {archive.directory}")
+            raise host_error(str(error)) from None
+    report_change(f"install {archive.source} into {archive.directory}")
     # A random name, and root checks the digest of its own copy: nobody can swap it in between.
     upload = f"/tmp/strongbox-{secrets.token_hex(8)}"  # noqa: S108
     if archive.is_url:
@@ -515,11 +545,11 @@ def installed_archive(archive: Archive) -> Commands:
         fetch=fetch,
         sha512=archive.sha512,
         unpack=archive.unpack_command,
-        renew=archive.renew_command,
+        renew=archive.replace_jars_command,
         target=archive.directory,
         holds=archive.holds,
     )
-    yield StringCommand(script, _stdin=archive.jars)
+    yield StringCommand(script, _stdin=archive.packed_zookeeper_jars)
     if state.is_executing:
         _warn_of_old_zookeeper(archive)
 
@@ -528,8 +558,8 @@ def _warn_of_old_zookeeper(archive: Archive) -> None:
     """Warn if an archive that the host downloaded has ZooKeeper 3.8.4, which only the
     host can see.
     """
-    jar = archive.old_jar
-    if archive.is_url and observed([jar])[jar].kind is Kind.FILE:
+    jar = archive.old_zookeeper_jar
+    if archive.is_url and observe_paths([jar])[jar].kind is PathKind.FILE:
         host.log(
             f"{jar} needs a restart to load new certificates, and trusts reverse DNS: download "
             f"{archive.source} to this machine and give its path, so that strongbox replaces the "

@@ -50,7 +50,7 @@ class ManagedFile:
         return f"ManagedFile({self.path!r}, {self.owner}:{self.group} {self.mode})"
 
 
-class Kind(Enum):
+class PathKind(Enum):
     FILE = "regular file"
     DIRECTORY = "directory"
     LINK = "symbolic link"
@@ -65,7 +65,7 @@ class PathState:
     ``sha256`` is set only for regular files. ``acl`` says whether the path has a POSIX ACL.
     """
 
-    kind: Kind
+    kind: PathKind
     owner: str = ""
     group: str = ""
     mode: str = ""
@@ -74,7 +74,7 @@ class PathState:
 
 
 @dataclass(frozen=True)
-class Change:
+class PathChange:
     """A planned change to one file or folder, with the reason to show to the operator.
 
     With ``write`` the item is created or rewritten; otherwise only its owner and mode are set.
@@ -85,7 +85,7 @@ class Change:
     write: bool = False
 
 
-def _attributes_differ(seen: PathState, wanted: ManagedFile | ManagedDirectory) -> str:
+def _describe_attribute_diff(seen: PathState, wanted: ManagedFile | ManagedDirectory) -> str:
     differences = []
     if (seen.owner, seen.group) != (wanted.owner, wanted.group):
         differences.append(f"owner {seen.owner}:{seen.group} -> {wanted.owner}:{wanted.group}")
@@ -96,7 +96,7 @@ def _attributes_differ(seen: PathState, wanted: ManagedFile | ManagedDirectory) 
 
 def plan_paths(
     wanted: Sequence[ManagedDirectory | ManagedFile], observed: Mapping[str, PathState]
-) -> list[Change]:
+) -> list[PathChange]:
     """Return the changes that bring each path to its desired state, in the order given.
 
     :raises PlanError: for a path that was not observed, or that is of another type: replacing a
@@ -110,25 +110,27 @@ def plan_paths(
                 f"{desired.path}: could not be read, so it is left unchanged: check it on the host "
                 f"with `sudo ls -ld {desired.path}`, then run again"
             )
-        expected = Kind.FILE if isinstance(desired, ManagedFile) else Kind.DIRECTORY
-        if actual.kind is Kind.ABSENT:
-            steps.append(Change(desired, "create", write=True))
+        expected = PathKind.FILE if isinstance(desired, ManagedFile) else PathKind.DIRECTORY
+        if actual.kind is PathKind.ABSENT:
+            steps.append(PathChange(desired, "create", write=True))
             continue
         if actual.kind is not expected:
-            kind = "device, socket or pipe" if actual.kind is Kind.OTHER else actual.kind.value
+            kind = "device, socket or pipe" if actual.kind is PathKind.OTHER else actual.kind.value
             raise PlanError(
                 f"{desired.path} is a {kind}, but must be a {expected.value}: inspect it, "
                 "move it away, then run again"
             )
-        reason = _attributes_differ(actual, desired)
+        reason = _describe_attribute_diff(actual, desired)
         if isinstance(desired, ManagedFile) and actual.sha256 != desired.sha256:
-            steps.append(Change(desired, ", ".join(filter(None, ("content", reason))), write=True))
+            steps.append(
+                PathChange(desired, ", ".join(filter(None, ("content", reason))), write=True)
+            )
         elif reason:
-            steps.append(Change(desired, reason))
+            steps.append(PathChange(desired, reason))
     return steps
 
 
-class Start(Enum):
+class StartAction(Enum):
     """The action that gets a host's service serving. The value is the message for the operator."""
 
     NOTHING = "{} is running"
@@ -138,7 +140,7 @@ class Start(Enum):
 
 
 @dataclass(frozen=True)
-class Refusal:
+class NodeRefusal:
     """The reason why a server cannot be stopped or started now. It prints as one line
     with the fix.
     """
@@ -152,11 +154,11 @@ class Refusal:
         return f"{self.server}: not {self.verb}, as {self.reason.value}: {self.detail}"
 
 
-def majority(voters: int) -> int:
+def majority_size(voters: int) -> int:
     return voters // 2 + 1
 
 
-def empty_after_all(name: str) -> str:
+def empty_volumes_message(name: str) -> str:
     """Return the error message for a host whose volumes turned out to be empty when they were
     unlocked.
     """
@@ -166,7 +168,7 @@ def empty_after_all(name: str) -> str:
     )
 
 
-class Phase(IntEnum):
+class ProcedurePhase(IntEnum):
     """The base of the ordered phases of a procedure that takes several runs, each with a
     description.
     """
@@ -179,7 +181,7 @@ class Phase(IntEnum):
         return member
 
 
-class Takeover(Phase):
+class TakeoverPhase(ProcedurePhase):
     """The phases in which a cluster that strongbox did not install moves to the new hosts.
 
     One run goes to `JOINED`, the next to `LEAD`, and so on. A rollback goes through `FOLLOW` to

@@ -19,9 +19,9 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.state import BaseStateCallback
 
 from strongbox import version
-from strongbox.engine.operations import once
-from strongbox.protocol.run_name import RUN_VARIABLE, run_name
-from strongbox.system.distros import system_of, unserved
+from strongbox.engine.operations import once_per_run
+from strongbox.protocol.run_name import RUN_VARIABLE, current_run_name
+from strongbox.system.distros import explain_unsupported_hosts, find_distro
 
 KEEPALIVE_S = 30
 # A host whose kernel has acknowledged nothing for this long is lost. Otherwise the run would wait
@@ -29,11 +29,11 @@ KEEPALIVE_S = 30
 UNANSWERED_S = 60
 LOCK = "/run/strongbox.lock"
 # On each host: the version of strongbox that last changed it.
-RECORD = "/etc/strongbox/version"
+VERSION_FILE = "/etc/strongbox/version"
 # Shell that prints the host's distribution, and that version.
-_TOLD = (
+_PRINT_HOST_INFO = (
     '{ (. /etc/os-release; echo "$ID:$VERSION_ID") 2>/dev/null || echo :; }; '
-    f"cat {RECORD} 2>/dev/null"
+    f"cat {VERSION_FILE} 2>/dev/null"
 )
 _CONFLICT = 75
 _BEAT_S = 10
@@ -42,13 +42,13 @@ _BEAT_S = 10
 # which makes the host's kernel notice a peer that has silently vanished. The peer's kernel
 # acknowledges heartbeats, so an operator who waits at a prompt keeps the lock. A line on the
 # channel is the version of a run that has changed the host.
-HOLD = (
+HOLD_LOCK_COMMAND = (
     f"sudo -n bash -c 'umask 077; exec 9>>{LOCK}; chmod 600 {LOCK}; "
     f"flock --nonblock 9 || {{ cat {LOCK}.by; "
     f'exit {_CONFLICT}; }}; IFS= read -r who; printf "%s\\n" "$who, held here by process $$" '
-    f">{LOCK}.by; echo held $$ $({_TOLD}); "
+    f">{LOCK}.by; echo held $$ $({_PRINT_HOST_INFO}); "
     f"while IFS= read -r -t {_BEAT_S} version || [ $? -gt 128 ]; do "
-    f'[ -z "$version" ] || (umask 022; mkdir -p {Path(RECORD).parent}; echo "$version" >{RECORD}); '
+    f'[ -z "$version" ] || (umask 022; mkdir -p {Path(VERSION_FILE).parent}; echo "$version" >{VERSION_FILE}); '
     f"echo; done'"
 )
 
@@ -69,17 +69,17 @@ class RunOptions:
     json: bool = False
 
 
-def tune(host: Any) -> None:
+def tune_ssh_connection(host: Any) -> None:
     """Set TCP_NODELAY, keepalive and a timeout for unacknowledged data on a host's SSH connection.
 
     paramiko leaves Nagle's algorithm on, which costs about 40 ms for each command. Without
     keepalive, firewalls would drop hosts that wait at a barrier.
     """
-    transport = _transport(host)
+    transport = _get_ssh_transport(host)
     if transport is None:
         return
     transport.set_keepalive(KEEPALIVE_S)
-    transport.open_channel = partial(_opened, transport.open_channel)
+    transport.open_channel = partial(_open_ssh_channel, transport.open_channel)
     # a connection through a jump host has none
     setsockopt = getattr(transport.sock, "setsockopt", None)
     if setsockopt is not None:
@@ -88,7 +88,7 @@ def tune(host: Any) -> None:
             setsockopt(socket.IPPROTO_TCP, user_timeout, UNANSWERED_S * 1000)
 
 
-def _opened(channel: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+def _open_ssh_channel(channel: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
     """Open an SSH channel, turning EOFError into SSHException.
 
     pyinfra names the host for the latter, but treats the former as an internal error.
@@ -99,7 +99,7 @@ def _opened(channel: Callable[..., Any], *arguments: Any, **options: Any) -> Any
         raise SSHException("the SSH connection was closed by the host or the network") from None
 
 
-def options() -> RunOptions:
+def get_run_options() -> RunOptions:
     """Return the run's command-line options.
 
     :raises SessionError: if the hooks of `strongbox.runtime.preflight` are not installed.
@@ -113,7 +113,7 @@ def options() -> RunOptions:
     return run_options
 
 
-def begin(exclusive: bool = True) -> None:
+def begin_run(exclusive: bool = True) -> None:
     """Connect to all hosts, test sudo and take their locks. This is the first line of every deploy.
 
     Each host calls it, and the work is done once for all.
@@ -122,54 +122,54 @@ def begin(exclusive: bool = True) -> None:
         passes False. A dry run never locks, as that would be a side effect.
     :raises SessionError: if sudo does not work, or another run holds a lock.
     """
-    once("session", lambda: _begin(exclusive))
+    once_per_run("session", lambda: _connect_and_lock_all(exclusive))
 
 
-def begin_looking() -> dict[str, str]:
+def begin_read_only_run() -> dict[str, str]:
     """Begin a deploy that only reports on hosts, and tolerates those that cannot be inspected.
 
     :return: the reason for each host of the run that cannot be inspected, by name.
     :raises SessionError: if the hooks of `strongbox.runtime.preflight` are not installed.
     """
-    return once("session", _begin_looking)
+    return once_per_run("session", _find_unusable_hosts)
 
 
-def _begin_looking() -> dict[str, str]:
-    options()
+def _find_unusable_hosts() -> dict[str, str]:
+    get_run_options()
     problems: dict[str, str] = {}
 
     def check_host(host: Any) -> None:
         try:
-            _attempt(_try_sudo, host)
+            _call_mapping_ssh_errors(_check_host_is_usable, host)
         except SessionError as error:
             problems[host.name] = str(error).removeprefix(f"{host.name}: ")
 
     targets = [host for host in state.inventory if state.is_host_in_limit(host)]
-    _all(check_host, targets)
-    _warn_if_older(targets)
+    _run_on_all_hosts(check_host, targets)
+    _warn_if_downgraded(targets)
     return problems
 
 
-def _begin(exclusive: bool) -> None:
-    dry = options().dry
-    acquire = _check_sudo if dry or not exclusive else _lock
+def _connect_and_lock_all(exclusive: bool) -> None:
+    dry = get_run_options().dry
+    acquire = _check_sudo if dry or not exclusive else _acquire_host_lock
     # Even with --limit, as what may be done to one host depends on all the others.
-    present = [item for item in state.inventory if item.name not in options().absent]
+    present = [item for item in state.inventory if item.name not in get_run_options().absent]
     everyone = sorted(present, key=lambda item: item.name)
-    _all(_connect, everyone)
+    _run_on_all_hosts(_connect, everyone)
     # Every run locks the same host first, so of two simultaneous runs one gets all the locks.
-    _all(acquire, everyone[:1])
-    _all(acquire, everyone[1:])
-    _warn_if_older(everyone)
-    state.add_callback_handler(_Record())  # type: ignore[no-untyped-call]
+    _run_on_all_hosts(acquire, everyone[:1])
+    _run_on_all_hosts(acquire, everyone[1:])
+    _warn_if_downgraded(everyone)
+    state.add_callback_handler(_VersionRecorder())  # type: ignore[no-untyped-call]
 
 
-def _warn_if_older(hosts: Sequence[Any]) -> None:
+def _warn_if_downgraded(hosts: Sequence[Any]) -> None:
     """Warn, before any change, if a newer strongbox last changed a host. A downgrade is allowed."""
-    ours = version.running()
+    ours = version.get_running_version()
     changed = {host.name: getattr(host.connector, "strongbox_version", "") for host in hosts}
-    last = max(changed.values(), key=version.order, default="")
-    if () < version.order(ours) < version.order(last):
+    last = max(changed.values(), key=version.version_sort_key, default="")
+    if () < version.version_sort_key(ours) < version.version_sort_key(last):
         names = " ".join(sorted(name for name, by in changed.items() if by == last))
         logger.warning(
             f"this is strongbox {ours}, older than {last}, which last changed {names}: install "
@@ -177,7 +177,7 @@ def _warn_if_older(hosts: Sequence[Any]) -> None:
         )
 
 
-def changed_by(of: Any, operation: str) -> list[Any]:
+def hosts_changed_by(of: Any, operation: str) -> list[Any]:
     """Return the hosts that an operation has changed."""
     return [
         host
@@ -188,15 +188,15 @@ def changed_by(of: Any, operation: str) -> list[Any]:
     ]
 
 
-class _Record(BaseStateCallback):
+class _VersionRecorder(BaseStateCallback):
     """Records the strongbox version on each changed host, through the process that holds
     its lock.
     """
 
     @staticmethod
     def operation_end(of: Any, operation: str) -> None:
-        ours = version.running()
-        for host in changed_by(of, operation):
+        ours = version.get_running_version()
+        for host in hosts_changed_by(of, operation):
             lock = getattr(host.connector, "strongbox_lock", None)
             if lock and host.connector.strongbox_version != ours:
                 host.connector.strongbox_version = ours
@@ -204,15 +204,15 @@ class _Record(BaseStateCallback):
                     lock.sendall(f"{ours}\n".encode())
 
 
-def _all(act: Callable[[Any], None], hosts: Sequence[Any]) -> None:
+def _run_on_all_hosts(act: Callable[[Any], None], hosts: Sequence[Any]) -> None:
     """Call *act* for all hosts in parallel, wait for them all, and raise the first error."""
-    greenlets = [gevent.spawn(_attempt, act, host) for host in hosts]
+    greenlets = [gevent.spawn(_call_mapping_ssh_errors, act, host) for host in hosts]
     gevent.joinall(greenlets)
     for greenlet in greenlets:
         greenlet.get()
 
 
-def _attempt(act: Callable[[Any], None], host: Any) -> None:
+def _call_mapping_ssh_errors(act: Callable[[Any], None], host: Any) -> None:
     try:
         act(host)
     except (SSHException, EOFError, OSError) as error:
@@ -222,18 +222,18 @@ def _attempt(act: Callable[[Any], None], host: Any) -> None:
         ) from None
 
 
-def _try_sudo(host: Any) -> None:
+def _check_host_is_usable(host: Any) -> None:
     if not host.connected:
         raise SessionError("it cannot be reached over SSH")
-    tune(host)
+    tune_ssh_connection(host)
     _check_sudo(host)
     os_release = getattr(host.connector, "strongbox_system", "")
-    if os_release and not system_of(os_release):
+    if os_release and not find_distro(os_release):
         # Nothing is known about what such a host should have, and the other hosts are still
         # checked.
         del host.connector.strongbox_system
         raise SessionError(
-            f"{unserved({host.name: os_release})[0]}, which is not supported: see "
+            f"{explain_unsupported_hosts({host.name: os_release})[0]}, which is not supported: see "
             "`strongbox help systems`"
         )
 
@@ -241,25 +241,25 @@ def _try_sudo(host: Any) -> None:
 def _connect(host: Any) -> None:
     if not host.connected:
         host.connect(reason="the rest of the cluster is read and locked", raise_exceptions=True)
-    tune(host)
+    tune_ssh_connection(host)
 
 
-def resume(host: Any) -> None:
+def relock_after_reboot(host: Any) -> None:
     """Tune the new connection to a rebooted host, and take its lock again.
 
     :raises SessionError: if another run has taken the lock meanwhile.
     """
-    tune(host)
-    _lock(host)
+    tune_ssh_connection(host)
+    _acquire_host_lock(host)
 
 
-def _transport(host: Any) -> Any:
+def _get_ssh_transport(host: Any) -> Any:
     """Return a host's paramiko transport, or None for the connectors @local and @fake."""
     client = getattr(host.connector, "client", None)
     return client.get_transport() if client is not None else None
 
 
-def _sudo_remedy(host: Any, channel: Any, printed: str = "") -> SessionError:
+def _make_sudo_error(host: Any, channel: Any, printed: str = "") -> SessionError:
     stderr = channel.makefile_stderr("rb").read().decode(errors="replace").strip()
     user = channel.get_transport().get_username()
     detail = f" ({stderr.splitlines()[0] if stderr else printed})" if stderr or printed else ""
@@ -273,44 +273,44 @@ def _sudo_remedy(host: Any, channel: Any, printed: str = "") -> SessionError:
     )
 
 
-def _named(command: str) -> str:
+def _add_run_name(command: str) -> str:
     """Put the operator and deploy into a session's first sudo command. The host's audit log
     attributes the session's later commands to them."""
-    if not run_name():
+    if not current_run_name():
         return command
-    return command.replace("sudo -n ", f"sudo -n env {RUN_VARIABLE}={run_name()} ", 1)
+    return command.replace("sudo -n ", f"sudo -n env {RUN_VARIABLE}={current_run_name()} ", 1)
 
 
 def _check_sudo(host: Any) -> None:
-    transport = _transport(host)
+    transport = _get_ssh_transport(host)
     if transport is None:
         return
     channel = transport.open_session()
-    channel.exec_command(_named(f"sudo -n sh -c '{_TOLD} || true'"))
+    channel.exec_command(_add_run_name(f"sudo -n sh -c '{_PRINT_HOST_INFO} || true'"))
     if channel.recv_exit_status() != 0:
-        raise _sudo_remedy(host, channel)
-    _note(host, channel.makefile("rb").read().decode(errors="replace"))
+        raise _make_sudo_error(host, channel)
+    _store_host_info(host, channel.makefile("rb").read().decode(errors="replace"))
 
 
-def _note(host: Any, told: str) -> None:
+def _store_host_info(host: Any, told: str) -> None:
     system, *last = told.split() or [":"]
     host.connector.strongbox_system = system.replace(":", " ")
     host.connector.strongbox_version = " ".join(last)
 
 
-def _lock(host: Any) -> None:
-    transport = _transport(host)
+def _acquire_host_lock(host: Any) -> None:
+    transport = _get_ssh_transport(host)
     if transport is None:
         return
     channel = transport.open_session()
-    channel.exec_command(_named(HOLD))
+    channel.exec_command(_add_run_name(HOLD_LOCK_COMMAND))
     holder = f"{getpass.getuser()}@{socket.gethostname()}, process {os.getpid()}"
     channel.sendall(f"{holder}\n".encode())
     first = channel.makefile("rb").readline().decode(errors="replace").strip()
     if first.startswith("held "):
         host.connector.strongbox_lock = channel  # keep a reference, or paramiko closes it
         _, host.connector.strongbox_holder, host_info = first.split(maxsplit=2)
-        _note(host, host_info)
+        _store_host_info(host, host_info)
         return
     if channel.recv_exit_status() == _CONFLICT:
         with suppress(OSError):
@@ -321,4 +321,4 @@ def _lock(host: Any) -> None:
             "machine that started it is lost, end the process that holds the lock on "
             f"{host.name}. Nothing was changed"
         )
-    raise _sudo_remedy(host, channel, first)
+    raise _make_sudo_error(host, channel, first)

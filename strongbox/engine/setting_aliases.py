@@ -22,20 +22,20 @@ from pydantic.fields import FieldInfo
 from pydantic_core import CoreSchema, core_schema
 
 
-def names_of(attribute: str, field: FieldInfo) -> list[str]:
+def field_keys(attribute: str, field: FieldInfo) -> list[str]:
     """Return the keys that set a field: the current one, then the former ones."""
     alias = field.validation_alias
     return [*map(str, alias.choices)] if isinstance(alias, AliasChoices) else [attribute]
 
 
-def both_given(current: str, former: str) -> str:
+def alias_conflict_message(current: str, former: str) -> str:
     """Return the error message for a setting given by both its names. Neither may override the
     other.
     """
     return f"{current} and its former name {former} are both given: keep only one of them"
 
 
-def respell(text: str, names: Mapping[str, str]) -> str:
+def replace_setting_names(text: str, names: Mapping[str, str]) -> str:
     """Replace each key of *names* in a message by its value, but not as part of a word or path."""
     return re.sub(r"(?<![\w/])\w+", lambda word: names.get(word[0], word[0]), text)
 
@@ -52,22 +52,22 @@ class RenamedValue:
     to: str
     keep_former: bool = False
 
-    def shown(self, value: Any) -> Any:
+    def current_name(self, value: Any) -> Any:
         """Return the current name of a stored value."""
         return self.to if value == self.former else value
 
-    def _held(self, value: Any) -> Any:
+    def _to_stored_name(self, value: Any) -> Any:
         if isinstance(value, list | tuple):
             if self.to in value and self.former in value:
-                raise ValueError(both_given(repr(self.to), repr(self.former)))
-            return type(value)(map(self._held, value))
+                raise ValueError(alias_conflict_message(repr(self.to), repr(self.former)))
+            return type(value)(map(self._to_stored_name, value))
         if value in (self.former, self.to):
             return self.former if self.keep_former else self.to
         return value
 
     def _validate(self, value: Any, validate: Callable[[Any], Any]) -> Any:
         try:
-            return validate(self._held(value))
+            return validate(self._to_stored_name(value))
         except ValidationError as error:
             first = error.errors()[0]
             if first["type"] != "literal_error":

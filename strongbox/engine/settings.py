@@ -29,9 +29,13 @@ from pydantic import (
 from pydantic.config import JsonDict
 from pydantic.fields import FieldInfo
 
-from strongbox.engine.setting_aliases import both_given, names_of, respell
+from strongbox.engine.setting_aliases import (
+    alias_conflict_message,
+    field_keys,
+    replace_setting_names,
+)
 from strongbox.operator_io.errors import OperatorError
-from strongbox.system.distros import Need
+from strongbox.system.distros import PackageNeed
 
 CLUSTER_NAME = re.compile(r"[a-z][a-z0-9-]{0,29}")
 HOSTNAME = re.compile(
@@ -45,7 +49,7 @@ class SettingsError(OperatorError, ValueError):
     """Settings that cannot be used; the message has one line for each problem."""
 
 
-def _hostname(value: str) -> str:
+def _validate_hostname(value: str) -> str:
     if not HOSTNAME.fullmatch(value):
         raise ValueError(
             f"{value!r} is not a host name (lower-case letters, digits, '-' and '.'): use a DNS "
@@ -54,7 +58,7 @@ def _hostname(value: str) -> str:
     return value
 
 
-def client_name(value: str) -> str:
+def validate_principal_name(value: str) -> str:
     """Validate the name of an application or SCRAM user.
 
     No valid name can be a super user's, which has an '@', or Kafka's ``ANONYMOUS``.
@@ -67,7 +71,7 @@ def client_name(value: str) -> str:
     return value
 
 
-def _address(value: str) -> str:
+def _validate_ip_address(value: str) -> str:
     if "%" in value:
         raise ValueError(
             f"{value!r} has an IPv6 zone ID, which is only valid on one host: remove it"
@@ -75,7 +79,7 @@ def _address(value: str) -> str:
     return str(ipaddress.ip_address(value))
 
 
-def absolute(value: str) -> str:
+def validate_absolute_path(value: str) -> str:
     if not re.fullmatch(r"/[A-Za-z0-9._/-]*[A-Za-z0-9._-]", value) or ".." in value.split("/"):
         raise ValueError(
             f"{value!r} is not an absolute path made of letters, digits, '.', '_', '-': use one "
@@ -84,14 +88,14 @@ def absolute(value: str) -> str:
     return value
 
 
-_NO_PLACE = re.compile(
+_FORBIDDEN_FOLDERS = re.compile(
     # Folders that a unit's sandbox hides, and system folders that other users must traverse.
     r"/(home|root|(var/)?tmp|run/user|dev|proc|sys)(/.*)?|/(bin|boot|etc|lib\w*|run|sbin|usr|var)"
 )
 
 
-def _of_services(value: str) -> str:
-    if _NO_PLACE.fullmatch(value):
+def _validate_service_folder(value: str) -> str:
+    if _FORBIDDEN_FOLDERS.fullmatch(value):
         raise ValueError(
             f"{value} is a system directory, or is hidden by the services' sandbox: choose a "
             "directory such as /srv/strongbox"
@@ -106,10 +110,10 @@ def split_names(value: object) -> object:
     return tuple(value) if isinstance(value, list) else value
 
 
-Hostname = Annotated[str, AfterValidator(_hostname)]
-Address = Annotated[str, AfterValidator(_address)]
-RemotePath = Annotated[str, AfterValidator(absolute)]
-ServiceFolder = Annotated[RemotePath, AfterValidator(_of_services)]
+Hostname = Annotated[str, AfterValidator(_validate_hostname)]
+Address = Annotated[str, AfterValidator(_validate_ip_address)]
+RemotePath = Annotated[str, AfterValidator(validate_absolute_path)]
+ServiceFolder = Annotated[RemotePath, AfterValidator(_validate_service_folder)]
 Port = Annotated[int, Field(ge=1, le=65535)]
 Names = Annotated[tuple[str, ...], BeforeValidator(split_names)]
 
@@ -143,7 +147,7 @@ class Settings(BaseModel):
 
     @model_validator(mode="before")
     @classmethod
-    def _as_meant(cls, data: Any) -> Any:
+    def _check_keys_and_coerce(cls, data: Any) -> Any:
         if not isinstance(data, dict):
             return data
         fields, former = cls._fields_by_name(), cls.former_names()
@@ -153,9 +157,9 @@ class Settings(BaseModel):
                 raise ValueError(f"unknown key {str(name)[:60]!r}: did you mean {meant!r}?")
         for old, new in former.items():
             if old in data and new in data:
-                raise ValueError(both_given(repr(new), repr(old)))
+                raise ValueError(alias_conflict_message(repr(new), repr(old)))
         return {
-            name: _meant(value, fields[name].annotation, *fields[name].metadata)
+            name: _coerce_value(value, fields[name].annotation, *fields[name].metadata)
             if name in fields
             else value
             for name, value in data.items()
@@ -165,7 +169,7 @@ class Settings(BaseModel):
     @cache
     def _fields_by_name(cls) -> dict[str, FieldInfo]:
         fields = cls.model_fields.items()
-        return {name: field for attribute, field in fields for name in names_of(attribute, field)}
+        return {name: field for attribute, field in fields for name in field_keys(attribute, field)}
 
     @classmethod
     def current_name(cls, field: str) -> str:
@@ -176,7 +180,7 @@ class Settings(BaseModel):
     @cache
     def former_names(cls) -> dict[str, str]:
         """Return the current name for each former name, without the role's prefix."""
-        names = (names_of(*item) for item in cls.model_fields.items())
+        names = (field_keys(*item) for item in cls.model_fields.items())
         return {old: new for new, *former in names for old in former}
 
     @classmethod
@@ -191,23 +195,23 @@ class Settings(BaseModel):
         }
 
 
-def _meant(value: Any, wanted: Any, *told: Any) -> Any:
+def _coerce_value(value: Any, wanted: Any, *told: Any) -> Any:
     """Convert a value to the type *wanted* if that is unambiguous; otherwise return it unchanged.
 
     :param told: the metadata of an annotated type.
     """
     if get_origin(wanted) is Annotated:
-        return _meant(value, *get_args(wanted), *told)
+        return _coerce_value(value, *get_args(wanted), *told)
     if any(isinstance(item, BeforeValidator) for item in told):  # the field does its own conversion
         return value
     if get_origin(wanted) in (Union, UnionType):
-        candidates = (_meant(value, kind) for kind in get_args(wanted))
+        candidates = (_coerce_value(value, kind) for kind in get_args(wanted))
         return next((item for item in candidates if item is not value), value)
     kind, inner = get_origin(wanted) or wanted, get_args(wanted)
     if kind is dict and isinstance(value, dict):
-        return {name: _meant(item, inner[1]) for name, item in value.items()}
+        return {name: _coerce_value(item, inner[1]) for name, item in value.items()}
     if kind is tuple and isinstance(value, list | tuple):
-        return type(value)(_meant(item, inner[0]) for item in value)
+        return type(value)(_coerce_value(item, inner[0]) for item in value)
     if kind is tuple and isinstance(value, str):
         return (value,) if value else ()
     if kind is bool and isinstance(value, str):
@@ -220,7 +224,7 @@ def _meant(value: Any, wanted: Any, *told: Any) -> Any:
 
 
 @dataclasses.dataclass(frozen=True)
-class _Spelling:
+class _FormerKeysUsed:
     """The former keys that the user wrote, by current key. Ignored when settings are compared."""
 
     keys: Mapping[str, str] = dataclasses.field(default_factory=dict, compare=False)
@@ -234,7 +238,7 @@ class RoleSettings(Settings):
     elsewhere: ClassVar[Mapping[str, str]] = {}
     #: Keys that have this role's prefix but belong to another role.
     others: ClassVar[Collection[str]] = ()
-    _spelling: _Spelling = PrivateAttr(default_factory=_Spelling)
+    _spelling: _FormerKeysUsed = PrivateAttr(default_factory=_FormerKeysUsed)
 
     @classmethod
     def key(cls, field: str) -> str:
@@ -251,7 +255,7 @@ class RoleSettings(Settings):
         "client_port"}``.
         """
         fields = cls.model_fields.items()
-        return {cls.key(name): field for field, info in fields for name in names_of(field, info)}
+        return {cls.key(name): field for field, info in fields for name in field_keys(field, info)}
 
     @classmethod
     def current_key(cls, field: str) -> str:
@@ -265,13 +269,13 @@ class RoleSettings(Settings):
         return {cls.key(old): cls.key(new) for old, new in cls.former_names().items()}
 
     @property
-    def spelling(self) -> Mapping[str, str]:
+    def former_keys_used(self) -> Mapping[str, str]:
         """The former keys by which settings were given, by current key."""
         return self._spelling.keys
 
-    def as_written(self, message: str) -> str:
+    def with_user_spelling(self, message: str) -> str:
         """Return a message about these settings with the keys that the user wrote."""
-        return respell(message, self.spelling)
+        return replace_setting_names(message, self.former_keys_used)
 
     @classmethod
     def load(cls, data: Mapping[str, Any], host: str = "") -> Self:
@@ -281,14 +285,15 @@ class RoleSettings(Settings):
         """
         fields_by_key, former = cls.setting_keys(), cls.former_keys()
         problems = [
-            _unknown(key, fields_by_key, host, former)
+            _format_unknown_setting(key, fields_by_key, host, former)
             for key in data
             if key.startswith(f"{cls.prefix}_") and key not in {*fields_by_key, *cls.others}
         ]
         spelling = {new: old for old, new in former.items() if old in data}
         # pyinfra has merged group_data, the inventory and --data by key, so precedence is lost.
         problems += [
-            f"{_where(host)}{both_given(new, old)} (see group_data, the inventory and --data)"
+            f"{_host_prefix(host)}{alias_conflict_message(new, old)} (see group_data, the "
+            "inventory and --data)"
             for new, old in spelling.items()
             if new in data
         ]
@@ -300,14 +305,17 @@ class RoleSettings(Settings):
         try:
             settings = cls.model_validate(values)
         except ValidationError as error:
-            problems += [respell(cls._problem(host, item), spelling) for item in error.errors()]
+            problems += [
+                replace_setting_names(cls._format_validation_error(host, item), spelling)
+                for item in error.errors()
+            ]
         if problems:
             raise SettingsError("\n".join(problems))
-        settings._spelling = _Spelling(spelling)
+        settings._spelling = _FormerKeysUsed(spelling)
         return settings
 
     @classmethod
-    def _problem(cls, host: str, item: Any) -> str:
+    def _format_validation_error(cls, host: str, item: Any) -> str:
         first, *rest = [str(part) for part in item["loc"]] or [""]
         field = ".".join([cls.key(first), *rest]) if first else ""
         reason = str(item["msg"]).removeprefix("Value error, ")
@@ -316,10 +324,14 @@ class RoleSettings(Settings):
         reason = _TYPES.get(item["type"], reason)
         # A value that failed is shown only when it is a plain scalar: settings hold no secrets, but
         # a secret pasted into the wrong place must not be echoed by the message about it.
-        return f"{_where(host)}{field}: {reason}" if field else f"{_where(host)}{reason}"
+        return (
+            f"{_host_prefix(host)}{field}: {reason}" if field else f"{_host_prefix(host)}{reason}"
+        )
 
 
-def disagreements(hosts: Mapping[str, RoleSettings], fields: Iterable[str]) -> dict[str, str]:
+def find_differing_settings(
+    hosts: Mapping[str, RoleSettings], fields: Iterable[str]
+) -> dict[str, str]:
     """Return the fields that differ between hosts, each with two such hosts as ``one and
     other``.
     """
@@ -332,7 +344,7 @@ def disagreements(hosts: Mapping[str, RoleSettings], fields: Iterable[str]) -> d
     return differing
 
 
-def duplicates(hosts: Mapping[str, RoleSettings], field: str) -> list[str]:
+def find_duplicate_values(hosts: Mapping[str, RoleSettings], field: str) -> list[str]:
     """Return an error line for each host whose value of *field* an earlier host has too."""
     owner: dict[object, str] = {}
     messages = []
@@ -343,11 +355,11 @@ def duplicates(hosts: Mapping[str, RoleSettings], field: str) -> list[str]:
     return messages
 
 
-def _where(host: str) -> str:
+def _host_prefix(host: str) -> str:
     return f"{host}: " if host else ""
 
 
-def _unknown(
+def _format_unknown_setting(
     key: str, known: Iterable[str], host: str, elsewhere: Mapping[str, str] | None = None
 ) -> str:
     names = {name: name for name in known} | dict(elsewhere or {})
@@ -357,13 +369,13 @@ def _unknown(
         if close
         else "`strongbox help settings` lists all settings"
     )
-    return f"{_where(host)}unknown setting {key!r}: {hint}"
+    return f"{_host_prefix(host)}unknown setting {key!r}: {hint}"
 
 
 FREE_PREFIX = "x_"
 
 
-def unknown_keys(
+def find_unknown_keys(
     data: Mapping[str, Any],
     roles: Collection[type[RoleSettings]],
     allowed: Iterable[str],
@@ -378,13 +390,13 @@ def unknown_keys(
     elsewhere = {name: own for role in roles for name, own in role.elsewhere.items()}
     elsewhere |= {old: new for role in roles for old, new in role.former_keys().items()}
     return [
-        _unknown(key, accepted, host, elsewhere)
+        _format_unknown_setting(key, accepted, host, elsewhere)
         for key in data
         if key not in accepted and not key.startswith((FREE_PREFIX, "_"))
     ]
 
 
-def _cluster(value: str) -> str:
+def _validate_cluster_name(value: str) -> str:
     if not CLUSTER_NAME.fullmatch(value):
         raise ValueError(
             f"{value!r} is not a valid cluster name: use 1 to 30 of a-z, 0-9 and '-', starting "
@@ -399,7 +411,7 @@ _NAME = r"[A-Za-z0-9]([\w+.-]*[\w+.])?(:\w+)?"
 _PACKAGE = re.compile(rf"{_NAME}(=[\w.+:~^-]+|(\|{_NAME})+)?", re.ASCII)
 
 
-def _packages(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_packages(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
         if not _PACKAGE.fullmatch(value):
             raise ValueError(
@@ -422,7 +434,7 @@ class CommonSettings(RoleSettings):
 
     prefix: ClassVar[str] = "common"
 
-    cluster: Annotated[str, AfterValidator(_cluster)] = Field(
+    cluster: Annotated[str, AfterValidator(_validate_cluster_name)] = Field(
         description="Name of the cluster. It is part of the subject of every certificate (O=), of "
         "the names of the CAs and of each volume's identity, so it cannot be changed later."
     )
@@ -443,8 +455,13 @@ class CommonSettings(RoleSettings):
         description="Directory on the encrypted volume for the data, keys, logs and temporary "
         "files of each service.",
     )
-    packages: Annotated[tuple[str, ...], AfterValidator(_packages)] = Field(
-        default=(Need.JAVA.value, Need.OPENSSL.value, Need.CURL.value, Need.PYTHON.value),
+    packages: Annotated[tuple[str, ...], AfterValidator(_validate_packages)] = Field(
+        default=(
+            PackageNeed.JAVA.value,
+            PackageNeed.OPENSSL.value,
+            PackageNeed.CURL.value,
+            PackageNeed.PYTHON.value,
+        ),
         strict=False,
         description="Packages to install on every host if they are missing: NAME, "
         "NAME:ARCHITECTURE, NAME=VERSION, or NAME|NAME for the first one that the distribution "

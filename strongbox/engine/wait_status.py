@@ -15,7 +15,7 @@ from typing_extensions import override
 
 
 @dataclass(eq=False)
-class Wait:
+class ActiveWait:
     """A wait in progress on a host.
 
     :param condition: completes the words "waiting for".
@@ -28,17 +28,17 @@ class Wait:
 
 
 #: The waits in progress, oldest first.
-WAITS: list[Wait] = []
+WAITS: list[ActiveWait] = []
 
 
 @contextmanager
-def waiting_for(condition: str, name: str = "") -> Iterator[Wait]:
+def waiting_for(condition: str, name: str = "") -> Iterator[ActiveWait]:
     """Record a wait while the block runs.
 
     :param name: of the host that is waited for; by default the current one.
     """
     is_in_run = ctx_host.isset()  # type: ignore[no-untyped-call]
-    wait = Wait(name or (host.name if is_in_run else ""), condition)
+    wait = ActiveWait(name or (host.name if is_in_run else ""), condition)
     WAITS.append(wait)
     try:
         yield wait

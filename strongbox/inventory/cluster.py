@@ -12,26 +12,25 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, get_type_hints
 
-from strongbox.engine.setting_aliases import both_given, respell
+from strongbox.engine.setting_aliases import alias_conflict_message, replace_setting_names
 from strongbox.engine.settings import (
     CommonSettings,
     RoleSettings,
     SettingsError,
-    disagreements,
-    duplicates,
-    unknown_keys,
+    find_differing_settings,
+    find_duplicate_values,
+    find_unknown_keys,
 )
-from strongbox.inventory.connect_acls import with_denials
+from strongbox.inventory.connect_acls import add_connect_deny_acls
 from strongbox.inventory.services import BROKERS as BROKERS  # re-exported for deploys
 from strongbox.inventory.services import CONNECT, CONTROLLERS, GROUPS, SERVICES
 from strongbox.inventory.services import ZOOKEEPERS as ZOOKEEPERS
 from strongbox.roles.access import settings as access_settings
-from strongbox.roles.access.settings import AccessSettings, Application
+from strongbox.roles.access.settings import AccessSettings, PrincipalAcls
 from strongbox.roles.adoption import plan as adoption
 from strongbox.roles.adoption.settings import AdoptSettings
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.connect.files import PRINCIPAL, group
-from strongbox.roles.connect.files import rights as rights_of_workers
+from strongbox.roles.connect.files import PRINCIPAL, worker_acls, worker_group_id
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.roles.connectors import files as connectors
 from strongbox.roles.connectors import mirrors
@@ -42,11 +41,11 @@ from strongbox.roles.ebs import settings as ebs_settings
 from strongbox.roles.ebs.settings import EbsSettings
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.hardening.settings import HardeningSettings
-from strongbox.roles.kafka.adopted_cluster import Joined
+from strongbox.roles.kafka.adopted_cluster import AdoptedCluster
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.messages.settings import MessagesSettings
 from strongbox.roles.metrics.settings import MetricsSettings
-from strongbox.roles.migration.plan import Phase
+from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.migration.settings import MigrateSettings
 from strongbox.roles.moves.settings import MoveSettings
 from strongbox.roles.patches.settings import PatchSettings
@@ -55,14 +54,14 @@ from strongbox.roles.tls import settings as tls_settings
 from strongbox.roles.tls.pki import authority
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.volumes.files import known_volumes
+from strongbox.roles.volumes.files import describe_volumes_by_uuid
 from strongbox.roles.volumes.settings import VolumesSettings
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.services.java_service import ServiceSettings
 
 
 @dataclass(frozen=True)
-class Node:
+class DeclaredHost:
     """One host of the inventory, with its name and the validated settings of each role.
 
     ``service`` has the settings of the service that it runs.
@@ -118,7 +117,7 @@ class Node:
 #: The settings classes of all roles, including that of every service.
 ROLES: tuple[type[RoleSettings], ...] = tuple(
     role
-    for kind in list(get_type_hints(Node).values())[1:]
+    for kind in list(get_type_hints(DeclaredHost).values())[1:]
     for role in ([item.settings for item in SERVICES] if kind is ServiceSettings else [kind])
 )
 #: The current key for each former key of a renamed setting.
@@ -135,25 +134,25 @@ class Cluster:
     :param left: the takeover is complete, and nothing remains of the old cluster.
     """
 
-    nodes: Mapping[str, Node]
-    migration: Phase = Phase.ZOOKEEPER
+    nodes: Mapping[str, DeclaredHost]
+    migration: MigrationPhase = MigrationPhase.ZOOKEEPER
     lost: frozenset[str] = frozenset()
     left: bool = False
 
-    def as_written(self, message: str) -> str:
+    def with_user_spelling(self, message: str) -> str:
         """Return a message with each setting's key replaced by its former key, if any host uses
         that.
         """
-        return respell(message, self._spelling)
+        return replace_setting_names(message, self._former_keys_used)
 
     @cached_property
-    def _spelling(self) -> dict[str, str]:
+    def _former_keys_used(self) -> dict[str, str]:
         roles = (item for node in self.nodes.values() for item in vars(node).values())
-        spellings = (item.spelling for item in roles if isinstance(item, RoleSettings))
+        spellings = (item.former_keys_used for item in roles if isinstance(item, RoleSettings))
         return {new: old for spelling in spellings for new, old in spelling.items()}
 
     @property
-    def leaves_zookeeper(self) -> bool:
+    def is_migrating_to_kraft(self) -> bool:
         return self.has_zookeeper and bool(self.controllers)
 
     @property
@@ -162,20 +161,20 @@ class Cluster:
         return bool(self.zookeepers or (self.joins and self.joins.zookeeper))
 
     @property
-    def phase(self) -> Phase:
-        return self.migration if self.has_zookeeper else Phase.FINAL
+    def migration_phase(self) -> MigrationPhase:
+        return self.migration if self.has_zookeeper else MigrationPhase.FINAL
 
     @property
-    def controllers_wait(self) -> bool:
+    def are_controllers_idle(self) -> bool:
         """Whether the declared controllers are not in use yet, as ZooKeeper or old controllers hold
         the metadata.
         """
         if self.joins and self.joins.controllers:
             return self.joins.phase < adoption.Phase.SHARED
-        return self.phase is Phase.ZOOKEEPER
+        return self.migration_phase is MigrationPhase.ZOOKEEPER
 
     @property
-    def shared(self) -> Node:
+    def any_host(self) -> DeclaredHost:
         """An arbitrary host, for reading settings that are the same on all."""
         return next(iter(self.nodes.values()))
 
@@ -187,134 +186,136 @@ class Cluster:
         return next((node.kafka for node in self.brokers.values()), None)
 
     @property
-    def joins(self) -> Joined | None:
+    def joins(self) -> AdoptedCluster | None:
         """The existing cluster that the brokers join in a takeover, or None."""
         return self.kafka.joins if self.kafka else None
 
     @property
-    def broker_names(self) -> dict[int, str]:
+    def broker_hosts_by_id(self) -> dict[int, str]:
         """The host name of each broker, by broker ID."""
         return {node.kafka.broker_id: name for name, node in self.brokers.items() if node.kafka}
 
     @property
-    def without(self) -> dict[str, Sequence[str]]:
+    def excluded_hosts_by_setting(self) -> dict[str, Sequence[str]]:
         """The hosts that this run must leave out, by the setting that names them."""
-        node = self.shared
+        node = self.any_host
         return {"rotate_without": node.rotate.without, "volumes_without": node.volumes.without}
 
     @property
-    def named(self) -> dict[str, Sequence[str]]:
+    def named_hosts_by_setting(self) -> dict[str, Sequence[str]]:
         """The hosts that settings for a single run name, such as ``move_off``, by setting."""
-        return {**self.without, "move_off": self.shared.move.off}
+        return {**self.excluded_hosts_by_setting, "move_off": self.any_host.move.off}
 
     @property
-    def absent(self) -> frozenset[str]:
+    def absent_hosts(self) -> frozenset[str]:
         """The hosts that this run leaves out because they are down."""
-        return self.lost.union(*self.without.values())
+        return self.lost.union(*self.excluded_hosts_by_setting.values())
 
     @property
     def name(self) -> str:
-        return self.shared.common.cluster
+        return self.any_host.common.cluster
 
     @property
-    def authority_folder(self) -> Path:
+    def ca_folder(self) -> Path:
         """The folder of the cluster's CAs, and of the list of certificates that they issued."""
-        return authority.folder_of(self.shared.tls.authority_dir, self.name)
+        return authority.cluster_ca_folder(self.any_host.tls.authority_dir, self.name)
 
     @property
     def messages(self) -> MessagesSettings:
         """The message encryption settings, with the cluster's name as the default domain."""
-        settings = self.shared.messages
+        settings = self.any_host.messages
         return settings.model_copy(update={"domain": settings.domain or self.name})
 
     @property
     def connectors(self) -> ConnectorsSettings:
         """The connector settings, which are the same on all Connect workers."""
-        return next(iter(self.workers.values()), self.shared).connectors
+        return next(iter(self.workers.values()), self.any_host).connectors
 
     @property
-    def run_by_workers(self) -> dict[str, Connector]:
+    def all_connectors(self) -> dict[str, Connector]:
         """All connectors that the workers run, by name, including those that mirror other
         clusters.
         """
-        return mirrors.connectors(self.connectors)
+        return mirrors.all_connectors(self.connectors)
 
     @property
-    def names_on_workers(self) -> frozenset[str]:
+    def connect_principals(self) -> frozenset[str]:
         """The principal names of the Connect workers and their connectors, which get no client
         bundle.
         """
-        return frozenset([PRINCIPAL, *self.run_by_workers] if self.workers else ())
+        return frozenset([PRINCIPAL, *self.all_connectors] if self.workers else ())
 
     @property
-    def topics_of_workers(self) -> tuple[str, ...]:
+    def connect_topic_prefixes(self) -> tuple[str, ...]:
         """The name prefixes of the internal topics that Connect workers create."""
-        return (f"{group(self.name)}-",) if self.workers else ()
+        return (f"{worker_group_id(self.name)}-",) if self.workers else ()
 
     @property
     def access(self) -> AccessSettings:
         """The access settings, with the ACLs that message encryption, workers and connectors need
         added.
         """
-        node = self.shared
+        node = self.any_host
         rights = dict(node.access.rights)
         for topic, item in node.messages.topics.items():
             for name in item.writers:
-                rights[name] = rights.get(name, Application()).also(produces=[topic])
+                rights[name] = rights.get(name, PrincipalAcls()).with_more_acls(produces=[topic])
             for name in item.readers:
-                rights[name] = rights.get(name, Application()).also(consumes=[topic, *item.mirrors])
-        for name, connector in self.run_by_workers.items():
-            more = connectors.rights(name, connector, group(self.name))
-            rights[name] = rights.get(name, Application(groups=())).also(
+                rights[name] = rights.get(name, PrincipalAcls()).with_more_acls(
+                    consumes=[topic, *item.mirrors]
+                )
+        for name, connector in self.all_connectors.items():
+            more = connectors.connector_acls(name, connector, worker_group_id(self.name))
+            rights[name] = rights.get(name, PrincipalAcls(groups=())).with_more_acls(
                 connector.produces, connector.consumes, more
             )
         if self.workers:
-            rights[PRINCIPAL] = rights.get(PRINCIPAL, Application()).also(
-                may=rights_of_workers(self.name)
+            rights[PRINCIPAL] = rights.get(PRINCIPAL, PrincipalAcls()).with_more_acls(
+                may=worker_acls(self.name)
             )
-            sources = [name for name, item in self.run_by_workers.items() if not item.is_sink]
+            sources = [name for name, item in self.all_connectors.items() if not item.is_sink]
             super_users = self.kafka.super_user_names if self.kafka else ()
-            rights = with_denials(rights, group(self.name), sources, super_users)
+            rights = add_connect_deny_acls(rights, worker_group_id(self.name), sources, super_users)
         return node.access.model_copy(update={"rights": rights})
 
     @property
     def evidence_dir(self) -> str:
-        return self.shared.evidence.dir
+        return self.any_host.evidence.dir
 
     @cached_property
-    def zookeepers(self) -> dict[str, Node]:
+    def zookeepers(self) -> dict[str, DeclaredHost]:
         return {name: node for name, node in self.nodes.items() if node.zookeeper is not None}
 
     @cached_property
-    def controllers(self) -> dict[str, Node]:
+    def controllers(self) -> dict[str, DeclaredHost]:
         return {name: node for name, node in self.nodes.items() if node.controller is not None}
 
     @cached_property
     def known_volumes(self) -> dict[str, str]:
-        """The volumes of all hosts (`roles.volumes.files.known_volumes`). Cached, as every host
-        needs them.
+        """The volumes of all hosts (`roles.volumes.files.describe_volumes_by_uuid`). Cached, as
+        every host needs them.
         """
-        return known_volumes(
+        return describe_volumes_by_uuid(
             self.name, {node.common.hostname: node.volumes for node in self.nodes.values()}
         )
 
     @cached_property
-    def brokers(self) -> dict[str, Node]:
+    def brokers(self) -> dict[str, DeclaredHost]:
         return {name: node for name, node in self.nodes.items() if node.kafka is not None}
 
     @cached_property
-    def workers(self) -> dict[str, Node]:
+    def workers(self) -> dict[str, DeclaredHost]:
         """The Kafka Connect hosts, by name."""
         return {name: node for name, node in self.nodes.items() if node.connect is not None}
 
 
-def in_phase(cluster: Cluster, phase: adoption.Phase) -> Cluster:
+def with_takeover_phase(cluster: Cluster, phase: adoption.Phase) -> Cluster:
     """Return a copy of the cluster that is in the given phase of a takeover."""
 
-    def update_node(node: Node) -> Node:
+    def update_node(node: DeclaredHost) -> DeclaredHost:
         if node.kafka is None or node.kafka.joins is None:
             return node
-        joins = None if phase is adoption.Phase.OWN else node.kafka.joins.in_phase(phase)
+        joins = None if phase is adoption.Phase.OWN else node.kafka.joins.copy_with_phase(phase)
         return replace(node, service=node.kafka.model_copy(update={"joins": joins}))
 
     nodes = {name: update_node(node) for name, node in cluster.nodes.items()}
@@ -322,14 +323,16 @@ def in_phase(cluster: Cluster, phase: adoption.Phase) -> Cluster:
 
 
 @dataclass(frozen=True)
-class Declared:
+class RawInventoryHost:
     """A host's groups and raw data, as the inventory has them."""
 
     groups: Collection[str]
     data: Mapping[str, Any]
 
 
-def load(hosts: Mapping[str, Declared], connector_keys: Collection[str] = ()) -> Cluster:
+def build_cluster(
+    hosts: Mapping[str, RawInventoryHost], connector_keys: Collection[str] = ()
+) -> Cluster:
     """Validate the settings of all hosts, alone and against each other, and return the cluster.
 
     :param connector_keys: keys that belong to pyinfra's connectors, such as ``ssh_user``.
@@ -361,7 +364,7 @@ def load(hosts: Mapping[str, Declared], connector_keys: Collection[str] = ()) ->
                 "its own host"
             )
             continue
-        problems += unknown_keys(declared.data, ROLES, connector_keys, name)
+        problems += find_unknown_keys(declared.data, ROLES, connector_keys, name)
         others = {item.settings for item in SERVICES if item not in services}
         loaded[name] = []
         for settings in ROLES:
@@ -372,14 +375,19 @@ def load(hosts: Mapping[str, Declared], connector_keys: Collection[str] = ()) ->
             except SettingsError as error:
                 problems += str(error).splitlines()
     if not problems:
-        cluster = Cluster({name: Node(name, *settings) for name, settings in loaded.items()})
-        problems = [*map(cluster.as_written, _across(cluster)), *_accepted(cluster.shared.evidence)]
+        cluster = Cluster(
+            {name: DeclaredHost(name, *settings) for name, settings in loaded.items()}
+        )
+        problems = [
+            *map(cluster.with_user_spelling, _cross_host_problems(cluster)),
+            *_accepted_key_problems(cluster.any_host.evidence),
+        ]
     if problems:
-        raise SettingsError("\n".join(_shared(problems, hosts)))
+        raise SettingsError("\n".join(_merge_host_problems(problems, hosts)))
     return cluster
 
 
-def _shared(problems: Sequence[str], names: Collection[str]) -> list[str]:
+def _merge_host_problems(problems: Sequence[str], names: Collection[str]) -> list[str]:
     """Merge identical problems of several hosts into one line that names them all."""
     hosts_by_text: dict[str, list[str]] = {}
     for problem in dict.fromkeys(problems):
@@ -391,12 +399,12 @@ def _shared(problems: Sequence[str], names: Collection[str]) -> list[str]:
     ]
 
 
-def _across(cluster: Cluster) -> list[str]:
+def _cross_host_problems(cluster: Cluster) -> list[str]:
     def settings_by_host(role: str) -> dict[str, Any]:
         return {name: getattr(node, role) for name, node in cluster.nodes.items()}
 
     common, problems = settings_by_host("common"), []
-    first = cluster.shared
+    first = cluster.any_host
     if len(names := {item.cluster for item in common.values()}) > 1:
         problems.append(f"common_cluster differs between hosts ({', '.join(sorted(names))})")
     for role, fields in (
@@ -405,25 +413,25 @@ def _across(cluster: Cluster) -> list[str]:
     ):
         problems += [
             f"{role}_{field} differs between hosts: set it for all of them"
-            for field in disagreements(settings_by_host(role), fields)
+            for field in find_differing_settings(settings_by_host(role), fields)
         ]
     problems += [
         f"{role}_… settings differ between hosts: set them for all of them, in group_data/all.py"
         for role in ("access", "messages")
         if any(item != getattr(first, role) for item in settings_by_host(role).values())
     ]
-    problems += _connectors(cluster)
-    problems += _access(cluster)
-    problems += _key_exchange(cluster)
-    problems += _custody(cluster)
-    problems += [line for node in cluster.nodes.values() for line in _metrics(node)]
+    problems += _connector_problems(cluster)
+    problems += _access_problems(cluster)
+    problems += _key_exchange_problems(cluster)
+    problems += _custody_problems(cluster)
+    problems += [line for node in cluster.nodes.values() for line in _metrics_problems(node)]
     problems += ebs_settings.problems(settings_by_host("ebs"), first.custody.kms_key)
-    problems += duplicates(common, "hostname")
-    problems += _same_addresses(common)
+    problems += find_duplicate_values(common, "hostname")
+    problems += _duplicate_address_problems(common)
     problems += tls_settings.problems(
         settings_by_host("tls"), {name: item.hostname for name, item in common.items()}
     )
-    for setting, named in cluster.named.items():
+    for setting, named in cluster.named_hosts_by_setting.items():
         candidates = cluster.brokers if setting == "move_off" else cluster.nodes
         for name in sorted({*named} - candidates.keys()):
             close = difflib.get_close_matches(name, list(candidates), n=1)
@@ -435,7 +443,7 @@ def _across(cluster: Cluster) -> list[str]:
         "while tls_client_issuer is 'external': the broker tests passwords by logging in to "
         "itself, and has no certificate that this listener accepts; use 'scram'"
         for name, node in cluster.brokers.items()
-        for item in (node.kafka.with_passwords if node.kafka else ())
+        for item in (node.kafka.scram_listeners if node.kafka else ())
         if item.certificate and node.tls.client_issuer == "external"
     ]
     for service in SERVICES:
@@ -445,10 +453,15 @@ def _across(cluster: Cluster) -> list[str]:
                 {node.name: node.service for node in nodes},
                 {node.name: node.common.addresses for node in nodes},
             )
-    return problems + _metadata(cluster) + _same_numbers(cluster) + _workers(cluster)
+    return (
+        problems
+        + _metadata_store_problems(cluster)
+        + _duplicate_node_id_problems(cluster)
+        + _connect_worker_problems(cluster)
+    )
 
 
-def _accepted(evidence: EvidenceSettings) -> list[str]:
+def _accepted_key_problems(evidence: EvidenceSettings) -> list[str]:
     """Return errors for unknown or doubled keys in ``evidence_accepted``.
 
     With a misspelt key, the operator would wrongly believe that its expiry date is watched.
@@ -461,13 +474,13 @@ def _accepted(evidence: EvidenceSettings) -> list[str]:
         hint = f"did you mean {meant!r}?" if close else "`strongbox settings weaker` lists them"
         errors.append(f"evidence_accepted: there is no setting {name!r}: {hint}")
     return errors + [
-        f"evidence_accepted: {both_given(new, old)}"
+        f"evidence_accepted: {alias_conflict_message(new, old)}"
         for old, new in FORMER_KEYS.items()
         if {old, new} <= evidence.accepted.keys()
     ]
 
 
-def _metrics(node: Node) -> list[str]:
+def _metrics_problems(node: DeclaredHost) -> list[str]:
     port = node.metrics.port
     if port is None:
         return []
@@ -494,7 +507,7 @@ def _metrics(node: Node) -> list[str]:
     return errors
 
 
-def _metadata(cluster: Cluster) -> list[str]:
+def _metadata_store_problems(cluster: Cluster) -> list[str]:
     """Return errors if the brokers have neither ZooKeeper nor controllers, or these clash with a
     takeover.
     """
@@ -519,7 +532,7 @@ def _metadata(cluster: Cluster) -> list[str]:
     ]
 
 
-def _key_exchange(cluster: Cluster) -> list[str]:
+def _key_exchange_problems(cluster: Cluster) -> list[str]:
     """Return errors for hybrid-only internal traffic in a cluster with ZooKeeper or in a
     takeover.
     """
@@ -543,11 +556,11 @@ def _key_exchange(cluster: Cluster) -> list[str]:
     ]
 
 
-def _same_numbers(cluster: Cluster) -> list[str]:
+def _duplicate_node_id_problems(cluster: Cluster) -> list[str]:
     """Return an error for each controller that has a broker's ID, as both share Kafka's
     node IDs.
     """
-    brokers = cluster.broker_names
+    brokers = cluster.broker_hosts_by_id
     return [
         f"controller_id: {name} has {node.controller.id}, which is the kafka_broker_id of "
         f"{brokers[node.controller.id]}: give controllers other IDs, such as 1001"
@@ -556,7 +569,7 @@ def _same_numbers(cluster: Cluster) -> list[str]:
     ]
 
 
-def _workers(cluster: Cluster) -> list[str]:
+def _connect_worker_problems(cluster: Cluster) -> list[str]:
     """Return errors if Connect workers have no brokers, or cannot authenticate to them
     with mTLS.
     """
@@ -572,7 +585,7 @@ def _workers(cluster: Cluster) -> list[str]:
     return []
 
 
-def _access(cluster: Cluster) -> list[str]:
+def _access_problems(cluster: Cluster) -> list[str]:
     kafka = cluster.kafka
     if kafka is None or kafka.allow_unsafe_restart:
         return []
@@ -582,15 +595,15 @@ def _access(cluster: Cluster) -> list[str]:
         kafka.default_replication_factor,
         kafka.min_insync_replicas,
         kafka.super_user_names,
-        kafka.domains,
+        kafka.all_user_domains,
     )
 
 
-def _connectors(cluster: Cluster) -> list[str]:
+def _connector_problems(cluster: Cluster) -> list[str]:
     if any(node.connectors != cluster.connectors for node in cluster.workers.values()):
         return ["connectors… differ between workers: set them once, for the group connect"]
     problems, rights = [], cluster.access.rights
-    for name in cluster.run_by_workers:
+    for name in cluster.all_connectors:
         try:
             rights[name].rights(name)
         except ValueError as error:
@@ -598,7 +611,7 @@ def _connectors(cluster: Cluster) -> list[str]:
     return problems
 
 
-def _custody(cluster: Cluster) -> list[str]:
+def _custody_problems(cluster: Cluster) -> list[str]:
     """Return errors for custody settings that differ or do not suit the volumes, and for bad mount
     points.
     """
@@ -608,9 +621,9 @@ def _custody(cluster: Cluster) -> list[str]:
     for name, node in cluster.nodes.items():
         luks = any(item.encryption == "luks" for item in node.volumes.layout.values())
         custody = node.custody
-        mounts = node.volumes.mount_problems(node.common.base_dir)
+        mounts = node.volumes.find_nested_mount_points(node.common.base_dir)
         problems += [f"{name}: {problem}" for problem in mounts]
-        if luks and (missing := custody.missing()):
+        if luks and (missing := custody.describe_missing_setting()):
             problems.append(f"{name}: {missing}")
         if luks and node.volumes.unlock == "boot" and custody.kind == "local":
             problems.append(
@@ -620,7 +633,7 @@ def _custody(cluster: Cluster) -> list[str]:
     return problems
 
 
-def _same_addresses(hosts: Mapping[str, CommonSettings]) -> list[str]:
+def _duplicate_address_problems(hosts: Mapping[str, CommonSettings]) -> list[str]:
     owner: dict[str, str] = {}
     return [
         f"common_addresses: {owner[item]} and {name} both have {item}"

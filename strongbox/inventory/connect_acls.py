@@ -10,20 +10,20 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access.acl_format import Thing, thing
-from strongbox.roles.access.settings import Application
+from strongbox.roles.access.acl_format import ResourcePattern, parse_resource_pattern
+from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.connect.files import PRINCIPAL
-from strongbox.roles.connectors.files import offsets
+from strongbox.roles.connectors.files import offsets_topic_name
 
 _HARMLESS = ("DESCRIBE", "DESCRIBE_CONFIGS")
 
 
-def with_denials(
-    rights: Mapping[str, Application],
+def add_connect_deny_acls(
+    rights: Mapping[str, PrincipalAcls],
     group: str,
     sources: Collection[str],
     super_users: Collection[str],
-) -> dict[str, Application]:
+) -> dict[str, PrincipalAcls]:
     """Add a DENY ACL wherever an ALLOW ACL of another principal covers a resource of the workers.
 
     :param group: the workers' group.
@@ -34,13 +34,18 @@ def with_denials(
         if name == PRINCIPAL or name in super_users:
             continue
         try:
-            acls = [acl for acl in application.rights(name) if _matters(acl, group)]
+            acls = [acl for acl in application.rights(name) if _is_risky_allow(acl, group)]
         except ValueError:  # reported with the connector that has it
             continue
         denied = [
             f"All {kind} {resource}"
-            for kind, resource in _resources(group, name, sources)
-            if any(_overlap(acl, thing(kind.upper().replace("-", "_"), resource)) for acl in acls)
+            for kind, resource in _protected_resources(group, name, sources)
+            if any(
+                _acl_overlaps_resource(
+                    acl, parse_resource_pattern(kind.upper().replace("-", "_"), resource)
+                )
+                for acl in acls
+            )
         ]
         if denied:
             result[name] = application.model_copy(
@@ -49,7 +54,7 @@ def with_denials(
     return result
 
 
-def _matters(acl: Acl, group: str) -> bool:
+def _is_risky_allow(acl: Acl, group: str) -> bool:
     """Return whether an ACL allows more than describing, or than reading a workers' topic that it
     names.
     """
@@ -57,11 +62,11 @@ def _matters(acl: Acl, group: str) -> bool:
     return acl.allows and acl.operation not in _HARMLESS and not reads_named
 
 
-def _resources(group: str, name: str, sources: Collection[str]) -> list[tuple[str, str]]:
+def _protected_resources(group: str, name: str, sources: Collection[str]) -> list[tuple[str, str]]:
     """Return the type and name of each resource of the workers that the principal must not use."""
     # A DENY ACL for the prefix would cover a source connector's own topic.
-    others = [offsets(group, it) for it in sources if it != name]
-    of_sources = others if name in sources else [offsets(group, "*")]
+    others = [offsets_topic_name(group, it) for it in sources if it != name]
+    of_sources = others if name in sources else [offsets_topic_name(group, "*")]
     topics = [*(f"{group}-{what}" for what in ("configs", "offsets", "status")), *of_sources]
     return [
         *(("topic", topic) for topic in topics),
@@ -70,7 +75,7 @@ def _resources(group: str, name: str, sources: Collection[str]) -> list[tuple[st
     ]
 
 
-def _overlap(acl: Acl, resource: Thing) -> bool:
+def _acl_overlaps_resource(acl: Acl, resource: ResourcePattern) -> bool:
     kind, name, pattern = resource
     return acl.kind == kind and (
         acl.name in ("*", name)

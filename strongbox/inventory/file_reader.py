@@ -19,19 +19,19 @@ from pyinfra_cli.exceptions import UnexpectedExternalError
 
 from strongbox.inventory.cluster import ROLES
 from strongbox.inventory.services import GROUPS
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 
 
-def install() -> None:
+def patch_inventory_reader() -> None:
     """Replace the functions by which pyinfra reads inventories and group_data."""
-    cli.open = reader.open = _open
-    reader.exec_file = _settings
-    reader._get_groups_from_filename = _groups
+    cli.open = reader.open = _open_decoded
+    reader.exec_file = _exec_settings_file
+    reader._get_groups_from_filename = _read_inventory_groups
 
 
-def _open(file: str, **_: str) -> io.StringIO:
+def _open_decoded(file: str, **_: str) -> io.StringIO:
     try:
-        return io.StringIO(decode(Path(file).read_bytes()))
+        return io.StringIO(decode_text(Path(file).read_bytes()))
     except OSError as error:
         raise PyinfraError(
             f"{file}: {error.strerror}: check that this inventory or group_data file exists and "
@@ -41,7 +41,7 @@ def _open(file: str, **_: str) -> io.StringIO:
         raise PyinfraError(f"{file} {error}") from None
 
 
-def _settings(file: str, return_locals: bool = False) -> dict[str, Any]:
+def _exec_settings_file(file: str, return_locals: bool = False) -> dict[str, Any]:
     """Execute an inventory or group_data file, and return its variables.
 
     :raises PyinfraError: also for ``name: value`` as in YAML, which Python takes for an annotation.
@@ -49,7 +49,7 @@ def _settings(file: str, return_locals: bool = False) -> dict[str, Any]:
     try:
         variables: dict[str, Any] = cli.exec_file(file, return_locals)
     except SyntaxError as error:
-        raise _mistake(file, error.lineno, error.msg) from None
+        raise _make_file_error(file, error.lineno, error.msg) from None
     except UnexpectedExternalError as error:
         cause = error.exception
         line_numbers = [
@@ -58,7 +58,7 @@ def _settings(file: str, return_locals: bool = False) -> dict[str, Any]:
         message = f"{type(cause).__name__}: {cause}"
         if isinstance(cause, NameError):
             message = f"{cause}: put strings in quotes, and write True or False for yes or no"
-        raise _mistake(file, line_numbers[-1] if line_numbers else 1, message) from None
+        raise _make_file_error(file, line_numbers[-1] if line_numbers else 1, message) from None
     for name in variables.get("__annotations__", ()):
         if name not in variables and not name.startswith("_"):
             raise PyinfraError(
@@ -67,17 +67,21 @@ def _settings(file: str, return_locals: bool = False) -> dict[str, Any]:
     return variables
 
 
-def _groups(file: str) -> dict[str, Any]:
+def _read_inventory_groups(file: str) -> dict[str, Any]:
     """Return the groups of an inventory file.
 
     :raises PyinfraError: also where pyinfra would silently drop a group, a host or a setting.
     """
-    variables, text = _settings(file, return_locals=True), _open(file).read()
+    variables, text = _exec_settings_file(file, return_locals=True), _open_decoded(file).read()
     for name in (key for role in ROLES for key in role.setting_keys() if key in variables):
         if re.search(rf"^{name}\b", text, re.M) and len(re.findall(rf"\b{name}\b", text)) == 1:
             place = f"group_data/{Path(file).stem}.py"
             logger.warning(f"{file}: {name} has no effect here: move it to {place}")
-    groups = {name: _hosts(value) for name, value in variables.items() if not name.startswith("_")}
+    groups = {
+        name: _parse_group_hosts(value)
+        for name, value in variables.items()
+        if not name.startswith("_")
+    }
     everyone = dict(groups.get("all") or [])
     # A name with an @ may expand to other hosts, which pyinfra gets from a connector.
     lists_all = bool(everyone) and not any("@" in host for host in everyone)
@@ -94,7 +98,7 @@ def _groups(file: str) -> dict[str, Any]:
     return {name: variables[name] for name, hosts in groups.items() if hosts is not None}
 
 
-def _hosts(group: Any) -> list[tuple[str, Any]] | None:
+def _parse_group_hosts(group: Any) -> list[tuple[str, Any]] | None:
     """Return a group's hosts, each with its settings; None if the value is not a group.
 
     A group is a list of hosts, or a pair of hosts and the settings that they share.
@@ -109,6 +113,6 @@ def _hosts(group: Any) -> list[tuple[str, Any]] | None:
     return None
 
 
-def _mistake(file: str, line: int | None, said: str) -> PyinfraError:
+def _make_file_error(file: str, line: int | None, said: str) -> PyinfraError:
     hint = "" if file.endswith(".py") else "; it has to be Python, as `strongbox new` writes it"
     return PyinfraError(f"{file}, line {line}: {said}{hint}")

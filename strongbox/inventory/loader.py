@@ -11,17 +11,17 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.engine.settings import SettingsError
-from strongbox.inventory.cluster import ROLES, Cluster, Declared, load
+from strongbox.inventory.cluster import ROLES, Cluster, RawInventoryHost, build_cluster
 from strongbox.inventory.services import GROUPS, SERVICES
-from strongbox.operator_io.text import decode, few
+from strongbox.operator_io.text import abbreviate, decode_text
 
-ELSEWHERE = "there is no config.py here: run this in the cluster folder"
+WRONG_FOLDER_HINT = "there is no config.py here: run this in the cluster folder"
 # Names that Ansible and other tools give to folders of settings, and to the files in them.
 _FOLDER = re.compile(r"(group|host)s?[_-]?(data|vars?)", re.IGNORECASE)
 _FILE = re.compile(r"[\w-]+(\.ya?ml|\.json|\.toml|\.ini|\.py(\.txt)?)?", re.IGNORECASE)
 
 
-def declared_cluster(inventory: Any, path: str) -> Cluster:
+def cluster_from_inventory(inventory: Any, path: str) -> Cluster:
     """Validate a loaded pyinfra inventory, and return the cluster that it declares.
 
     :param path: the inventory's file.
@@ -30,7 +30,7 @@ def declared_cluster(inventory: Any, path: str) -> Cluster:
     from pyinfra.api.connectors import get_all_connectors
 
     places = list(dict.fromkeys([Path.cwd(), Path(path).resolve().parent]))
-    if files := _ignored(places):
+    if files := _find_unread_settings_files(places):
         raise SettingsError(
             f"the settings in {', '.join(files)} are never read: put a group's settings in "
             "group_data/GROUP.py, as NAME = VALUE, and a host's settings in its entry in the "
@@ -38,17 +38,19 @@ def declared_cluster(inventory: Any, path: str) -> Cluster:
         )
     if not len(inventory):
         raise SettingsError(f"{path} has no hosts: put them into lists such as brokers = […]")
-    _check_groups(inventory, [*places, Path("inventories")])
+    _check_group_data_names(inventory, [*places, Path("inventories")])
     keys = {
         key
         for connector in get_all_connectors().values()  # type: ignore[no-untyped-call]
         for key in connector.data_cls.__annotations__
     }
     # --limit narrows what is done, never what is checked: a role needs to know all hosts.
-    return load({host.name: Declared(host.groups, host.data.dict()) for host in inventory}, keys)
+    return build_cluster(
+        {host.name: RawInventoryHost(host.groups, host.data.dict()) for host in inventory}, keys
+    )
 
 
-def dropped_properties(inventory: Any) -> list[str]:
+def find_dropped_properties(inventory: Any) -> list[str]:
     """Return a warning for each dictionary of properties that replaces another and lacks its keys.
 
     pyinfra does not merge them: --data wins over the host, the host over its groups, and these
@@ -69,13 +71,13 @@ def dropped_properties(inventory: Any) -> list[str]:
                 if dropped := sorted(map(str, values.keys() - winning.keys())):
                     hosts.setdefault(
                         f"the {key} of {winner} replaces that of {loser}, so these properties are "
-                        f"not set: {few(dropped)}. Repeat them in the {key} of {winner}",
+                        f"not set: {abbreviate(dropped)}. Repeat them in the {key} of {winner}",
                         [],
                     ).append(host.name)
     return [f"{', '.join(sorted(names))}: {text}" for text, names in hosts.items()]
 
 
-def _ignored(places: Sequence[Path]) -> list[str]:
+def _find_unread_settings_files(places: Sequence[Path]) -> list[str]:
     """Return the files that hold strongbox settings, but that neither pyinfra nor a Python file
     reads.
     """
@@ -98,7 +100,9 @@ def _ignored(places: Sequence[Path]) -> list[str]:
         for item in place.glob("*/")
         if _FOLDER.fullmatch(item.name) and (item.name == "group_data" or not has_ansible)
     ]
-    code = "".join(_text(path) for place in (*places, *folders) for path in place.glob("*.py"))
+    code = "".join(
+        _read_text_or_empty(path) for place in (*places, *folders) for path in place.glob("*.py")
+    )
 
     def is_read(path: Path, folder: Path) -> bool:
         if path.suffix != ".py":
@@ -112,18 +116,18 @@ def _ignored(places: Sequence[Path]) -> list[str]:
         for path in sorted(folder.rglob("*"))
         if _FILE.fullmatch(path.name)
         and not is_read(path, folder)
-        and setting_pattern.search(_text(path))
+        and setting_pattern.search(_read_text_or_empty(path))
     ]
 
 
-def _text(path: Path) -> str:
+def _read_text_or_empty(path: Path) -> str:
     try:
-        return decode(path.read_bytes(), "replace")
+        return decode_text(path.read_bytes(), "replace")
     except (OSError, ValueError):
         return ""
 
 
-def _check_groups(inventory: Any, places: Iterable[Path]) -> None:
+def _check_group_data_names(inventory: Any, places: Iterable[Path]) -> None:
     """Raise SettingsError for group_data that is named after a host, or looks like a misspelt
     group.
 
@@ -133,7 +137,11 @@ def _check_groups(inventory: Any, places: Iterable[Path]) -> None:
     """
     others = [path for place in places for path in place.glob("*.py")]
     theirs = {path.stem for path in others}
-    theirs |= {name for path in others for name in re.findall(r"^(\w+)[ :=]", _text(path), re.M)}
+    theirs |= {
+        name
+        for path in others
+        for name in re.findall(r"^(\w+)[ :=]", _read_text_or_empty(path), re.M)
+    }
     present = {name for name, hosts in inventory.groups.items() if hosts} | {"all", *GROUPS}
     services = {item.settings.prefix: item.group for item in SERVICES}
     problems = []
@@ -156,10 +164,10 @@ def read_cluster(path: str) -> Cluster:
 
     :raises SettingsError: if the file does not exist, or its settings are invalid.
     """
-    return read(path)[0]
+    return read_cluster_and_inventory(path)[0]
 
 
-def read(path: str, config: Any = None) -> tuple[Cluster, Any]:
+def read_cluster_and_inventory(path: str, config: Any = None) -> tuple[Cluster, Any]:
     """Read an inventory file, and return both the validated cluster and pyinfra's inventory.
 
     :param config: pyinfra's configuration, which an inventory may change.
@@ -175,7 +183,7 @@ def read(path: str, config: Any = None) -> tuple[Cluster, Any]:
 
     from strongbox.inventory import file_reader
 
-    file_reader.install()
+    file_reader.patch_inventory_reader()
     if "." not in sys.path:  # pyinfra does that too, for modules beside the inventory
         sys.path.append(".")
     config = config or Config()  # type: ignore[no-untyped-call]
@@ -186,10 +194,10 @@ def read(path: str, config: Any = None) -> tuple[Cluster, Any]:
             raise SettingsError(str(error)) from None
         with ctx_inventory.use(inventory):
             try:
-                return declared_cluster(inventory, path), inventory
+                return cluster_from_inventory(inventory, path), inventory
             except SettingsError as error:
                 if Path("config.py").is_file():
                     raise
                 # Outside the cluster folder group_data is not found, so its settings seem to be
                 # missing.
-                raise SettingsError(f"{error}\n{ELSEWHERE}") from None
+                raise SettingsError(f"{error}\n{WRONG_FOLDER_HINT}") from None

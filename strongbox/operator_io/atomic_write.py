@@ -9,33 +9,33 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from strongbox.operator_io.confirmation import before_change
+from strongbox.operator_io.confirmation import confirm_before_change
 
 
-def write(path: Path, data: bytes, mode: int = 0o600) -> None:
+def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
     """Create or replace a file atomically, and sync it to disk.
 
     A killed process leaves the old file, and perhaps a temporary ``.NAME.…`` beside it.
     """
-    with _complete(path, data, mode) as temporary:
+    with _synced_temp_file(path, data, mode) as temporary:
         temporary.replace(path)
     sync_folder(path.parent)
 
 
-def write_new(path: Path, data: bytes, mode: int = 0o600) -> None:
+def create_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
     """Create a file atomically and sync it to disk, but never replace an existing one.
 
     :raises FileExistsError: if the path exists.
     """
-    with _complete(path, data, mode) as temporary:
+    with _synced_temp_file(path, data, mode) as temporary:
         # A link, unlike a rename, never replaces an existing file.
         os.link(temporary, path)
     sync_folder(path.parent)
 
 
 @contextmanager
-def _complete(path: Path, data: bytes, mode: int) -> Iterator[Path]:
-    before_change()
+def _synced_temp_file(path: Path, data: bytes, mode: int) -> Iterator[Path]:
+    confirm_before_change()
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
     try:
         descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
@@ -59,7 +59,7 @@ def sync_folder(folder: Path) -> None:
 
 
 @contextmanager
-def locked(folder: Path, busy: Exception | None = None) -> Iterator[None]:
+def lock_folder(folder: Path, busy: Exception | None = None) -> Iterator[None]:
     """Hold an exclusive lock on a folder against other processes.
 
     :param busy: raised if another process has the lock; without it, this waits.

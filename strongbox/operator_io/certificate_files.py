@@ -12,10 +12,10 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization.pkcs7 import load_der_pkcs7_certificates
 
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 
 # Some CAs put PKCS#7 between the PEM markers of a certificate.
-_DELIVERED = re.compile(
+_PEM_BLOCK = re.compile(
     r"-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE|PKCS7|PKCS #7 SIGNED DATA|CMS)-----"
     r"([^-]*)-----END"
 )
@@ -43,13 +43,15 @@ def read_certificates(data: bytes) -> tuple[x509.Certificate, ...]:
         raise CertificateFileError("is PKCS#12 (a keystore), not PEM or PKCS#7")
     in_der = data.startswith(b"\x30") and b"-----BEGIN" not in data
     try:
-        text = "" if in_der else _ESCAPED.sub(_unescaped, decode(data, "replace"))
+        text = "" if in_der else _ESCAPED.sub(_unescape_json, decode_text(data, "replace"))
     except ValueError as error:
         raise CertificateFileError(str(error)) from None
-    text = _ENCODED_PEM.sub(_decoded_pem, text)
+    text = _ENCODED_PEM.sub(_decode_base64_pem, text)
     try:
-        blocks = [data] if in_der else _blocks(text)
-        certificates = tuple(dict.fromkeys(item for block in blocks for item in _of_der(block)))
+        blocks = [data] if in_der else _extract_der_blocks(text)
+        certificates = tuple(
+            dict.fromkeys(item for block in blocks for item in _load_der_certificates(block))
+        )
     except (ValueError, UnsupportedAlgorithm):
         raise CertificateFileError("holds a damaged certificate") from None
     if not certificates:
@@ -58,7 +60,7 @@ def read_certificates(data: bytes) -> tuple[x509.Certificate, ...]:
     return certificates
 
 
-def _decoded_pem(found: re.Match[str]) -> str:
+def _decode_base64_pem(found: re.Match[str]) -> str:
     """Decode a match of base64-encoded PEM.
 
     Text after an unpadded block may be matched too, and ends up after the PEM's last line.
@@ -67,22 +69,22 @@ def _decoded_pem(found: re.Match[str]) -> str:
     return f"{b64decode(encoded[: len(encoded) // 4 * 4] + '==').decode('latin-1')}\n"
 
 
-def _blocks(text: str) -> Iterator[bytes]:
+def _extract_der_blocks(text: str) -> Iterator[bytes]:
     """Return the DER of each certificate or PKCS#7 bundle."""
     if "-----BEGIN" not in text:
-        yield from map(b64decode, _bare(text))
-    for label, body in _DELIVERED.findall(text):
+        yield from map(b64decode, _find_bare_base64(text))
+    for label, body in _PEM_BLOCK.findall(text):
         der = b64decode(body)
         # `openssl x509 -trustout` appends OpenSSL's own trust settings.
-        yield _first_sequence(der) if label.startswith("TRUSTED") else der
+        yield _first_der_sequence(der) if label.startswith("TRUSTED") else der
 
 
-def _first_sequence(der: bytes) -> bytes:
+def _first_der_sequence(der: bytes) -> bytes:
     start = 2 + (int.from_bytes(der[1:2]) & 0x7F)  # a certificate's length has the long form
     return der[: start + int.from_bytes(der[2:start])]
 
 
-def _bare(text: str) -> Iterator[str]:
+def _find_bare_base64(text: str) -> Iterator[str]:
     """Yield base64 blocks that lack PEM markers. Each is cut at its DER length, as another may
     follow.
     """
@@ -96,13 +98,13 @@ def _bare(text: str) -> Iterator[str]:
         at = block.end()
 
 
-def _unescaped(found: re.Match[str]) -> str:
+def _unescape_json(found: re.Match[str]) -> str:
     if found[1]:
         return chr(int(found[1], 16))
     return "\n" if found[2] in "nr" else found[2]
 
 
-def _of_der(data: bytes) -> list[x509.Certificate]:
+def _load_der_certificates(data: bytes) -> list[x509.Certificate]:
     with suppress(ValueError):
         return [x509.load_der_x509_certificate(data)]
     with warnings.catch_warnings():

@@ -16,7 +16,7 @@ def require_confirmation(ask: Callable[[], None]) -> None:
     _PENDING[:] = [ask]
 
 
-def before_change() -> None:
+def confirm_before_change() -> None:
     """Ask the operator for a pending confirmation. Call it before a command runs or a local file
     changes.
     """

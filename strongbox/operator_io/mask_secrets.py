@@ -51,32 +51,34 @@ _RULES = (
 )
 
 
-def _compiled(expression: str) -> re.Pattern[bytes]:
+def _compile_bytes_pattern(expression: str) -> re.Pattern[bytes]:
     return re.compile(expression.encode(), re.IGNORECASE | re.DOTALL)
 
 
-_continued, _key_begins, _key_ends = map(_compiled, (_CONTINUED, _KEY_BEGINS, _KEY_ENDS))
+_continued, _key_begins, _key_ends = map(
+    _compile_bytes_pattern, (_CONTINUED, _KEY_BEGINS, _KEY_ENDS)
+)
 _rules = [
-    (_compiled(pattern), replacement.replace(_KEPT, "\x01").encode())
+    (_compile_bytes_pattern(pattern), replacement.replace(_KEPT, "\x01").encode())
     for pattern, replacement in _RULES
 ]
 
 
-def _unfinished(lines: bytes) -> bool:
+def _is_value_continued(lines: bytes) -> bool:
     """Whether the next line belongs to the same value."""
     if _continued.search(lines):
         return True
     return bool(_key_begins.search(lines)) and not _key_ends.search(lines)
 
 
-def mask(text: bytes) -> bytes:
+def mask_config_secrets(text: bytes) -> bytes:
     """Return configuration text with the value of each secret replaced by ``********``."""
     if not text:
         return text
     masked = []
     lines = iter(text.removesuffix(b"\n").split(b"\n"))
     for line in lines:
-        while _unfinished(line) and (following := next(lines, None)) is not None:
+        while _is_value_continued(line) and (following := next(lines, None)) is not None:
             line += b"\n" + following
         for pattern, replacement in _rules:
             line = pattern.sub(replacement, line)
@@ -84,7 +86,7 @@ def mask(text: bytes) -> bytes:
     return b"\n".join(masked) + (b"\n" if text.endswith(b"\n") else b"")
 
 
-def mask_forms(text: str) -> str:
+def mask_tokens_and_urls(text: str) -> str:
     """Mask the secrets in prose that are recognisable by their form: tokens, and credentials in
     URLs.
     """

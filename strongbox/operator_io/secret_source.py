@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import decode, trim
+from strongbox.operator_io.text import decode_text, strip_invisible
 
-LONGEST = 16 * 1024  # bytes; anything longer is the wrong file
+MAX_SECRET_BYTES = 16 * 1024  # bytes; anything longer is the wrong file
 _COMMAND_TIMEOUT = 300  # seconds; a person may have to touch a token or answer a prompt
 
 
@@ -40,7 +40,7 @@ class Secret:
 
 
 @dataclass(frozen=True)
-class Source:
+class SecretSource:
     """The source of a secret: a file, the output of a command (argv), or an environment
     variable.
     """
@@ -62,7 +62,7 @@ class Source:
         return f"environment variable {self.variable}"
 
 
-def argv(command: str | tuple[str, ...]) -> tuple[str, ...]:
+def split_command(command: str | tuple[str, ...]) -> tuple[str, ...]:
     """Return a command as argv. Text is split the way a shell would, but no shell runs it.
 
     :raises ValueError: for unbalanced quotes or an empty command.
@@ -78,21 +78,21 @@ def argv(command: str | tuple[str, ...]) -> tuple[str, ...]:
     return words
 
 
-def command_words(value: object) -> object:
+def parse_command_setting(value: object) -> object:
     """Convert a setting that holds a command, as text or a list of words, to argv.
 
     Any other type is returned unchanged, for the field's own type check.
 
-    :raises ValueError: as `argv` does.
+    :raises ValueError: as `split_command` does.
     """
     if isinstance(value, list | tuple):
         if not all(isinstance(word, str) for word in value):
             raise ValueError("must be a command, as a string or a list of strings")
-        return argv(tuple(value))
-    return argv(value) if isinstance(value, str) else value
+        return split_command(tuple(value))
+    return split_command(value) if isinstance(value, str) else value
 
 
-def from_file(path: Path, what: str, *, regular: bool = False) -> bytes:
+def read_secret_file(path: Path, what: str, *, regular: bool = False) -> bytes:
     """Return the content of a secret's file, which no other user may be able to read.
 
     :param path: a leading ``~`` is the current user's home.
@@ -105,9 +105,9 @@ def from_file(path: Path, what: str, *, regular: bool = False) -> bytes:
         flags = os.O_RDONLY | os.O_CLOEXEC | (os.O_NONBLOCK if regular else 0)
         descriptor = os.open(path, flags)
         try:
-            _check_file(path, what, os.fstat(descriptor), regular)
+            _check_file_is_private(path, what, os.fstat(descriptor), regular)
             with os.fdopen(descriptor, "rb", closefd=False) as file:
-                data = file.read(LONGEST + 1)
+                data = file.read(MAX_SECRET_BYTES + 1)
         finally:
             os.close(descriptor)
     except OSError as error:
@@ -115,17 +115,17 @@ def from_file(path: Path, what: str, *, regular: bool = False) -> bytes:
             f"{what} file {path}: {error.strerror}; check the path, and that this user can read "
             "the file"
         ) from None
-    if len(data) > LONGEST:
+    if len(data) > MAX_SECRET_BYTES:
         raise SecretError(
-            f"{what} file {path} is longer than {LONGEST} bytes: check that it is the right file, "
-            "and holds only the secret"
+            f"{what} file {path} is longer than {MAX_SECRET_BYTES} bytes: check that it is the "
+            "right file, and holds only the secret"
         )
     if not data.strip():
         raise SecretError(f"{what} file {path} is empty: write the secret into it")
     return data
 
 
-def _check_file(path: Path, what: str, found: os.stat_result, regular: bool) -> None:
+def _check_file_is_private(path: Path, what: str, found: os.stat_result, regular: bool) -> None:
     mode = stat.S_IMODE(found.st_mode)
     if regular and not stat.S_ISREG(found.st_mode):
         raise SecretError(
@@ -144,7 +144,7 @@ def _check_file(path: Path, what: str, found: os.stat_result, regular: bool) -> 
         )
 
 
-def from_command(command: tuple[str, ...], what: str) -> bytes:
+def run_secret_command(command: tuple[str, ...], what: str) -> bytes:
     """Run a command without a shell, and return its output, the secret.
 
     :raises SecretError: if it cannot be run, fails or times out.
@@ -174,7 +174,7 @@ def from_command(command: tuple[str, ...], what: str) -> bytes:
     return result.stdout
 
 
-def text(
+def read_secret_text(
     what: str,
     file: str,
     command: tuple[str, ...] = (),
@@ -190,10 +190,14 @@ def text(
     :param word: also require a single word of printable ASCII, as for a token.
     :raises SecretError: if it cannot be read, or is empty or malformed.
     """
-    data = from_command(command, what) if command else from_file(Path(file), what, regular=regular)
-    source = Source("" if command else file, command)
+    data = (
+        run_secret_command(command, what)
+        if command
+        else read_secret_file(Path(file), what, regular=regular)
+    )
+    source = SecretSource("" if command else file, command)
     try:
-        secret = trim(decode(data, errors))
+        secret = strip_invisible(decode_text(data, errors))
     except ValueError as error:
         raise SecretError(f"{what} {source} {error}") from None
     if not secret:

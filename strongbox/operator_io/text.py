@@ -18,7 +18,7 @@ _MARK = "\ufeff"
 _UNSEEN = f"{_MARK}\u200b\u200c\u200d\u2060"
 
 
-def decode(data: bytes, errors: str = "strict") -> str:
+def decode_text(data: bytes, errors: str = "strict") -> str:
     """Decode a file's bytes into text with Unix line ends and no byte-order marks, even in the
     middle.
 
@@ -37,13 +37,13 @@ def decode(data: bytes, errors: str = "strict") -> str:
     return text.replace(_MARK, "").replace("\r\n", "\n").replace("\r", "\n")
 
 
-def few(items: Sequence[object], most: int = 10) -> str:
+def abbreviate(items: Sequence[object], most: int = 10) -> str:
     """Join the first *most* items with commas, and add how many more there are."""
     more = f" and {len(items) - most} more" if len(items) > most else ""
     return f"{', '.join(map(str, items[:most]))}{more}"
 
 
-def trim(text: str) -> str:
+def strip_invisible(text: str) -> str:
     """Strip whitespace and invisible characters from both ends of a text."""
     before = ""
     while text != before:

@@ -16,7 +16,7 @@ from urllib.parse import unquote, urlsplit
 from strongbox.inventory.services import GROUPS
 from strongbox.operator_io import atomic_write
 from strongbox.engine.settings import CLUSTER_NAME
-from strongbox.version import DISTRIBUTION, running
+from strongbox.version import DISTRIBUTION, get_running_version
 
 #: The example to begin with and its first step, by where the hosts are.
 EXAMPLES = {
@@ -59,7 +59,7 @@ def write(folder: Path, place: str) -> list[Path]:
         target = folder / path
         if not target.exists():
             target.parent.mkdir(parents=True, exist_ok=True)
-            atomic_write.write(target, text.encode(), 0o644)
+            atomic_write.write_atomically(target, text.encode(), 0o644)
             added.append(target)
     return added
 
@@ -98,7 +98,7 @@ def requirement() -> str:
         digest = named or _digest(url, origin["archive_info"])
         return f"{DISTRIBUTION} @ {url}{f'#sha256={digest}' if digest else ''}"
     if origin:
-        return f"# {DISTRIBUTION} {running()} was installed from a folder: name its wheel here"
+        return f"# {DISTRIBUTION} {get_running_version()} was installed from a folder: name its wheel here"
     return f"{DISTRIBUTION}=={installed.version}"
 
 

@@ -3,7 +3,7 @@ responds.
 
 Runs on hosts, see `engine.bundler`. Brokers are reached on their INTERNAL listener. The
 *question* argument names the ``servers``, this host's own first, and for TLS the keystore and
-truststore: see `roles.kafka.commands.question`.
+truststore: see `roles.kafka.commands.build_connection_query`.
 """
 
 from __future__ import annotations
@@ -13,79 +13,80 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from strongbox.protocol.connection import context, conversation, trust
-from strongbox.protocol.kafka_api import Ask as Ask  # re-exported
+from strongbox.protocol.connection import load_truststore, make_client_context, open_transport
 from strongbox.protocol.kafka_api import (
-    FrameError,
-    Metadata,
-    SeenQuorum,
-    describe_cluster,
-    describe_log_dirs,
-    describe_quorum,
-    metadata,
-    on_disk,
-    quorum,
+    ClusterMetadata,
+    ObservedQuorum,
+    ProtocolError,
+    describe_log_dirs_request,
+    describe_quorum_request,
+    metadata_request,
+    parse_metadata,
+    parse_quorum,
+    parse_topics_on_disk,
 )
+from strongbox.protocol.kafka_api import Transport as Transport  # re-exported
 
 BROKER_PRINCIPAL = "broker@cluster"
 PATIENCE_S = 30.0
 # Prefix of the empty topics that test whether brokers reach one another. Health checks ignore them.
-TRIED = "strongbox-reach-"
+REACH_TOPIC_PREFIX = "strongbox-reach-"
 Answer = TypeVar("Answer")
 
 
-def identified(question: dict[str, Any]) -> Callable[[str], AbstractContextManager[Ask]]:
+def make_connector(question: dict[str, Any]) -> Callable[[str], AbstractContextManager[Transport]]:
     """Return a function that connects to a ``host:port`` with this host's keystore and truststore.
 
     :raises OSError: if the stores cannot be read.
     """
     password, tls_context = question["password"], None
     if question["keystore"]:
-        tls_context = context(question["keystore"], password)
-        trust(tls_context, question["truststore"], password)
+        tls_context = make_client_context(question["keystore"], password)
+        load_truststore(tls_context, question["truststore"], password)
 
-    def connect_to(server: str) -> AbstractContextManager[Ask]:
+    def connect_to(server: str) -> AbstractContextManager[Transport]:
         name, port = server.rsplit(":", 1)
-        return conversation(name, int(port), tls_context, PATIENCE_S)
+        return open_transport(name, int(port), tls_context, PATIENCE_S)
 
     return connect_to
 
 
-def first_answer(question: dict[str, Any], of: Callable[[Ask], Answer]) -> Answer:
+def query_any_server(question: dict[str, Any], of: Callable[[Transport], Answer]) -> Answer:
     """Run the query *of* against each server in turn, and return the first successful result.
 
     :raises OSError: if all fail, with each one's reason.
     """
-    connect_to, problems = identified(question), []
+    connect_to, problems = make_connector(question), []
     for server in question["servers"]:
         try:
             with connect_to(server) as ask:
                 return of(ask)
-        except (OSError, FrameError) as error:
+        except (OSError, ProtocolError) as error:
             problems.append(f"{server}: {getattr(error, 'strerror', None) or error}")
     raise OSError("; ".join(problems))
 
 
-def active(ask: Ask) -> SeenQuorum:
+def fetch_quorum(ask: Transport) -> ObservedQuorum:
     """Fetch the KRaft quorum's state from the active controller, or through a KRaft broker.
 
     :raises FrameError: if the server is neither.
     """
-    return quorum(ask(describe_quorum()))
+    return parse_quorum(ask(describe_quorum_request()))
 
 
-def cluster(ask: Ask) -> Metadata:
+def fetch_cluster_metadata(ask: Transport) -> ClusterMetadata:
     """Fetch the brokers and partitions from a broker, without the topics of connectivity tests.
 
     :raises FrameError: also if the broker has no metadata yet. Right after its own start, or the
         controller's, it may report no partitions although it has some on disk.
     """
-    reported = metadata(ask(describe_cluster()))
-    used = [item for item in reported.partitions if not item.topic.startswith(TRIED)]
+    reported = parse_metadata(ask(metadata_request()))
+    used = [item for item in reported.partitions if not item.topic.startswith(REACH_TOPIC_PREFIX)]
     if not reported.brokers or (
-        not reported.partitions and on_disk(ask(describe_log_dirs(old=True)), old=True)
+        not reported.partitions
+        and parse_topics_on_disk(ask(describe_log_dirs_request(old=True)), old=True)
     ):
-        raise FrameError(
+        raise ProtocolError(
             "the broker has not received the cluster's metadata yet (it may still be starting)"
         )
     return replace(reported, partitions=used)

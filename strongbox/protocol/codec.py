@@ -17,7 +17,7 @@ _NUMBERS = {
 _LIKELY_CAUSE = "the server may not be Kafka, or not a supported release"
 
 
-class FrameError(ValueError):
+class ProtocolError(ValueError):
     """A server's response is an error, or is malformed. ``code`` is Kafka's error code, or 0."""
 
     def __init__(self, said: str, code: int = 0) -> None:
@@ -25,18 +25,18 @@ class FrameError(ValueError):
         self.code = code
 
 
-def table(text: str) -> dict[str, Any]:
+def parse_schema(text: str) -> dict[str, Any]:
     """Parse the text form of a message schema into a dictionary of field types.
 
     :param text: the fields in order, as in ``host:string racks:[string]? disks:[size:int64]``.
         Types are `_NUMBERS`, ``string``, ZooKeeper's longer ``ustring``, ``bytes``, ``uuid`` and
         arrays. A ``?`` marks a nullable type.
     """
-    (fields, *_) = _next_kind(iter(re.findall(r"\w+:|\w+\??|\[|\]\??", f"[{text}]")))
+    (fields, *_) = _parse_field_type(iter(re.findall(r"\w+:|\w+\??|\[|\]\??", f"[{text}]")))
     return dict(fields)
 
 
-def _next_kind(words: Iterator[str]) -> Any:
+def _parse_field_type(words: Iterator[str]) -> Any:
     """Parse the next type of a schema. An array becomes ``[type]``, or ``[type, None]`` if
     nullable.
     """
@@ -47,7 +47,7 @@ def _next_kind(words: Iterator[str]) -> Any:
         if word[0] == "]":
             return [element, *[None] * (word != "]")]
         if word[-1] == ":":
-            element[word[:-1]] = _next_kind(words)
+            element[word[:-1]] = _parse_field_type(words)
         else:
             element = word
     raise AssertionError(
@@ -55,7 +55,7 @@ def _next_kind(words: Iterator[str]) -> Any:
     )
 
 
-def packed(kind: Any, value: Any, flexible: bool = False) -> bytes:
+def encode_value(kind: Any, value: Any, flexible: bool = False) -> bytes:
     """Encode a value of a schema type in the wire format.
 
     :param value: for a structure, its fields in order.
@@ -63,25 +63,26 @@ def packed(kind: Any, value: Any, flexible: bool = False) -> bytes:
     """
     if isinstance(kind, dict):
         fields = [
-            packed(field_type, value[at], flexible) for at, field_type in enumerate(kind.values())
+            encode_value(field_type, value[at], flexible)
+            for at, field_type in enumerate(kind.values())
         ]
         return b"".join(fields) + b"\0" * flexible
     if isinstance(kind, list):
-        items = b"".join(packed(kind[0], item, flexible) for item in value or ())
-        return _length(value, "int32", flexible) + items
+        items = b"".join(encode_value(kind[0], item, flexible) for item in value or ())
+        return _encode_length(value, "int32", flexible) + items
     if kind in _NUMBERS:
         return _NUMBERS[kind].pack(value)
     if kind == "uuid":
         return bytes.fromhex(value)
     data = value.encode() if isinstance(value, str) else value
-    return _length(data, _length_of(kind), flexible) + (data or b"")
+    return _encode_length(data, _length_prefix_type(kind), flexible) + (data or b"")
 
 
-def _length_of(kind: str) -> str:
+def _length_prefix_type(kind: str) -> str:
     return "int16" if kind.startswith("string") else "int32"
 
 
-def _length(value: Any, number: str, flexible: bool) -> bytes:
+def _encode_length(value: Any, number: str, flexible: bool) -> bytes:
     size = -1 if value is None else len(value)
     if not flexible:
         return _NUMBERS[number].pack(size)
@@ -91,7 +92,7 @@ def _length(value: Any, number: str, flexible: bool) -> bytes:
     return encoded + bytes([rest])
 
 
-class Reader:
+class ResponseReader:
     """Decodes the fields of a response in sequence. ``tags`` has the last structure's tagged
     fields.
 
@@ -102,50 +103,50 @@ class Reader:
         self._data, self._at, self._flexible = data, 0, flexible
         self.tags: dict[int, bytes] = {}
 
-    def value(self, kind: Any) -> Any:
+    def read_value(self, kind: Any) -> Any:
         """Decode the next value of a schema type. A structure becomes a dictionary, a UUID its hex
         digits.
         """
         if isinstance(kind, str) and kind in _NUMBERS:
-            return self._number(kind)
+            return self._read_number(kind)
         if isinstance(kind, dict):
-            fields = {name: self.value(field_type) for name, field_type in kind.items()}
+            fields = {name: self.read_value(field_type) for name, field_type in kind.items()}
             if self._flexible:
-                self.tags = {self._varint(): self._exactly(self._varint())
-                             for _ in range(self._varint())}  # fmt: skip
+                self.tags = {self._read_varint(): self._read_bytes(self._read_varint())
+                             for _ in range(self._read_varint())}  # fmt: skip
             return fields
         if isinstance(kind, list):
-            size = self._size("int32", None in kind)
-            return None if size < 0 else [self.value(kind[0]) for _ in range(size)]
+            size = self._read_length("int32", None in kind)
+            return None if size < 0 else [self.read_value(kind[0]) for _ in range(size)]
         if kind == "uuid":
-            return self._exactly(16).hex()
-        size = self._size(_length_of(kind), "?" in kind)
-        data = self._exactly(max(0, size))
+            return self._read_bytes(16).hex()
+        size = self._read_length(_length_prefix_type(kind), "?" in kind)
+        data = self._read_bytes(max(0, size))
         return None if size < 0 else data.decode(errors="replace") if "string" in kind else data
 
-    def end(self) -> None:
+    def expect_end(self) -> None:
         if self._at < len(self._data):
-            raise FrameError(f"malformed response: it has trailing bytes ({_LIKELY_CAUSE})")
+            raise ProtocolError(f"malformed response: it has trailing bytes ({_LIKELY_CAUSE})")
 
-    def _exactly(self, size: int) -> bytes:
+    def _read_bytes(self, size: int) -> bytes:
         start, self._at = self._at, self._at + size
         if self._at > len(self._data):
-            raise FrameError(f"malformed response: it is truncated ({_LIKELY_CAUSE})")
+            raise ProtocolError(f"malformed response: it is truncated ({_LIKELY_CAUSE})")
         return self._data[start : self._at]
 
-    def _number(self, number: str) -> Any:
-        return _NUMBERS[number].unpack(self._exactly(_NUMBERS[number].size))[0]
+    def _read_number(self, number: str) -> Any:
+        return _NUMBERS[number].unpack(self._read_bytes(_NUMBERS[number].size))[0]
 
-    def _size(self, number: str, may_be_null: bool) -> int:
-        size = self._varint() - 1 if self._flexible else int(self._number(number))
+    def _read_length(self, number: str, may_be_null: bool) -> int:
+        size = self._read_varint() - 1 if self._flexible else int(self._read_number(number))
         if size < -may_be_null:
-            raise FrameError(
+            raise ProtocolError(
                 f"malformed response: a field has the invalid length {size} ({_LIKELY_CAUSE})"
             )
         return size
 
-    def _varint(self) -> int:
+    def _read_varint(self) -> int:
         value = shift = 0
-        while (byte := self._exactly(1)[0]) & 0x80:
+        while (byte := self._read_bytes(1)[0]) & 0x80:
             value, shift = value | (byte & 0x7F) << shift, shift + 7
         return value | byte << shift

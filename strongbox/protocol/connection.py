@@ -21,7 +21,7 @@ PARTIAL_CHAIN = ssl.VerifyFlags(0x80000)
 _OPENSSL_S, _CONNECT_S = 20, 5
 
 
-def context(keystore: str = "", password: str = "") -> ssl.SSLContext:
+def make_client_context(keystore: str = "", password: str = "") -> ssl.SSLContext:
     """Return a TLS client context that presents the keystore's certificate, if any, and verifies no
     server.
 
@@ -32,7 +32,7 @@ def context(keystore: str = "", password: str = "") -> ssl.SSLContext:
     tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls_context.check_hostname, tls_context.verify_mode = False, ssl.CERT_NONE
     if password:
-        with in_memory(_pem(keystore, password)) as pem:
+        with in_memory_pem_path(_pkcs12_to_pem(keystore, password)) as pem:
             tls_context.load_cert_chain(pem)
     elif keystore:
         Path(keystore).stat()  # so that an error names it
@@ -41,7 +41,7 @@ def context(keystore: str = "", password: str = "") -> ssl.SSLContext:
 
 
 @contextmanager
-def in_memory(pem: bytes, file: str = "") -> Iterator[str]:
+def in_memory_pem_path(pem: bytes, file: str = "") -> Iterator[str]:
     """Yield a path to PEM data that is held in memory, as OpenSSL reads keys only from files.
 
     :param file: the path to yield on systems without memfd. Without it they get a pipe, which can
@@ -67,13 +67,13 @@ def in_memory(pem: bytes, file: str = "") -> Iterator[str]:
         os.close(memory)
 
 
-def trust(made: ssl.SSLContext, truststore: str, password: str = "") -> None:
+def load_truststore(made: ssl.SSLContext, truststore: str, password: str = "") -> None:
     """Make a TLS context verify each server's certificate against a truststore, and its host name.
 
     :raises OSError: if a file cannot be read, or has the wrong format.
     """
     if password:
-        made.load_verify_locations(cadata=_pem(truststore, password, "-nokeys").decode())
+        made.load_verify_locations(cadata=_pkcs12_to_pem(truststore, password, "-nokeys").decode())
     else:
         Path(truststore).stat()
         made.load_verify_locations(truststore)
@@ -82,7 +82,7 @@ def trust(made: ssl.SSLContext, truststore: str, password: str = "") -> None:
     made.verify_mode, made.check_hostname = ssl.CERT_REQUIRED, True
 
 
-def _pem(store: str, password: str, *options: str) -> bytes:
+def _pkcs12_to_pem(store: str, password: str, *options: str) -> bytes:
     command = ["openssl", "pkcs12", "-in", store, "-nodes", "-passin", f"file:{password}"]
     try:
         result = subprocess.run(
@@ -99,7 +99,7 @@ def _pem(store: str, password: str, *options: str) -> bytes:
 
 
 @contextmanager
-def conversation(
+def open_transport(
     name: str, port: int, using: ssl.SSLContext | None, patience_s: float
 ) -> Iterator[Callable[[bytes], bytes]]:
     """Connect to a server, and yield a function that sends a request frame and returns the
@@ -114,19 +114,19 @@ def conversation(
     with socket.create_connection((name, port), _CONNECT_S) as raw:
         raw.settimeout(patience_s)
         if using is None:
-            yield partial(ask_over, raw)
+            yield partial(exchange_frame, raw)
             return
         with using.wrap_socket(raw, server_hostname=name) as secure:
-            yield partial(ask_over, secure)
+            yield partial(exchange_frame, secure)
 
 
-def ask_over(connection: socket.socket, frame: bytes) -> bytes:
+def exchange_frame(connection: socket.socket, frame: bytes) -> bytes:
     connection.sendall(struct.pack(">i", len(frame)) + frame)
-    (size,) = struct.unpack(">i", _exactly(connection, 4))
-    return _exactly(connection, size)
+    (size,) = struct.unpack(">i", _receive_bytes(connection, 4))
+    return _receive_bytes(connection, size)
 
 
-def _exactly(connection: socket.socket, count: int) -> bytes:
+def _receive_bytes(connection: socket.socket, count: int) -> bytes:
     received = bytearray()
     while len(received) < count:
         chunk = connection.recv(min(count - len(received), 1 << 20))

@@ -1,11 +1,11 @@
 """Builds the Kafka requests that strongbox sends, and parses the responses. Pure; runs on hosts
 too.
 
-They are far cheaper than Kafka's own tools, which start a Java process each. Each is an `Api`, with
-the fields of Kafka's message specifications (https://kafka.apache.org/protocol) in a version that
-Kafka 3.9 and 4 have in common. Frames here have no length prefix.
+They are far cheaper than Kafka's own tools, which start a Java process each. Each is an `KafkaApi`,
+with the fields of Kafka's message specifications (https://kafka.apache.org/protocol) in a version
+that Kafka 3.9 and 4 have in common. Frames here have no length prefix.
 
-A parser raises `FrameError` if the response is malformed, or rejects the whole request.
+A parser raises `ProtocolError` if the response is malformed, or rejects the whole request.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from strongbox.protocol.codec import FrameError as FrameError  # re-exported
-from strongbox.protocol.codec import Reader, packed, table
-from strongbox.protocol.run_name import run_name
+from strongbox.protocol.codec import ProtocolError as ProtocolError  # re-exported
+from strongbox.protocol.codec import ResponseReader, encode_value, parse_schema
+from strongbox.protocol.run_name import current_run_name
 
 TOPIC, BROKER, BROKER_LOGGER = 2, 4, 8  # kinds of Kafka's config resources
 UNKNOWN_TOPIC = 3  # an error code
@@ -27,7 +27,7 @@ DYNAMIC = {OF_BROKER, 3}
 _OF_CONTROLLERS = "__cluster_metadata"
 BROKERS, CONTROLLERS = 1, 2  # endpoint types of DescribeCluster
 MIN_ISR = "min.insync.replicas"
-IN_STEP_MS = 2000  # a controller that has not fetched for this long looks for another leader
+MAX_QUORUM_LAG_MS = 2000  # a controller that has not fetched for this long looks for another leader
 ALLOW = 3
 CLIENT_ID = "strongbox"
 _MECHANISMS = {1: "SCRAM-SHA-256", 2: "SCRAM-SHA-512"}
@@ -51,17 +51,17 @@ _ERRORS = {
     95: "INVALID_UPDATE_VERSION", 96: "FEATURE_UPDATE_FAILED", 126: "DUPLICATE_VOTER",
     127: "VOTER_NOT_FOUND",
 }  # fmt: skip
-Ask = Callable[[bytes], bytes]  # sends a request frame and returns the response
+Transport = Callable[[bytes], bytes]  # sends a request frame and returns the response
 
 
-def client_id() -> str:
+def request_client_id() -> str:
     """Return the client ID of requests: ``strongbox:OPERATOR:DEPLOY`` during a run."""
-    return f"{CLIENT_ID}:{run_name()}" if run_name() else CLIENT_ID
+    return f"{CLIENT_ID}:{current_run_name()}" if current_run_name() else CLIENT_ID
 
 
 @dataclass(frozen=True)
-class Api:
-    """One version of a Kafka API, with its request and response schemas (see `codec.table`).
+class KafkaApi:
+    """One version of a Kafka API, with its request and response schemas (see `codec.parse_schema`).
 
     :param asks: the schema of the request.
     :param tells: the schema of the response.
@@ -74,49 +74,51 @@ class Api:
     tells: str
     flexible: bool = False
 
-    def __call__(self, ask: Ask, *fields: Any) -> Any:
+    def __call__(self, ask: Transport, *fields: Any) -> Any:
         """Send a request with these fields, and return the parsed response."""
-        return self.read(ask(self.frame(*fields)))
+        return self.parse_response(ask(self.encode_request(*fields)))
 
-    def frame(self, *fields: Any) -> bytes:
+    def encode_request(self, *fields: Any) -> bytes:
         """Encode a request frame.
 
         :param fields: in the schema's order, as are the fields of nested structures.
         """
-        head = struct.pack(">hhi", self.key, self.version, 1) + packed("string", client_id())
-        body = packed(table(self.asks), fields, self.flexible)
+        head = struct.pack(">hhi", self.key, self.version, 1) + encode_value(
+            "string", request_client_id()
+        )
+        body = encode_value(parse_schema(self.asks), fields, self.flexible)
         return head + b"\0" * self.flexible + body
 
-    def read(self, answer: bytes) -> Any:
-        """Return the fields of a response by name; raise `FrameError` if it has a
+    def parse_response(self, answer: bytes) -> Any:
+        """Return the fields of a response by name; raise `ProtocolError` if it has a
         top-level error.
         """
-        reader = Reader(answer, self.flexible)
-        reader.value(table("request:int32"))
-        response = reader.value(table(self.tells))
-        reader.end()
-        if problem := refusal(response):
+        reader = ResponseReader(answer, self.flexible)
+        reader.read_value(parse_schema("request:int32"))
+        response = reader.read_value(parse_schema(self.tells))
+        reader.expect_end()
+        if problem := response_error(response):
             raise problem
         return response
 
 
-def refusal(found: Mapping[str, Any], of: str = "") -> FrameError | None:
-    """Return the `FrameError` for the error code in a response, or None if there is no error.
+def response_error(found: Mapping[str, Any], of: str = "") -> ProtocolError | None:
+    """Return the `ProtocolError` for the error code in a response, or None if there is no error.
 
     :param found: the fields of a response, or of one of its items.
     """
     code, message = found.get("error"), found.get("said")
-    return FrameError(error_text(code, message, of), code) if code else None
+    return ProtocolError(format_kafka_error(code, message, of), code) if code else None
 
 
-def error_text(code: int, said: str | None = None, of: str = "") -> str:
+def format_kafka_error(code: int, said: str | None = None, of: str = "") -> str:
     """Describe an error code by its name and by Kafka's message, which many responses lack."""
     meaning = ": ".join(filter(None, [_ERRORS.get(code), said]))
     meaning = meaning or "see the error codes at https://kafka.apache.org/protocol"
     return f"Kafka answers with error {code}{of} ({meaning})"
 
 
-_VERSIONS = Api(
+_VERSIONS = KafkaApi(
     18, 3, "name:string version:string", f"apis:[key:int16 least:int16 most:int16] {DELAY}",
     flexible=True,
 )  # fmt: skip
@@ -125,7 +127,7 @@ METADATA = "metadata.version"
 
 
 @dataclass(frozen=True)
-class Versions:
+class ApiVersions:
     """The APIs and feature levels that a server reports in its ApiVersions response.
 
     :param apis: the keys of the APIs that it supports.
@@ -138,31 +140,33 @@ class Versions:
     now: Mapping[str, int] = field(default_factory=dict)
 
 
-def versions(ask: Ask) -> Versions:
+def fetch_api_versions(ask: Transport) -> ApiVersions:
     """Fetch a server's supported APIs and feature levels. The result is empty before Kafka 2.4."""
-    answer = ask(_VERSIONS.frame(CLIENT_ID, "1"))
+    answer = ask(_VERSIONS.encode_request(CLIENT_ID, "1"))
     error = int.from_bytes(answer[4:6], "big")
     if error == _UNSUPPORTED:  # the rest of the response has the format of version 0
-        return Versions()
+        return ApiVersions()
     if error:
-        message = error_text(error, of=" to an ApiVersions request")
-        raise FrameError(f"{message}: see its server.log", error)
+        message = format_kafka_error(error, of=" to an ApiVersions request")
+        raise ProtocolError(f"{message}: see its server.log", error)
     # The header of this response has no tagged fields, whatever its version.
-    reader = Reader(answer[6:], flexible=True)
-    apis = reader.value(table(_VERSIONS.tells))["apis"]
-    reader.end()
+    reader = ResponseReader(answer[6:], flexible=True)
+    apis = reader.read_value(parse_schema(_VERSIONS.tells))["apis"]
+    reader.expect_end()
 
     def features(tag: int, one: str, other: str) -> dict[str, int]:
-        tag_reader = Reader(reader.tags.get(tag, b"\1"), flexible=True)
-        levels = tag_reader.value(table(f"of:[name:string {one}:int16 {other}:int16]")["of"])
+        tag_reader = ResponseReader(reader.tags.get(tag, b"\1"), flexible=True)
+        levels = tag_reader.read_value(
+            parse_schema(f"of:[name:string {one}:int16 {other}:int16]")["of"]
+        )
         return {item["name"]: item["most"] for item in levels}
 
     newest, now = features(0, "least", "most"), features(2, "most", "least")
-    return Versions(frozenset(item["key"] for item in apis), newest, now)
+    return ApiVersions(frozenset(item["key"] for item in apis), newest, now)
 
 
 @dataclass(frozen=True)
-class Setting:
+class ConfigEntry:
     """One entry of a broker's or topic's configuration, as DescribeConfigs reports it.
 
     ``value`` is None if the broker withholds it, as it does passwords. If synonyms were requested,
@@ -177,7 +181,7 @@ class Setting:
     by_default: str | None = None
 
 
-_DESCRIBE_CONFIGS = Api(
+_DESCRIBE_CONFIGS = KafkaApi(
     32, 1, "resources:[kind:int8 name:string settings:[string]?] synonyms:bool",
     f"{DELAY} resources:[{ERROR} kind:int8 name:string settings:["
     "name:string value:string? read_only:bool source:int8 sensitive:bool "
@@ -185,7 +189,7 @@ _DESCRIBE_CONFIGS = Api(
 )  # fmt: skip
 
 
-def describe_configs(
+def describe_configs_request(
     kind: int, *names: str, setting: str | None = None, synonyms: bool = False
 ) -> bytes:
     """Build a DescribeConfigs request for brokers, topics or a broker's loggers.
@@ -194,47 +198,48 @@ def describe_configs(
     :param synonyms: also request the values that each setting overrides.
     """
     keys = None if setting is None else [setting]
-    return _DESCRIBE_CONFIGS.frame([(kind, name, keys) for name in names], synonyms)
+    return _DESCRIBE_CONFIGS.encode_request([(kind, name, keys) for name in names], synonyms)
 
 
-def configs_of(answer: bytes) -> dict[str, list[Setting] | FrameError]:
+def parse_configs_by_resource(answer: bytes) -> dict[str, list[ConfigEntry] | ProtocolError]:
     """Parse a DescribeConfigs response into the entries, or the error, of each broker or topic."""
     return {
-        resource["name"]: refusal(resource) or [_setting(item) for item in resource["settings"]]
-        for resource in _DESCRIBE_CONFIGS.read(answer)["resources"]
+        resource["name"]: response_error(resource)
+        or [_parse_config_entry(item) for item in resource["settings"]]
+        for resource in _DESCRIBE_CONFIGS.parse_response(answer)["resources"]
     }
 
 
-def _setting(told: Mapping[str, Any]) -> Setting:
+def _parse_config_entry(told: Mapping[str, Any]) -> ConfigEntry:
     others = (synonym for synonym in told["synonyms"] if synonym["source"] != OF_TOPIC)
     of_broker = next(((synonym["name"], synonym["value"]) for synonym in others), None)
     default = next(
         (synonym["value"] for synonym in told["synonyms"] if synonym["source"] == BY_DEFAULT), None
     )
-    return Setting(told["name"], told["value"], told["source"], of_broker, default)
+    return ConfigEntry(told["name"], told["value"], told["source"], of_broker, default)
 
 
-def configs(answer: bytes) -> list[Setting]:
+def parse_config_entries(answer: bytes) -> list[ConfigEntry]:
     """Parse a DescribeConfigs response into one list of the entries of all its resources.
 
     :raises FrameError: also if one resource could not be described.
     """
     settings = []
-    for entries in configs_of(answer).values():
-        if isinstance(entries, FrameError):
+    for entries in parse_configs_by_resource(answer).values():
+        if isinstance(entries, ProtocolError):
             raise entries
         settings += entries
     return settings
 
 
-ALTER_CONFIGS = Api(
+ALTER_CONFIGS = KafkaApi(
     44, 0,
     "resources:[kind:int8 name:string settings:[name:string change:int8 value:string?]] dry:bool",
     f"{DELAY} items:[{ERROR} kind:int8 name:string]",
 )  # fmt: skip
 
 
-def alter_configs(
+def alter_configs_request(
     kind: int, changes: Mapping[str, Mapping[str, str | None]], dry: bool = False
 ) -> bytes:
     """Build an IncrementalAlterConfigs request for brokers or topics; ``""`` names all brokers.
@@ -249,7 +254,7 @@ def alter_configs(
         )
         for name, settings in changes.items()
     ]
-    return ALTER_CONFIGS.frame(resources, dry)
+    return ALTER_CONFIGS.encode_request(resources, dry)
 
 
 @dataclass(frozen=True)
@@ -264,7 +269,7 @@ class PartitionState:
 
 
 @dataclass(frozen=True)
-class Metadata:
+class ClusterMetadata:
     """A broker's view of its cluster, from a Metadata response.
 
     ``brokers`` has the advertised address of each live broker. ``controller`` is the active
@@ -279,7 +284,7 @@ class Metadata:
     racks: Mapping[int, str] = field(default_factory=dict)
 
 
-_METADATA = Api(
+_METADATA = KafkaApi(
     3, 8, "topics:[name:string]? make_topics:bool of_cluster:bool of_topics:bool",
     f"{DELAY} brokers:[id:int32 host:string port:int32 rack:string?] cluster:string? "
     "controller:int32 topics:[error:int16 name:string internal:bool partitions:["
@@ -288,26 +293,26 @@ _METADATA = Api(
 )  # fmt: skip
 
 
-def describe_cluster(topics: Sequence[str] | None = None) -> bytes:
+def metadata_request(topics: Sequence[str] | None = None) -> bytes:
     """Build a Metadata request for all topics, or for some and the client's authorized operations
     on them.
 
     It never creates a topic.
     """
     if topics is None:
-        return _METADATA.frame(None, False, False, False)
-    return _METADATA.frame([(name,) for name in topics], False, False, True)
+        return _METADATA.encode_request(None, False, False, False)
+    return _METADATA.encode_request([(name,) for name in topics], False, False, True)
 
 
-def metadata(answer: bytes) -> Metadata:
+def parse_metadata(answer: bytes) -> ClusterMetadata:
     """Parse a Metadata response.
 
     :raises FrameError: also if a topic could not be described.
     """
-    response = _METADATA.read(answer)
+    response = _METADATA.parse_response(answer)
     partitions, operations = [], {}
     for topic in response["topics"]:
-        name, error = topic["name"], refusal(topic, f" for topic {topic['name']}")
+        name, error = topic["name"], response_error(topic, f" for topic {topic['name']}")
         if error and error.code != UNKNOWN_TOPIC:  # an unknown topic is being deleted
             raise error
         if topic["operations"] >= 0 and not error:
@@ -319,12 +324,12 @@ def metadata(answer: bytes) -> Metadata:
         ]
     brokers = {item["id"]: f"{item['host']}:{item['port']}" for item in response["brokers"]}
     racks = {item["id"]: item["rack"] for item in response["brokers"] if item["rack"]}
-    return Metadata(brokers, response["controller"], partitions, operations, racks)
+    return ClusterMetadata(brokers, response["controller"], partitions, operations, racks)
 
 
 # From these versions on, Kafka rejects requests that exceed `controller_mutation_rate`. With older
 # ones it carries them out, and then throttles the connection to make up for it.
-CREATE_TOPICS = Api(
+CREATE_TOPICS = KafkaApi(
     19, 6,
     "topics:[name:string partitions:int32 replicas:int16 placed:[number:int32 brokers:[int32]] "
     "settings:[name:string value:string?]] timeout_ms:int32 dry:bool",
@@ -332,14 +337,14 @@ CREATE_TOPICS = Api(
     "name:string value:string? read_only:bool source:int8 sensitive:bool]?]",
     flexible=True,
 )  # fmt: skip
-_DESCRIBE_LOG_DIRS = Api(
+_DESCRIBE_LOG_DIRS = KafkaApi(
     35, 4, "topics:[name:string partitions:[int32]]?",
     f"{DELAY} error:int16 folders:[error:int16 path:string topics:[name:string partitions:["
     "number:int32 size:int64 lag:int64 future:bool]] total:int64 usable:int64]",
     flexible=True,
 )  # fmt: skip
 # The version for releases before 3.3. It does not report disk sizes.
-_DESCRIBE_LOG_DIRS_1 = Api(
+_DESCRIBE_LOG_DIRS_1 = KafkaApi(
     35, 1, "topics:[name:string partitions:[int32]]?",
     f"{DELAY} folders:[error:int16 path:string topics:[name:string partitions:["
     "number:int32 size:int64 lag:int64 future:bool]]]",
@@ -347,7 +352,7 @@ _DESCRIBE_LOG_DIRS_1 = Api(
 
 
 @dataclass(frozen=True)
-class Folder:
+class LogDir:
     """A broker's log directory: its disk's total and free bytes, and the size of each partition.
 
     ``partitions`` is keyed by topic and partition number, and is empty for an unreadable directory.
@@ -362,35 +367,35 @@ class Folder:
     comes: int = 0
 
 
-def describe_log_dirs(old: bool = False) -> bytes:
+def describe_log_dirs_request(old: bool = False) -> bytes:
     """Build a DescribeLogDirs request for all partitions of a broker.
 
     :param old: use the version for releases before 3.3, which does not report disk sizes.
     """
-    return (_DESCRIBE_LOG_DIRS_1 if old else _DESCRIBE_LOG_DIRS).frame(None)
+    return (_DESCRIBE_LOG_DIRS_1 if old else _DESCRIBE_LOG_DIRS).encode_request(None)
 
 
-def folders(answer: bytes, old: bool = False) -> list[Folder]:
+def parse_log_dirs(answer: bytes, old: bool = False) -> list[LogDir]:
     api = _DESCRIBE_LOG_DIRS_1 if old else _DESCRIBE_LOG_DIRS
     log_dirs = []
-    for log_dir in api.read(answer)["folders"]:
+    for log_dir in api.parse_response(answer)["folders"]:
         parts = [
             (topic["name"], part) for topic in log_dir["topics"] for part in topic["partitions"]
         ]
         sizes = {(name, part["number"]): part["size"] for name, part in parts if not part["future"]}
         incoming = sum(part["size"] + 1 for _, part in parts if part["future"])
         total, free = max(0, log_dir.get("total", 0)), max(0, log_dir.get("usable", 0))
-        log_dirs.append(Folder(log_dir["path"], total, free, sizes, incoming))
+        log_dirs.append(LogDir(log_dir["path"], total, free, sizes, incoming))
     return log_dirs
 
 
-def on_disk(answer: bytes, old: bool = False) -> set[str]:
+def parse_topics_on_disk(answer: bytes, old: bool = False) -> set[str]:
     """Return the topics that have partitions in a DescribeLogDirs response."""
-    return {topic for folder in folders(answer, old) for topic, _ in folder.partitions}
+    return {topic for folder in parse_log_dirs(answer, old) for topic, _ in folder.partitions}
 
 
 @dataclass(frozen=True)
-class Replica:
+class QuorumReplica:
     """A voter or observer of the KRaft metadata log, and when it was last caught up (-1 if
     unknown).
 
@@ -403,7 +408,7 @@ class Replica:
 
 
 @dataclass(frozen=True)
-class SeenQuorum:
+class ObservedQuorum:
     """The state of the KRaft quorum: its leader, voters and observers.
 
     ``min_isr`` is the cluster-wide `MIN_ISR`; None if it is not set or was not requested. ``level``
@@ -412,32 +417,32 @@ class SeenQuorum:
     """
 
     leader: int
-    voters: list[Replica]
-    observers: list[Replica]
+    voters: list[QuorumReplica]
+    observers: list[QuorumReplica]
     min_isr: int | None = None
     level: int = 0
     newest: int = 0
     gone: Sequence[int] = ()
 
-    def in_step(self, replica: Replica) -> bool:
+    def is_caught_up(self, replica: QuorumReplica) -> bool:
         """Return whether a replica had all metadata a moment ago, by the active
         controller's clock.
         """
         now = max((item.caught_up_ms for item in self.voters if item.id == self.leader), default=-1)
-        return replica.caught_up_ms >= 0 and now - replica.caught_up_ms < IN_STEP_MS
+        return replica.caught_up_ms >= 0 and now - replica.caught_up_ms < MAX_QUORUM_LAG_MS
 
-    def follows(self, node: int, votes: bool) -> bool:
+    def is_node_caught_up(self, node: int, votes: bool) -> bool:
         """Return whether the node with this ID had all metadata a moment ago.
 
         :param votes: the node is a controller, which counts only once it is a voter.
         """
         among = self.voters if votes else self.observers
-        return any(item.id == node and self.in_step(item) for item in among)
+        return any(item.id == node and self.is_caught_up(item) for item in among)
 
 
 _REPLICA = "id:int32 directory:uuid end:int64 fetched_ms:int64 caught_up_ms:int64"
 _LISTENERS = "listeners:[name:string host:string port:uint16]"
-_DESCRIBE_QUORUM = Api(
+_DESCRIBE_QUORUM = KafkaApi(
     55, 2, "topics:[name:string partitions:[number:int32]]",
     f"{ERROR} topics:[name:string partitions:[number:int32 {ERROR} leader:int32 epoch:int32 "
     f"committed:int64 voters:[{_REPLICA}] observers:[{_REPLICA}]]] nodes:[id:int32 {_LISTENERS}]",
@@ -445,51 +450,51 @@ _DESCRIBE_QUORUM = Api(
 )  # fmt: skip
 
 
-def describe_quorum() -> bytes:
+def describe_quorum_request() -> bytes:
     """Build a DescribeQuorum request for the metadata log, for the active controller or a
     broker.
     """
-    return _DESCRIBE_QUORUM.frame([(_OF_CONTROLLERS, [(0,)])])
+    return _DESCRIBE_QUORUM.encode_request([(_OF_CONTROLLERS, [(0,)])])
 
 
-def quorum(answer: bytes) -> SeenQuorum:
+def parse_quorum(answer: bytes) -> ObservedQuorum:
     """Parse a DescribeQuorum response.
 
     :raises FrameError: also if it comes from a controller that is not the active one.
     """
-    topics = _DESCRIBE_QUORUM.read(answer)["topics"]
+    topics = _DESCRIBE_QUORUM.parse_response(answer)["topics"]
     partitions = [item for topic in topics for item in topic["partitions"]]
     if len(partitions) != 1:
-        raise FrameError(
+        raise ProtocolError(
             "the response does not describe the metadata quorum (the KRaft controllers may be down)"
         )
-    if problem := refusal(partitions[0]):
+    if problem := response_error(partitions[0]):
         raise problem
     voters, observers = (
         [
-            Replica(item["id"], item["directory"], item["caught_up_ms"])
+            QuorumReplica(item["id"], item["directory"], item["caught_up_ms"])
             for item in partitions[0][kind]
         ]
         for kind in ("voters", "observers")
     )
-    return SeenQuorum(partitions[0]["leader"], voters, observers)
+    return ObservedQuorum(partitions[0]["leader"], voters, observers)
 
 
 # Add a caught-up controller to the voters, and remove one.
-ADD_VOTER = Api(
+ADD_VOTER = KafkaApi(
     80, 0, f"cluster:string? timeout_ms:int32 id:int32 directory:uuid {_LISTENERS}",
     f"{DELAY} {ERROR}", flexible=True,
 )  # fmt: skip
-REMOVE_VOTER = Api(
+REMOVE_VOTER = KafkaApi(
     81, 0, "cluster:string? id:int32 directory:uuid", f"{DELAY} {ERROR}", flexible=True
 )
-UPDATE_FEATURES = Api(
+UPDATE_FEATURES = KafkaApi(
     57, 2, "timeout_ms:int32 features:[name:string level:int16 how:int8] only_tries:bool",
     f"{DELAY} {ERROR}", flexible=True,
 )  # fmt: skip
-FORGET = Api(94, 0, "id:int32", f"{DELAY} {ERROR}", flexible=True)
-FORGETS = 33  # the metadata.version, of Kafka 4.4, that introduced it
-DESCRIBE_CLUSTER = Api(
+UNREGISTER_CONTROLLER = KafkaApi(94, 0, "id:int32", f"{DELAY} {ERROR}", flexible=True)
+UNREGISTER_MIN_LEVEL = 33  # the metadata.version, of Kafka 4.4, that introduced it
+DESCRIBE_CLUSTER = KafkaApi(
     60, 1, "operations:bool of:int8",
     f"{DELAY} {ERROR} of:int8 cluster:string controller:int32 "
     "brokers:[id:int32 host:string port:int32 rack:string?] operations:int32",
@@ -520,7 +525,7 @@ PATTERNS = ("UNKNOWN", "ANY", "MATCH", "LITERAL", "PREFIXED")
 OPERATIONS = ("UNKNOWN", "ANY", "ALL", "READ", "WRITE", "CREATE", "DELETE", "ALTER", "DESCRIBE",
               "CLUSTER_ACTION", "DESCRIBE_CONFIGS", "ALTER_CONFIGS", "IDEMPOTENT_WRITE",
               "CREATE_TOKENS", "DESCRIBE_TOKENS", "TWO_PHASE_COMMIT")  # fmt: skip
-_DESCRIBE_ACLS = Api(
+_DESCRIBE_ACLS = KafkaApi(
     29, 1,
     "kind:int8 name:string? pattern:int8 principal:string? host:string? operation:int8 allows:int8",
     f"{DELAY} {ERROR} resources:[kind:int8 name:string pattern:int8 "
@@ -528,30 +533,30 @@ _DESCRIBE_ACLS = Api(
 )  # fmt: skip
 
 
-def describe_acls() -> bytes:
-    return _DESCRIBE_ACLS.frame(_ANY, None, _ANY, None, None, _ANY, _ANY)
+def describe_acls_request() -> bytes:
+    return _DESCRIBE_ACLS.encode_request(_ANY, None, _ANY, None, None, _ANY, _ANY)
 
 
-def acls(answer: bytes) -> list[Acl]:
+def parse_acls_response(answer: bytes) -> list[Acl]:
     def word(words: Sequence[str], number: int) -> str:
         return words[number if number < len(words) else 0]
 
     return [
         Acl(word(KINDS, of["kind"]), of["name"], word(PATTERNS, of["pattern"]), item["principal"],
             item["host"], word(OPERATIONS, item["operation"]), item["allows"] == ALLOW)
-        for of in _DESCRIBE_ACLS.read(answer)["resources"]
+        for of in _DESCRIBE_ACLS.parse_response(answer)["resources"]
         for item in of["acls"]
     ]  # fmt: skip
 
 
-HEARTBEAT = Api(12, 0, "group:string generation:int32 member:string", "result:int16")
-HANDSHAKE = Api(17, 1, "mechanism:string", "result:int16 mechanisms:[string]")
-AUTHENTICATE = Api(36, 1, "login:bytes", f"{ERROR} login:bytes lasts_ms:int64")
-Slot = tuple[str, str]  # a user name and a SCRAM mechanism
+HEARTBEAT = KafkaApi(12, 0, "group:string generation:int32 member:string", "result:int16")
+HANDSHAKE = KafkaApi(17, 1, "mechanism:string", "result:int16 mechanisms:[string]")
+AUTHENTICATE = KafkaApi(36, 1, "login:bytes", f"{ERROR} login:bytes lasts_ms:int64")
+ScramUserKey = tuple[str, str]  # a user name and a SCRAM mechanism
 
 
 @dataclass(frozen=True)
-class Salted:
+class ScramCredential:
     """A salted SCRAM password. It is as secret as the password, as it is enough to log in."""
 
     iterations: int
@@ -559,12 +564,12 @@ class Salted:
     password: bytes = field(repr=False)
 
 
-_DESCRIBE_USERS = Api(
+_DESCRIBE_USERS = KafkaApi(
     50, 0, "users:[name:string]?",
     f"{DELAY} {ERROR} users:[name:string {ERROR} slots:[mechanism:int8 iterations:int32]]",
     flexible=True,
 )  # fmt: skip
-_ALTER_USERS = Api(
+_ALTER_USERS = KafkaApi(
     51, 0,
     "gone:[name:string mechanism:int8] "
     "new:[name:string mechanism:int8 iterations:int32 salt:bytes password:bytes]",
@@ -572,7 +577,7 @@ _ALTER_USERS = Api(
 )  # fmt: skip
 
 
-def users(ask: Ask) -> set[Slot]:
+def fetch_scram_users(ask: Transport) -> set[ScramUserKey]:
     """Fetch the user name and mechanism of every SCRAM credential."""
     return {
         (user["name"], _MECHANISMS.get(item["mechanism"], str(item["mechanism"])))
@@ -581,7 +586,9 @@ def users(ask: Ask) -> set[Slot]:
     }
 
 
-def alter_users(ask: Ask, gone: Sequence[Slot], new: Mapping[Slot, Salted]) -> None:
+def alter_scram_users(
+    ask: Transport, gone: Sequence[ScramUserKey], new: Mapping[ScramUserKey, ScramCredential]
+) -> None:
     """Delete and set SCRAM credentials.
 
     :raises FrameError: if a user could not be changed.
@@ -594,5 +601,5 @@ def alter_users(ask: Ask, gone: Sequence[Slot], new: Mapping[Slot, Salted]) -> N
          for (name, mechanism), item in new.items()],
     )  # fmt: skip
     for user in response["users"]:
-        if problem := refusal(user, f" for user {user['name']}"):
+        if problem := response_error(user, f" for user {user['name']}"):
             raise problem

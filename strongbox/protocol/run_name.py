@@ -1,7 +1,7 @@
 """Names the operator and the deploy behind a run's requests to Kafka. Runs on hosts too.
 
 A run authenticates as a broker, so the name travels in the client ID, from which `AuditFiles.java`
-copies it into audit events. Programs on hosts inherit it through `bundler.command`.
+copies it into audit events. Programs on hosts inherit it through `bundler.bundled_program_command`.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ RUN_VARIABLE = "STRONGBOX_RUN"
 _LONGEST_RUN_WORD = 100  # brokers keep 250 characters of a client ID
 
 
-def run_name() -> str:
+def current_run_name() -> str:
     """Return the current run's ``OPERATOR:DEPLOY``, or an empty string outside a run."""
     return os.environ.get(RUN_VARIABLE, "")
 
 
 @contextmanager
-def named_run(deploy: str) -> Iterator[None]:
+def set_run_name(deploy: str) -> Iterator[None]:
     """Attribute the requests made in the block to this machine's user and to *deploy*."""
     try:
         operator = getpass.getuser()
     except (KeyError, OSError):  # a container's user may have no name
         operator = f"uid-{os.getuid()}"
-    before = run_name()
+    before = current_run_name()
     os.environ[RUN_VARIABLE] = ":".join(
         re.sub(r"[^A-Za-z0-9._@-]", "_", word)[:_LONGEST_RUN_WORD] or "_"
         for word in (operator, deploy)

@@ -8,58 +8,60 @@ import hmac
 import re
 import secrets
 
-from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, Ask, FrameError
+from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, ProtocolError, Transport
 
 REFUSED = 58  # SASL_AUTHENTICATION_FAILED
 _LEAST = 4096  # iterations; with fewer, a fake broker could guess the password
 
 
-def _hash(mechanism: str) -> str:
+def _hash_name(mechanism: str) -> str:
     return mechanism.replace("SCRAM-", "").replace("-", "").lower()
 
 
-def salted(mechanism: str, password: str, salt: bytes, iterations: int) -> bytes:
-    return hashlib.pbkdf2_hmac(_hash(mechanism), password.encode(), salt, iterations)
+def derive_salted_password(mechanism: str, password: str, salt: bytes, iterations: int) -> bytes:
+    return hashlib.pbkdf2_hmac(_hash_name(mechanism), password.encode(), salt, iterations)
 
 
-def log_in_by(ask: Ask, mechanism: str) -> None:
+def sasl_handshake(ask: Transport, mechanism: str) -> None:
     """Begin a SASL login by proposing a mechanism.
 
     :raises FrameError: if the mechanism is refused, listing the supported ones.
     """
     response = HANDSHAKE(ask, mechanism)
     if response["result"]:
-        raise FrameError(", ".join(response["mechanisms"]), response["result"])
+        raise ProtocolError(", ".join(response["mechanisms"]), response["result"])
 
 
-def log_in_as(ask: Ask, name: str, mechanism: str, password: str) -> None:
+def scram_login(ask: Transport, name: str, mechanism: str, password: str) -> None:
     """Log in to a broker with SCRAM, and verify the broker's signature.
 
     :raises OSError, FrameError: if the login is refused, or the server fails to prove that it is a
         broker.
     """
-    log_in_by(ask, mechanism)
+    sasl_handshake(ask, mechanism)
     nonce = secrets.token_urlsafe(24)
     client_first = f"n={name.replace('=', '=3D').replace(',', '=2C')},r={nonce}"
     server_first = AUTHENTICATE(ask, f"n,,{client_first}")["login"].decode(errors="replace")
     challenge = re.fullmatch(rf"r=({nonce}[^,]+),s=([^,]+),i=(\d+)(,.*)?", server_first)
     if not challenge or int(challenge[3]) < _LEAST:
-        raise FrameError(
+        raise ProtocolError(
             "the server's SCRAM challenge has the wrong nonce or too few iterations, so it may "
             "not be a real broker"
         )
-    digest = _hash(mechanism)
-    key = salted(mechanism, password, base64.b64decode(challenge[2]), int(challenge[3]))
+    digest = _hash_name(mechanism)
+    key = derive_salted_password(
+        mechanism, password, base64.b64decode(challenge[2]), int(challenge[3])
+    )
     client_final = f"c=biws,r={challenge[1]}"
     auth_message = f"{client_first},{server_first},{client_final}".encode()
-    proof = base64.b64encode(_proof(digest, key, auth_message)).decode()
+    proof = base64.b64encode(_compute_client_proof(digest, key, auth_message)).decode()
     server = hmac.digest(hmac.digest(key, b"Server Key", digest), auth_message, digest)
     signed = AUTHENTICATE(ask, f"{client_final},p={proof}")["login"].partition(b",")[0]
     if not hmac.compare_digest(signed, b"v=" + base64.b64encode(server)):
-        raise FrameError("the server's SCRAM signature is wrong, so it may not be a real broker")
+        raise ProtocolError("the server's SCRAM signature is wrong, so it may not be a real broker")
 
 
-def _proof(digest: str, key: bytes, said: bytes) -> bytes:
+def _compute_client_proof(digest: str, key: bytes, said: bytes) -> bytes:
     client = hmac.digest(key, b"Client Key", digest)
     signature = hmac.digest(hashlib.new(digest, client).digest(), said, digest)
     both = int.from_bytes(client, "big") ^ int.from_bytes(signature, "big")

@@ -29,7 +29,7 @@ _CLIENT_HELLO, _SERVER_HELLO = 1, 2
 _SESSION_ID_AT = 43  # after the headers of record and message, the version and the random
 
 
-def greeting(
+def build_client_hello(
     version: int,
     ciphers: tuple[int, ...],
     name: str,
@@ -68,7 +68,9 @@ def read_tls_record(connection: socket.socket) -> bytes:
     return record
 
 
-def selected_group(connection: socket.socket, name: str, groups: tuple[int, ...]) -> str | None:
+def probe_selected_group(
+    connection: socket.socket, name: str, groups: tuple[int, ...]
+) -> str | None:
     """Return the key exchange group that a TLS server selects from *groups*.
 
     The result is empty if the server refuses them all, and None if its reply is inconclusive. A TLS
@@ -79,11 +81,11 @@ def selected_group(connection: socket.socket, name: str, groups: tuple[int, ...]
     :raises OSError: if the connection fails.
     """
     extensions = ((_SUPPORTED_VERSIONS, b"\2\3\4"), (_KEY_SHARE_EXTENSION, b"\0\0"))
-    connection.sendall(greeting(0x0303, _TLS13_SUITES, name, groups, extensions))
+    connection.sendall(build_client_hello(0x0303, _TLS13_SUITES, name, groups, extensions))
     record = read_tls_record(connection)
     if record and record[0] == _ALERT_RECORD:
         return ""
-    share = _hello_extension(record, _SERVER_HELLO, _KEY_SHARE_EXTENSION)
+    share = _find_hello_extension(record, _SERVER_HELLO, _KEY_SHARE_EXTENSION)
     if len(share) < 2:
         return None
     group = int.from_bytes(share[:2], "big")
@@ -92,12 +94,12 @@ def selected_group(connection: socket.socket, name: str, groups: tuple[int, ...]
 
 def has_hybrid_group(client_hello: bytes) -> bool:
     """Whether a ClientHello offers a hybrid group."""
-    listed = _hello_extension(client_hello, _CLIENT_HELLO, _SUPPORTED_GROUPS)
+    listed = _find_hello_extension(client_hello, _CLIENT_HELLO, _SUPPORTED_GROUPS)
     groups = (int.from_bytes(listed[at : at + 2], "big") for at in range(2, len(listed), 2))
     return any(group in HYBRID_GROUPS for group in groups)
 
 
-def _hello_extension(record: bytes, message: int, wanted: int) -> bytes:
+def _find_hello_extension(record: bytes, message: int, wanted: int) -> bytes:
     """Return the content of an extension in a TLS hello; empty for another message, or if it is
     absent.
     """

@@ -1,7 +1,7 @@
 """Builds a few ZooKeeper requests and parses their responses, as zookeeper.jute defines them. Pure.
 
 Frames here have no length prefix, and each request needs an open session. A parser raises
-`FrameError` for any error except that the znode does not exist.
+`ProtocolError` for any error except that the znode does not exist.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import struct
 from dataclasses import dataclass
 from typing import Any
 
-from strongbox.protocol.codec import FrameError, Reader, packed, table
+from strongbox.protocol.codec import ProtocolError, ResponseReader, encode_value, parse_schema
 
 # the request that opens a session
 ZOOKEEPER_SESSION = struct.pack(">iqiqi16sB", 0, 0, 10_000, 0, 16, b"", 0)
@@ -24,68 +24,72 @@ _STAT = (
 )
 
 
-def node_acl(path: str) -> bytes:
+def znode_acl_request(path: str) -> bytes:
     """Build a request for a znode's ACL."""
-    return _of_node(_GET_ACL, path)
+    return _encode_znode_request(_GET_ACL, path)
 
 
-def node_children(path: str) -> bytes:
-    return _of_node(_GET_CHILDREN, path) + b"\0"
+def znode_children_request(path: str) -> bytes:
+    return _encode_znode_request(_GET_CHILDREN, path) + b"\0"
 
 
-def node_content(path: str) -> bytes:
-    return _of_node(_GET_DATA, path) + b"\0"
+def znode_data_request(path: str) -> bytes:
+    return _encode_znode_request(_GET_DATA, path) + b"\0"
 
 
-def delete_node(path: str) -> bytes:
+def znode_delete_request(path: str) -> bytes:
     """Build a request that deletes a znode, whatever its version."""
-    return _of_node(_DELETE_NODE, path) + struct.pack(">i", -1)
+    return _encode_znode_request(_DELETE_NODE, path) + struct.pack(">i", -1)
 
 
-def _of_node(kind: int, path: str) -> bytes:
-    return struct.pack(">ii", 1, kind) + packed("ustring", path)
+def _encode_znode_request(kind: int, path: str) -> bytes:
+    return struct.pack(">ii", 1, kind) + encode_value("ustring", path)
 
 
 @dataclass(frozen=True)
-class Grant:
+class ZnodeAclEntry:
     permissions: int
     scheme: str
     id: str
 
 
-def grants(answer: bytes) -> list[Grant] | None:
+def parse_znode_acl(answer: bytes) -> list[ZnodeAclEntry] | None:
     """Parse a response into the znode's ACL entries; None if the znode does not exist."""
-    response = _read(answer, f"acl:[permissions:int32 scheme:ustring id:ustring] {_STAT}")
+    response = _parse_znode_response(
+        answer, f"acl:[permissions:int32 scheme:ustring id:ustring] {_STAT}"
+    )
     if response is None:
         return None
-    return [Grant(item["permissions"], item["scheme"], item["id"]) for item in response["acl"]]
+    return [
+        ZnodeAclEntry(item["permissions"], item["scheme"], item["id"]) for item in response["acl"]
+    ]
 
 
-def children(answer: bytes) -> list[str]:
+def parse_znode_children(answer: bytes) -> list[str]:
     """Parse a response into the names of the znode's children; empty if the znode does
     not exist.
     """
-    found = _read(answer, "names:[ustring]")
+    found = _parse_znode_response(answer, "names:[ustring]")
     return found["names"] if found else []
 
 
-def content(answer: bytes) -> bytes | None:
+def parse_znode_data(answer: bytes) -> bytes | None:
     """Parse a response into the znode's data; None if it has none, or does not exist."""
-    found = _read(answer, f"data:bytes? {_STAT}")
+    found = _parse_znode_response(answer, f"data:bytes? {_STAT}")
     return found["data"] if found else None
 
 
-def deleted(answer: bytes) -> None:
-    _read(answer, "")
+def check_znode_deleted(answer: bytes) -> None:
+    _parse_znode_response(answer, "")
 
 
-def _read(answer: bytes, fields: str) -> Any:
-    reader = Reader(answer)
-    error = reader.value(table("request:int32 transaction:int64 error:int32"))["error"]
-    response = None if error else reader.value(table(fields))
-    reader.end()
+def _parse_znode_response(answer: bytes, fields: str) -> Any:
+    reader = ResponseReader(answer)
+    error = reader.read_value(parse_schema("request:int32 transaction:int64 error:int32"))["error"]
+    response = None if error else reader.read_value(parse_schema(fields))
+    reader.expect_end()
     if error not in (0, _NO_NODE):
-        raise FrameError(
+        raise ProtocolError(
             f"ZooKeeper answers with error {error} (a KeeperException code): see the ZooKeeper "
             "server's log"
         )

@@ -20,30 +20,30 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.state import State
 from pyinfra.context import ctx_config, ctx_state
 
-from strongbox.engine.operations import Unanswered as Unanswered
-from strongbox.engine.operations import properties_question
-from strongbox.engine.session import tune
+from strongbox.engine.operations import NoResponseError as NoResponseError
+from strongbox.engine.operations import make_properties_probe
+from strongbox.engine.session import tune_ssh_connection
 from strongbox.engine.settings import SettingsError
-from strongbox.inventory.cluster import Cluster, in_phase
-from strongbox.inventory.loader import ELSEWHERE, read
+from strongbox.inventory.cluster import Cluster, with_takeover_phase
+from strongbox.inventory.loader import WRONG_FOLDER_HINT, read_cluster_and_inventory
 from strongbox.roles.adoption.plan import PROPERTIES
 from strongbox.runtime import output_format
 from strongbox.runtime.preflight import host_key_problems
-from strongbox.runtime.process_security import take_passphrase
-from strongbox.wiring.adoption import phase_of
-from strongbox.wiring.migration import configuration
+from strongbox.runtime.process_security import remove_passphrase_from_env
+from strongbox.wiring.adoption import infer_adoption_phase
+from strongbox.wiring.migration import server_properties_path
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class Hosts:
+class HostConnections:
     """SSH connections to the hosts of an inventory, each opened on first use."""
 
     cluster: Cluster
     state: Any
 
-    def ask(self, name: str, question: Callable[[Any], T]) -> T:
+    def query(self, name: str, question: Callable[[Any], T]) -> T:
         """Connect to the host `name` if necessary, and return the result of calling `question` on
         it.
 
@@ -54,15 +54,17 @@ class Hosts:
         try:
             if not host.connected:
                 host.connect(show_errors=False, raise_exceptions=True)
-                tune(host)
+                tune_ssh_connection(host)
             return question(host)
         except PyinfraError as error:
-            raise Unanswered(str(error)) from None
+            raise NoResponseError(str(error)) from None
         except (SSHException, EOFError, OSError) as error:
             reason = str(error) or "closed by the host or the network"
-            raise Unanswered(f"{output_format.LOST} ({reason})") from None
+            raise NoResponseError(f"{output_format.CONNECTION_LOST} ({reason})") from None
 
-    def ask_first(self, names: Iterable[str], question: Callable[[Any], T]) -> tuple[str, T]:
+    def query_first_available(
+        self, names: Iterable[str], question: Callable[[Any], T]
+    ) -> tuple[str, T]:
         """Query the hosts `names` in order, and return the name and result of the first that
         responds.
 
@@ -71,26 +73,31 @@ class Hosts:
         reasons = []
         for name in names:
             try:
-                return name, self.ask(name, question)
-            except Unanswered as reason:
+                return name, self.query(name, question)
+            except NoResponseError as reason:
                 reasons.append(f"{name}: {reason}")
-        raise Unanswered("\n".join(reasons))
+        raise NoResponseError("\n".join(reasons))
 
-    def ask_all(
+    def query_all(
         self, names: Iterable[str], question: Callable[[Any], T]
-    ) -> dict[str, T | Unanswered]:
+    ) -> dict[str, T | NoResponseError]:
         """Query the hosts `names` concurrently, and return each host's result or error by name."""
-        greenlets = {name: self.state.pool.spawn(self._answer, name, question) for name in names}
+        greenlets = {
+            name: self.state.pool.spawn(self._query_or_return_error, name, question)
+            for name in names
+        }
         return {name: greenlet.get() for name, greenlet in greenlets.items()}
 
-    def _answer(self, name: str, question: Callable[[Any], T]) -> T | Unanswered:
+    def _query_or_return_error(
+        self, name: str, question: Callable[[Any], T]
+    ) -> T | NoResponseError:
         try:
-            return self.ask(name, question)
-        except Unanswered as reason:
+            return self.query(name, question)
+        except NoResponseError as reason:
             return reason
 
 
-def _as_joined(hosts: Hosts) -> Hosts:
+def _with_adoption_phase(hosts: HostConnections) -> HostConnections:
     """Return `hosts` with the cluster's takeover phase read from the servers, if it joins an
     existing one.
     """
@@ -98,37 +105,40 @@ def _as_joined(hosts: Hosts) -> Hosts:
     if not cluster.joins:
         return hosts
     files = {
-        name: configuration(cluster, name) for name in (*cluster.brokers, *cluster.controllers)
+        name: server_properties_path(cluster, name)
+        for name in (*cluster.brokers, *cluster.controllers)
     }
-    responses = hosts.ask_all(
-        files, lambda host: properties_question(files[host.name], PROPERTIES).of(host)
+    responses = hosts.query_all(
+        files, lambda host: make_properties_probe(files[host.name], PROPERTIES).run_on(host)
     )
     properties = {name: item for name, item in responses.items() if isinstance(item, dict)}
     try:
-        return replace(hosts, cluster=in_phase(cluster, phase_of(cluster, properties)))
+        return replace(
+            hosts, cluster=with_takeover_phase(cluster, infer_adoption_phase(cluster, properties))
+        )
     except PyinfraError as error:
         raise SettingsError(str(error)) from None
 
 
 @contextmanager
-def opened(path: str) -> Iterator[Hosts]:
+def open_inventory(path: str) -> Iterator[HostConnections]:
     """Yield connections to the hosts of an inventory file, with the SSH settings of the folder's
     config.py.
 
     :raises SettingsError: if the inventory is refused.
     """
     if not Path("config.py").is_file():
-        raise SettingsError(ELSEWHERE)
+        raise SettingsError(WRONG_FOLDER_HINT)
     state, config = State(), Config()  # type: ignore[no-untyped-call]
     with ctx_state.use(state), ctx_config.use(config):
         pyinfra_cli.exec_file("config.py")
-        cluster, inventory = read(path, config)
-        take_passphrase(cluster)
+        cluster, inventory = read_cluster_and_inventory(path, config)
+        remove_passphrase_from_env(cluster)
         state.init(inventory, config)
         if problems := host_key_problems(inventory):
             raise SettingsError("\n".join(problems))
         try:
-            yield _as_joined(Hosts(cluster, state))
+            yield _with_adoption_phase(HostConnections(cluster, state))
         finally:
             for host in inventory:
                 if host.connected:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 PACKAGE = "strongbox.deploys"
 #: A copy of a deploy's code uses all of these names, and no other deploy does.
-_TELLS = {
+_IDENTIFYING_NAMES = {
     "prove": {"crashing", "prove"},
     "rotate_certs": {"fleet", "outlook"},
     "unlock": {"start_down", "unlock"},
@@ -20,7 +20,7 @@ _TELLS = {
 }
 
 
-def deploys(operations: Sequence[str]) -> list[str]:
+def identify_deploys(operations: Sequence[str]) -> list[str]:
     """Return the names of the deploys in `strongbox.deploys` that pyinfra's `operations` arguments
     run.
 
@@ -28,18 +28,18 @@ def deploys(operations: Sequence[str]) -> list[str]:
     """
     if not is_deploy(operations):
         return [""]
-    if name := named(operations):
+    if name := parse_deploy_name(operations):
         return [name]
-    return [name for item in operations for name in _of_file(item) or [""]]
+    return [name for item in operations for name in _find_deploys_in_file(item) or [""]]
 
 
 def is_deploy(operations: Sequence[str]) -> bool:
     """Return whether pyinfra's `operations` arguments are deploys, not a single command or fact."""
     files = bool(operations) and all(item.endswith(".py") for item in operations)
-    return files or bool(named(operations))
+    return files or bool(parse_deploy_name(operations))
 
 
-def named(operations: Sequence[str]) -> str:
+def parse_deploy_name(operations: Sequence[str]) -> str:
     """Return the name of the deploy that `operations` gives by module name, or an empty string.
 
     pyinfra also accepts a colon before the function's name.
@@ -48,13 +48,13 @@ def named(operations: Sequence[str]) -> str:
     return name.removeprefix(f"{PACKAGE}.").partition(".")[0] if name.startswith(PACKAGE) else ""
 
 
-def _of_file(path: str) -> list[str]:
+def _find_deploys_in_file(path: str) -> list[str]:
     """Return the names of the strongbox deploys that a Python file calls or is a copy of."""
     try:
         tree = ast.parse(Path(path).read_bytes())
     except (OSError, SyntaxError, ValueError):
         return []  # pyinfra reports the error
-    imported = set(_imported(tree))
+    imported = set(_list_imported_names(tree))
     if not any(name.partition(".")[0] in ("strongbox", "roles") for name in imported):
         return []
     identifiers = {name.rpartition(".")[2] for name in imported}
@@ -66,10 +66,12 @@ def _of_file(path: str) -> list[str]:
     else:
         named = (name.removeprefix(f"{PACKAGE}.") for name in imported if name.startswith(PACKAGE))
         called = {name.partition(".")[0] for name in named}
-    return sorted(called | {name for name, required in _TELLS.items() if required <= identifiers})
+    return sorted(
+        called | {name for name, required in _IDENTIFYING_NAMES.items() if required <= identifiers}
+    )
 
 
-def _imported(tree: ast.AST) -> Iterator[str]:
+def _list_imported_names(tree: ast.AST) -> Iterator[str]:
     for node in ast.walk(tree):
         if isinstance(node, ast.ImportFrom):
             yield from (f"{node.module}.{item.name}" for item in node.names)

@@ -10,9 +10,9 @@ import click
 from pyinfra import state
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.engine.operations import stop_run
-from strongbox.operator_io.confirmation import before_change, require_confirmation
-from strongbox.runtime.terminal import say
+from strongbox.engine.operations import fail_operation
+from strongbox.operator_io.confirmation import confirm_before_change, require_confirmation
+from strongbox.runtime.terminal import print_message
 
 _NO_INPUT = (
     "there is no input to confirm with, so nothing was changed: use -y to apply without "
@@ -20,7 +20,7 @@ _NO_INPUT = (
 )
 
 
-def declined() -> str:
+def prompt_for_confirmation() -> str:
     """Ask the operator to confirm the changes. Return an empty string if confirmed, or else the
     reason.
 
@@ -37,7 +37,7 @@ def declined() -> str:
     return ""
 
 
-def ask_at_first_change(step: Callable[[], str]) -> None:
+def confirm_at_first_change(step: Callable[[], str]) -> None:
     """Arrange for a confirmation prompt before the first change, in a run whose plan showed none.
 
     :param step: returns the name of the step that is running.
@@ -47,9 +47,9 @@ def ask_at_first_change(step: Callable[[], str]) -> None:
     def confirm() -> None:
         nonlocal refusal
         if not refusal:  # other hosts reach this point too, and must not prompt again
-            say(f"{step()}: has changes that the plan did not show", "yellow")
+            print_message(f"{step()}: has changes that the plan did not show", "yellow")
             try:
-                refusal = declined()
+                refusal = prompt_for_confirmation()
             except PyinfraError as error:
                 refusal = str(error)
         if refusal:
@@ -58,14 +58,16 @@ def ask_at_first_change(step: Callable[[], str]) -> None:
     require_confirmation(confirm)
     for steps in state.ops.values():
         for operation in steps.values():
-            operation.command_generator = partial(_confirmed, operation.command_generator)
+            operation.command_generator = partial(
+                _confirm_before_commands, operation.command_generator
+            )
 
 
-def _confirmed(commands: Callable[[], Iterator[Any]]) -> Iterator[Any]:
+def _confirm_before_commands(commands: Callable[[], Iterator[Any]]) -> Iterator[Any]:
     """Yield an operation's commands, requiring confirmation before each except one that stops the
     run.
     """
     for command in commands():
-        if getattr(command, "function", None) is not stop_run:
-            before_change()
+        if getattr(command, "function", None) is not fail_operation:
+            confirm_before_change()
         yield command

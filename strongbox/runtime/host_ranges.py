@@ -6,31 +6,31 @@ import re
 from collections.abc import Collection, Iterator
 
 #: Shorter series are written out, so that each name can be searched for.
-_LEAST = 4
+_MIN_RANGE_LENGTH = 4
 
 
-def in_order(names: Collection[str]) -> list[str]:
+def sort_naturally(names: Collection[str]) -> list[str]:
     """Return `names` sorted with their numbers compared by value, so that kafka2 precedes
     kafka10.
     """
     return sorted(names, key=lambda name: re.sub(r"\d+", lambda found: found[0].zfill(9), name))
 
 
-def folded(names: Collection[str]) -> list[str]:
+def collapse_host_ranges(names: Collection[str]) -> list[str]:
     """Return the sorted host names, with consecutively numbered ones as a range such as
     ``kafka1..27``.
     """
-    ordered, collapsed, at = in_order(names), [], 0
+    ordered, collapsed, at = sort_naturally(names), [], 0
     while at < len(ordered):
-        count, text = max(_ranges(ordered, at), default=(0, ""))
-        if count < _LEAST:
+        count, text = max(_find_ranges_at(ordered, at), default=(0, ""))
+        if count < _MIN_RANGE_LENGTH:
             count, text = 1, ordered[at]
         collapsed.append(text)
         at += count
     return collapsed
 
 
-def _ranges(names: list[str], at: int) -> Iterator[tuple[int, str]]:
+def _find_ranges_at(names: list[str], at: int) -> Iterator[tuple[int, str]]:
     """Yield the length and text of the consecutive range that starts at each number in
     ``names[at]``.
     """

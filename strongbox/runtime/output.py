@@ -30,16 +30,16 @@ from pyinfra.context import ctx_host
 from pyinfra_cli import exceptions, log, prints
 
 from strongbox import version
-from strongbox.engine.session import changed_by
+from strongbox.engine.session import hosts_changed_by
 from strongbox.runtime import command_line, confirmation_prompt, output_format, wait_reporter
 from strongbox.runtime.terminal import (
-    columns,
-    drop_unread,
-    progress,
-    say,
-    say_folded,
-    wants_progress,
-    wipe_line_above,
+    discard_unwritable_stderr,
+    erase_previous_line,
+    get_terminal_width,
+    is_progress_enabled,
+    print_message,
+    print_wrapped_step,
+    show_progress,
 )
 
 # Each of these options selects pyinfra's own output.
@@ -55,12 +55,14 @@ _NEEDED = (
 )
 # Log records from these directories are pyinfra's routine messages, except those of `Host.log`,
 # which deploys use.
-_ROUTINE = tuple(str(Path(str(module.__file__)).parent) + os.sep for module in (api, pyinfra_cli))
+_PYINFRA_DIRS = tuple(
+    str(Path(str(module.__file__)).parent) + os.sep for module in (api, pyinfra_cli)
+)
 _TICK_S = 1.0
-Said = defaultdict[str, dict[str, list[str]]]
+LinesByOperation = defaultdict[str, dict[str, list[str]]]
 
 
-def install() -> Output | None:
+def install_run_output() -> RunReporter | None:
     """Replace pyinfra's output for a deploy and return the new handler, or None if pyinfra's is
     kept.
     """
@@ -70,24 +72,24 @@ def install() -> Output | None:
         return None
     if not all(hasattr(module, name) for module, name in _NEEDED):
         return None
-    atexit.register(drop_unread)
-    handler = Output(options)
+    atexit.register(discard_unwritable_stderr)
+    handler = RunReporter(options)
     if not options.get("debug"):
-        exceptions.WrappedError.show = _showing(exceptions.WrappedError.show, handler)
+        exceptions.WrappedError.show = _wrap_error_display(exceptions.WrappedError.show, handler)
     if any(options.get(name) for name in _VERBOSE):
         return None
     logger.handlers = [
         handler if isinstance(item, log.LogHandler) else item for item in logger.handlers
     ]
     api.set_formatter(lambda text, *_, **__: text)
-    pyinfra_cli.print_results = handler.end
+    pyinfra_cli.print_results = handler.print_final_summary
     spinner._print_spinner = handler.count
-    handler.waits.install()
-    wipe_line_above()  # "Loading config", which pyinfra prints before config.py installs this
+    handler.waits.patch_host_methods()
+    erase_previous_line()  # "Loading config", which pyinfra prints before config.py installs this
     return handler
 
 
-def _showing(original: Any, output: Output) -> Any:
+def _wrap_error_display(original: Any, output: RunReporter) -> Any:
     """Return a replacement for pyinfra's ``WrappedError.show`` that reports errors through
     `output`.
     """
@@ -97,12 +99,12 @@ def _showing(original: Any, output: Output) -> Any:
         if isinstance(error.exception, TypeError | ValueError | LookupError):
             original(error, file)
         else:
-            output.stopped(error.exception, error.message)
+            output.print_abort_message(error.exception, error.message)
 
     return show
 
 
-class Output(BaseStateCallback, logging.Handler):
+class RunReporter(BaseStateCallback, logging.Handler):
     """A log handler and pyinfra callback that prints a run's plan, changes, warnings and
     failures.
     """
@@ -115,10 +117,10 @@ class Output(BaseStateCallback, logging.Handler):
         self.running = ""
         self.position = self.changes = 0
         # By operation and host.
-        self.reasons: Said = defaultdict(dict)
-        self.details: Said = defaultdict(dict)
-        self.errors: Said = defaultdict(dict)
-        self.foreseen: Said = defaultdict(dict)
+        self.reasons: LinesByOperation = defaultdict(dict)
+        self.details: LinesByOperation = defaultdict(dict)
+        self.errors: LinesByOperation = defaultdict(dict)
+        self.foreseen: LinesByOperation = defaultdict(dict)
         self.announced: set[tuple[str, str]] = set()
         # Each host's error lines, for the run's final message.
         self.causes: dict[str, list[str]] = {}
@@ -127,9 +129,9 @@ class Output(BaseStateCallback, logging.Handler):
         # `passed`, and are repeated at the end.
         self.warnings: list[str] = []
         self.passed: list[str] = []
-        self.waits = wait_reporter.Waits()
+        self.waits = wait_reporter.WaitTracker()
 
-    def begin(self) -> None:
+    def start_reporting(self) -> None:
         """Start tracking waits and print the run's heading. Call it once all hosts are
         connected.
         """
@@ -137,25 +139,25 @@ class Output(BaseStateCallback, logging.Handler):
         if self.options["json_output"]:
             return
         deploys = ", ".join(self.options["operations"])
-        hosts = output_format.counted(len(self._everyone()), "host")
-        say(f"{deploys} on {hosts}, by strongbox {version.running()}")
+        hosts = output_format.format_count(len(self._list_host_names()), "host")
+        print_message(f"{deploys} on {hosts}, by strongbox {version.get_running_version()}")
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            self._hear(record)
+            self._route_log_record(record)
         except Exception:
             self.handleError(record)
 
-    def _hear(self, record: logging.LogRecord) -> None:
+    def _route_log_record(self, record: logging.LogRecord) -> None:
         """Print a log record at once, store it for its step's summary, or drop it if it
         is routine.
         """
-        name, text = self._speaker(record.getMessage())
+        name, text = self._split_host_prefix(record.getMessage())
         # The host in whose context the record was logged, if any.
         host = ctx_host.get() if ctx_host.isset() else None  # type: ignore[no-untyped-call]
         operation = (host.current_op_hash or host.executing_op_hash or "") if host else ""
         if record.levelno >= logging.WARNING:
-            text = self._with_inventory(text)
+            text = self._fill_in_inventory(text)
         if record.levelno >= logging.ERROR and host:
             name = name or host.name  # pyinfra does not name the host of a failed upload
             error_stores = [self.causes]
@@ -165,20 +167,20 @@ class Output(BaseStateCallback, logging.Handler):
             is_follow_up = record.funcName == "log_error_or_warning"
             for error_lines in (store.setdefault(name, []) for store in error_stores):
                 if not (is_follow_up and error_lines):
-                    error_lines.append(output_format.brief(text))
-            if _is_lost(state.inventory.get_host(name)):
-                self.causes[name].append(output_format.LOST)
+                    error_lines.append(output_format.shorten_error(text))
+            if _is_connection_lost(state.inventory.get_host(name)):
+                self.causes[name].append(output_format.CONNECTION_LOST)
             if len(error_stores) > 1:
                 return
         if record.levelno >= logging.WARNING:
-            text = output_format.brief(text)
+            text = output_format.shorten_error(text)
             message = f"{name}: {text}" if name and not text.startswith(f"{name}:") else text
-            say(message, "red" if record.levelno >= logging.ERROR else "yellow")
+            print_message(message, "red" if record.levelno >= logging.ERROR else "yellow")
             if state.is_executing:
                 self.warnings.append(message)
-        elif record.funcName != "log" and record.pathname.startswith(_ROUTINE):
+        elif record.funcName != "log" and record.pathname.startswith(_PYINFRA_DIRS):
             return
-        elif operation and name and not _by_command():
+        elif operation and name and not _is_in_function_command():
             # With --diff, each reason is printed next to its diff.
             is_reason = record.funcName == "log" and not state.config.DIFF
             store = self.reasons if is_reason else self.details
@@ -186,10 +188,10 @@ class Output(BaseStateCallback, logging.Handler):
             self.announced.add((name, text))
         # A function command can take hours, so print its messages at once, unless they were
         # announced.
-        elif (name, output_format.announced(text)) not in self.announced:
-            say(f"{name}: {text}" if name else text.removeprefix("--> "))
+        elif (name, output_format.strip_done_marker(text)) not in self.announced:
+            print_message(f"{name}: {text}" if name else text.removeprefix("--> "))
 
-    def _speaker(self, message: str) -> tuple[str, str]:
+    def _split_host_prefix(self, message: str) -> tuple[str, str]:
         """Split a log message into the host name that pyinfra prefixed, if any, and the remaining
         text.
         """
@@ -198,7 +200,7 @@ class Output(BaseStateCallback, logging.Handler):
                 return host.name, message.removeprefix(host.print_prefix)
         return "", message
 
-    def plan(self, can_diff: bool) -> bool:
+    def show_plan_and_confirm(self, can_diff: bool) -> bool:
         """Print the planned changes, and ask for confirmation unless ``-y``, ``--dry`` or
         ``--json`` is given.
 
@@ -207,7 +209,7 @@ class Output(BaseStateCallback, logging.Handler):
         dry, as_json = self.options["dry"], self.options["json_output"]
         if self.options["yes"]:
             if dry:
-                say(
+                print_message(
                     "-y skips change detection: use --dry without -y to see what would change",
                     "yellow",
                 )
@@ -215,24 +217,24 @@ class Output(BaseStateCallback, logging.Handler):
         planned = prints.build_plan_json(state)
         for operation in planned:
             hosts = operation["hosts_with_change"] + operation["hosts_with_conditional_change"]
-            self._tell(operation["op_hash"], hosts)
+            self._print_step(operation["op_hash"], hosts)
         if as_json:
             return can_diff
         if dry or self.changes:
-            self._count("would change")
+            self._print_summary("would change")
         if not dry:
             if not self.changes:  # the steps still run, as some only check the cluster
-                confirmation_prompt.ask_at_first_change(
+                confirmation_prompt.confirm_at_first_change(
                     lambda: prints.pretty_op_name(state.op_meta[self.running])
                 )
-            elif refusal := confirmation_prompt.declined():
-                say(refusal)
+            elif refusal := confirmation_prompt.prompt_for_confirmation():
+                print_message(refusal)
                 sys.exit(1 if state.failed_hosts else 0)
             self.began, self.changes = time.monotonic(), 0
             self.foreseen, self.reasons = self.reasons, defaultdict(dict)
         return False
 
-    def _tell(self, operation: str, changed: Sequence[str]) -> None:
+    def _print_step(self, operation: str, changed: Sequence[str]) -> None:
         """Print a step with its hosts, reasons and details, if it changes something or has logged
         messages.
         """
@@ -244,20 +246,28 @@ class Output(BaseStateCallback, logging.Handler):
         self.changes += bool(changed)
         self.passed += self.warnings
         self.warnings.clear()
-        say_folded(output_format.step(name, {*changed, *details}, reasons, self._everyone()), name)
-        for line in output_format.shared(details, self._everyone()):
-            say(line, {"+": "green", "-": "red", "@": "cyan"}.get(line[:1]))
+        print_wrapped_step(
+            output_format.format_step(name, {*changed, *details}, reasons, self._list_host_names()),
+            name,
+        )
+        for line in output_format.format_grouped_output(details, self._list_host_names()):
+            print_message(line, {"+": "green", "-": "red", "@": "cyan"}.get(line[:1]))
 
-    def _everyone(self) -> list[str]:
+    def _list_host_names(self) -> list[str]:
         return [host.name for host in state.activated_hosts]
 
-    def _steps(self) -> list[str]:
+    def _list_step_names(self) -> list[str]:
         names = map(prints.pretty_op_name, state.op_meta.values())
         return [name for name in names if output_format.is_step(name)]
 
-    def _count(self, verb: str, seconds: float | None = None) -> None:
-        hosts = len(self._everyone())
-        say(output_format.outcome(self.changes, len(self._steps()), hosts, verb, seconds), "green")
+    def _print_summary(self, verb: str, seconds: float | None = None) -> None:
+        hosts = len(self._list_host_names())
+        print_message(
+            output_format.format_run_summary(
+                self.changes, len(self._list_step_names()), hosts, verb, seconds
+            ),
+            "green",
+        )
 
     def operation_start(self, _state: Any, operation: str) -> None:  # type: ignore[override]
         self.running, self.step_began = operation, time.monotonic()
@@ -266,12 +276,12 @@ class Output(BaseStateCallback, logging.Handler):
     def operation_end(self, _state: Any, operation: str) -> None:  # type: ignore[override]
         """Print the finished step and its failures. Also called for a step that aborted the run."""
         self.running = ""
-        changed = [host.name for host in changed_by(state, operation)]
+        changed = [host.name for host in hosts_changed_by(state, operation)]
         for name in changed:
             if reasons := self.foreseen[operation].get(name):
                 self.reasons[operation].setdefault(name, reasons)
-        self._tell(operation, changed)
-        self.failures()
+        self._print_step(operation, changed)
+        self.print_failures()
 
     def host_connect_error(self, _state: Any, host: Any, error: Any) -> None:  # type: ignore[override]
         self.unreachable.add(host.name)
@@ -283,96 +293,102 @@ class Output(BaseStateCallback, logging.Handler):
         # Record the failure even if the host logged no error.
         self.errors[operation].setdefault(host.name, [])
 
-    def end(self, _state: Any) -> None:
-        self._remind()
-        self._count("changed", time.monotonic() - self.began)
+    def print_final_summary(self, _state: Any) -> None:
+        self._repeat_warnings()
+        self._print_summary("changed", time.monotonic() - self.began)
 
-    def _remind(self) -> None:
+    def _repeat_warnings(self) -> None:
         for warning in dict.fromkeys(self.passed):
-            say(warning, "yellow")
+            print_message(warning, "yellow")
 
-    def failures(self) -> None:
+    def print_failures(self) -> None:
         """Print the host failures that have occurred since the last call."""
         for operation, errors_by_host in self.errors.items():
-            for line in output_format.failures(
+            for line in output_format.format_step_failures(
                 prints.pretty_op_name(state.op_meta[operation]), errors_by_host
             ):
-                say(line, "red")
+                print_message(line, "red")
         self.errors.clear()
 
-    def before(self, asks: Callable[[Any], bool]) -> Callable[[Any], bool]:
+    def wrap_failure_prompt(self, asks: Callable[[Any], bool]) -> Callable[[Any], bool]:
         """Wrap pyinfra's prompt to continue without failed hosts, so that the failures are printed
         first.
         """
 
         def print_then_prompt(of: Any) -> bool:
-            self.failures()
+            self.print_failures()
             return asks(of)
 
         return print_then_prompt
 
-    def stopped(self, error: BaseException, message: str) -> None:
+    def print_abort_message(self, error: BaseException, message: str) -> None:
         """Print the final message of a refused or failed run: which hosts, why, and what to do."""
         if self.running:
             self.operation_end(state, self.running)
-        self.failures()
-        self._remind()
+        self.print_failures()
+        self._repeat_warnings()
         # pyinfra's own message gives a percentage, or a connection error without its host.
         if isinstance(error, ConnectError):
-            message = self._ended(self.unreachable, "cannot be reached")
-        elif _raised_in(error, "fail_hosts"):
-            message = self._ended([host.name for host in state.failed_hosts], "failed")
-        say(f"stopped: {self._with_inventory(message)}", "red")
+            message = self._format_abort_message(self.unreachable, "cannot be reached")
+        elif _was_raised_in(error, "fail_hosts"):
+            message = self._format_abort_message(
+                [host.name for host in state.failed_hosts], "failed"
+            )
+        print_message(f"stopped: {self._fill_in_inventory(message)}", "red")
 
-    def _with_inventory(self, text: str) -> str:
+    def _fill_in_inventory(self, text: str) -> str:
         """Replace the placeholder ``INVENTORY`` in a message with this run's inventory."""
         return text.replace("INVENTORY", self.inventory)
 
-    def _ended(self, hosts: Iterable[str], what: str) -> str:
+    def _format_abort_message(self, hosts: Iterable[str], what: str) -> str:
         """Return a message that says which `hosts` ended the run, why, and how to continue."""
         causes = {name: self.causes.get(name, ()) for name in hosts}
-        return output_format.ended(causes, what, state.is_executing)
+        return output_format.format_abort_message(causes, what, state.is_executing)
 
     def count(self, stop: Any, _queue: Any) -> None:
         """Show the run's progress and waits every second until `stop` is set, in place of pyinfra's
         spinner.
         """
         while not stop.is_set():
-            if columns() and wants_progress():
-                progress(self._now())
+            if get_terminal_width() and is_progress_enabled():
+                show_progress(self._format_progress_line())
             else:
-                due = wait_reporter.described(self.waits.due(with_work=wants_progress()))
+                due = wait_reporter.format_waits(
+                    self.waits.take_waits_to_report(with_work=is_progress_enabled())
+                )
                 if due and self.running and len(self.waits.left) > 1:
-                    say(self._position())
+                    print_message(self._format_position())
                 for line in due:
-                    say(line)
+                    print_message(line)
             stop.wait(timeout=_TICK_S)
 
-    def _position(self) -> str:
-        return output_format.position(self.position, len(self._steps()), len(self.waits.left))
+    def _format_position(self) -> str:
+        return output_format.format_position(
+            self.position, len(self._list_step_names()), len(self.waits.left)
+        )
 
-    def _now(self) -> str:
-        since = output_format.duration(time.monotonic() - self.step_began)
-        waiting = "; ".join(wait_reporter.described(self.waits.current()))
+    def _format_progress_line(self) -> str:
+        since = output_format.format_duration(time.monotonic() - self.step_began)
+        waiting = "; ".join(wait_reporter.format_waits(self.waits.list_current_waits()))
         if not self.running:
             return waiting or f"inspecting hosts, {since}"
-        step = self._position()
+        step = self._format_position()
         name = prints.pretty_op_name(state.op_meta[self.running])
         return f"{step}: {waiting}" if waiting else f"{step}, {since}: {name}"
 
 
-def _by_command() -> bool:
+def _is_in_function_command() -> bool:
     """Return whether the caller is inside a Python function that pyinfra runs as a command."""
     return any(frame.f_code.co_filename == command.__file__ for frame, _ in walk_stack(None))
 
 
-def _is_lost(host: Any) -> bool:
+def _is_connection_lost(host: Any) -> bool:
     """Return whether a connected host's SSH transport has closed."""
     client = getattr(host.connector, "client", None) if host.connected else None
     transport = client.get_transport() if client else None
     return transport is not None and not transport.is_active()
 
 
-def _raised_in(error: BaseException, function: str) -> bool:
+def _was_raised_in(error: BaseException, function: str) -> bool:
     frames = [frame.f_code.co_name for frame, _ in walk_tb(error.__traceback__)]
     return function in frames[-1:]

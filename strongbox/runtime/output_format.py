@@ -6,22 +6,22 @@ import re
 import textwrap
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from strongbox.runtime.host_ranges import folded, in_order
+from strongbox.runtime.host_ranges import collapse_host_ranges, sort_naturally
 
 # How many files that change for the same reason are named; --diff shows them all.
-_SHOWN = 3
+_MAX_LISTED = 3
 # A failed command gives its reason in its first line or in its last lines.
-_LAST_WORDS = 10
+_TAIL_LINES = 10
 _INDENT = "    "
-_CAUSE = 300
+_MAX_CAUSE_LENGTH = 300
 # Prefixes of barrier names; deploys of earlier releases use the second.
 _BARRIERS = ("wait for all hosts: ", "barrier: ")
 # The last line of systemctl, when a unit does not start.
-_WHERE_TO_LOOK = 'See "systemctl status '
-LOST = "its SSH connection was lost"
+_SYSTEMCTL_HINT = 'See "systemctl status '
+CONNECTION_LOST = "its SSH connection was lost"
 _SPACE = "disk space is freed (df -h and df -i show the full file system)"
 # Known error texts, each with the condition that must hold before the next run.
-_ONCE = {
+_RETRY_CONDITIONS = {
     "No space left on device": _SPACE,
     # An upload to a full disk: SFTP has no error code for that.
     "size mismatch in put!": _SPACE,
@@ -29,7 +29,7 @@ _ONCE = {
     "Read-only file system": "the file system is writable again (dmesg shows the cause)",
     "Error reading SSH protocol banner": "its SSH server answers within seconds (try ssh)",
     "No host key for": "its key is in known_hosts (get it with ssh-keyscan, and verify it)",
-    LOST: "SSH reaches it again",
+    CONNECTION_LOST: "SSH reaches it again",
 }
 
 
@@ -40,14 +40,14 @@ def is_step(name: str) -> bool:
     return not name.startswith(_BARRIERS)
 
 
-def called(names: Collection[str], everyone: Collection[str]) -> str:
+def format_host_list(names: Collection[str], everyone: Collection[str]) -> str:
     """Return the host names with ranges collapsed, or "all N hosts" if they are `everyone`."""
     if len(names) > 1 and {*names} == {*everyone}:
         return f"all {len(names)} hosts"
-    return " ".join(folded(names))
+    return " ".join(collapse_host_ranges(names))
 
 
-def step(
+def format_step(
     name: str,
     changed: Collection[str],
     reasons: Mapping[str, Sequence[str]],
@@ -57,13 +57,17 @@ def step(
 
     :param reasons: the step's messages by host, also of hosts on which it changes nothing.
     """
-    hosts = in_order({*changed, *reasons})
-    where = "" if len(hosts) == 1 and hosts[0] in name.split() else called(hosts, everyone)
-    reason_text = "; ".join(_reasons(reason for host in hosts for reason in reasons.get(host, ())))
+    hosts = sort_naturally({*changed, *reasons})
+    where = (
+        "" if len(hosts) == 1 and hosts[0] in name.split() else format_host_list(hosts, everyone)
+    )
+    reason_text = "; ".join(
+        _group_reasons(reason for host in hosts for reason in reasons.get(host, ()))
+    )
     return f"{name}{f' [{where}]' if where else ''}{f': {reason_text}' if reason_text else ''}"
 
 
-def _reasons(said: Iterable[str]) -> list[str]:
+def _group_reasons(said: Iterable[str]) -> list[str]:
     """Merge ``FILE: REASON`` lines so that each reason appears once, after all of its files.
 
     Consecutive reasons with the same files name those files only once.
@@ -74,56 +78,60 @@ def _reasons(said: Iterable[str]) -> list[str]:
         subjects.setdefault(f"{colon}{reason}", []).append(subject)
     merged, previous = [], [""]
     for reason, items in subjects.items():
-        merged.append(reason.removeprefix(": ") if items == previous else f"{_few(items)}{reason}")
+        merged.append(
+            reason.removeprefix(": ") if items == previous else f"{_abbreviate_list(items)}{reason}"
+        )
         previous = items
     return merged
 
 
-def _few(items: Sequence[str]) -> str:
-    omitted = len(items) - _SHOWN
-    return ", ".join([*items[:_SHOWN], f"{omitted} more"] if omitted > 0 else items)
+def _abbreviate_list(items: Sequence[str]) -> str:
+    omitted = len(items) - _MAX_LISTED
+    return ", ".join([*items[:_MAX_LISTED], f"{omitted} more"] if omitted > 0 else items)
 
 
-def _alike(said: Mapping[str, Sequence[str]]) -> dict[tuple[str, ...], list[str]]:
+def _group_hosts_by_output(said: Mapping[str, Sequence[str]]) -> dict[tuple[str, ...], list[str]]:
     """Return the host names, grouped by their identical output lines."""
     hosts: dict[tuple[str, ...], list[str]] = {}
-    for name in in_order(said):
+    for name in sort_naturally(said):
         hosts.setdefault(tuple(said[name]), []).append(name)
     return hosts
 
 
-def shared(said: Mapping[str, Sequence[str]], everyone: Collection[str]) -> Iterator[str]:
+def format_grouped_output(
+    said: Mapping[str, Sequence[str]], everyone: Collection[str]
+) -> Iterator[str]:
     """Yield the hosts' output lines, once for each group of hosts with identical output."""
-    groups = _alike(said)
+    groups = _group_hosts_by_output(said)
     for text, names in groups.items():
         if len(groups) > 1:
-            yield f"[{called(names, everyone)}]"
+            yield f"[{format_host_list(names, everyone)}]"
         yield from text
 
 
-def announced(text: str) -> str:
+def strip_done_marker(text: str) -> str:
     """Remove ``done:`` from a completion message, which gives the text that announced the
     change.
     """
     return text.replace(": done: ", ": ", 1)
 
 
-def failures(name: str, said: Mapping[str, Sequence[str]]) -> Iterator[str]:
+def format_step_failures(name: str, said: Mapping[str, Sequence[str]]) -> Iterator[str]:
     """Yield lines that name the hosts on which a step failed, each with the failed command's
     output.
 
     Long output is cut to its first line and its last lines.
     """
-    for output, hosts in _alike(said).items():
-        host_list = " ".join(folded(hosts))
+    for output, hosts in _group_hosts_by_output(said).items():
+        host_list = " ".join(collapse_host_ranges(hosts))
         yield f"{host_list} failed: {name}" if is_step(name) else f"{host_list} did not continue:"
         first, last = output[:1], output[1:]
-        if omitted := len(last[:-_LAST_WORDS]):
+        if omitted := len(last[:-_TAIL_LINES]):
             first = (*first, f"({omitted} more lines: -v shows them)")
-        yield from (f"{_INDENT}{line}" for line in (*first, *last[-_LAST_WORDS:]))
+        yield from (f"{_INDENT}{line}" for line in (*first, *last[-_TAIL_LINES:]))
 
 
-def brief(text: str) -> str:
+def shorten_error(text: str) -> str:
     """Remove fact arguments and the random names of uploaded files from an error message.
 
     The arguments can be a whole program, and the random names would make the same error look
@@ -133,62 +141,69 @@ def brief(text: str) -> str:
     return re.sub(r"(could not (?:load|process) fact: \S+).*", r"\1", text, flags=re.DOTALL)
 
 
-def ended(said: Mapping[str, Sequence[str]], what: str, changing: bool) -> str:
+def format_abort_message(said: Mapping[str, Sequence[str]], what: str, changing: bool) -> str:
     """Return the final message of a failed run: which hosts failed, why, and how to continue.
 
     :param said: each failed host's error lines, if it had any.
     :param what: what happened to the hosts, such as "failed".
     :param changing: whether the run had begun to apply changes.
     """
-    causes = {name: _cause(said[name]).removeprefix(f"{name}: ") for name in in_order(said)}
-    listed_causes = [*dict.fromkeys(causes.values())][:_SHOWN]
+    causes = {
+        name: _pick_cause_line(said[name]).removeprefix(f"{name}: ")
+        for name in sort_naturally(said)
+    }
+    listed_causes = [*dict.fromkeys(causes.values())][:_MAX_LISTED]
     hosts: dict[str, list[str]] = {}
     for name, cause in causes.items():
         hosts.setdefault(cause if cause in listed_causes else "", []).append(name)
     clauses = [
-        f"{', '.join(folded(names))} {what}{f' ({cause})' if cause else ''}"
+        f"{', '.join(collapse_host_ranges(names))} {what}{f' ({cause})' if cause else ''}"
         for cause, names in hosts.items()
     ]
     summary = ", ".join(clauses) or f"a host {what}"
     consequence = "the run ended there" if changing else "nothing was changed"
     all_causes = "\n".join(causes.values())
-    conditions = sorted({item for cause, item in _ONCE.items() if cause in all_causes}) or [
-        "that is fixed"
-    ]
+    conditions = sorted(
+        {item for cause, item in _RETRY_CONDITIONS.items() if cause in all_causes}
+    ) or ["that is fixed"]
     return (
         f"{summary}, so {consequence}. Once {' and '.join(conditions)}, run the same command again"
     )
 
 
-def _cause(words: Sequence[str]) -> str:
+def _pick_cause_line(words: Sequence[str]) -> str:
     """Return the error line that best explains a failure, shortened.
 
     That is the first line with a known error text, or else the last line other than systemctl's
     hint.
     """
-    recognised = [line for line in words if any(why in line for why in _ONCE)]
-    newest_first = [line for line in reversed(words) if not line.startswith(_WHERE_TO_LOOK)]
-    return textwrap.shorten([*recognised, *newest_first, ""][0], _CAUSE, placeholder=" …")
+    recognised = [line for line in words if any(why in line for why in _RETRY_CONDITIONS)]
+    newest_first = [line for line in reversed(words) if not line.startswith(_SYSTEMCTL_HINT)]
+    return textwrap.shorten(
+        [*recognised, *newest_first, ""][0], _MAX_CAUSE_LENGTH, placeholder=" …"
+    )
 
 
-def outcome(changed: int, steps: int, hosts: int, verb: str, seconds: float | None = None) -> str:
+def format_run_summary(
+    changed: int, steps: int, hosts: int, verb: str, seconds: float | None = None
+) -> str:
     """Return the summary line of a run: how many steps changed something, on how many hosts.
 
     :param verb: ``changed``, or ``would change`` for a plan.
     """
-    scope = f"{counted(steps, 'step')} on {counted(hosts, 'host')}"
-    took = "" if seconds is None else f", {duration(seconds)}"
+    scope = f"{format_count(steps, 'step')} on {format_count(hosts, 'host')}"
+    took = "" if seconds is None else f", {format_duration(seconds)}"
     if not changed:
         return f"nothing {verb}: {scope}{took}"
     return f"{changed} of {scope} {verb} something{took}"
 
 
-def waiting(hosts: Collection[str], condition: str, seconds: float) -> str:
-    host_list = " ".join(folded(hosts))
-    return f"{f'{host_list}: ' if host_list else ''}waiting for {condition} ({duration(seconds)})"
+def format_wait(hosts: Collection[str], condition: str, seconds: float) -> str:
+    host_list = " ".join(collapse_host_ranges(hosts))
+    return f"{f'{host_list}: ' if host_list else ''}waiting for {condition} ({format_duration(seconds)})"
 
 
-def position(step: int, steps: int, hosts_left: int) -> str:
+def format_position(step: int, steps: int, hosts_left: int) -> str:
     """Return the run's progress, such as "step 3 of 40, 5 hosts left".
 
     A single remaining host is not counted, because the text that follows names it.
@@ -196,16 +211,16 @@ def position(step: int, steps: int, hosts_left: int) -> str:
     return f"step {step} of {steps}" + (f", {hosts_left} hosts left" if hosts_left > 1 else "")
 
 
-def counted(number: int, thing: str) -> str:
+def format_count(number: int, thing: str) -> str:
     return f"{number} {thing}{'' if number == 1 else 's'}"
 
 
-def duration(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     minutes, rest = divmod(round(seconds), 60)
     return f"{minutes} min {rest} s" if minutes else f"{rest} s"
 
 
-def wrapped(line: str, width: int) -> str:
+def wrap_line(line: str, width: int) -> str:
     """Wrap `line` at `width` with a hanging indent, breaking only at spaces so that paths stay
     whole.
     """

@@ -31,21 +31,21 @@ from strongbox.engine.session import RunOptions
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory import file_reader
 from strongbox.inventory.cluster import Cluster
-from strongbox.inventory.loader import declared_cluster
+from strongbox.inventory.loader import cluster_from_inventory
 from strongbox.inventory.services import GROUPS
-from strongbox.protocol.run_name import named_run
+from strongbox.protocol.run_name import set_run_name
 from strongbox.runtime import command_line, output, output_format
-from strongbox.runtime.process_security import no_core_dumps, take_passphrase
+from strongbox.runtime.process_security import disable_core_dumps, remove_passphrase_from_env
 from strongbox.runtime.ssh import client, known_hosts
-from strongbox.runtime.terminal import say
+from strongbox.runtime.terminal import print_message
 from strongbox.wiring import (
     archive_problems,
-    audit_problems,
+    authentication_problems,
     plugin_problems,
-    rule_problems,
-    user_problems,
+    redaction_rule_problems,
+    siem_file_problems,
 )
-from strongbox.wiring.evidence import crash_problems
+from strongbox.wiring.evidence import crash_test_problems
 
 INTERRUPTED = 130
 # These two deploys end with their own exit code, which pyinfra would turn into 0 or 1. The first
@@ -66,12 +66,12 @@ def install() -> None:
 
     Also disables core dumps, and makes Ctrl-C exit with 130 instead of 0.
     """
-    no_core_dumps()
-    ssh_client.get_host_keys = known_hosts.read
-    client.install()
+    disable_core_dumps()
+    ssh_client.get_host_keys = known_hosts.load_known_hosts
+    client.install_ssh_client()
     # paramiko's errors reach pyinfra too; without a handler they would also print a traceback.
     logging.getLogger("paramiko").addHandler(logging.NullHandler())
-    file_reader.install()
+    file_reader.patch_inventory_reader()
     # Cache two slow lookups: pyinfra scans every package's files for connectors a dozen times, and
     # resolves its argument types for each operation and fact.
     connectors.entry_points = cache(connectors.entry_points)
@@ -86,44 +86,46 @@ def install() -> None:
     if getattr(pyinfra_cli.connect_all, "strongbox", False):
         return
     connect_all, handle_commands = pyinfra_cli.connect_all, pyinfra_cli._handle_commands
-    reporter = output.install()
-    signal.signal(signal.SIGINT, partial(_interrupted, reporter))
+    reporter = output.install_run_output()
+    signal.signal(signal.SIGINT, partial(_handle_sigint, reporter))
 
     def check_and_connect(state: Any) -> None:
         if reporter:
             state.add_callback_handler(reporter)
         context = click.get_current_context()
         operations = context.params["operations"]
-        context.with_resource(named_run(Path(operations[0]).name if operations else ""))
-        deploys = command_line.deploys(operations)
+        context.with_resource(set_run_name(Path(operations[0]).name if operations else ""))
+        deploys = command_line.identify_deploys(operations)
         if any(deploys) or any(group in state.inventory.groups for group in GROUPS):
-            _check(state)
+            _validate_run(state)
         if reporter and state.should_raise_failed_hosts:
-            state.should_raise_failed_hosts = reporter.before(state.should_raise_failed_hosts)
+            state.should_raise_failed_hosts = reporter.wrap_failure_prompt(
+                state.should_raise_failed_hosts
+            )
         try:
             connect_all(state)
         except PyinfraError:
             if not state.failed_hosts:
                 raise
-            raise PreflightError(_unreachable(state, reporter)) from None
+            raise PreflightError(_format_unreachable_error(state, reporter)) from None
 
     def handle_and_report(state: Any, *arguments: Any, **options: Any) -> Any:
         if reporter:
-            reporter.begin()
+            reporter.start_reporting()
         can_diff, *rest = handle_commands(state, *arguments, **options)
         if (verdict := getattr(state, "strongbox_verdict", None)) is not None:
             sys.exit(verdict)
-        return reporter.plan(can_diff) if reporter else can_diff, *rest
+        return reporter.show_plan_and_confirm(can_diff) if reporter else can_diff, *rest
 
     check_and_connect.strongbox = True  # type: ignore[attr-defined]
     pyinfra_cli.connect_all, pyinfra_cli._handle_commands = check_and_connect, handle_and_report
 
 
-def _interrupted(told: output.Output | None, _signal: int, _frame: Any) -> None:
+def _handle_sigint(told: output.RunReporter | None, _signal: int, _frame: Any) -> None:
     if told:
-        told.failures()
-    client.stop()
-    say("interrupted: run the same command again to finish")
+        told.print_failures()
+    client.kill_pending_proxies()
+    print_message("interrupted: run the same command again to finish")
     with suppress(OSError):  # Ctrl-C may have ended the reader of a pipe too
         sys.stdout.flush()
     # Not sys.exit: whichever greenlet happens to run would catch it, and pyinfra would exit with 0.
@@ -131,7 +133,7 @@ def _interrupted(told: output.Output | None, _signal: int, _frame: Any) -> None:
     os._exit(INTERRUPTED)
 
 
-def _check(state: Any) -> None:
+def _validate_run(state: Any) -> None:
     """Validate the options and the inventory, and store the declared cluster in pyinfra's `state`.
 
     :raises PreflightError: if an option or the inventory is refused.
@@ -145,8 +147,8 @@ def _check(state: Any) -> None:
             raise PreflightError(
                 f"--{option.replace('_', '-')} cannot be used here: {reason}; leave it out"
             )
-    deploys = command_line.deploys(params["operations"])
-    if command_line.named(params["operations"]) and len(params["operations"]) > 1:
+    deploys = command_line.identify_deploys(params["operations"])
+    if command_line.parse_deploy_name(params["operations"]) and len(params["operations"]) > 1:
         raise PreflightError(
             f"nothing may follow {params['operations'][0]}, a deploy given by its module name: "
             "run one deploy at a time, and pass settings with --data KEY=VALUE"
@@ -169,20 +171,20 @@ def _check(state: Any) -> None:
         state.should_raise_failed_hosts = None
     cluster, problems = None, []
     try:
-        cluster = declared_cluster(state.inventory, params["inventory"])
+        cluster = cluster_from_inventory(state.inventory, params["inventory"])
     except SettingsError as error:
         problems += str(error).splitlines()
     problems += host_key_problems(state.inventory)
     if cluster is not None:
-        take_passphrase(cluster)
+        remove_passphrase_from_env(cluster)
         setting_problems = (
-            archive_problems(cluster) + plugin_problems(cluster) + rule_problems(cluster)
+            archive_problems(cluster) + plugin_problems(cluster) + redaction_rule_problems(cluster)
         )
-        setting_problems += user_problems(cluster) + audit_problems(cluster)
-        problems += map(cluster.as_written, setting_problems)
-        problems += _left_out(cluster, state, deploys)
-        problems += crash_problems(cluster) if _PROOF in deploys else []
-        if _MIGRATION in deploys and not cluster.leaves_zookeeper:
+        setting_problems += authentication_problems(cluster) + siem_file_problems(cluster)
+        problems += map(cluster.with_user_spelling, setting_problems)
+        problems += _find_skipped_host_problems(cluster, state, deploys)
+        problems += crash_test_problems(cluster) if _PROOF in deploys else []
+        if _MIGRATION in deploys and not cluster.is_migrating_to_kraft:
             problems.append(
                 f"deploys/{_MIGRATION}.py needs hosts in both groups, zookeepers and controllers "
                 "(or kafka_joins in place of the first): see `strongbox help migration`"
@@ -193,20 +195,22 @@ def _check(state: Any) -> None:
             + "\n".join(f"    {line}" for line in problems)
         )
     if _MOVES in deploys:
-        cluster = replace(cluster, lost=_lost(state, cluster.shared.move.off))
+        cluster = replace(cluster, lost=_find_lost_hosts(state, cluster.any_host.move.off))
     state.strongbox_cluster = cluster
     state.strongbox_options = RunOptions(
-        dry=bool(params.get("dry")), json=bool(params.get("json_output")), absent=cluster.absent
+        dry=bool(params.get("dry")),
+        json=bool(params.get("json_output")),
+        absent=cluster.absent_hosts,
     )
-    if cluster.absent:
+    if cluster.absent_hosts:
         state.limit_hosts = [
             item
             for item in state.inventory
-            if item.name not in cluster.absent and state.is_host_in_limit(item)
+            if item.name not in cluster.absent_hosts and state.is_host_in_limit(item)
         ]
 
 
-def _lost(state: Any, leaving: Sequence[str]) -> frozenset[str]:
+def _find_lost_hosts(state: Any, leaving: Sequence[str]) -> frozenset[str]:
     """Return the hosts in `leaving` that are unreachable. They can be removed from the cluster
     anyway.
     """
@@ -214,12 +218,14 @@ def _lost(state: Any, leaving: Sequence[str]) -> frozenset[str]:
     for host in map(state.inventory.get_host, leaving):
         host.connect(show_errors=False)
         if not host.connected:
-            say(f"{host.name} cannot be reached: its partitions will be copied from other brokers")
+            print_message(
+                f"{host.name} cannot be reached: its partitions will be copied from other brokers"
+            )
             unreachable.add(host.name)
     return frozenset(unreachable)
 
 
-def _unreachable(state: Any, told: output.Output | None) -> str:
+def _format_unreachable_error(state: Any, told: output.RunReporter | None) -> str:
     """Return an error message that names the unreachable hosts, and how to skip them if the deploy
     can.
 
@@ -227,23 +233,23 @@ def _unreachable(state: Any, told: output.Output | None) -> str:
     """
     names = sorted(host.name for host in state.failed_hosts)
     causes = {name: told.causes.get(name, ()) if told else () for name in names}
-    deploys = command_line.deploys(click.get_current_context().params["operations"])
+    deploys = command_line.identify_deploys(click.get_current_context().params["operations"])
     remedy = "".join(
         f". To skip hosts that stay down: --data {setting}={','.join(names)}"
         for setting, deploy in _MAY_LEAVE_OUT.items()
         if deploys == [deploy]
     )
-    return f"{output_format.ended(causes, 'cannot be reached', False)}{remedy}"
+    return f"{output_format.format_abort_message(causes, 'cannot be reached', False)}{remedy}"
 
 
-def _left_out(cluster: Cluster, state: Any, deploys: Sequence[str]) -> list[str]:
+def _find_skipped_host_problems(cluster: Cluster, state: Any, deploys: Sequence[str]) -> list[str]:
     """Return a problem for each setting or option that skips hosts in a deploy that does not allow
     it.
     """
     problems = [
         f"{setting} is for deploys/{deploy}.py only: other deploys need all hosts"
         for setting, deploy in _MAY_LEAVE_OUT.items()
-        if cluster.named[setting] and {*deploys} != {deploy}
+        if cluster.named_hosts_by_setting[setting] and {*deploys} != {deploy}
     ]
     if _ROTATION in deploys and state.limit_hosts is not None:
         problems.append(

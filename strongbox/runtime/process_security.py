@@ -14,23 +14,23 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.roles.tls.pki import passphrase
 
 
-def no_core_dumps() -> None:
+def disable_core_dumps() -> None:
     """Disable core dumps of this process and its children, which would contain any
     decrypted key.
     """
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 
 
-def take_passphrase(cluster: Cluster) -> None:
+def remove_passphrase_from_env(cluster: Cluster) -> None:
     """Move the CA passphrase from the environment into this process's memory, even if it is not
     needed.
     """
     sources = {node.tls.passphrase_source.variable for node in cluster.nodes.values()}
     for variable in {passphrase.DEFAULT_VARIABLE, *sources} - {""}:
-        passphrase.take(variable)
+        passphrase.capture_passphrase_variable(variable)
 
 
-def end(code: object) -> NoReturn:
+def exit_forked_process(code: object) -> NoReturn:
     """Run the exit handlers, flush the output and exit a forked process at once.
 
     This neither returns into the parent's code nor tears down the imported modules, which is slow

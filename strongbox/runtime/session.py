@@ -8,29 +8,29 @@ from typing import cast
 from pyinfra import inventory, logger, state
 
 from strongbox.engine import session
-from strongbox.engine.operations import once
+from strongbox.engine.operations import once_per_run
 from strongbox.inventory.cluster import Cluster
-from strongbox.inventory.loader import dropped_properties
-from strongbox.wiring.adoption import as_found as as_joined
-from strongbox.wiring.migration import as_found, refuse_without_zookeeper
+from strongbox.inventory.loader import find_dropped_properties
+from strongbox.wiring.adoption import with_adoption_phase
+from strongbox.wiring.migration import refuse_zookeeper_removal, with_migration_phase
 
 
-def begin() -> Cluster:
+def begin_deploy() -> Cluster:
     """Lock the current host for this run, and return the cluster that the inventory declares."""
-    session.begin()
-    once("dropped properties", _warn_of_dropped_properties)
-    declared = cluster()
+    session.begin_run()
+    once_per_run("dropped properties", _warn_of_dropped_properties)
+    declared = get_current_cluster()
     if declared.controllers and not declared.has_zookeeper:
-        once("still needs ZooKeeper", lambda: refuse_without_zookeeper(declared))
+        once_per_run("still needs ZooKeeper", lambda: refuse_zookeeper_removal(declared))
     return declared
 
 
 def _warn_of_dropped_properties() -> None:
-    for line in dropped_properties(inventory):
+    for line in find_dropped_properties(inventory):
         logger.warning(line)
 
 
-def cluster(without: Collection[str] = ()) -> Cluster:
+def get_current_cluster(without: Collection[str] = ()) -> Cluster:
     """Return the declared cluster, with the phase of any KRaft migration or takeover read from the
     hosts.
 
@@ -38,7 +38,7 @@ def cluster(without: Collection[str] = ()) -> Cluster:
     """
     declared = cast(Cluster, state.strongbox_cluster)  # type: ignore[attr-defined]
     if declared.joins:
-        declared = once("cluster as joined", lambda: as_joined(declared, without))
-    if not declared.leaves_zookeeper:
+        declared = once_per_run("cluster as joined", lambda: with_adoption_phase(declared, without))
+    if not declared.is_migrating_to_kraft:
         return declared
-    return once("cluster as found", lambda: as_found(declared, without))
+    return once_per_run("cluster as found", lambda: with_migration_phase(declared, without))

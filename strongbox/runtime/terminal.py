@@ -9,35 +9,35 @@ from io import TextIOWrapper
 
 import click
 
-from strongbox.operator_io.mask_secrets import mask_forms
-from strongbox.runtime.output_format import wrapped
+from strongbox.operator_io.mask_secrets import mask_tokens_and_urls
+from strongbox.runtime.output_format import wrap_line
 
-_UNTOLD = 80
+_DEFAULT_COLUMNS = 80
 
 
-def columns() -> int:
+def get_terminal_width() -> int:
     """Return the terminal's width in columns, or 0 if standard error is not a terminal."""
     if not sys.stderr.isatty():
         return 0
-    return os.get_terminal_size(sys.stderr.fileno()).columns or _UNTOLD
+    return os.get_terminal_size(sys.stderr.fileno()).columns or _DEFAULT_COLUMNS
 
 
-def styled(text: str, colour: str | None = None, bold: bool | None = None) -> str:
+def style_text(text: str, colour: str | None = None, bold: bool | None = None) -> str:
     return text if os.environ.get("NO_COLOR") else click.style(text, colour, bold=bold)
 
 
-def say(text: str, colour: str | None = None) -> None:
+def print_message(text: str, colour: str | None = None) -> None:
     """Print `text` to standard error, masking secrets that are recognisable by their format.
 
     Write errors are ignored, so that a run continues when its pipe is closed or the log's disk is
     full.
     """
-    text = mask_forms(text)
+    text = mask_tokens_and_urls(text)
     with suppress(OSError):
-        click.echo(styled(text, colour) if colour else text, err=True)
+        click.echo(style_text(text, colour) if colour else text, err=True)
 
 
-def drop_unread() -> None:
+def discard_unwritable_stderr() -> None:
     """Flush standard error at exit, and redirect it to /dev/null if that fails.
 
     Otherwise Python's own failed flush would change the exit code.
@@ -48,30 +48,30 @@ def drop_unread() -> None:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
 
 
-def say_folded(text: str, name: str) -> None:
+def print_wrapped_step(text: str, name: str) -> None:
     """Print `text` wrapped to the terminal's width, with its leading `name` in bold."""
-    width = columns()
-    folded = wrapped(text, width) if width else text
-    say(folded.replace(name, styled(name, bold=True), 1))
+    width = get_terminal_width()
+    folded = wrap_line(text, width) if width else text
+    print_message(folded.replace(name, style_text(name, bold=True), 1))
 
 
-def wipe_line_above() -> None:
+def erase_previous_line() -> None:
     """Erase the last printed line, if standard error is a terminal."""
-    if columns():
+    if get_terminal_width():
         click.echo("\033[1A\r\033[K", err=True, nl=False)
 
 
-def wants_progress() -> bool:
+def is_progress_enabled() -> bool:
     return os.environ.get("PYINFRA_PROGRESS") != "off"
 
 
-def progress(text: str) -> None:
+def show_progress(text: str) -> None:
     """Show `text` as a progress line on the terminal until anything else is printed.
 
     The escape sequence that erases the line stays in standard error's buffer until the next output.
     """
-    width, stream = columns(), sys.stderr
-    if width and wants_progress():
+    width, stream = get_terminal_width(), sys.stderr
+    if width and is_progress_enabled():
         if isinstance(stream, TextIOWrapper) and stream.write_through:  # with PYTHONUNBUFFERED
             stream.reconfigure(line_buffering=True, write_through=False)
         stream.write(f"{text[: width - 1]}\r")

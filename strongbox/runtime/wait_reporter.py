@@ -11,7 +11,7 @@ from pyinfra.api.host import Host
 from pyinfra.api.state import BaseStateCallback
 from pyinfra_cli import prints
 
-from strongbox.engine.wait_status import WAITS, Wait
+from strongbox.engine.wait_status import WAITS, ActiveWait
 from strongbox.runtime import output_format
 
 #: A wait is reported after this long, and again at this interval.
@@ -20,19 +20,19 @@ FIRST_S, AGAIN_S = 5.0, 60.0
 WORK_S = 15.0
 
 
-class Waits(BaseStateCallback):
+class WaitTracker(BaseStateCallback):
     """Tracks what each host is waiting for: a condition that a role recorded, or an unfinished step
     or call.
     """
 
     def __init__(self) -> None:
-        self.steps: dict[str, Wait] = {}
+        self.steps: dict[str, ActiveWait] = {}
         #: Hosts that have not finished the current step, including those that wait for the pool.
         self.left: set[str] = set()
-        self.calls: list[Wait] = []
-        self.reported: dict[Wait, float] = {}
+        self.calls: list[ActiveWait] = []
+        self.reported: dict[ActiveWait, float] = {}
 
-    def install(self) -> None:
+    def patch_host_methods(self) -> None:
         """Wrap pyinfra's ``Host`` methods to detect slow hosts outside steps, where it has no
         callback.
         """
@@ -40,12 +40,14 @@ class Waits(BaseStateCallback):
             ("connect", "the SSH connection"),
             ("run_shell_command", "the host to answer"),
         ):
-            setattr(Host, method, self._recorded(getattr(Host, method), condition))
+            setattr(Host, method, self._wrap_to_record_wait(getattr(Host, method), condition))
 
-    def _recorded(self, method: Callable[..., Any], condition: str) -> Callable[..., Any]:
+    def _wrap_to_record_wait(
+        self, method: Callable[..., Any], condition: str
+    ) -> Callable[..., Any]:
         @wraps(method)
         def call(host: Host, *arguments: Any, **options: Any) -> Any:
-            self.calls.append(wait := Wait(host.name, condition))
+            self.calls.append(wait := ActiveWait(host.name, condition))
             try:
                 return method(host, *arguments, **options)
             finally:
@@ -59,7 +61,7 @@ class Waits(BaseStateCallback):
     def operation_host_start(self, state: Any, host: Any, operation: str) -> None:  # type: ignore[override]
         if operation in state.ops[host]:
             name = prints.pretty_op_name(state.op_meta[operation])
-            self.steps[host.name] = Wait(host.name, f"the step '{name}' to finish")
+            self.steps[host.name] = ActiveWait(host.name, f"the step '{name}' to finish")
 
     def operation_host_success(self, _state: Any, host: Any, *_: Any) -> None:  # type: ignore[override]
         self.steps.pop(host.name, None)
@@ -67,7 +69,7 @@ class Waits(BaseStateCallback):
 
     operation_host_error = operation_host_success  # type: ignore[assignment]
 
-    def current(self, with_work: bool = True) -> list[Wait]:
+    def list_current_waits(self, with_work: bool = True) -> list[ActiveWait]:
         """Return the most specific wait of each host, if it has lasted long enough to mention.
 
         :param with_work: include hosts that are busy without a named condition.
@@ -80,7 +82,7 @@ class Waits(BaseStateCallback):
         by_host |= {wait.host: wait for wait in WAITS if now - wait.began >= FIRST_S}
         return [*by_host.values()]
 
-    def due(self, with_work: bool) -> list[Wait]:
+    def take_waits_to_report(self, with_work: bool) -> list[ActiveWait]:
         """Return the current waits that were not reported recently, and mark them as reported.
 
         Hosts that begin the same wait one after another are reported together, not on a line each.
@@ -89,22 +91,22 @@ class Waits(BaseStateCallback):
         recent = {wait.condition for wait, at in self.reported.items() if now - at < FIRST_S}
         unreported = [
             wait
-            for wait in self.current(with_work)
+            for wait in self.list_current_waits(with_work)
             if now - self.reported.get(wait, -AGAIN_S) >= AGAIN_S and wait.condition not in recent
         ]
         self.reported |= dict.fromkeys(unreported, now)
         return unreported
 
 
-def described(waits: Iterable[Wait]) -> list[str]:
+def format_waits(waits: Iterable[ActiveWait]) -> list[str]:
     """Return one line for each condition in `waits`, with the waiting hosts and the longest
     duration.
     """
-    by_condition: dict[str, list[Wait]] = {}
+    by_condition: dict[str, list[ActiveWait]] = {}
     for wait in waits:
         by_condition.setdefault(wait.condition, []).append(wait)
     return [
-        output_format.waiting(
+        output_format.format_wait(
             [wait.host for wait in group],
             condition,
             time.monotonic() - min(it.began for it in group),

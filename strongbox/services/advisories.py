@@ -28,7 +28,7 @@ _REMEDIES = {
 
 
 @dataclass(frozen=True)
-class Fault:
+class Advisory:
     """A published vulnerability or defect, with the releases that fix it and its mitigation.
 
     :param software: ``kafka``, ``zookeeper``, or ``connect`` for workers.
@@ -45,56 +45,58 @@ class Fault:
     gone: tuple[str, ...]
     closed: str = ""
 
-    def is_in(self, version: str) -> bool:
-        installed = _numbers(version)
+    def affects_version(self, version: str) -> bool:
+        installed = _parse_version(version)
         fixed_in = next(
-            (item for item in self.gone if _numbers(item)[:2] == installed[:2]), self.gone[-1]
+            (item for item in self.gone if _parse_version(item)[:2] == installed[:2]), self.gone[-1]
         )
-        return installed < _numbers(fixed_in)
+        return installed < _parse_version(fixed_in)
 
 
-KNOWN = (
-    Fault("kafka", "CVE-2026-112375", "any client can read files on the brokers",
+ADVISORIES = (
+    Advisory("kafka", "CVE-2026-112375", "any client can read files on the brokers",
           ("4.4.0",), START),
-    Fault("kafka", "CVE-2026-111108, CVE-2026-111115",
+    Advisory("kafka", "CVE-2026-111108, CVE-2026-111115",
           "a few requests can exhaust a broker's memory", ("4.4.0",), START),
-    Fault("kafka", "CVE-2026-111073", "client telemetry can exhaust a broker's memory",
+    Advisory("kafka", "CVE-2026-111073", "client telemetry can exhaust a broker's memory",
           ("4.4.0",), "telemetry.max.bytes, and with ZooKeeper no client telemetry is read"),
-    Fault("kafka", "CVE-2026-33558", "passwords are logged at DEBUG level",
+    Advisory("kafka", "CVE-2026-33558", "passwords are logged at DEBUG level",
           ("3.9.2",), "that logger's minimum level is pinned"),
-    Fault("kafka", "CVE-2026-83525", "a principal with ClusterAction can crash a controller",
+    Advisory("kafka", "CVE-2026-83525", "a principal with ClusterAction can crash a controller",
           ("4.2.2", "4.3.2", "4.4.0"), "only super users have ClusterAction, unless it is granted"),
-    Fault("kafka", "CVE-2026-110952", "a token's issuer and audience are not validated by default",
+    Advisory("kafka", "CVE-2026-110952", "a token's issuer and audience are not validated by default",
           ("4.4.0",), "every OIDC listener sets expected.issuer and expected.audience"),
-    Fault("kafka", "CVE-2025-27818", "anyone who may alter a broker can run code on it",
+    Advisory("kafka", "CVE-2025-27818", "anyone who may alter a broker can run code on it",
           ("3.9.1",)),
-    Fault("connect", "CVE-2026-116593", "its REST API returns secrets in clear text",
+    Advisory("connect", "CVE-2026-116593", "its REST API returns secrets in clear text",
           ("4.2.2", "4.3.2", "4.4.0"), "strongbox.RestGate refuses the affected requests"),
-    Fault("connect", "CVE-2026-115644", "the /admin listener has no access control",
+    Advisory("connect", "CVE-2026-115644", "the /admin listener has no access control",
           ("4.2.2", "4.3.2", "4.4.0"), "that listener is disabled: admin.listeners="),
-    Fault("connect", "CVE-2025-27817", "anyone who declares connectors can read files on workers",
+    Advisory("connect", "CVE-2025-27817", "anyone who declares connectors can read files on workers",
           ("4.0.0",), NO_OAUTH_URLS),
-    Fault("connect", "CVE-2025-27817", "the allow-list of OAuth URLs has no effect",
+    Advisory("connect", "CVE-2025-27817", "the allow-list of OAuth URLs has no effect",
           ("3.9.1", "4.0.0")),
-    Fault("connect", "CVE-2025-27818", "anyone who declares connectors can run code on workers",
+    Advisory("connect", "CVE-2025-27818", "anyone who declares connectors can run code on workers",
           ("3.9.1", "4.0.0")),
-    Fault("connect", "CVE-2026-35554", "its producers can deliver records to the wrong topic",
+    Advisory("connect", "CVE-2026-35554", "its producers can deliver records to the wrong topic",
           ("3.9.2", "4.0.2", "4.1.2", "4.2.0")),
-    Fault("zookeeper", "CVE-2026-24281", "anyone who controls reverse DNS can join the ensemble",
+    Advisory("zookeeper", "CVE-2026-24281", "anyone who controls reverse DNS can join the ensemble",
           ("3.8.6", "3.9.5")),
-    Fault("zookeeper", "ZOOKEEPER-4546", "its port presents old certificates until a restart",
+    Advisory("zookeeper", "ZOOKEEPER-4546", "its port presents old certificates until a restart",
           ("3.8.5", "3.9.0")),
-    Fault("zookeeper", "CVE-2026-59969", "members' host names are not verified in FIPS mode",
+    Advisory("zookeeper", "CVE-2026-59969", "members' host names are not verified in FIPS mode",
           ("3.8.7", "3.9.6"), "fips-mode=false"),
-    Fault("zookeeper", "CVE-2026-59739, CVE-2026-79993, CVE-2026-84439, CVE-2026-84501, "
+    Advisory("zookeeper", "CVE-2026-59739, CVE-2026-79993, CVE-2026-84439, CVE-2026-84501, "
           "CVE-2026-100235, CVE-2026-100300, CVE-2026-115448",
           "clients can exceed their permissions and crash servers", ("3.8.8", "3.9.7"), _CLIENTS),
-    Fault("zookeeper", "CVE-2026-100302", "a short request can exhaust a server's memory",
+    Advisory("zookeeper", "CVE-2026-100302", "a short request can exhaust a server's memory",
           ("3.9.7",), _CLIENTS),
-)  # fmt: skip
+)
 
 
-def opened(software: str, version: str, arguments: Sequence[str] = _ARGUMENTS) -> list[str]:
+def list_unmitigated_cves(
+    software: str, version: str, arguments: Sequence[str] = _ARGUMENTS
+) -> list[str]:
     """Return a line, with the remedy, for each advisory that affects a version and is not
     mitigated.
 
@@ -103,9 +105,9 @@ def opened(software: str, version: str, arguments: Sequence[str] = _ARGUMENTS) -
     return [
         f"{software} {version} has {advisory.name}, so {advisory.means}: "
         f"{'' if advisory.closed else _REMEDIES[software]}run deploys/site.py"
-        for advisory in KNOWN
+        for advisory in ADVISORIES
         if advisory.software == software
-        and advisory.is_in(version)
+        and advisory.affects_version(version)
         and (
             not advisory.closed
             or (advisory.closed in _ARGUMENTS and advisory.closed not in arguments)
@@ -113,5 +115,5 @@ def opened(software: str, version: str, arguments: Sequence[str] = _ARGUMENTS) -
     ]
 
 
-def _numbers(version: str) -> list[int]:
+def _parse_version(version: str) -> list[int]:
     return [int(number) for number in version.split(".")]

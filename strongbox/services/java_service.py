@@ -21,11 +21,11 @@ from strongbox.engine.settings import CommonSettings, RoleSettings
 from strongbox.services import jvm
 from strongbox.services.host.service_state import RENEWED as RENEWED
 from strongbox.services.host.service_state import STORES as STORES
-from strongbox.services.log4j import RedactedLog
-from strongbox.system.archive import check_digest, check_source
+from strongbox.services.log4j import RedactedLogConfig
+from strongbox.system.archive import validate_archive_source, validate_digest_setting
 
 
-class Store(Protocol):
+class StoreFilePaths(Protocol):
     """The paths of a keystore, its truststore and its password file; ``password`` is empty with
     PEM.
     """
@@ -38,12 +38,12 @@ class Store(Protocol):
     def password(self) -> str: ...
 
 
-def store_type(store: Store) -> str:
+def store_type(store: StoreFilePaths) -> str:
     return "PKCS12" if store.password else "PEM"
 
 
 @dataclass(frozen=True)
-class Recorded:
+class AuditOptions:
     """The options of the audit log that `Audit.java` writes on Kafka's servers.
 
     :param period_s: the interval after which repeated events are reported with their count.
@@ -56,7 +56,7 @@ class Recorded:
     keep_gib: float = 10
 
 
-class Folders:
+class ServiceFolders:
     """A service's folders on a host; its user has the service's name."""
 
     service: ClassVar[str]
@@ -71,7 +71,7 @@ class Folders:
         self.config = f"/etc/strongbox/{self.service}"
 
     @property
-    def records(self) -> ManagedDirectory:
+    def audit_directory(self) -> ManagedDirectory:
         """The audit log's folder, for services that have one. Its forwarder is in the service's
         group.
         """
@@ -92,7 +92,7 @@ class Folders:
         ]  # fmt: skip
 
 
-def templates(folder: Path) -> Environment:
+def load_role_templates(folder: Path) -> Environment:
     """Return the Jinja environment for a role's templates, which can include the shared unit
     templates.
     """
@@ -106,7 +106,7 @@ def templates(folder: Path) -> Environment:
     )
 
 
-def unmounted(unit: str) -> str:
+def unmounted_error_command(unit: str) -> str:
     """Return shell that fails with advice because a volume that the unit needs is not mounted."""
     return (
         f'echo "$(uname -n): {unit} is not started, as a volume it needs is not mounted: '
@@ -132,17 +132,17 @@ class ServiceSettings(RoleSettings):
 
     unit: ClassVar[str]  # the systemd unit; the account has the same name
 
-    archive: Annotated[str, AfterValidator(check_source)] = Field(
+    archive: Annotated[str, AfterValidator(validate_archive_source)] = Field(
         description="Kafka archive to install, which selects the version: a path on the "
         "operator's machine, or an https URL that each host downloads. It must be laid out like "
         "Apache's, with libs/."
     )
-    archive_sha512: Annotated[str, AfterValidator(check_digest)] | None = Field(
+    archive_sha512: Annotated[str, AfterValidator(validate_digest_setting)] | None = Field(
         default=None,
         description="SHA-512 checksum of the archive: 128 hex digits, or a file in the format of "
         "sha512sum or of Apache's .sha512 files. Default: the checksum file next to the archive.",
     )
-    jvm_options: Annotated[tuple[str, ...], AfterValidator(jvm.options)] = Field(
+    jvm_options: Annotated[tuple[str, ...], AfterValidator(jvm.validate_jvm_options)] = Field(
         default=(),
         strict=False,
         description="Additional JVM options. Java agents are refused, as are options that open a "
@@ -151,7 +151,7 @@ class ServiceSettings(RoleSettings):
 
 
 @dataclass(frozen=True, kw_only=True)
-class JavaHost(ABC):
+class JavaServiceHost(ABC):
     """Everything needed to render a Java service's files for one host.
 
     :param settings: the service's own settings.
@@ -159,21 +159,21 @@ class JavaHost(ABC):
     :param metrics: the file to which the process writes its metrics; empty for none.
     """
 
-    folders: ClassVar[type[Folders]]
+    folders: ClassVar[type[ServiceFolders]]
     settings: Any
     common: CommonSettings
     software: str
-    log: RedactedLog
+    log: RedactedLogConfig
     guard: UnitGuard | None = None
     metrics: str = ""
-    recorded: Recorded = Recorded()
+    recorded: AuditOptions = AuditOptions()
 
     def __str__(self) -> str:
         """Return the host name, which pyinfra prints among the arguments of a fact."""
         return self.common.hostname
 
     @property
-    def layout(self) -> Folders:
+    def layout(self) -> ServiceFolders:
         return self.folders(self.common.base_dir)
 
     @property
@@ -189,8 +189,8 @@ class JavaHost(ABC):
         """
 
 
-def stores_digest_command(host: JavaHost) -> str:
-    """Return a shell command that prints one SHA-256 over `JavaHost.store_files`.
+def stores_digest_command(host: JavaServiceHost) -> str:
+    """Return a shell command that prints one SHA-256 over `JavaServiceHost.store_files`.
 
     A missing file changes the digest.
     """
@@ -198,29 +198,31 @@ def stores_digest_command(host: JavaHost) -> str:
 
 
 @dataclass(frozen=True)
-class Rendered:
+class ServiceFileRenderer:
     """Renders the configuration files and systemd unit of a service for one host.
 
     :param words: template variables in addition to the host's own fields.
     """
 
-    host: JavaHost
+    host: JavaServiceHost
     templates: Environment
     words: Mapping[str, Any]
 
-    def text(self, template: str, **more: Any) -> bytes:
+    def render_template(self, template: str, **more: Any) -> bytes:
         variables = {**vars(self.host), "host": self.host, "layout": self.host.layout}
         variables |= {**self.words, **more}
         return self.templates.get_template(f"{template}.j2").render(variables).encode()
 
-    def of_config(self, *names: str) -> list[ManagedFile]:
+    def render_config_files(self, *names: str) -> list[ManagedFile]:
         layout = self.host.layout
         return [
-            ManagedFile(f"{layout.config}/{name}", self.text(name), "root", layout.service)
+            ManagedFile(
+                f"{layout.config}/{name}", self.render_template(name), "root", layout.service
+            )
             for name in names
         ]
 
-    def service(self, *files: ManagedFile) -> tuple[list[ManagedFile], dict[str, str]]:
+    def render_with_unit(self, *files: ManagedFile) -> tuple[list[ManagedFile], dict[str, str]]:
         """Return the files with the service's unit added, and the digests that a current process
         has recorded.
 
@@ -234,7 +236,7 @@ class Rendered:
         # The unit is hashed twice: as a file, and as systemd has loaded it, which differs until
         # daemon-reload. A digest cannot contain itself, so the loaded unit is hashed without the
         # command that records it.
-        loaded = f"unit {sha256(self.text(f'{name}.service', record='')).hexdigest()}"
+        loaded = f"unit {sha256(self.render_template(f'{name}.service', record='')).hexdigest()}"
         path = f"/etc/systemd/system/{name}.service"
         recorded = f"/run/strongbox-{name}/started-with"
         record = (
@@ -244,8 +246,8 @@ class Rendered:
             f'echo "{STORES} $({stores_digest_command(self.host)})" >>{recorded}\''
         )
         # systemd would take $( for one of its own variables.
-        unit = self.text(f"{name}.service", record=record.replace("$", "$$"))
+        unit = self.render_template(f"{name}.service", record=record.replace("$", "$$"))
         all_files = [*files, ManagedFile(path, unit, "root", "root", "644")]
         text = f"{loaded}\n" + "".join(f"{file.sha256}  {file.path}\n" for file in all_files)
         digest = sha256(text.encode()).hexdigest()
-        return all_files, {"config": digest, **self.host.log.started_with}
+        return all_files, {"config": digest, **self.host.log.startup_digests}

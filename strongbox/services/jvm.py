@@ -47,7 +47,7 @@ _REFUSED = (
 )  # fmt: skip
 
 
-def listens_command(port: int) -> str:
+def port_listening_command(port: int) -> str:
     """Return a shell command that succeeds once a process of this host listens on a TCP port.
 
     Unlike a TLS handshake, it takes almost no CPU from a service that is starting.
@@ -55,7 +55,7 @@ def listens_command(port: int) -> str:
     return f"grep -qsE ':{port:04X} [0-9A-F]+:0000 0A ' /proc/net/tcp /proc/net/tcp6"
 
 
-def heap(least_mib: int) -> Callable[[str], str]:
+def make_heap_validator(least_mib: int) -> Callable[[str], str]:
     """Return a validator for a heap size, such as ``512m`` or ``2g``, of at least *least_mib*."""
 
     def check(value: str) -> str:
@@ -70,7 +70,7 @@ def heap(least_mib: int) -> Callable[[str], str]:
     return check
 
 
-def options(values: Sequence[str]) -> tuple[str, ...]:
+def validate_jvm_options(values: Sequence[str]) -> tuple[str, ...]:
     """Validate extra JVM options, and raise ValueError for one that is unsafe or that strongbox
     sets.
     """

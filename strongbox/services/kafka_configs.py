@@ -15,7 +15,7 @@ _BITS = {"short": 16, "int": 32, "long": 64}
 
 
 @dataclass(frozen=True)
-class Definition:
+class ConfigDefinition:
     """The type of a Kafka property and its allowed values: single ones, and ranges such as
     ``1..9``.
 
@@ -25,14 +25,14 @@ class Definition:
     kind: str
     allowed: tuple[str, ...]
 
-    def problem(self, value: str) -> str:
+    def value_problem(self, value: str) -> str:
         """Return why a value is invalid for this property, or an empty string."""
         if self.kind == "gone":
             return f"was removed in Kafka 4: {' '.join(self.allowed)}"
         if self.kind == "boolean":
             return "" if value.lower() in ("true", "false") else "must be true or false"
         if self.kind in (*_BITS, "double"):
-            return self._problem_of_number(value)
+            return self._number_problem(value)
         if self.kind == "version":
             number = ".".join(value.split(".")[: 3 if value.startswith("0.") else 2])
             is_known = any(f"{item}-".startswith(f"{number}-") for item in self.allowed)
@@ -46,7 +46,7 @@ class Definition:
             return f"must be {'one or more' if several else 'one'} of {', '.join(self.allowed)}"
         return ""
 
-    def _problem_of_number(self, value: str) -> str:
+    def _number_problem(self, value: str) -> str:
         whole = self.kind != "double"
         if not re.fullmatch(
             r"[+-]?\d+" if whole else r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?", value
@@ -55,17 +55,17 @@ class Definition:
         number = int(value) if whole else float(value)
         if whole and not -(1 << _BITS[self.kind] - 1) <= number < 1 << _BITS[self.kind] - 1:
             return "is too large a number"
-        if not self.allowed or any(_within(number, item) for item in self.allowed):
+        if not self.allowed or any(_is_in_range(number, item) for item in self.allowed):
             return ""
-        return f"must be {' or '.join(map(_words, self.allowed))}"
+        return f"must be {' or '.join(map(_format_range, self.allowed))}"
 
 
-def _within(number: float, allowed: str) -> bool:
+def _is_in_range(number: float, allowed: str) -> bool:
     least, dots, most = allowed.partition("..")
     return float(least) <= number <= float(most or "inf" if dots else least)
 
 
-def _words(allowed: str) -> str:
+def _format_range(allowed: str) -> str:
     least, dots, most = allowed.partition("..")
     if not dots:
         return least
@@ -73,39 +73,44 @@ def _words(allowed: str) -> str:
 
 
 @cache
-def definitions(of: str, release: str = "") -> dict[str, Definition]:
+def load_config_definitions(of: str, release: str = "") -> dict[str, ConfigDefinition]:
     """Return the property definitions of a ``broker`` or ``topic``, by name.
 
     Without a release, each comes from the oldest supported release that has it.
     """
     if not release:
-        return {**definitions(of, RELEASES[1]), **definitions(of, RELEASES[0])}
+        return {
+            **load_config_definitions(of, RELEASES[1]),
+            **load_config_definitions(of, RELEASES[0]),
+        }
     by_name = {}
     for line in (_TEMPLATES / f"{of}-configs-{release}.txt").read_text().splitlines():
         name, kind, *allowed = line.split()
-        by_name[name] = Definition(kind, tuple(allowed))
+        by_name[name] = ConfigDefinition(kind, tuple(allowed))
     return by_name
 
 
-def problem(of: str, name: str, value: str, others: Sequence[str] = (), release: str = "") -> str:
+def find_config_problem(
+    of: str, name: str, value: str, others: Sequence[str] = (), release: str = ""
+) -> str:
     """Return why Kafka would ignore or reject a property, or an empty string.
 
     :param others: more names to suggest for a misspelt one.
     :param release: the release to check against; by default, any supported one may accept it.
     """
     if not release:
-        per_release = [problem(of, name, value, others, item) for item in RELEASES]
+        per_release = [find_config_problem(of, name, value, others, item) for item in RELEASES]
         return per_release[0] if all(per_release) else ""
-    by_name = definitions(of, release)
+    by_name = load_config_definitions(of, release)
     if name not in by_name:
         close = difflib.get_close_matches(name, [*by_name, *others], n=1, cutoff=0.6)
         hint = f"; did you mean {close[0]!r}?" if close else ""
         return f"{name[:60]!r} is not a setting of a {of}{hint}"
-    reason = by_name[name].problem(value)
+    reason = by_name[name].value_problem(value)
     return f"{name} {reason}" if reason else ""
 
 
-def refuse(name: str, refused: Iterable[tuple[str, str]]) -> None:
+def reject_reserved_config(name: str, refused: Iterable[tuple[str, str]]) -> None:
     """Raise ValueError if a property's name matches one of the refused patterns.
 
     :param refused: patterns of names, each with what to do instead.
@@ -115,7 +120,7 @@ def refuse(name: str, refused: Iterable[tuple[str, str]]) -> None:
             raise ValueError(f"{name} is refused: {reason}")
 
 
-def check_text(name: str, value: str) -> None:
+def validate_property_value(name: str, value: str) -> None:
     """Raise ValueError for a value that cannot be written literally to a properties file."""
     if not value.isprintable() or not value.isascii() or value != value.strip():
         raise ValueError(
@@ -129,7 +134,7 @@ def check_text(name: str, value: str) -> None:
         )
 
 
-def values(value: object) -> object:
+def stringify_config_values(value: object) -> object:
     """Convert a dictionary's numbers and booleans to Kafka's notation, and leave the rest to the
     type check.
     """

@@ -13,7 +13,7 @@ from typing import Any
 
 from strongbox.engine import bundler
 from strongbox.protocol.bootstrap import BROKER_PRINCIPAL as BROKER_PRINCIPAL
-from strongbox.services.java_service import JavaHost, Store, unmounted
+from strongbox.services.java_service import JavaServiceHost, StoreFilePaths, unmounted_error_command
 
 PROVIDER = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
 TLS13 = ("TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256")
@@ -30,13 +30,13 @@ _ASK, _ASK_ZOOKEEPER = (
 _ASK_S, _FORMAT_S = 120, 300
 
 
-def reference(store: Store) -> str:
+def password_reference(store: StoreFilePaths) -> str:
     """Return the config provider reference to a store's password, for a properties file."""
     path = PurePosixPath(store.password)
     return f"${{dir:{path.parent}:{path.name}}}"
 
 
-def identity(store: Store | None) -> dict[str, str]:
+def store_credentials(store: StoreFilePaths | None) -> dict[str, str]:
     """Return the keystore, truststore and password paths with which a host's programs connect to
     servers.
 
@@ -45,7 +45,7 @@ def identity(store: Store | None) -> dict[str, str]:
     return {kind: getattr(store, kind, "") for kind in ("keystore", "truststore", "password")}
 
 
-def rule(unit: str, cluster: str, principal: str) -> str:
+def principal_mapping_rule(unit: str, cluster: str, principal: str) -> str:
     """Return the Kafka rule that maps certificates with the OU *unit* to a principal.
 
     :param principal: may have ``$1`` for the certificate's common name.
@@ -55,7 +55,7 @@ def rule(unit: str, cluster: str, principal: str) -> str:
 
 
 @dataclass(frozen=True)
-class Ensemble:
+class ZookeeperAccess:
     """How a client with the brokers' permissions connects to the ZooKeeper ensemble.
 
     :param servers: ``host:port`` of each.
@@ -65,28 +65,29 @@ class Ensemble:
 
     servers: Sequence[str]
     chroot: str
-    store: Store | None
+    store: StoreFilePaths | None
 
     @property
     def connect(self) -> str:
         """The value of ``zookeeper.connect``: the servers and the chroot."""
         return ",".join(sorted(self.servers)) + self.chroot
 
-    def ask_command(self, step: str) -> str:
-        """Return the shell command, for root, that runs a step of `services/host/zookeeper_admin.py`.
+    def admin_command(self, step: str) -> str:
+        """Return the shell command, for root, that runs a step of
+        `services/host/zookeeper_admin.py`.
 
         It ends within two minutes.
         """
         question = json.dumps({
             "servers": sorted(self.servers),
             "chroot": self.chroot,
-            **identity(self.store),
+            **store_credentials(self.store),
         })  # fmt: skip
-        return bundler.command(_ASK_ZOOKEEPER, _ASK_S, question, step)
+        return bundler.bundled_program_command(_ASK_ZOOKEEPER, _ASK_S, question, step)
 
 
 @dataclass(frozen=True)
-class Quorum:
+class QuorumAccess:
     """How one broker or controller connects to the cluster's KRaft controllers.
 
     :param servers: ``host:port`` of each controller.
@@ -103,7 +104,7 @@ class Quorum:
     """
 
     servers: Sequence[str]
-    store: Store
+    store: StoreFilePaths
     node: int
     own: str = ""
     brokers: Mapping[int, str] = field(default_factory=dict)
@@ -131,7 +132,7 @@ class Quorum:
         )
 
     @property
-    def question(self) -> dict[str, Any]:
+    def admin_arguments(self) -> dict[str, Any]:
         """The JSON argument of `services/host/quorum_admin.py`."""
         return {
             "node": self.node,
@@ -140,22 +141,22 @@ class Quorum:
             "listeners": [*self.listeners.items()],
             "brokers": {str(node): server for node, server in self.brokers.items()},
             "servers": sorted(self.servers, key=lambda server: (server != self.own, server)),
-            **identity(self.store if self.tls else None),
+            **store_credentials(self.store if self.tls else None),
         }
 
-    def ask_command(self, step: str) -> str:
+    def admin_command(self, step: str) -> str:
         """Return the shell command, for root, that runs a step of `services/host/quorum_admin.py`.
 
         It ends within two minutes.
         """
-        return bundler.command(_ASK, _ASK_S, json.dumps(self.question), step)
+        return bundler.bundled_program_command(_ASK, _ASK_S, json.dumps(self.admin_arguments), step)
 
-    def format_command(
+    def format_storage_command(
         self,
-        host: JavaHost,
+        host: JavaServiceHost,
         properties: str,
         alone: bool = False,
-        ensemble: Ensemble | None = None,
+        ensemble: ZookeeperAccess | None = None,
     ) -> str:
         """Return the shell command, for root, that formats the node's storage with Kafka's
         StorageTool.
@@ -180,12 +181,12 @@ class Quorum:
             f"--bounding-set=-all --inh-caps=-all timeout {_FORMAT_S} {tool}"
         )
         kind = "--standalone" if alone else "" if self.voters else "--no-initial-controllers"
-        new = ensemble.ask_command("id") if ensemble else f"{as_user} random-uuid"
-        cluster = new if alone else self.ask_command("id")
+        new = ensemble.admin_command("id") if ensemble else f"{as_user} random-uuid"
+        cluster = new if alone else self.admin_command("id")
         mounts = host.guard.mounts if host.guard else ()
         mounted = " && ".join(f"mountpoint -q {mount}" for mount in mounts) or "true"
         return (
-            f"{mounted} || {{ {unmounted(user)}; }}; "
+            f"{mounted} || {{ {unmounted_error_command(user)}; }}; "
             f"cd {folder} && umask 077 && id=$({cluster}) && "
             f'{as_user} format --ignore-formatted --cluster-id="$id" -c {properties} {kind}'
         )

@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
-from strongbox.services.host.key_exchange import Clients, Process
+from strongbox.services.host.key_exchange import ClientHybridSupport, ProcessKeyExchange
 from strongbox.system.distros import HYBRID_JAVA
 
 KeyExchange = Literal["any", "hybrid"]
@@ -25,10 +25,10 @@ _HELP = "see `strongbox help key-exchange`"
 
 
 @dataclass(frozen=True)
-class Peer:
+class KeyExchangePeer:
     """A host's declared and observed key exchange, as a TLS server and as a client.
 
-    Listeners are identified by the names of their keystores, as in `Process`.
+    Listeners are identified by the names of their keystores, as in `ProcessKeyExchange`.
 
     :param java: the path of its Java launcher.
     :param serves: its listeners, each with the setting for its key exchange.
@@ -43,14 +43,14 @@ class Peer:
     serves: Mapping[str, str] = field(default_factory=dict)
     hybrid: Collection[str] = ()
     uses: Collection[str] = ()
-    process: Process = field(default_factory=Process)
-    clients: Clients | None = None
+    process: ProcessKeyExchange = field(default_factory=ProcessKeyExchange)
+    clients: ClientHybridSupport | None = None
     installs: bool = False
     in_run: bool = True
 
 
 @dataclass(frozen=True)
-class Listeners:
+class HybridListeners:
     """The cluster's hybrid listeners, grouped by how far they enforce it, each with its setting's
     key.
 
@@ -66,12 +66,12 @@ class Listeners:
     complete: Collection[str]
 
     @classmethod
-    def of(cls, peers: Collection[Peer]) -> Listeners:
+    def from_peers(cls, peers: Collection[KeyExchangePeer]) -> HybridListeners:
         settings = {name: key for peer in peers for name, key in peer.serves.items()}
         declared = {name for peer in peers for name in peer.hybrid}
         enforced = {name for peer in peers for name in peer.process.requires}
 
-        def open_in(some: Iterable[Peer]) -> set[str]:
+        def open_in(some: Iterable[KeyExchangePeer]) -> set[str]:
             return {name for peer in some for name in {*peer.serves} - {*peer.process.requires}}
 
         def with_settings(names: Collection[str]) -> dict[str, str]:
@@ -86,34 +86,34 @@ class Listeners:
         )
 
 
-def problems(peers: Mapping[str, Peer]) -> list[str]:
+def find_hybrid_lockouts(peers: Mapping[str, KeyExchangePeer]) -> list[str]:
     """Return a line for each reason to refuse the run, with all hosts that it applies to."""
-    listeners = Listeners.of(peers.values())
+    listeners = HybridListeners.from_peers(peers.values())
     hosts: dict[str, list[str]] = {}
     for name, peer in sorted(peers.items()):
-        for problem in problems_of(peer, listeners):
+        for problem in find_peer_lockouts(peer, listeners):
             hosts.setdefault(problem, []).append(name)
     return [f"{', '.join(names)}: {problem}" for problem, names in hosts.items()]
 
 
-def problems_of(peer: Peer, listeners: Listeners) -> Iterator[str]:
+def find_peer_lockouts(peer: KeyExchangePeer, listeners: HybridListeners) -> Iterator[str]:
     """Yield the reasons why hybrid-only listeners would lock this host out."""
-    if lacking := _lacking_tools(peer) if listeners.declared else "":
+    if lacking := _describe_classical_tools(peer) if listeners.declared else "":
         yield (
             f"{lacking} no hybrid key exchange, so health checks and verify.py could not connect "
-            f"from there with {_settings(listeners.declared)} = 'hybrid': use Debian 13, which "
-            f"has OpenSSL 3.5 and, for common_java, {HYBRID_JAVA} (Debian 12 has "
+            f"from there with {_format_setting_keys(listeners.declared)} = 'hybrid': use Debian "
+            f"13, which has OpenSSL 3.5 and, for common_java, {HYBRID_JAVA} (Debian 12 has "
             f"neither), or set 'any'; {_HELP}"
         )
         return  # no other Java would help on this system
-    java = _java_problem(peer)
-    needed = _settings(listeners.declared, [*peer.hybrid, *peer.uses])
+    java = _describe_classical_java(peer)
+    needed = _format_setting_keys(listeners.declared, [*peer.hybrid, *peer.uses])
     # A process that a listener already locks out can only gain from a restart. One that the run
     # leaves alone would lose the peers that are still open.
     exempt = {*listeners.complete} - {*(() if peer.in_run else listeners.tightened)}
-    coming = _settings(listeners.declared, {*peer.uses} - exempt)
-    tightened = _settings(listeners.tightened, peer.uses)
-    still = _settings(listeners.enforced, peer.uses)
+    coming = _format_setting_keys(listeners.declared, {*peer.uses} - exempt)
+    tightened = _format_setting_keys(listeners.tightened, peer.uses)
+    still = _format_setting_keys(listeners.enforced, peer.uses)
     is_classical = peer.process.running and not peer.process.offers
     if java and needed:
         yield (
@@ -139,11 +139,11 @@ def problems_of(peer: Peer, listeners: Listeners) -> Iterator[str]:
         )
 
 
-def _settings(listeners: Mapping[str, str], among: Collection[str] | None = None) -> str:
+def _format_setting_keys(listeners: Mapping[str, str], among: Collection[str] | None = None) -> str:
     return " and ".join(key for name, key in listeners.items() if among is None or name in among)
 
 
-def _lacking_tools(peer: Peer) -> str:
+def _describe_classical_tools(peer: KeyExchangePeer) -> str:
     if peer.clients is None:
         return ""
     tools = {"python3": peer.clients.python, "openssl": peer.clients.openssl}
@@ -151,7 +151,7 @@ def _lacking_tools(peer: Peer) -> str:
     return f"{' and '.join(names)} {'has' if len(names) == 1 else 'have'}" if names else ""
 
 
-def _java_problem(peer: Peer) -> str:
+def _describe_classical_java(peer: KeyExchangePeer) -> str:
     if peer.clients is None or peer.clients.java or peer.installs:
         return ""
     if peer.clients.java is None:

@@ -1,6 +1,6 @@
 """Starts a clustered service, gives it a rolling restart, and has it load new certificates.
 
-A role describes its service in a `Lifecycle`. `restart_order` decides the order of hosts.
+A role describes its service in a `ServiceLifecycle`. `restart_order` decides the order of hosts.
 """
 
 from __future__ import annotations
@@ -17,47 +17,53 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat.arguments import formerly
-from strongbox.engine.fact_cache import Question, ask, recall
+from strongbox.compat.arguments import accepts_former_args
+from strongbox.engine.fact_cache import HostQuery, get_cached, query_uncached
 from strongbox.engine.operations import (
     Commands,
     barrier,
-    changing,
-    in_run,
-    known,
-    managed_paths,
-    once,
-    settled,
+    ensure_paths,
+    is_in_limit,
+    once_per_run,
+    read_confirmed,
+    report_change,
+    require_fact,
 )
-from strongbox.engine.plan import ManagedDirectory, ManagedFile, Phase, Start, empty_after_all
+from strongbox.engine.plan import (
+    ManagedDirectory,
+    ManagedFile,
+    ProcedurePhase,
+    StartAction,
+    empty_volumes_message,
+)
 from strongbox.engine.wait_status import waiting_for
-from strongbox.services.java_service import RENEWED, JavaHost, stores_digest_command
-from strongbox.services.restart_batches import Placement
-from strongbox.services.restart_order import Server, foretold, next_turn
-from strongbox.services.restart_rounds import Rounds
+from strongbox.services.java_service import RENEWED, JavaServiceHost, stores_digest_command
+from strongbox.services.restart_batches import ReplicaPlacement
+from strongbox.services.restart_order import TurnCandidate, choose_next_servers, predict_turns
+from strongbox.services.restart_rounds import BatchSchedule
 from strongbox.services.systemd import (
-    Service,
+    ServiceState,
     record_stores_command,
     reload_command,
-    renewed_command,
-    start_commands,
+    start_unit_commands,
+    wait_for_reload_command,
 )
 
 T = TypeVar("T")
-Node = TypeVar("Node", bound=JavaHost)
-Seen = TypeVar("Seen", bound=Service)
+Node = TypeVar("Node", bound=JavaServiceHost)
+Seen = TypeVar("Seen", bound=ServiceState)
 Why = TypeVar("Why")
-Next = TypeVar("Next", bound=Phase)
+Next = TypeVar("Next", bound=ProcedurePhase)
 Differs = Callable[[str, float], str]
 OfHost = Callable[[str], bool]
 # A service reloads its stores on request, or at once by itself, but a busy one may be slow to show
 # it.
-TAKES_OVER_S = 30.0
+RELOAD_TIMEOUT_S = 30.0
 SETTLES_S = 30.0
 _HOSTS = {"brokers": "hosts", "ensemble": "hosts", "controllers": "hosts"}
 
 
-def turn_by_turn(turns: Iterable[T], reached: Callable[[T], str]) -> Iterator[T]:
+def loop_with_barriers(turns: Iterable[T], reached: Callable[[T], str]) -> Iterator[T]:
     """Yield each turn, and wait for all hosts after it. Every host must call this.
 
     :param reached: describes the state after a turn, for the barrier's label.
@@ -67,7 +73,7 @@ def turn_by_turn(turns: Iterable[T], reached: Callable[[T], str]) -> Iterator[T]
         barrier(name=f"wait for all hosts: {reached(turn)}", label=reached(turn))
 
 
-def patiently(
+def poll_until_clear(
     problem: Callable[[], Why],
     patience_s: float | None = None,
     condition: str = "the other nodes to be in sync",
@@ -86,19 +92,19 @@ def patiently(
     return why
 
 
-def waits_or_starts(seen: Service, outdated: bool) -> Start:
+def default_start_action(seen: ServiceState, outdated: bool) -> StartAction:
     """Decide whether to start a service, wait for it, or do nothing, from whether it runs and
     responds.
 
     An unresponsive service that needs a restart is left for its turn in the rolling restart.
     """
     if seen.silent and not outdated:
-        return Start.WAIT
-    return Start.NOTHING if seen.running and seen.enabled else Start.START
+        return StartAction.WAIT
+    return StartAction.NOTHING if seen.running and seen.enabled else StartAction.START
 
 
 @dataclass(frozen=True)
-class Batching(Generic[Node]):
+class BatchRestartHooks(Generic[Node]):
     """The functions that a service provides so that several of its hosts can restart at once.
 
     :param most: returns the largest batch that the settings allow.
@@ -107,12 +113,12 @@ class Batching(Generic[Node]):
     """
 
     most: Callable[[Mapping[str, Node]], int]
-    placement: Callable[[Mapping[str, Node]], Placement | None]
+    placement: Callable[[Mapping[str, Node]], ReplicaPlacement | None]
     refuses: Callable[[Sequence[str], Mapping[str, Node]], str]
 
 
 @dataclass(frozen=True)
-class Lifecycle(Generic[Node, Seen]):
+class ServiceLifecycle(Generic[Node, Seen]):
     """Configures, starts and restarts one clustered service, using the functions that its role
     provides.
 
@@ -139,60 +145,62 @@ class Lifecycle(Generic[Node, Seen]):
     title: str
     wanted: Callable[[Node], list[ManagedDirectory | ManagedFile]]
     started_with: Callable[[Node], Mapping[str, str]]
-    question: Callable[[Node], Question[Seen]]
+    question: Callable[[Node], HostQuery[Seen]]
     ready: Callable[[Node], str]
     refuses: Callable[[str, Mapping[str, Node]], object]
     leader: Callable[[Mapping[str, Node]], str | None]
-    to_start: Callable[[Seen, bool], Start] = waits_or_starts
+    to_start: Callable[[Seen, bool], StartAction] = default_start_action
     renews: bool = True
     prepare: Callable[[Mapping[str, Node], bool], Iterable[Any]] = lambda *_: ()
     without_data: str = "the nodes without data"
     fills: Callable[[str, Mapping[str, Node]], str] = lambda *_: ""
     overfills: Callable[[str, Mapping[str, Node]], str] = lambda *_: ""
-    batching: Batching[Node] | None = None
+    batching: BatchRestartHooks[Node] | None = None
 
-    @formerly(**_HOSTS, broker="name", member="name")
+    @accepts_former_args(**_HOSTS, broker="name", member="name")
     def observe(self, name: str, hosts: Mapping[str, Node], now: bool = False) -> Seen:
         """Return the service's state on the named host, from the cache unless *now* is set."""
-        fetch = ask if now else recall
-        return known(fetch(self.question(hosts[name]), name), f"{self.title}'s state on {name}")
+        fetch = query_uncached if now else get_cached
+        return require_fact(
+            fetch(self.question(hosts[name]), name), f"{self.title}'s state on {name}"
+        )
 
-    def settled(self, node: Node, due: Callable[[Seen], bool]) -> Seen:
+    def observe_confirmed(self, node: Node, due: Callable[[Seen], bool]) -> Seen:
         """Return the service's state on the current host, read again if the cached one calls for a
         change.
         """
-        return settled(self.question(node), f"{self.title}'s state on {host.name}", due)
+        return read_confirmed(self.question(node), f"{self.title}'s state on {host.name}", due)
 
-    def outdated(self, seen: Seen, node: Node) -> bool:
+    def needs_restart(self, seen: Seen, node: Node) -> bool:
         """Return whether the service is running with a configuration other than the
         declared one.
         """
         return seen.running and seen.configuration != self.started_with(node)
 
-    def is_former(self, seen: Seen, node: Node) -> bool:
+    def needs_restart_for_stores(self, seen: Seen, node: Node) -> bool:
         """Return whether a service that normally reloads its stores would need a restart for new
         ones.
 
         That is so if an earlier release started it, or its listeners differ from the declared ones.
         """
-        renews = RENEWED in seen.started_with and seen.uses_stores
-        return self.renews and self.outdated(seen, node) and not renews
+        renews = RENEWED in seen.started_with and seen.has_current_stores
+        return self.renews and self.needs_restart(seen, node) and not renews
 
-    @formerly(**_HOSTS)
-    def gate(self, name: str, hosts: Mapping[str, Node]) -> None:
+    @accepts_former_args(**_HOSTS)
+    def require_safe_to_stop(self, name: str, hosts: Mapping[str, Node]) -> None:
         """Wait until the health check allows the service on a host to stop.
 
         :raises OperationError: if the other nodes still cannot do without it after 30 seconds.
         """
         condition = f"the other nodes to be in sync before {self.title} is stopped"
-        if why := patiently(lambda: self.refuses(name, hosts), condition=condition):
+        if why := poll_until_clear(lambda: self.refuses(name, hosts), condition=condition):
             raise OperationError(str(why))
 
-    def come_up(self, node: Node, verb: str) -> Commands:
+    def start_and_wait(self, node: Node, verb: str) -> Commands:
         """Return the commands that start or restart the service (*verb*) and wait until
         it serves.
         """
-        return start_commands(
+        return start_unit_commands(
             node.layout.service,
             verb,
             self.ready(node),
@@ -200,7 +208,7 @@ class Lifecycle(Generic[Node, Seen]):
             f"look at {node.layout.logs} and journalctl -u {node.layout.service}",
         )
 
-    def look(
+    def observe_all(
         self, hosts: Mapping[str, Node], closed: OfHost = lambda _: False
     ) -> Mapping[str, Seen]:
         """Return the service's state on every host, as it was when the run was planned.
@@ -211,7 +219,7 @@ class Lifecycle(Generic[Node, Seen]):
         if host.name in hosts:
             # All hosts read their own state in parallel; then one of them collects the results.
             self.observe(host.name, hosts)
-        states = once(
+        states = once_per_run(
             f"{self.title} everywhere",
             lambda: {name: self.observe(name, hosts) for name in sorted(hosts)},
         )
@@ -220,26 +228,26 @@ class Lifecycle(Generic[Node, Seen]):
             for name, item in states.items()
         }
 
-    def nearly_full(self, name: str, hosts: Mapping[str, Node]) -> list[str]:
+    def list_nearly_full_volumes(self, name: str, hosts: Mapping[str, Node]) -> list[str]:
         """Return a line for each nearly full data volume of a host."""
         full = self.observe(name, hosts).full
         about = self.fills(name, hosts) if full else ""
         return [f"{mount} is {used}% full{about}" for mount, used in full.items()]
 
-    @formerly(**_HOSTS)
-    def have_data(self, hosts: Mapping[str, Node]) -> bool:
+    @accepts_former_args(**_HOSTS)
+    def has_any_data(self, hosts: Mapping[str, Node]) -> bool:
         """Return whether any host had data when the run was planned."""
-        return any(item.has_data for item in self.look(hosts).values())
+        return any(item.has_data for item in self.observe_all(hosts).values())
 
     def configure(self, node: Node) -> None:
         """Write the service's configuration and unit on one host, without restarting it."""
-        managed_paths(
+        ensure_paths(
             name=f"{self.title}: configuration and unit",
             wanted=self.wanted(node),
             after=[reload_command(node.layout.service)],
         )
 
-    def start_down(
+    def start_stopped(
         self,
         hosts: Mapping[str, Node],
         later: Collection[str],
@@ -251,13 +259,15 @@ class Lifecycle(Generic[Node, Seen]):
         :param later: hosts without data, which start once the others serve.
         :param askable: says whether a host's service would accept the stores that are on its disk.
         """
-        for line in self.nearly_full(host.name, hosts) if host.name in hosts else ():
+        for line in self.list_nearly_full_volumes(host.name, hosts) if host.name in hosts else ():
             host.log(line, logger.warning)
-        servers = [Server(name, starts=True, waits=name in later, due=False) for name in hosts]
-        for names in turn_by_turn(foretold(servers), lambda _: f"{self.title} is ready"):
+        servers = [
+            TurnCandidate(name, starts=True, waits=name in later, due=False) for name in hosts
+        ]
+        for names in loop_with_barriers(predict_turns(servers), lambda _: f"{self.title} is ready"):
             what = self.without_data if names[0] in later else "stopped nodes"
             if host.name in names:
-                start(
+                ensure_service_started(
                     name=f"{self.title}: start {what}",
                     service=self,
                     hosts=hosts,
@@ -266,11 +276,11 @@ class Lifecycle(Generic[Node, Seen]):
                     was_closed=closed(host.name),
                 )
 
-    def start_here(self, hosts: Mapping[str, Node]) -> None:
+    def start_on_current_host(self, hosts: Mapping[str, Node]) -> None:
         """Start the service on the current host if it is stopped, and wait until it serves."""
-        start(name=f"{self.title}: start stopped nodes", service=self, hosts=hosts)
+        ensure_service_started(name=f"{self.title}: start stopped nodes", service=self, hosts=hosts)
 
-    def roll(
+    def rolling_restart(
         self, hosts: Mapping[str, Node], stores_due: OfHost, differs: Differs = lambda *_: ""
     ) -> None:
         """Restart each outdated host, the leader last, then have all hosts load new certificates.
@@ -283,43 +293,45 @@ class Lifecycle(Generic[Node, Seen]):
             after waiting for some time. Used for a service that does not report which stores it
             uses.
         """
-        states = self.look(hosts)
+        states = self.observe_all(hosts)
         outdated = [
             name
-            for name in filter(in_run, hosts)
-            if self.outdated(states[name], hosts[name]) or states[name].under_way
+            for name in filter(is_in_limit, hosts)
+            if self.needs_restart(states[name], hosts[name]) or states[name].under_way
         ]
-        rounds = self.rounds(hosts, outdated, "restart")
+        rounds = self.get_batches(hosts, outdated, "restart")
         turns = rounds.steps if rounds else range(len(outdated))
-        for turn in turn_by_turn(turns, lambda _: f"{self.title} is ready"):
+        for turn in loop_with_barriers(turns, lambda _: f"{self.title} is ready"):
             if host.name in outdated and rounds:
                 restart_in_batch(
-                    name=f"{self.title}: restart {rounds.label(turn)}",
+                    name=f"{self.title}: restart {rounds.step_label(turn)}",
                     service=self,
                     hosts=hosts,
                     rounds=rounds,
                     step=turn,
-                    _parallel=rounds.parallel,
+                    _parallel=rounds.parallelism,
                 )
             elif host.name in outdated:
-                restart(
+                restart_if_outdated(
                     name=f"{self.title}: restart {turn + 1} of {len(outdated)}",
                     service=self,
                     hosts=hosts,
                     of=outdated,
                     turn=turn,
                 )
-        self.take_over(hosts, stores_due, differs)
+        self.reload_certificates(hosts, stores_due, differs)
 
-    def rounds(self, hosts: Mapping[str, Node], of: Collection[str], work: str) -> Rounds | None:
+    def get_batches(
+        self, hosts: Mapping[str, Node], of: Collection[str], work: str
+    ) -> BatchSchedule | None:
         """Return the batches for these hosts, or None if they take their turns one at a time.
 
         :param work: what the turns are for, as a run may have several kinds.
         """
         key = f"{self.title}: batches to {work} {', '.join(sorted(of))}"
-        return once(key, lambda: self._plan_rounds(hosts, of))
+        return once_per_run(key, lambda: self._plan_batches(hosts, of))
 
-    def _plan_rounds(self, hosts: Mapping[str, Node], of: Collection[str]) -> Rounds | None:
+    def _plan_batches(self, hosts: Mapping[str, Node], of: Collection[str]) -> BatchSchedule | None:
         batching = self.batching
         if batching is None or len(of) < 2:
             return None
@@ -340,50 +352,56 @@ class Lifecycle(Generic[Node, Seen]):
                 "not be read"
             )
             return None
-        states = self.look(hosts)
+        states = self.observe_all(hosts)
         servers = [
-            Server(name, serves=states[name].running and not states[name].silent) for name in of
+            TurnCandidate(name, serves=states[name].running and not states[name].silent)
+            for name in of
         ]
 
         def refuses(batch: Sequence[str]) -> str:
             condition = f"the other nodes to be in sync before {self.title} is stopped"
-            return patiently(lambda: batching.refuses(batch, hosts), condition=condition)
+            return poll_until_clear(lambda: batching.refuses(batch, hosts), condition=condition)
 
-        rounds = Rounds(servers, most, placement, partial(batching.placement, hosts), refuses)
+        rounds = BatchSchedule(
+            servers, most, placement, partial(batching.placement, hosts), refuses
+        )
         return rounds if len(rounds.planned) < len(of) else None
 
-    def order(self, hosts: Mapping[str, Node], of: Collection[str]) -> list[str]:
+    def restart_order(self, hosts: Mapping[str, Node], of: Collection[str]) -> list[str]:
         """Return the hosts *of* in the order of their turns, as far as that is known now."""
-        return [self.next(hosts, of, turn) for turn in range(len(of))]
+        return [self.host_for_turn(hosts, of, turn) for turn in range(len(of))]
 
-    def next(self, hosts: Mapping[str, Node], of: Collection[str], turn: int) -> str:
+    def host_for_turn(self, hosts: Mapping[str, Node], of: Collection[str], turn: int) -> str:
         """Return which of the hosts *of* has this turn. Every host that asks gets the same result.
 
         It is computed once for the plan and again during execution, as the leader may have moved.
         """
 
         def choose_host() -> str:
-            remaining = {*of} - {self.next(hosts, of, before) for before in range(turn)}
+            remaining = {*of} - {self.host_for_turn(hosts, of, before) for before in range(turn)}
             states = {
                 name: self.observe(name, hosts)
                 if status.under_way and name in remaining
                 else status
-                for name, status in self.look(hosts).items()
+                for name, status in self.observe_all(hosts).items()
             }
             serving = {
                 name for name, status in states.items() if status.running and not status.silent
             }
             leader = self.leader(hosts) if len(remaining) > 1 else None
-            (name,) = next_turn(
-                Server(name, serves=name in serving, leads=name == leader) for name in remaining
+            (name,) = choose_next_servers(
+                TurnCandidate(name, serves=name in serving, leads=name == leader)
+                for name in remaining
             )
             return name
 
         host_list = ", ".join(sorted(of))
-        return once(f"{self.title}: turn {turn} of {host_list}, {state.is_executing}", choose_host)
+        return once_per_run(
+            f"{self.title}: turn {turn} of {host_list}, {state.is_executing}", choose_host
+        )
 
-    @formerly("self", "hosts", "stores_due", "differs", "comes_again", **_HOSTS)
-    def take_over(
+    @accepts_former_args("self", "hosts", "stores_due", "differs", "comes_again", **_HOSTS)
+    def reload_certificates(
         self,
         hosts: Mapping[str, Node],
         stores_due: OfHost,
@@ -393,18 +411,18 @@ class Lifecycle(Generic[Node, Seen]):
         restarts.
         """
         together = [sorted(hosts)] * bool(hosts)
-        turns = together if self.renews else [[name] for name in self.order(hosts, hosts)]
-        for names in turn_by_turn(turns, lambda names: f"{self.title} on {', '.join(names)}"):
+        turns = together if self.renews else [[name] for name in self.restart_order(hosts, hosts)]
+        for names in loop_with_barriers(turns, lambda names: f"{self.title} on {', '.join(names)}"):
             if host.name in names:
-                self.use_stores(hosts, stores_due, differs)
+                self.reload_on_current_host(hosts, stores_due, differs)
 
-    @formerly("self", "hosts", "stores_due", "differs", "comes_again", **_HOSTS)
-    def use_stores(
+    @accepts_former_args("self", "hosts", "stores_due", "differs", "comes_again", **_HOSTS)
+    def reload_on_current_host(
         self, hosts: Mapping[str, Node], stores_due: OfHost, differs: Differs = lambda *_: ""
     ) -> None:
         """Have the service on the current host load the keystores and truststores on disk."""
         if host.name in hosts:
-            take_over_stores(
+            ensure_stores_loaded(
                 name=f"{self.title}: load new certificates",
                 service=self,
                 hosts=hosts,
@@ -412,23 +430,23 @@ class Lifecycle(Generic[Node, Seen]):
                 differs=differs,
             )
 
-    @formerly(**_HOSTS)
+    @accepts_former_args(**_HOSTS)
     def restart_all(self, hosts: Mapping[str, Node]) -> None:
         """Restart all hosts at once, without a health check. For when the nodes no longer trust
         each other.
         """
         if host.name in hosts:
-            restart_at_once(name=f"{self.title}: restart", service=self, node=hosts[host.name])
+            restart_unchecked(name=f"{self.title}: restart", service=self, node=hosts[host.name])
         barrier(name=f"wait for all hosts: {self.title} is ready", label=f"{self.title} is ready")
 
 
-@formerly(
+@accepts_former_args(
     "service", "hosts", "stores_change", "askable", "after_others", "was_closed",
     **_HOSTS, stores_usable="askable",
 )  # fmt: skip
 @operation()
-def start(
-    service: Lifecycle[Node, Seen],
+def ensure_service_started(
+    service: ServiceLifecycle[Node, Seen],
     hosts: Mapping[str, Node],
     askable: bool = True,
     after_others: bool = False,
@@ -445,32 +463,34 @@ def start(
     """
     node = hosts[host.name]
 
-    def choose_action(seen: Seen) -> Start:
-        return service.to_start(seen, service.outdated(seen, node))
+    def choose_action(seen: Seen) -> StartAction:
+        return service.to_start(seen, service.needs_restart(seen, node))
 
-    seen = service.settled(node, lambda seen: choose_action(seen) is not Start.NOTHING)
+    seen = service.observe_confirmed(
+        node, lambda seen: choose_action(seen) is not StartAction.NOTHING
+    )
     step = choose_action(seen)
     # During planning, the stores needed to query it may be missing; they are written before this
     # step.
-    unknown = step is Start.WAIT and not (askable and seen.askable) and not state.is_executing
-    if step is Start.NOTHING or unknown:
+    unknown = step is StartAction.WAIT and not (askable and seen.askable) and not state.is_executing
+    if step is StartAction.NOTHING or unknown:
         host.noop(f"{service.title} is running")
         return
-    changing(step.value.format(service.title))
+    report_change(step.value.format(service.title))
     if state.is_executing and not seen.running:
         if was_closed and not seen.has_data:
-            raise OperationError(empty_after_all(host.name))
+            raise OperationError(empty_volumes_message(host.name))
         if not seen.has_data:
             yield from service.prepare(hosts, after_others)
         if why := service.overfills(host.name, hosts):
             raise OperationError(why)
-    yield from service.come_up(node, "restart" if step is Start.RESTART else "start")
+    yield from service.start_and_wait(node, "restart" if step is StartAction.RESTART else "start")
 
 
-@formerly(**_HOSTS)
+@accepts_former_args(**_HOSTS)
 @operation()
-def restart(
-    service: Lifecycle[Node, Seen],
+def restart_if_outdated(
+    service: ServiceLifecycle[Node, Seen],
     hosts: Mapping[str, Node],
     of: Collection[str] = (),
     turn: int = 0,
@@ -482,15 +502,20 @@ def restart(
     + of: the hosts that are outdated, or may become so; only one of them has this turn
     + turn: how many of them have had their turn
     """
-    if of and service.next(hosts, of, turn) != host.name:
+    if of and service.host_for_turn(hosts, of, turn) != host.name:
         host.noop("another host restarts in this step")
         return
-    yield from _restart(service, hosts, partial(service.gate, host.name, hosts), has_turn=bool(of))
+    yield from _restart_commands(
+        service, hosts, partial(service.require_safe_to_stop, host.name, hosts), has_turn=bool(of)
+    )
 
 
 @operation()
 def restart_in_batch(
-    service: Lifecycle[Node, Seen], hosts: Mapping[str, Node], rounds: Rounds, step: int
+    service: ServiceLifecycle[Node, Seen],
+    hosts: Mapping[str, Node],
+    rounds: BatchSchedule,
+    step: int,
 ) -> Commands:
     """Restart this host's service, if it is outdated, together with the others of its batch.
 
@@ -498,54 +523,56 @@ def restart_in_batch(
 
     + step: the index of the batch in *rounds*
     """
-    if host.name not in rounds.batch(step):
+    if host.name not in rounds.hosts_in_step(step):
         host.noop("other hosts restart in this step")
         return
-    yield from _restart(service, hosts, partial(rounds.gate, step), has_turn=True)
+    yield from _restart_commands(
+        service, hosts, partial(rounds.require_safe_to_stop, step), has_turn=True
+    )
 
 
-def _restart(
-    service: Lifecycle[Node, Seen],
+def _restart_commands(
+    service: ServiceLifecycle[Node, Seen],
     hosts: Mapping[str, Node],
     gate: Callable[[], None],
     has_turn: bool,
 ) -> Commands:
     node = hosts[host.name]
-    seen = service.settled(node, lambda seen: service.outdated(seen, node))
-    if not service.outdated(seen, node):
+    seen = service.observe_confirmed(node, lambda seen: service.needs_restart(seen, node))
+    if not service.needs_restart(seen, node):
         # A service in a crash loop may have crashed again since it was left for its turn. One that
         # was stopped on purpose meanwhile stays down.
         may_start = has_turn and state.is_executing and (seen.running or seen.under_way)
-        step = service.to_start(seen, False) if may_start else Start.NOTHING
-        if step is Start.NOTHING:
+        step = service.to_start(seen, False) if may_start else StartAction.NOTHING
+        if step is StartAction.NOTHING:
             host.noop(f"{service.title} runs with the declared configuration")
         else:
-            changing(step.value.format(service.title))
-            yield from service.come_up(node, "start")
+            report_change(step.value.format(service.title))
+            yield from service.start_and_wait(node, "start")
         return
-    if not state.is_executing and service.to_start(seen, True) is Start.RESTART:
+    if not state.is_executing and service.to_start(seen, True) is StartAction.RESTART:
         host.noop(f"{service.title} was already restarted, because it was not ready")
         return
     # During planning, other nodes may be down that are started before this turn.
     if state.is_executing:
         gate()
-    changing("its configuration changed")
-    yield from service.come_up(node, "restart")
+    report_change("its configuration changed")
+    yield from service.start_and_wait(node, "restart")
 
 
 @operation()
-def restart_at_once(service: Lifecycle[Node, Seen], node: Node) -> Commands:
+def restart_unchecked(service: ServiceLifecycle[Node, Seen], node: Node) -> Commands:
     """Restart this host's service without a health check. For when the nodes no longer trust each
     other.
     """
-    changing(f"restart {service.title}")
-    yield from service.come_up(node, "restart")
+    report_change(f"restart {service.title}")
+    yield from service.start_and_wait(node, "restart")
 
 
-@formerly("service", "hosts", "stores_change", "differs", "comes_again", **_HOSTS)
+@accepts_former_args("service", "hosts", "stores_change", "differs", "comes_again", **_HOSTS)
 @operation()
-def take_over_stores(
-    service: Lifecycle[Node, Seen],
+def ensure_stores_loaded(
+    service: ServiceLifecycle[Node, Seen],
     hosts: Mapping[str, Node],
     stores_change: bool,
     differs: Differs,
@@ -558,38 +585,38 @@ def take_over_stores(
     + stores_change: this run writes new stores on this host
     """
     node = hosts[host.name]
-    seen = service.settled(node, lambda seen: not seen.uses_stores)
-    due = not seen.uses_stores
+    seen = service.observe_confirmed(node, lambda seen: not seen.has_current_stores)
+    due = not seen.has_current_stores
     if not state.is_executing:
         # A restart, which comes before this step, loads them too.
-        due = (due or stores_change) and not service.outdated(seen, node)
+        due = (due or stores_change) and not service.needs_restart(seen, node)
     if not seen.running or not due:
         if state.is_executing and seen.silent:
-            changing(Start.WAIT.value.format(service.title))
-            _begin, wait = service.come_up(node, "start")
+            report_change(StartAction.WAIT.value.format(service.title))
+            _begin, wait = service.start_and_wait(node, "start")
             yield wait
         else:
             host.noop(f"{service.title} uses the certificates on disk")
         return
-    changing(f"wait until {service.title} has loaded the new certificates")
+    report_change(f"wait until {service.title} has loaded the new certificates")
     unit, digest = node.layout.service, stores_digest_command(node)
     # A service that is still starting loads them by itself; a restart would make it begin again.
-    patience_s = node.settings.start_timeout_s if seen.silent else TAKES_OVER_S
+    patience_s = node.settings.start_timeout_s if seen.silent else RELOAD_TIMEOUT_S
     if service.renews:
-        yield renewed_command(unit, digest, patience_s)
+        yield wait_for_reload_command(unit, digest, patience_s)
         if seen.silent:
-            _begin, wait = service.come_up(node, "start")
+            _begin, wait = service.start_and_wait(node, "start")
             yield wait
         return
     yield StringCommand(":")  # planning stops here; the rest runs only during execution
     with waiting_for(f"{unit} to load the new certificates"):
         why = differs(host.name, patience_s)
     if why:
-        service.gate(host.name, hosts)
+        service.require_safe_to_stop(host.name, hosts)
         warning = f"restarting {service.title}, because it did not load its new certificates: {why}"
         host.log(warning, logger.warning)
-        yield from service.come_up(node, "restart")
-        why = differs(host.name, TAKES_OVER_S)
+        yield from service.start_and_wait(node, "restart")
+        why = differs(host.name, RELOAD_TIMEOUT_S)
     if why:
         # Its start recorded that it uses the stores. Clear that, so that the next run checks again.
         yield record_stores_command(unit, ":")
@@ -600,7 +627,7 @@ def take_over_stores(
     yield record_stores_command(unit, digest)
 
 
-def next_phase(find: Callable[[], Next | str]) -> Next:
+def decide_next_phase(find: Callable[[], Next | str]) -> Next:
     """Return the phase of a migration or takeover that this run will reach, the same for every
     host.
 
@@ -615,17 +642,19 @@ def next_phase(find: Callable[[], Next | str]) -> Next:
         logger.info(f"after this run: {goal.meaning}")
         return goal
 
-    return once("next phase", decide_and_log)
+    return once_per_run("next phase", decide_and_log)
 
 
 @operation()
-def complete(problem: Callable[[], str], timeout_s: float) -> Commands:
+def wait_for_phase(problem: Callable[[], str], timeout_s: float) -> Commands:
     """Wait until the current phase of the cluster's migration is complete.
 
     + problem: returns what is still missing, or an empty string
     + timeout_s: how long to wait
     """
-    if state.is_executing and (why := patiently(problem, timeout_s, "the phase to be complete")):
+    if state.is_executing and (
+        why := poll_until_clear(problem, timeout_s, "the phase to be complete")
+    ):
         raise OperationError(f"{why}. Run again, or roll back: --data migrate_rollback=True")
     host.noop("the phase is complete")
     yield from ()

@@ -13,8 +13,9 @@ PATTERN = "[%d] %p %m (%c)%n"
 
 
 @dataclass(frozen=True)
-class RedactedLog:
-    """Renders a service's redacted logging for log4j 1.2 and reload4j; see also `Log4j2`.
+class RedactedLogConfig:
+    """Renders a service's redacted logging for log4j 1.2 and reload4j; see also
+    `RedactedLog4j2Config`.
 
     :param unit: without ``.service``.
     :param directory: holds the redacting classes, and the scripts ``launch`` and ``prove``.
@@ -49,7 +50,7 @@ class RedactedLog:
         return f"{self.directory}/prove {self.digest}"
 
     @property
-    def started_with(self) -> dict[str, str]:
+    def startup_digests(self) -> dict[str, str]:
         """The digest that is recorded for a running process that redacts in every appender."""
         return {"redaction": self.digest}
 
@@ -84,20 +85,20 @@ class RedactedLog:
 
         With another layout or none, nothing is written or the unit does not start.
         """
-        return self._appender(name, {
+        return self._render_appender(name, {
             "": "org.apache.log4j.RollingFileAppender",
             ".File": path,
             ".MaxFileSize": f"{self.file_mib}MB",
             ".MaxBackupIndex": self.files,
             ".layout": "strongbox.RedactingLayout",
             ".layout.ConversionPattern": pattern,
-            ".layout.Record": self._record,
+            ".layout.Record": self._startup_record_path,
             ".layout.RecordAs": f"appender-{name}",
         })  # fmt: skip
 
     def terminal(self, name: str, pattern: str) -> str:
         """Return the lines of a log4j.properties for a command-line tool's appender to stderr."""
-        return self._appender(name, {
+        return self._render_appender(name, {
             "": "org.apache.log4j.ConsoleAppender",
             ".target": "System.err",
             ".layout": "org.apache.log4j.PatternLayout",
@@ -105,14 +106,14 @@ class RedactedLog:
         })  # fmt: skip
 
     @property
-    def _record(self) -> str:
+    def _startup_record_path(self) -> str:
         return f"/run/strongbox-{self.unit}/started-with"
 
-    def _appender(self, name: str, options: Mapping[str, object]) -> str:
+    def _render_appender(self, name: str, options: Mapping[str, object]) -> str:
         return "\n".join(f"{self._appenders}{name}{key}={to}" for key, to in options.items())
 
 
-class Log4j2(RedactedLog):
+class RedactedLog4j2Config(RedactedLogConfig):
     """Renders a service's redacted logging for log4j 2. The file is named log4j.properties here
     too.
     """
@@ -143,20 +144,20 @@ class Log4j2(RedactedLog):
 
     @override
     def appender(self, name: str, path: str, pattern: str = PATTERN) -> str:
-        return self._appender(name, {
+        return self._render_appender(name, {
             ".type": "RedactedFile",
             ".name": name,
             ".fileName": path,
             ".size": f"{self.file_mib}MB",
             ".files": self.files,
             ".pattern": pattern,
-            ".record": self._record,
+            ".record": self._startup_record_path,
             ".recordAs": f"appender-{name}",
         })  # fmt: skip
 
     @override
     def terminal(self, name: str, pattern: str) -> str:
-        return self._appender(name, {
+        return self._render_appender(name, {
             ".type": "Console",
             ".name": name,
             ".target": "SYSTEM_ERR",

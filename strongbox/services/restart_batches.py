@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True)
-class Placement:
+class ReplicaPlacement:
     """Where a service keeps its replicas, by host name.
 
     :param neighbours: for each host, the others that must not be down at the same time. Symmetric.
@@ -34,18 +34,20 @@ class Placement:
         return all(self.neighbours[name].isdisjoint(batch) for name in batch)
 
 
-def divide(names: Iterable[str], placement: Placement, most: int) -> list[list[str]]:
+def divide_into_batches(
+    names: Iterable[str], placement: ReplicaPlacement, most: int
+) -> list[list[str]]:
     """Return batches of at most *most* hosts, none of which holds two neighbours."""
     names = sorted(names)
     racks: dict[str | None, list[str]] = {}
     for name in names:
         racks.setdefault(placement.racks.get(name), []).append(name)
-    by_rack = [batch for rack in racks.values() for batch in _colour(rack, placement, most)]
-    fewest = min(by_rack, _colour(names, placement, most), key=len)
+    by_rack = [batch for rack in racks.values() for batch in _colour_graph(rack, placement, most)]
+    fewest = min(by_rack, _colour_graph(names, placement, most), key=len)
     return sorted(sorted(batch) for batch in fewest)
 
 
-def _colour(names: Iterable[str], placement: Placement, most: int) -> list[list[str]]:
+def _colour_graph(names: Iterable[str], placement: ReplicaPlacement, most: int) -> list[list[str]]:
     """Form batches by DSATUR: the host excluded from the most batches goes into the first that can
     take it.
     """

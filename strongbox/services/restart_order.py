@@ -12,11 +12,11 @@ No other module decides that. Among the servers of one service:
 Whether the cluster can do without the next server is up to its role: a health check runs right
 before the server is stopped, and ends the run if it fails.
 
-A run is planned as a whole before it changes anything, and `foretold` predicts the order then.
-During execution, restarts call `next_turn` again, as the leader may have moved.
+A run is planned as a whole before it changes anything, and `predict_turns` predicts the order then.
+During execution, restarts call `choose_next_servers` again, as the leader may have moved.
 
-Brokers may take their turns in batches (`in_batches`). Rules 3 to 5 then order the batches, and
-`batches` decides which hosts may share one.
+Brokers may take their turns in batches (`plan_restart_batches`). Rules 3 to 5 then order the
+batches, and `batches` decides which hosts may share one.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import Generic, TypeVar
 
-from strongbox.services.restart_batches import Placement, divide
+from strongbox.services.restart_batches import ReplicaPlacement, divide_into_batches
 
 #: A host's name, or a host's name with a part of it, such as a disk, that has its own turn.
 Name = TypeVar("Name", str, tuple[str, str])
 
 
 @dataclass(frozen=True)
-class Server(Generic[Name]):
+class TurnCandidate(Generic[Name]):
     """The facts about a server that decide its place in the order of starts and restarts.
 
     :param starts: this run has yet to make sure that it is up.
@@ -51,11 +51,11 @@ class Server(Generic[Name]):
     leads: bool = False
 
 
-def next_turn(servers: Iterable[Server[Name]]) -> list[Name]:
+def choose_next_servers(servers: Iterable[TurnCandidate[Name]]) -> list[Name]:
     """Return the names of the servers whose turn is next: several only for a start, and none at the
     end.
     """
-    servers = sorted(servers, key=_rank)
+    servers = sorted(servers, key=_turn_sort_key)
     if starting := [server for server in servers if server.starts]:
         return [server.name for server in starting if not server.waits] or [
             server.name for server in starting
@@ -63,26 +63,30 @@ def next_turn(servers: Iterable[Server[Name]]) -> list[Name]:
     return [server.name for server in servers if server.due][:1]
 
 
-def _rank(server: Server[Name]) -> tuple[bool, bool, bool, Name]:
+def _turn_sort_key(server: TurnCandidate[Name]) -> tuple[bool, bool, bool, Name]:
     # A leader that does not serve has lost its leadership, or is about to.
     return (not server.begun, server.serves, server.serves and server.leads, server.name)
 
 
-def foretold(servers: Iterable[Server[Name]]) -> Sequence[list[Name]]:
+def predict_turns(servers: Iterable[TurnCandidate[Name]]) -> Sequence[list[Name]]:
     """Return the servers of each coming turn, assuming that nothing else changes meanwhile."""
     turns, servers = [], list(servers)
-    while names := next_turn(servers):
+    while names := choose_next_servers(servers):
         turns.append(names)
-        servers = [_after(server) if server.name in names else server for server in servers]
+        servers = [
+            _mark_turn_done(server) if server.name in names else server for server in servers
+        ]
     return turns
 
 
-def _after(server: Server[Name]) -> Server[Name]:
+def _mark_turn_done(server: TurnCandidate[Name]) -> TurnCandidate[Name]:
     """Return a server's state after its turn."""
     return replace(server, starts=False) if server.starts else replace(server, due=False)
 
 
-def in_batches(servers: Iterable[Server[str]], placement: Placement, most: int) -> list[list[str]]:
+def plan_restart_batches(
+    servers: Iterable[TurnCandidate[str]], placement: ReplicaPlacement, most: int
+) -> list[list[str]]:
     """Return the turns of the servers that are due, with up to *most* of them in each.
 
     No batch holds two replicas of a partition. The leader is alone in the last one.
@@ -90,17 +94,24 @@ def in_batches(servers: Iterable[Server[str]], placement: Placement, most: int) 
     due = (replace(it, leads=it.name == placement.leader) for it in servers if it.due)
     return [
         batch
-        for _, alike in groupby(sorted(due, key=_rank), key=lambda it: _rank(it)[:-1])
-        for batch in divide((it.name for it in alike), placement, most)
+        for _, alike in groupby(
+            sorted(due, key=_turn_sort_key), key=lambda it: _turn_sort_key(it)[:-1]
+        )
+        for batch in divide_into_batches((it.name for it in alike), placement, most)
     ]
 
 
-def revised(
-    batches: list[list[str]], servers: Iterable[Server[str]], placement: Placement, most: int
+def revise_batches(
+    batches: list[list[str]],
+    servers: Iterable[TurnCandidate[str]],
+    placement: ReplicaPlacement,
+    most: int,
 ) -> list[list[str]]:
     """Return the remaining batches: unchanged if the first is still right, else planned again."""
     remaining = {name for batch in batches for name in batch}
     is_leader_early = placement.leader in batches[0] and len(remaining) > 1
     if placement.is_independent(batches[0]) and not is_leader_early:
         return batches
-    return in_batches((server for server in servers if server.name in remaining), placement, most)
+    return plan_restart_batches(
+        (server for server in servers if server.name in remaining), placement, most
+    )

@@ -13,14 +13,14 @@ from gevent.lock import RLock
 from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.operator_io.text import few
-from strongbox.services.restart_batches import Placement
-from strongbox.services.restart_order import Server, in_batches, revised
+from strongbox.operator_io.text import abbreviate
+from strongbox.services.restart_batches import ReplicaPlacement
+from strongbox.services.restart_order import TurnCandidate, plan_restart_batches, revise_batches
 
 SPARE_STEPS = 2
 
 
-class Rounds:
+class BatchSchedule:
     """The restart batches of one service in one run, shared by all hosts.
 
     :param most: the maximum number of hosts in a batch.
@@ -31,14 +31,14 @@ class Rounds:
 
     def __init__(
         self,
-        servers: Iterable[Server[str]],
+        servers: Iterable[TurnCandidate[str]],
         most: int,
-        placement: Placement,
-        look: Callable[[], Placement | None],
+        placement: ReplicaPlacement,
+        look: Callable[[], ReplicaPlacement | None],
         refuses: Callable[[Sequence[str]], str],
     ) -> None:
         self._servers, self._most, self._look, self._refuses = [*servers], most, look, refuses
-        self.planned = in_batches(self._servers, placement, most)
+        self.planned = plan_restart_batches(self._servers, placement, most)
         self._left = self.planned
         self._begun: list[list[str]] = []
         self._checks = 0
@@ -51,7 +51,7 @@ class Rounds:
         return range(len(self.planned) + SPARE_STEPS + 1)
 
     @property
-    def parallel(self) -> int:
+    def parallelism(self) -> int:
         """The `_parallel` for the operation of each step.
 
         By default pyinfra cuts all hosts of the run, in no particular order, into groups as large
@@ -59,11 +59,11 @@ class Rounds:
         """
         return len(inventory)
 
-    def label(self, step: int) -> str:
+    def step_label(self, step: int) -> str:
         extra = step + 1 - len(self.planned)
         return f"extra batch {extra}" if extra > 0 else f"batch {step + 1} of {len(self.planned)}"
 
-    def batch(self, step: int) -> Sequence[str]:
+    def hosts_in_step(self, step: int) -> Sequence[str]:
         """Return the hosts of a step; every host that asks gets the same answer.
 
         :raises OperationError: in the last step, if hosts have not had their turn.
@@ -72,25 +72,25 @@ class Rounds:
             return self.planned[step] if step < len(self.planned) else ()
         with self._planning:
             while len(self._begun) <= step:
-                self._begun.append(self._next())
+                self._begun.append(self._take_next_batch())
         return self._begun[step]
 
-    def _next(self) -> list[str]:
+    def _take_next_batch(self) -> list[str]:
         if not self._left:
             return []
         if len(self._begun) == self.steps[-1]:
             names = sorted(name for batch in self._left for name in batch)
             raise OperationError(
-                f"{few(names)}: left out, as replicas or the leader moved during the run, which "
-                "now needs more batches than it planned: run the same command again"
+                f"{abbreviate(names)}: left out, as replicas or the leader moved during the run, "
+                "which now needs more batches than it planned: run the same command again"
             )
         # If the placement is unknown, keep the plan: the health check then refuses the batch.
         if placement := self._look():
-            self._left = revised(self._left, self._servers, placement, self._most)
+            self._left = revise_batches(self._left, self._servers, placement, self._most)
         batch, *self._left = self._left
         return batch
 
-    def gate(self, step: int) -> None:
+    def require_safe_to_stop(self, step: int) -> None:
         """Run the health check for a whole batch. Each of its hosts calls this right before it
         stops.
 
@@ -102,7 +102,7 @@ class Rounds:
         finished = self._checks
         with self._checking:
             if not self._refusal and self._checks == finished:
-                self._refusal = self._refuses(self.batch(step))
+                self._refusal = self._refuses(self.hosts_in_step(step))
                 self._checks += 1
         if self._refusal:
             raise OperationError(self._refusal)

@@ -9,15 +9,15 @@ from pyinfra.api.command import StringCommand
 from strongbox.engine.operations import Commands
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.services.host.service_state import RENEWED, STORES
-from strongbox.services.host.service_state import Service as Service  # re-exported
-from strongbox.services.java_service import unmounted
+from strongbox.services.host.service_state import ServiceState as ServiceState  # re-exported
+from strongbox.services.java_service import unmounted_error_command
 
 #: Shell for the seconds since boot, a clock that cannot be set.
 UPTIME = "$(cut -d . -f 1 /proc/uptime)"
 _READ_CLOCK = "IFS=. read -r now _ </proc/uptime"  # the same, without a process
 
 
-def renewed_command(unit: str, digest: str, timeout_s: float) -> StringCommand:
+def wait_for_reload_command(unit: str, digest: str, timeout_s: float) -> StringCommand:
     """Return a command that waits until the process reports that it uses the stores on disk.
 
     The command fails if the process reports that it refused them, or after the timeout.
@@ -83,19 +83,20 @@ _FAILED_S = 3  # between two queries to systemd, which take CPU time from the st
 
 
 #: The start timeout, in seconds, for a service's helper units, long enough for a busy host.
-BESIDE_S = 120
+HELPER_START_TIMEOUT_S = 120
 
 
 def reload_command(unit: str) -> str:
     """Has systemd read the unit's changed files. One that is neither enabled nor active can do
-    without: the run goes on to `start_commands`, whose ``systemctl enable`` reloads all units."""
+    without: the run goes on to `start_unit_commands`, whose ``systemctl enable`` reloads all
+    units."""
     return (
         f"if systemctl is-enabled --quiet {unit}.service 2>/dev/null || "
         f"systemctl is-active --quiet {unit}.service; then systemctl daemon-reload; fi"
     )
 
 
-def start_commands(unit: str, verb: str, ready: str, timeout_s: int, hint: str) -> Commands:
+def start_unit_commands(unit: str, verb: str, ready: str, timeout_s: int, hint: str) -> Commands:
     """Yield the commands that start or restart a unit and wait until the *ready* command succeeds.
 
     :param verb: ``start`` or ``restart``.
@@ -107,7 +108,7 @@ def start_commands(unit: str, verb: str, ready: str, timeout_s: int, hint: str) 
     yield StringCommand(
         f"systemctl enable --quiet {unit}.service && systemctl {verb} {unit}.service && "
         f'if [ "$(systemctl show -P ConditionResult {unit}.service)" = no ]; then '
-        f"{unmounted(unit)}; fi"
+        f"{unmounted_error_command(unit)}; fi"
     )
     script = _WAIT.format(
         clock=_READ_CLOCK,

@@ -16,7 +16,7 @@ from functools import cached_property
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 
 SOFTWARE = "/opt/strongbox"
 DIST_DIR = f"{SOFTWARE}/dist"
@@ -51,7 +51,7 @@ def is_url(source: str) -> bool:
     return "://" in source
 
 
-def check_source(source: str) -> str:
+def validate_archive_source(source: str) -> str:
     """Validate a setting that names an archive: a local path, or an https URL without credentials.
 
     No message shows the URL, as it may hold a password. Plain http is refused: the digest would
@@ -80,8 +80,8 @@ def check_source(source: str) -> str:
     return source
 
 
-def check_digest(text: str) -> str:
-    """Validate the form of an ``archive_sha512`` setting, which `resolve` later interprets.
+def validate_digest_setting(text: str) -> str:
+    """Validate the form of an ``archive_sha512`` setting, which `resolve_archive` later interprets.
 
     :raises ValueError: with the fix.
     """
@@ -130,7 +130,7 @@ class Archive:
         return f"{self.directory}/libs"
 
     @property
-    def old_jar(self) -> str:
+    def old_zookeeper_jar(self) -> str:
         """The path of ZooKeeper 3.8.4's jar, which remains if hosts downloaded an unknown archive
         with it.
         """
@@ -145,9 +145,9 @@ class Archive:
         )
 
     @property
-    def renew_command(self) -> str:
-        """Shell command that replaces the ZooKeeper jars in ``libs`` by `Archive.jars`, read from
-        stdin.
+    def replace_jars_command(self) -> str:
+        """Shell command that replaces the ZooKeeper jars in ``libs`` by
+        `Archive.packed_zookeeper_jars`, read from stdin.
         """
         if not self.outdated:
             return ":"
@@ -157,7 +157,7 @@ class Archive:
         )
 
     @cached_property
-    def jars(self) -> str:
+    def packed_zookeeper_jars(self) -> str:
         """The bundled ZooKeeper jars as a base64 tar file, or an empty string if they are not
         needed.
         """
@@ -169,7 +169,7 @@ class Archive:
         return base64.b64encode(packed.getvalue()).decode()
 
 
-def record(folder: str) -> str:
+def checksum_list_path(folder: str) -> str:
     """Return the path of the file that lists what was installed into a folder of `SOFTWARE`.
 
     It is outside that folder, so that write access to the software does not extend to the list.
@@ -205,32 +205,32 @@ def parse_sha512(text: str, where: str, name: str = "") -> str:
     return digest
 
 
-def resolve(source: str, sha512: str | None, holds: str = "libs") -> Archive:
+def resolve_archive(source: str, sha512: str | None, holds: str = "libs") -> Archive:
     """Return the `Archive` for a source, with its SHA-512.
 
     The digest is given directly, read from the named file, or read from beside a local archive.
 
     :raises ArchiveError: with the fix, if the archive or its digest cannot be found.
     """
-    digest = _digest(source, sha512)
+    digest = _find_sha512(source, sha512)
     if holds != "libs":
         return Archive(source, digest, holds=holds)
     if digest[:16] in _APACHE:
         return Archive(source, digest, outdated=True)
-    names = _names(source)
+    names = _list_tar_members(source)
     return Archive(source, digest, any(map(_OLD_ZOOKEEPER.fullmatch, names)), names)
 
 
-def _names(source: str) -> frozenset[str]:
+def _list_tar_members(source: str) -> frozenset[str]:
     try:
         with tarfile.open(source) as archive:
             return frozenset(archive.getnames())
     except (OSError, EOFError, tarfile.TarError, zlib.error):
-        # A URL, or not a tar file: `check_local` or tar reports that at installation.
+        # A URL, or not a tar file: `verify_local_archive` or tar reports that at installation.
         return frozenset()
 
 
-def _digest(source: str, sha512: str | None) -> str:
+def _find_sha512(source: str, sha512: str | None) -> str:
     if not is_url(source) and not Path(source).is_file():
         raise ArchiveError(
             f"{source} does not exist on this machine: download it, or correct the path"
@@ -253,7 +253,7 @@ def _digest(source: str, sha512: str | None) -> str:
             "setting"
         )
     try:
-        text = decode(file.read_bytes(), "replace")
+        text = decode_text(file.read_bytes(), "replace")
     except OSError as error:
         raise ArchiveError(
             f"{file}: {error.strerror}: make this checksum file readable, or give the SHA-512 "
@@ -264,7 +264,7 @@ def _digest(source: str, sha512: str | None) -> str:
     return parse_sha512(text, str(file), source.rpartition("/")[2])
 
 
-def check_local(archive: Archive) -> None:
+def verify_local_archive(archive: Archive) -> None:
     """Check that a local archive has the expected SHA-512.
 
     :raises ArchiveError: naming both digests.

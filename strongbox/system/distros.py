@@ -16,7 +16,7 @@ from strongbox.system.package_managers import MANAGERS, Manager
 HYBRID_JAVA = "openjdk-25-jre-headless"
 
 
-class Need(StrEnum):
+class PackageNeed(StrEnum):
     """A package that hosts need, by purpose. The value is its name unless a distribution has
     another.
     """
@@ -45,10 +45,10 @@ class Need(StrEnum):
 
 
 @dataclass(frozen=True)
-class System:
+class Distro:
     """A Linux distribution's package manager, package names and special behaviour.
 
-    :param packages: the package for each `Need` that has another name here, in `manager`'s
+    :param packages: the package for each `PackageNeed` that has another name here, in `manager`'s
         notation.
     :param programs: paths of programs that it may lack, although nearly all other distributions
         have them.
@@ -67,46 +67,48 @@ class System:
     crash_kernel: str = "kdump-tools"
     commands: str = "/usr/local/bin"
 
-    def named(self, wanted: Iterable[str]) -> list[str]:
-        """Return this distribution's name for each `Need`; other package names are unchanged."""
+    def resolve_package_names(self, wanted: Iterable[str]) -> list[str]:
+        """Return this distribution's name for each `PackageNeed`; other package names are
+        unchanged.
+        """
         return [self.packages.get(item, item) for item in wanted]
 
 
 _PACKAGES: Mapping[str, str] = {
     # A host that has either keeps it. With 21, a TLS handshake costs less.
-    Need.JAVA: "openjdk-21-jre-headless|openjdk-17-jre-headless",
-    Need.DMSETUP: "/sbin/dmsetup|dmsetup",
+    PackageNeed.JAVA: "openjdk-21-jre-headless|openjdk-17-jre-headless",
+    PackageNeed.DMSETUP: "/sbin/dmsetup|dmsetup",
     # Up to systemd 255 a part of systemd itself.
-    Need.CRYPTTAB: "/lib/systemd/system/remote-cryptsetup.target|systemd-cryptsetup",
+    PackageNeed.CRYPTTAB: "/lib/systemd/system/remote-cryptsetup.target|systemd-cryptsetup",
     # An exporter that was built from source is accepted too.
-    Need.EXPORTER: "/usr/bin/prometheus-node-exporter|prometheus-node-exporter",
+    PackageNeed.EXPORTER: "/usr/bin/prometheus-node-exporter|prometheus-node-exporter",
 }
 # On these distributions gdb-minimal is only an alias of gdb, and cannot be used to remove it.
-_WITH_GDB: Mapping[str, str] = {**_PACKAGES, Need.DEBUGGER: "gdb"}
+_WITH_GDB: Mapping[str, str] = {**_PACKAGES, PackageNeed.DEBUGGER: "gdb"}
 _APT = MANAGERS["apt"]
-DEBIAN = System(_APT, _PACKAGES)
-_UBUNTU = System(_APT, _WITH_GDB, takes_cores=("apport.service",), restarts=True)
+DEBIAN = Distro(_APT, _PACKAGES)
+_UBUNTU = Distro(_APT, _WITH_GDB, takes_cores=("apport.service",), restarts=True)
 
 _RPMS: Mapping[str, str] = {
-    Need.JAVA: "java-21-openjdk-headless|java-17-openjdk-headless",
+    PackageNeed.JAVA: "java-21-openjdk-headless|java-17-openjdk-headless",
     # Installing the package curl would conflict with curl-minimal.
-    Need.CURL: "/usr/bin/curl|curl",
-    Need.CRYPTSETUP: "cryptsetup",
-    Need.DMSETUP: "/sbin/dmsetup|device-mapper",
-    Need.CRYPTTAB: "/usr/lib/systemd/system/remote-cryptsetup.target|systemd-udev",
+    PackageNeed.CURL: "/usr/bin/curl|curl",
+    PackageNeed.CRYPTSETUP: "cryptsetup",
+    PackageNeed.DMSETUP: "/sbin/dmsetup|device-mapper",
+    PackageNeed.CRYPTTAB: "/usr/lib/systemd/system/remote-cryptsetup.target|systemd-udev",
     # No repository has it: see `metrics_archive`.
-    Need.EXPORTER: "/usr/bin/prometheus-node-exporter",
-    Need.DEBUGGER: "gdb",
+    PackageNeed.EXPORTER: "/usr/bin/prometheus-node-exporter",
+    PackageNeed.DEBUGGER: "gdb",
 }
 # Programs that minimal images lack.
 _LACKS = ("/usr/bin/tar|tar", "/usr/bin/find|findutils")
 _KIN = {"rhel": "RHEL", "rocky": "Rocky Linux", "almalinux": "AlmaLinux", "ol": "Oracle Linux"}
-_RHEL = System(MANAGERS["dnf"], _RPMS, _LACKS, crash_kernel="kdump", commands="/usr/bin")
+_RHEL = Distro(MANAGERS["dnf"], _RPMS, _LACKS, crash_kernel="kdump", commands="/usr/bin")
 
 #: By ID and VERSION_ID of their /etc/os-release, without a minor release.
-SYSTEMS: Mapping[str, System] = {
+DISTROS: Mapping[str, Distro] = {
     "debian 12": DEBIAN,
-    "debian 13": System(_APT, _WITH_GDB),
+    "debian 13": Distro(_APT, _WITH_GDB),
     "ubuntu 22.04": _UBUNTU,
     "ubuntu 24.04": _UBUNTU,
     # It has a different implementation of coreutils, which may lack some programs.
@@ -119,34 +121,34 @@ SYSTEMS: Mapping[str, System] = {
         manager=MANAGERS["dnf-latest"],
         packages={
             **_RPMS,
-            Need.JAVA: "java-21-amazon-corretto-headless|java-17-amazon-corretto-headless",
+            PackageNeed.JAVA: "java-21-amazon-corretto-headless|java-17-amazon-corretto-headless",
         },
     ),
 }
 _NAMES = {**_KIN, "amzn": "Amazon Linux"}
 
 
-def system_of(said: str) -> System | None:
+def find_distro(said: str) -> Distro | None:
     """Return the supported distribution for an os-release identification, or None.
 
     :param said: ID and VERSION_ID, which may have a minor release.
     """
-    return SYSTEMS.get(said) or SYSTEMS.get(said.partition(".")[0])
+    return DISTROS.get(said) or DISTROS.get(said.partition(".")[0])
 
 
-def _named(said: str) -> str:
+def _format_distro_name(said: str) -> str:
     name, _, release = said.strip().partition(" ")
     return f"{_NAMES.get(name, name.title())} {release}".strip()
 
 
-def unserved(hosts: Mapping[str, str]) -> list[str]:
+def explain_unsupported_hosts(hosts: Mapping[str, str]) -> list[str]:
     """Return a line for each host with an unsupported distribution, and a last line of the
     supported ones.
 
     :param hosts: the ID and VERSION_ID of each host's distribution.
     """
     return [
-        f"{name}: it runs {_named(os_release) or 'an unidentified operating system'}"
+        f"{name}: it runs {_format_distro_name(os_release) or 'an unidentified operating system'}"
         for name, os_release in hosts.items()
-        if not system_of(os_release)
-    ] + [f"Supported systems: {', '.join(map(_named, SYSTEMS))}. Nothing was changed."]
+        if not find_distro(os_release)
+    ] + [f"Supported systems: {', '.join(map(_format_distro_name, DISTROS))}. Nothing was changed."]

@@ -19,7 +19,7 @@ _LIMIT_S = 600
 
 
 # Prints the missing packages. ``$have`` comes from a single query for all of them.
-_LEFT = r"""
+_PRINT_MISSING = r"""
 for p; do
   for one in $p; do
     case $have in *"<"[hi]"i $one="*) continue 2 ;; esac
@@ -96,7 +96,7 @@ fi
 
     def missing(self, packages: Sequence[str]) -> str:
         """Return shell that prints ``missing PACKAGE`` for each package that is not installed."""
-        return f"set -- {shlex.join(packages)} {self._HAVE}{_LEFT}"
+        return f"set -- {shlex.join(packages)} {self._HAVE}{_PRINT_MISSING}"
 
     def unknown(self, packages: Sequence[str]) -> str:
         """Return shell that prints ``unknown PACKAGE`` for each package that no repository has.
@@ -155,23 +155,25 @@ fi
             Path(folder, "partial").mkdir()
             options = self._APART.format(folder).split()
             # apt-get succeeds with old lists, or none, when it cannot reach a mirror.
-            problem = self._NO_LIST.search(said("apt-get", "-q", *options, "update"))
-            planned = said("apt-get", "-q", *options, "-s", "--with-new-pkgs", "upgrade")
+            problem = self._NO_LIST.search(run_package_tool("apt-get", "-q", *options, "update"))
+            planned = run_package_tool(
+                "apt-get", "-q", *options, "-s", "--with-new-pkgs", "upgrade"
+            )
             # Include packages that were unpacked but never configured.
             names = [*dict.fromkeys(re.findall(r"^(?:Inst|Conf) (\S+) ", planned, re.M))]
-            lists = said("apt-cache", *options, "policy")
-            versions = said("apt-cache", *options, "policy", *names) if names else ""
+            lists = run_package_tool("apt-cache", *options, "policy")
+            versions = run_package_tool("apt-cache", *options, "policy", *names) if names else ""
         owner = subprocess.run(["dpkg-query", "-S", os.path.realpath(java)], capture_output=True,
                                text=True, check=False).stdout.partition(":")[0]  # fmt: skip
         marked = re.findall(r"^Inst (\S+) .*\(\S+ .*security", planned, re.M | re.I)
         return {
             "packages": names, "java": owner in names, "problem": problem[1] if problem else "",
-            "security": [name for name in names if name in {*marked, *_with_security(versions)}]
+            "security": [name for name in names if name in {*marked, *_find_security_updates(versions)}]
             if re.search("security", lists, re.I) else None,
-        }  # fmt: skip
+        }
 
 
-def _with_security(versions: str) -> list[str]:
+def _find_security_updates(versions: str) -> list[str]:
     """Return the packages of which a security repository has a version newer than the installed
     one.
 
@@ -246,12 +248,12 @@ done
         self.name, self._newest = name, newest.split()
 
     @property
-    def _upgrade(self) -> str:
+    def _upgrade_arguments(self) -> str:
         unpinned = "".join(f"$([ -e {self.pin} ] || echo {word}) " for word in self._newest)
         return f"{unpinned}upgrade"
 
     @staticmethod
-    def _named(packages: Sequence[str]) -> str:
+    def _to_dnf_notation(packages: Sequence[str]) -> str:
         """Return the packages as shell words in dnf's notation, NAME-VERSION.ARCHITECTURE."""
 
         def convert(found: re.Match[str]) -> str:
@@ -262,10 +264,10 @@ done
         return shlex.join(re.sub(parts, convert, package) for package in packages)
 
     def missing(self, packages: Sequence[str]) -> str:
-        return f"set -- {shlex.join(packages)} {self._HAVE}{_LEFT}"
+        return f"set -- {shlex.join(packages)} {self._HAVE}{_PRINT_MISSING}"
 
     def unknown(self, packages: Sequence[str]) -> str:
-        return f"set -- {self._named(packages)} {self._SAID}{self._UNKNOWN}"
+        return f"set -- {self._to_dnf_notation(packages)} {self._SAID}{self._UNKNOWN}"
 
     def install(self, packages: Sequence[str]) -> str:
         """Return shell that installs packages, waiting for other installers.
@@ -275,7 +277,7 @@ done
         choose = f"{self._SAID}{self._FIRST}" if any("|" in name for name in packages) else ";"
         install = f'{self._DNF} install -y -- "$@"'
         again = install.replace(" install ", " --refresh install ")
-        return f"set -- {self._named(packages)} {choose} {install} || {again}"
+        return f"set -- {self._to_dnf_notation(packages)} {choose} {install} || {again}"
 
     def remove(self, package: str) -> str:
         return f"dnf -y --setopt=exit_on_lock=1 remove {shlex.quote(package)}"
@@ -286,11 +288,11 @@ done
         """
         return (
             f"{{ {self._DNF} remove -y --duplicates 2>/dev/null || :; }}; "
-            f"{self._DNF} --refresh {self._upgrade} -y --downloadonly"
+            f"{self._DNF} --refresh {self._upgrade_arguments} -y --downloadonly"
         )
 
     def update(self) -> str:
-        return f"{self._DNF} --cacheonly {self._upgrade} -y"
+        return f"{self._DNF} --cacheonly {self._upgrade_arguments} -y"
 
     def updates(self, java: str) -> dict[str, object]:
         """Return the host's pending package updates, as `Apt.updates` does.
@@ -299,10 +301,10 @@ done
         against the newest release, so that a pinned release hides no vulnerability.
         """
         is_pinned = bool(self._newest) and Path(self.pin).exists()
-        newest = self._planned(*self._newest)
-        planned = self._planned() if is_pinned else newest
+        newest = self._simulate_upgrade(*self._newest)
+        planned = self._simulate_upgrade() if is_pinned else newest
         problem = self._UNREACHED.search(planned + newest)
-        names = self._names(planned)
+        names = self._parse_package_names(planned)
         owner = subprocess.run(["rpm", "-qf", "--qf", "%{NAME}", os.path.realpath(java)],
                                capture_output=True, text=True, check=False).stdout  # fmt: skip
         report = {
@@ -313,23 +315,27 @@ done
         pending = self._BUILD.findall(
             "".join(self._PLANNED.findall(self._DEPENDENCIES.sub("", newest)))
         )
-        return {**report, "security": self._for_security(pending)} if pending else {**report}
+        return (
+            {**report, "security": self._filter_security_updates(pending)}
+            if pending
+            else {**report}
+        )
 
-    def _planned(self, *options: str) -> str:
+    def _simulate_upgrade(self, *options: str) -> str:
         argv = ["dnf", self._ANYWAY, "--refresh", *options, "upgrade", "--assumeno"]
-        return said(*argv, aborted="Operation aborted.")
+        return run_package_tool(*argv, aborted="Operation aborted.")
 
-    def _names(self, planned: str) -> list[str]:
+    def _parse_package_names(self, planned: str) -> list[str]:
         return [*dict.fromkeys(self._PACKAGE.findall("".join(self._PLANNED.findall(planned))))]
 
-    def _for_security(self, pending: list[tuple[str, str, str]]) -> list[str]:
+    def _filter_security_updates(self, pending: list[tuple[str, str, str]]) -> list[str]:
         """Return the pending packages, except those whose advisories are all bug fixes or
         enhancements.
 
         A package stays if its pending version has no advisory: many mirrors, and some
         distributions, publish none, only some, or late.
         """
-        listed = said("dnf", self._ANYWAY, *self._newest, "-q", "updateinfo", "list")
+        listed = run_package_tool("dnf", self._ANYWAY, *self._newest, "-q", "updateinfo", "list")
         kinds: dict[str, set[str]] = {}
         described = set()
         for kind, build, name in self._ADVISORY.findall(listed):
@@ -344,7 +350,7 @@ done
         return [*dict.fromkeys(names)]
 
 
-def said(*words: str, aborted: str = "") -> str:
+def run_package_tool(*words: str, aborted: str = "") -> str:
     """Run a command in the C locale and return its output. If it fails, exit with its last lines.
 
     :param aborted: output that marks a declined prompt, which is no failure.

@@ -3,33 +3,33 @@
 from __future__ import annotations
 
 from strongbox.engine import fact_cache
-from strongbox.engine.fact_cache import Question
+from strongbox.engine.fact_cache import HostQuery
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
-from strongbox.roles.access.plan import Wanted
-from strongbox.roles.access.revocation_sync import Revocations
+from strongbox.roles.access.plan import DesiredAccess
+from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.role import Access
-from strongbox.roles.access.settings import Application
-from strongbox.roles.connect.files import PRINCIPAL, rights
-from strongbox.roles.kafka.commands import question
+from strongbox.roles.access.settings import PrincipalAcls
+from strongbox.roles.connect.files import PRINCIPAL, worker_acls
+from strongbox.roles.kafka.commands import build_connection_query
 from strongbox.services.kafka_node import CONTROLLER_PRINCIPAL
-from strongbox.wiring.hosts import site
+from strongbox.wiring.hosts import get_host_context
 
 
-def questions(cluster: Cluster) -> dict[str, str]:
+def broker_admin_inputs(cluster: Cluster) -> dict[str, str]:
     """Return, by broker name, the input that a program on that broker needs to query all
     brokers.
     """
-    brokers = site(cluster, next(iter(cluster.brokers))).brokers
-    return {name: question(node) for name, node in brokers.items()}
+    brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
+    return {name: build_connection_query(node) for name, node in brokers.items()}
 
 
-def noting(cluster: Cluster) -> dict[str, str]:
+def usage_record_paths(cluster: Cluster) -> dict[str, str]:
     """Return the path of the file in which each broker and controller records its
     clients, by name.
     """
-    host_site = site(cluster, next(iter(cluster.brokers)))
+    host_site = get_host_context(cluster, next(iter(cluster.brokers)))
     return {
         name: node.layout.uses
         for nodes in (host_site.brokers, host_site.controllers)
@@ -37,18 +37,18 @@ def noting(cluster: Cluster) -> dict[str, str]:
     }
 
 
-def super_users(cluster: Cluster) -> frozenset[str]:
+def declared_super_users(cluster: Cluster) -> frozenset[str]:
     """Return the super user principals, except those of a cluster that is being taken over."""
     assert cluster.kafka is not None
     return frozenset([CONTROLLER_PRINCIPAL, *cluster.kafka.super_user_names])
 
 
-def super_user_probes(cluster: Cluster) -> dict[str, Question[SuperUsers]]:
+def super_user_probes(cluster: Cluster) -> dict[str, HostQuery[SuperUsers]]:
     """Return the probe for the super users that each broker and controller runs with, by name."""
-    host_site = site(cluster, next(iter(cluster.brokers)))
+    host_site = get_host_context(cluster, next(iter(cluster.brokers)))
     return {
-        name: fact_cache.question(
-            probe.super_users,
+        name: fact_cache.make_probe(
+            probe.probe_super_users,
             node.layout.service,
             f"/etc/systemd/system/{node.layout.service}.service",
             node.properties,
@@ -59,19 +59,21 @@ def super_user_probes(cluster: Cluster) -> dict[str, Question[SuperUsers]]:
     }
 
 
-def of_workers(cluster: Cluster) -> Wanted:
+def connect_worker_access(cluster: Cluster) -> DesiredAccess:
     """Return the ACLs that Kafka Connect workers need before the first one starts."""
-    return Wanted(acls=frozenset(Application(may=(*rights(cluster.name),)).rights(PRINCIPAL)))
+    return DesiredAccess(
+        acls=frozenset(PrincipalAcls(may=(*worker_acls(cluster.name),)).rights(PRINCIPAL))
+    )
 
 
-def wanted(cluster: Cluster) -> Wanted:
+def desired_access_state(cluster: Cluster) -> DesiredAccess:
     """Return the declared topics, ACLs and quotas, and the DENY ACLs of the revocation list."""
-    return _part(cluster).in_force
+    return _access_role(cluster).desired_state
 
 
-def revocations(cluster: Cluster) -> Revocations:
-    return _part(cluster).revocations
+def load_cluster_revocations(cluster: Cluster) -> RevocationContext:
+    return _access_role(cluster).revocations
 
 
-def _part(cluster: Cluster) -> Access:
-    return site(cluster, next(iter(cluster.brokers))).part(Access)
+def _access_role(cluster: Cluster) -> Access:
+    return get_host_context(cluster, next(iter(cluster.brokers))).get_role(Access)

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.audit.role import Audit
-from strongbox.wiring.hosts import site
+from strongbox.wiring.hosts import get_host_context
 
 
-def folders(cluster: Cluster) -> dict[str, list[str]]:
+def audit_dirs_by_host(cluster: Cluster) -> dict[str, list[str]]:
     """Return each host's audit log directories: its service's, if any, and the host's own."""
     return {
-        name: [*filter(None, [audit_host.records]), audit_host.own]
+        name: [*filter(None, [audit_host.records]), audit_host.host_log_folder]
         for name in cluster.nodes
-        if (audit_host := site(cluster, name).part(Audit).host)
+        if (audit_host := get_host_context(cluster, name).get_role(Audit).host)
     }
 
 
-def idle(cluster: Cluster) -> set[str]:
+def idle_controller_names(cluster: Cluster) -> set[str]:
     """Return the controllers that wait for a migration to KRaft.
 
     They have an audit log only if a migration was rolled back.
     """
-    return {*site(cluster, next(iter(cluster.nodes))).idle}
+    return {*get_host_context(cluster, next(iter(cluster.nodes))).idle_controllers}

@@ -10,42 +10,48 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.engine.settings import SettingsError
-from strongbox.inventory.cluster import Cluster, Node
-from strongbox.operator_io.text import decode
-from strongbox.roles.clients.client_bundle import SIGNING_KEY, Issuer
-from strongbox.roles.connect.files import USER, Worker
+from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.operator_io.text import decode_text
+from strongbox.roles.clients.client_bundle import SIGNING_KEY, ClientCertIssuer
+from strongbox.roles.connect.files import USER, ConnectWorker
 from strongbox.roles.connectors import mirrors
-from strongbox.roles.connectors.files import Workers
-from strongbox.roles.connectors.host.rest import Question
-from strongbox.roles.connectors.operations import Declared, held, kept
-from strongbox.roles.connectors.plan import number
-from strongbox.roles.connectors.plugins import Converter, PluginArchive
+from strongbox.roles.connectors.files import WorkerContext
+from strongbox.roles.connectors.host.rest import WorkerConnection
+from strongbox.roles.connectors.operations import (
+    DeclaredConnectors,
+    fetch_newest_secret,
+    fetch_secret_versions,
+)
+from strongbox.roles.connectors.plan import choose_secret_version
+from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
 from strongbox.roles.connectors.role import ConnectorsHost
-from strongbox.roles.connectors.settings import names_of_mirror
+from strongbox.roles.connectors.settings import mirror_connector_names
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.deploy import open_signing_keys, proven_manifest
-from strongbox.roles.tls.operations import keyring
+from strongbox.roles.tls.deploy import load_authenticated_manifest, open_manifest_signing_keys
+from strongbox.roles.tls.operations import get_run_keyring
 from strongbox.roles.tls.pki import issued_certificates
-from strongbox.roles.tls.pki.manifest import Manifest
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.system.archive import ArchiveError, resolve
+from strongbox.roles.tls.pki.manifest import CaManifest
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.system.archive import ArchiveError, resolve_archive
 from strongbox.wiring import role_inputs
-from strongbox.wiring.messages import ApplicationMessages, record_signing_key
+from strongbox.wiring.messages import ApplicationEncryption, record_signing_key
 
 
-def worker(cluster: Cluster, node: Node) -> Worker:
+def describe_worker(cluster: Cluster, node: DeclaredHost) -> ConnectWorker:
     """Return the name, address and directories of one Kafka Connect worker."""
     assert node.connect is not None
     common = node.common
-    return Worker(node.name, common.hostname, node.connect.port, cluster.name, common.base_dir)
+    return ConnectWorker(
+        node.name, common.hostname, node.connect.port, cluster.name, common.base_dir
+    )
 
 
-def workers(cluster: Cluster) -> dict[str, Worker]:
-    return {name: worker(cluster, node) for name, node in cluster.workers.items()}
+def describe_workers(cluster: Cluster) -> dict[str, ConnectWorker]:
+    return {name: describe_worker(cluster, node) for name, node in cluster.workers.items()}
 
 
-def plugins(cluster: Cluster) -> dict[str, PluginArchive]:
+def resolve_plugin_archives(cluster: Cluster) -> dict[str, PluginArchive]:
     """Return the archive of each declared Connect plugin, by its name in connect_plugins.
 
     :raises SettingsError: if an archive or its digest cannot be found.
@@ -53,7 +59,7 @@ def plugins(cluster: Cluster) -> dict[str, PluginArchive]:
     archives = {}
     for name, plugin in cluster.connectors.plugins.items():
         try:
-            resolved = resolve(plugin.archive, plugin.archive_sha512, holds=".")
+            resolved = resolve_archive(plugin.archive, plugin.archive_sha512, holds=".")
         except ArchiveError as error:
             raise SettingsError(f"connect_plugins: {name}: {error}") from None
         archives[name] = PluginArchive(
@@ -63,16 +69,16 @@ def plugins(cluster: Cluster) -> dict[str, PluginArchive]:
     return archives
 
 
-def converter(cluster: Cluster, node: Node) -> Converter | None:
+def converter_to_compile(cluster: Cluster, node: DeclaredHost) -> EncryptionConverter | None:
     """Return the message encryption converter that a worker must compile.
 
     The result is None if no connector is encrypted, or a declared plugin has the converter.
     """
-    if not any(item.encrypted for item in cluster.run_by_workers.values()):
+    if not any(item.encrypted for item in cluster.all_connectors.values()):
         return None
-    if any(item.has_converter for item in plugins(cluster).values()):
+    if any(item.has_converter for item in resolve_plugin_archives(cluster).values()):
         return None
-    return Converter(node.common.java, role_inputs.archive(node).libs)
+    return EncryptionConverter(node.common.java, role_inputs.resolve_node_archive(node).libs)
 
 
 def plugin_problems(cluster: Cluster) -> list[str]:
@@ -82,14 +88,14 @@ def plugin_problems(cluster: Cluster) -> list[str]:
     it.
     """
     try:
-        declared = plugins(cluster).values()
+        declared = resolve_plugin_archives(cluster).values()
     except SettingsError as error:
         return [str(error)]
     on_aws = sorted(
         name
         for topic in cluster.messages.topics.values()
         if any(key.startswith("aws-kms:") for key in topic.keys)
-        for name, item in cluster.run_by_workers.items()
+        for name, item in cluster.all_connectors.items()
         if item.encrypted and name in (*topic.writers, *topic.readers)
     )
     if on_aws and not any(item.is_url or item.has_converter for item in declared):
@@ -101,47 +107,49 @@ def plugin_problems(cluster: Cluster) -> list[str]:
     return []
 
 
-def brokers(cluster: Cluster) -> list[str]:
+def worker_bootstrap_servers(cluster: Cluster) -> list[str]:
     """Return each broker's ``host:port`` on the listener that workers and connectors use."""
     return [
-        node.kafka.entrances[0].reached(node.common.hostname)
+        node.kafka.client_listeners[0].advertised_address(node.common.hostname)
         for node in cluster.brokers.values()
         if node.kafka
     ]
 
 
-def host(cluster: Cluster, node: Node) -> ConnectorsHost | None:
+def build_connectors_host(cluster: Cluster, node: DeclaredHost) -> ConnectorsHost | None:
     """Return the connectors role's input for a host; None if it is not a Connect worker."""
     if node.unit != USER:
         return None
-    rest_inputs = questions(cluster)
+    rest_inputs = worker_rest_inputs(cluster)
     return ConnectorsHost(
-        worker=worker(cluster, node),
-        names=[*cluster.run_by_workers],
-        plugins=lambda: [*plugins(cluster).values()],
+        worker=describe_worker(cluster, node),
+        names=[*cluster.all_connectors],
+        plugins=lambda: [*resolve_plugin_archives(cluster).values()],
         question=rest_inputs[node.name] if node.name == next(iter(rest_inputs)) else None,
-        configs=lambda: configs(cluster, {}),
-        converter=lambda: converter(cluster, node),
+        configs=lambda: build_connector_configs(cluster, {}),
+        converter=lambda: converter_to_compile(cluster, node),
     )
 
 
-def questions(cluster: Cluster) -> dict[str, Question]:
+def worker_rest_inputs(cluster: Cluster) -> dict[str, WorkerConnection]:
     """Return, by worker name, the input of the program that calls Connect's REST API there."""
-    all_workers = workers(cluster)
+    all_workers = describe_workers(cluster)
     servers = [item.server for item in all_workers.values()]
     return {
-        name: Question(item.server, servers, item.store("rest"), item.secrets)
+        name: WorkerConnection(item.server, servers, item.keystore_base_path("rest"), item.secrets)
         for name, item in all_workers.items()
     }
 
 
-def place(cluster: Cluster) -> Workers:
+def connector_environment(cluster: Cluster) -> WorkerContext:
     """Return what connector configurations need from their workers: group, paths and brokers."""
-    name, first = next(iter(workers(cluster).items()))
+    name, first = next(iter(describe_workers(cluster).items()))
     node = cluster.nodes[name]
 
     def stores(connector: str) -> tuple[str, str]:
-        store_paths = role_inputs.store(node, first.store(f"connector-{connector}"))
+        store_paths = role_inputs.node_store_paths(
+            node, first.keystore_base_path(f"connector-{connector}")
+        )
         return store_paths.keystore, store_paths.truststore
 
     names = {
@@ -149,11 +157,15 @@ def place(cluster: Cluster) -> Workers:
         for item in cluster.brokers.values()
         for name in (item.common.hostname, *item.common.addresses, *item.tls.extra_names)
     }
-    store_type = cluster.shared.tls.store_type.upper()
-    return Workers(first.group, first.secrets, stores, store_type, brokers(cluster), names)
+    store_type = cluster.any_host.tls.store_type.upper()
+    return WorkerContext(
+        first.group, first.secrets, stores, store_type, worker_bootstrap_servers(cluster), names
+    )
 
 
-def read(cluster: Cluster, stores: Callable[[str], HostCertificates]) -> Declared:
+def load_declared_connectors(
+    cluster: Cluster, stores: Callable[[str], HostCertificates]
+) -> DeclaredConnectors:
     """Return the declared connectors, with their secrets read on the operator's machine.
 
     The workers are queried to number each connector's secrets: unchanged secrets keep their number,
@@ -164,26 +176,29 @@ def read(cluster: Cluster, stores: Callable[[str], HostCertificates]) -> Declare
     :raises SettingsError, SecretError, CertificateError: if a setting, a secret or the CA cannot be
         used.
     """
-    settings, environment = cluster.connectors, place(cluster)
-    connectors = cluster.run_by_workers
+    settings, environment = cluster.connectors, connector_environment(cluster)
+    connectors = cluster.all_connectors
     secrets = {
         name: {key: secret.reveal() for key, secret in item.read_secrets(name).items()}
         for name, item in connectors.items()
     }
     files = {name: dict(item) for name, item in secrets.items() if item}
-    keys, new_keys = _signing_keys(cluster, environment.secrets)
+    keys, new_keys = _fetch_or_create_signing_keys(cluster, environment.secrets)
     for name, key in keys.items():
         files.setdefault(name, {})[SIGNING_KEY] = key.decode()
-    record_dir = cluster.authority_folder / issued_certificates.FOLDER
-    first = next(iter(workers(cluster)))
-    proven = cache(lambda: proven_manifest(stores(first), AuthorityName.CLIENTS))
+    record_dir = cluster.ca_folder / issued_certificates.FOLDER
+    first = next(iter(describe_workers(cluster)))
+    proven = cache(lambda: load_authenticated_manifest(stores(first), CaName.CLIENTS))
     unrecorded = [
         name for name in keys if not signing_keys.is_recorded(record_dir, name, keys[name])
     ]
     if unrecorded:
-        open_signing_keys(stores(first), proven())
-    stored_secrets = [kept(name, environment.secrets, USER, files) for name in workers(cluster)]
-    numbers = {name: number(item[name] for item in stored_secrets) for name in files}
+        open_manifest_signing_keys(stores(first), proven())
+    stored_secrets = [
+        fetch_secret_versions(name, environment.secrets, USER, files)
+        for name in describe_workers(cluster)
+    ]
+    numbers = {name: choose_secret_version(item[name] for item in stored_secrets) for name in files}
     missing = {
         name for name in files for item in stored_secrets if numbers[name] not in item[name]["same"]
     }
@@ -191,8 +206,8 @@ def read(cluster: Cluster, stores: Callable[[str], HostCertificates]) -> Declare
         name: [key for key, source in item.secrets.items() if source.as_file]
         for name, item in connectors.items()
     }
-    return Declared(
-        connectors=configs(cluster, numbers, keys, proven),
+    return DeclaredConnectors(
+        connectors=build_connector_configs(cluster, numbers, keys, proven),
         numbers=numbers,
         files=files,
         secrets={
@@ -201,22 +216,26 @@ def read(cluster: Cluster, stores: Callable[[str], HostCertificates]) -> Declare
         },
         complete=settings.complete,
         unjudged=sorted(name for name in missing if in_files[name]),
-        places=places(settings.places, connectors, settings.as_written("connectors_offsets")),
+        places=load_connector_offsets(
+            settings.places, connectors, settings.with_user_spelling("connectors_offsets")
+        ),
         unrecorded={
-            name: partial(_record, cluster, name, keys[name], name in new_keys)
+            name: partial(_record_writer_key, cluster, name, keys[name], name in new_keys)
             for name in unrecorded
         },
     )
 
 
-def _record(cluster: Cluster, writer: str, private: bytes, is_new: bool) -> None:
+def _record_writer_key(cluster: Cluster, writer: str, private: bytes, is_new: bool) -> None:
     """Add a connector's public signing key to the keys that readers accept."""
-    settings = cluster.shared.tls
-    issuer = replace(Issuer.of(settings, cluster.name), keyring=keyring(settings))
+    settings = cluster.any_host.tls
+    issuer = replace(
+        ClientCertIssuer.from_settings(settings, cluster.name), keyring=get_run_keyring(settings)
+    )
     record_signing_key(issuer, writer, private, is_new)
 
 
-def places(
+def load_connector_offsets(
     folder: str, connectors: Collection[str], key: str = "connectors_offsets"
 ) -> dict[str, Any]:
     """Load each connector's initial offsets from ``NAME.json``, as exported from other workers.
@@ -237,7 +256,7 @@ def places(
                 "declared connector, or move it out of the directory"
             )
         try:
-            offsets[path.stem] = json.loads(decode(path.read_bytes()))
+            offsets[path.stem] = json.loads(decode_text(path.read_bytes()))
             valid = [item["partition"] and item["offset"] for item in offsets[path.stem]["offsets"]]
         except (OSError, ValueError, TypeError, KeyError):
             valid = []
@@ -255,50 +274,54 @@ def places(
     return offsets
 
 
-def configs(
+def build_connector_configs(
     cluster: Cluster,
     numbers: Mapping[str, int],
     signing: Mapping[str, bytes] | None = None,
-    proven: Callable[[], Manifest] | None = None,
+    proven: Callable[[], CaManifest] | None = None,
 ) -> dict[str, dict[str, str]]:
     """Return the Kafka Connect configuration of each declared connector, by name.
 
     :param numbers: the number of each connector's secrets. A caller that does not know them
         compares with `plan.without_numbers`.
     :param signing: the connectors' signing keys, whether recorded yet or not.
-    :param proven: see `ApplicationMessages`.
+    :param proven: see `ApplicationEncryption`.
     """
-    environment, by_name = place(cluster), {}
-    for name, item in cluster.run_by_workers.items():
+    environment, by_name = connector_environment(cluster), {}
+    for name, item in cluster.all_connectors.items():
         secret_number = numbers.get(name, 0)
-        application = ApplicationMessages(cluster, name, signing, proven)
-        messages = application.settings(environment.folder(name, secret_number))
+        application = ApplicationEncryption(cluster, name, signing, proven)
+        messages = application.library_settings(environment.secrets_folder(name, secret_number))
         if item.encrypted and not messages:
             raise SettingsError(
                 f"connectors: {name} is 'encrypted', but is not in the 'writers' or 'readers' of "
                 "any topic in messages_topics: see `strongbox help messages`"
             )
-        by_name[name] = environment.config(name, item, secret_number, messages)
+        by_name[name] = environment.render_config(name, item, secret_number, messages)
     for source, mirror in cluster.connectors.mirrors.items():
-        for name in names_of_mirror(source):
-            by_name[name] |= mirrors.source(mirror) | mirrors.target(
+        for name in mirror_connector_names(source):
+            by_name[name] |= mirrors.source_cluster_properties(
+                mirror
+            ) | mirrors.target_cluster_properties(
                 cluster.name, environment.brokers, environment.store_properties(name)
             )
     return by_name
 
 
-def _signing_keys(cluster: Cluster, folder: str) -> tuple[dict[str, bytes], set[str]]:
+def _fetch_or_create_signing_keys(
+    cluster: Cluster, folder: str
+) -> tuple[dict[str, bytes], set[str]]:
     """Return each encrypting connector's signing key, and the connectors whose key is new.
 
     A key is read from the workers, and generated if none of them has it.
     """
-    encrypted = [name for name, item in cluster.run_by_workers.items() if item.encrypted]
-    writers = [name for name in encrypted if ApplicationMessages(cluster, name).writes]
+    encrypted = [name for name, item in cluster.all_connectors.items() if item.encrypted]
+    writers = [name for name in encrypted if ApplicationEncryption(cluster, name).writes]
     existing: dict[str, str] = {}
-    for name in workers(cluster) if writers else ():
-        existing |= held(name, folder, USER, writers, SIGNING_KEY)
+    for name in describe_workers(cluster) if writers else ():
+        existing |= fetch_newest_secret(name, folder, USER, writers, SIGNING_KEY)
     keys = {
-        name: existing[name].encode() if name in existing else signing_keys.new()
+        name: existing[name].encode() if name in existing else signing_keys.generate_signing_key()
         for name in writers
     }
     return keys, keys.keys() - existing.keys()

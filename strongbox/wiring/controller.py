@@ -6,41 +6,43 @@ from collections.abc import Mapping
 from typing import Any
 
 from strongbox.engine.listener import Listener
-from strongbox.inventory.cluster import Cluster, Node
-from strongbox.roles.controller.files import STORE, USER, ControllerHost, Layout
+from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.roles.controller.files import STORE, USER, ControllerHost, ControllerLayout
 from strongbox.roles.controller.operations import CONTROLLER
-from strongbox.roles.controller.settings import ControllerSettings, decided_by
-from strongbox.roles.migration.plan import Phase
-from strongbox.roles.tls.certificates import Store
+from strongbox.roles.controller.settings import ControllerSettings, select_controller_properties
+from strongbox.roles.migration.plan import MigrationPhase
+from strongbox.roles.tls.certificates import StoreSpec
 from strongbox.roles.tls.pki import profiles
 from strongbox.wiring import role_inputs
 
 unit, life = USER, CONTROLLER
 
 
-def _store(node: Node) -> str:
-    return f"{Layout(node.common.base_dir).tls}/{STORE}"
+def _store_base_path(node: DeclaredHost) -> str:
+    return f"{ControllerLayout(node.common.base_dir).tls}/{STORE}"
 
 
-def host(cluster: Cluster, node: Node) -> ControllerHost:
+def host(cluster: Cluster, node: DeclaredHost) -> ControllerHost:
     """Return the controller role's input for one host."""
-    settings = _settings(node)
-    quorum = role_inputs.quorum(cluster, node, _store(node), settings.id)
+    settings = _controller_settings(node)
+    quorum = role_inputs.build_quorum_config(cluster, node, _store_base_path(node), settings.id)
     assert quorum is not None
     return ControllerHost(
-        **role_inputs.java_host(cluster, node, Layout(node.common.base_dir)),
+        **role_inputs.java_service_arguments(cluster, node, ControllerLayout(node.common.base_dir)),
         quorum=quorum,
-        declared=[_settings(item).id for item in cluster.controllers.values()],
-        ensemble=role_inputs.ensemble(cluster, node) if cluster.phase < Phase.FINAL else None,
-        **_of_brokers(cluster),
+        declared=[_controller_settings(item).id for item in cluster.controllers.values()],
+        ensemble=role_inputs.build_ensemble_config(cluster, node)
+        if cluster.migration_phase < MigrationPhase.FINAL
+        else None,
+        **_inherited_broker_settings(cluster),
     )
 
 
-def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
+def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
     """Return a controller's keystores by base path, with the ports that present them."""
     # Controllers are down before a migration. Callers that need only certificates do not determine
     # the migration's phase.
-    settings, is_down = _settings(node), cluster.controllers_wait
+    settings, is_down = _controller_settings(node), cluster.are_controllers_idle
     port = Listener(
         settings.port,
         "kafka",
@@ -50,20 +52,20 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
         hybrid=settings.is_hybrid,
     )
     spec = profiles.controller(cluster.name, node.common.hostname, node.common.addresses)
-    own = {_store(node): Store(spec, (port,), shown_as="cluster")}
+    own = {_store_base_path(node): StoreSpec(spec, (port,), shown_as="cluster")}
     if not cluster.zookeepers:
         return own
     # During a migration to KRaft, controllers write to the brokers' znodes.
-    client = Store(profiles.broker_zookeeper_client(cluster.name))
-    return own | {role_inputs.as_zookeeper_client(node): client}
+    client = StoreSpec(profiles.zookeeper_client_cert_spec(cluster.name))
+    return own | {role_inputs.zookeeper_client_store_base(node): client}
 
 
-def _settings(node: Node) -> ControllerSettings:
+def _controller_settings(node: DeclaredHost) -> ControllerSettings:
     assert node.controller is not None
     return node.controller
 
 
-def _of_brokers(cluster: Cluster) -> dict[str, Any]:
+def _inherited_broker_settings(cluster: Cluster) -> dict[str, Any]:
     """Return the brokers' settings that controllers enforce, such as super users and topic
     defaults.
     """
@@ -76,6 +78,6 @@ def _of_brokers(cluster: Cluster) -> dict[str, Any]:
             "default.replication.factor": settings.default_replication_factor,
             "min.insync.replicas": settings.in_sync,
             "unclean.leader.election.enable": "false",
-            **decided_by(settings.config),
+            **select_controller_properties(settings.config),
         },
     }

@@ -12,30 +12,30 @@ from cryptography import x509
 from pyinfra import inventory
 
 from strongbox.engine.plan import ManagedFile
-from strongbox.engine.probes import Untold
+from strongbox.engine.probes import ProbeError
 from strongbox.engine.settings import RoleSettings, Settings
-from strongbox.inventory.cluster import FORMER_KEYS, Cluster, Node
+from strongbox.inventory.cluster import FORMER_KEYS, Cluster, DeclaredHost
 from strongbox.roles.evidence import crash_test, evaluate, switched_off_checks
-from strongbox.roles.evidence.crash_test import Crashing
+from strongbox.roles.evidence.crash_test import CrashTestBroker
 from strongbox.roles.evidence.model import (
     Check,
-    Expected,
     ExpectedBroker,
+    ExpectedHost,
     KeyStore,
-    RoleClaim,
-    setting_of,
+    RoleCheck,
+    parse_setting_name,
 )
-from strongbox.roles.kafka.facts import joined_question
+from strongbox.roles.kafka.facts import make_join_date_probe
 from strongbox.roles.kafka.layout import CHROOT
 from strongbox.roles.kafka.operations import KAFKA, Brokers, gate, in_sync_command
-from strongbox.roles.messages.evidence import plaintext_allowed
+from strongbox.roles.messages.evidence import topics_allowing_plaintext
 from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.tls.pki import authority, external_ca, profiles
-from strongbox.roles.tls.pki.authority import AuthorityError
-from strongbox.roles.tls.pki.keystores import pem_truststore
-from strongbox.roles.tls.store_state import spread
+from strongbox.roles.tls.pki.authority import CaError
+from strongbox.roles.tls.pki.keystores import encode_pem_certificates
+from strongbox.roles.tls.store_state import jitter_renew_fraction
 from strongbox.roles.volumes import scripts
-from strongbox.wiring.hosts import PARTS, HostSite, site
+from strongbox.wiring.hosts import PARTS, HostContext, get_host_context
 
 ACCEPTED = Check(
     "settings.accepted",
@@ -44,37 +44,39 @@ ACCEPTED = Check(
 )
 
 
-def claims() -> list[Check]:
+def list_all_checks() -> list[Check]:
     """Return every check that a verification or crash test can run, sorted by ID."""
     role_checks = (check for part in PARTS for check in part.checks)
     checks = (*evaluate.ALL, *role_checks, ACCEPTED, *crash_test.CHECKS)
     return sorted(checks, key=lambda check: check.id)
 
 
-def evidence(cluster: Cluster, uninspected: Collection[str] = ()) -> dict[str, Expected]:
+def build_expected_hosts(
+    cluster: Cluster, uninspected: Collection[str] = ()
+) -> dict[str, ExpectedHost]:
     """Return each host's expected state by inventory name, omitting controllers that are still
     idle.
 
     :param uninspected: hosts that are down or left out.
     :raises SettingsError: if an archive or its digest cannot be found.
     """
-    issuers = _issuers(cluster.shared)
-    idle = site(cluster, next(iter(cluster.nodes))).idle
+    issuers = _load_ca_certificates(cluster.any_host)
+    idle = get_host_context(cluster, next(iter(cluster.nodes))).idle_controllers
     inspected = [
         candidate
         for candidate in (*cluster.brokers, *cluster.nodes)
         if candidate not in {*uninspected, *idle}
     ]
     for name in cluster.nodes:
-        site(cluster, name).lists_cluster_assets = name in inspected[:1]
+        get_host_context(cluster, name).lists_cluster_assets = name in inspected[:1]
     return {
-        name: _declared(cluster, node, issuers)
+        name: _build_expected_host(cluster, node, issuers)
         for name, node in cluster.nodes.items()
         if name not in idle
     }
 
 
-def crash_problems(cluster: Cluster) -> list[str]:
+def crash_test_problems(cluster: Cluster) -> list[str]:
     """Return the reasons why brokers must not be crashed in this run, one line each."""
     problems = []
     settings = [node.evidence for node in cluster.nodes.values()]
@@ -91,45 +93,45 @@ def crash_problems(cluster: Cluster) -> list[str]:
     return problems
 
 
-def crashing(cluster: Cluster) -> dict[str, Crashing]:
+def build_crash_test_brokers(cluster: Cluster) -> dict[str, CrashTestBroker]:
     """Return each broker's health check and readiness command for `roles.evidence.crash_test`,
     by name.
     """
-    brokers = site(cluster, next(iter(cluster.brokers))).brokers
-    forbidden = crash_problems(cluster)
+    brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
+    forbidden = crash_test_problems(cluster)
     return {
-        name: Crashing(
+        name: CrashTestBroker(
             gate=partial(gate, name, brokers),
             ready=in_sync_command(node),
             timeout_s=node.settings.start_timeout_s,
             forbidden=forbidden,
-            leads=partial(_leads, name, brokers),
+            leads=partial(_is_leading_broker, name, brokers),
         )
         for name, node in brokers.items()
     }
 
 
-def _leads(name: str, brokers: Brokers) -> bool:
+def _is_leading_broker(name: str, brokers: Brokers) -> bool:
     return KAFKA.leader(brokers) == name
 
 
-def _issuers(node: Node) -> dict[str, Sequence[x509.Certificate]]:
+def _load_ca_certificates(node: DeclaredHost) -> dict[str, Sequence[x509.Certificate]]:
     """Return each CA's trusted certificates; empty if unreadable, which their checks then
     report.
     """
     now = datetime.datetime.now(datetime.UTC)
     try:
-        cas = authority.load(node.tls.authority_dir, node.common.cluster)
-    except AuthorityError:
+        cas = authority.load_cluster_cas(node.tls.authority_dir, node.common.cluster)
+    except CaError:
         return {}
-    return {str(name): cas.trusted(name, now) for name in cas.generations}
+    return {str(name): cas.trusted_certificates(name, now) for name in cas.generations}
 
 
-def _declared(
-    cluster: Cluster, node: Node, issuers: dict[str, Sequence[x509.Certificate]]
-) -> Expected:
-    host_site = site(cluster, node.name)
-    service, running = host_site.service, host_site.running
+def _build_expected_host(
+    cluster: Cluster, node: DeclaredHost, issuers: dict[str, Sequence[x509.Certificate]]
+) -> ExpectedHost:
+    host_site = get_host_context(cluster, node.name)
+    service, running = host_site.service, host_site.service_host
     root = running.layout.root
     unit = next(
         item for item in host_site.managed if item.path.endswith(f"/{service.unit}.service")
@@ -139,13 +141,16 @@ def _declared(
     folders = running.guard.command.split()[1:] if running.guard else [root]
     # Reports spell a setting as the cluster folder does, so the reports of a folder from an earlier
     # release keep their keys.
-    weaker_lines = [*map(cluster.as_written, weaker(node)), *_without_tls(node.name, host_site)]
+    weaker_lines = [
+        *map(cluster.with_user_spelling, list_weaker_settings(node)),
+        *_describe_takeover_risks(node.name, host_site),
+    ]
     weaker_lines += [
         f"messages_topics: {topic}: clear_until = {day!r}: readers accept unencrypted records"
-        for topic, day in plaintext_allowed(node.messages).items()
+        for topic, day in topics_allowing_plaintext(node.messages).items()
     ]
-    metrics = host_site.part(Metrics).host
-    return Expected(
+    metrics = host_site.get_role(Metrics).host
+    return ExpectedHost(
         name=node.name,
         hostname=node.common.hostname,
         unit=service.unit,
@@ -155,18 +160,18 @@ def _declared(
         managed=host_site.managed,
         roots=[root, *(path for path in running.written if not path.startswith(f"{root}/"))],
         folders=folders,
-        command=command(unit.content.decode(), node.common.java),
+        command=parse_unit_java_command(unit.content.decode(), node.common.java),
         started_with=service.life.started_with(running),
         listeners=host_site.listeners,
         identities={
             store.shown_as: KeyStore(paths.keystore, paths.password)
             for base, store in host_site.certificates.stores.items()
-            if store.shown_as and (paths := host_site.certificates.paths(base))
+            if store.shown_as and (paths := host_site.certificates.get_store_paths(base))
         },
         stores=running.store_files if service.life.renews else (),
         issuers=issuers,
-        renew_fraction=spread(node.tls.renew_fraction, node.common.hostname),
-        guard=scripts.guard().decode() if running.guard else "",
+        renew_fraction=jitter_renew_fraction(node.tls.renew_fraction, node.common.hostname),
+        guard=scripts.read_start_guard_script().decode() if running.guard else "",
         # SSH, and the DHCP and DHCPv6 clients.
         ports=frozenset(
             {
@@ -174,28 +179,28 @@ def _declared(
                 "udp/68",
                 "udp/546",
                 *node.evidence.open_ports,
-                *(f"tcp/{port}" for port in _joined(host_site).values()),
+                *(f"tcp/{port}" for port in _takeover_plaintext_ports(host_site).values()),
             }
         ),
-        questions=[*host_site.claims, _accepted(node, weaker_lines)],
-        metrics=metrics.told if metrics else "",
-        broker=_broker(host_site),
+        questions=[*host_site.claims, _check_acceptance_expiry(node, weaker_lines)],
+        metrics=metrics.textfile_directory if metrics else "",
+        broker=_build_expected_broker(host_site),
         weaker=weaker_lines,
         accepted={
-            cluster.as_written(FORMER_KEYS.get(name, name)): item.model_dump()
+            cluster.with_user_spelling(FORMER_KEYS.get(name, name)): item.model_dump()
             for name, item in node.evidence.accepted.items()
         },
         texts=node.evidence.requirements,
         installed=host_site.software,
-        switched_off=_switched_off(cluster, node, host_site),
-        external_roots=_external_roots(cluster, node),
-        short_of=_short_of(node),
+        switched_off=_find_switched_off_checks(cluster, node, host_site),
+        external_roots=_load_external_roots(cluster, node),
+        short_of=_find_compliance_shortfalls(node),
         assets=lambda: host_site.assets,
         cryptoperiods=host_site.cryptoperiods,
     )
 
 
-def _short_of(node: Node) -> dict[str, list[str]]:
+def _find_compliance_shortfalls(node: DeclaredHost) -> dict[str, list[str]]:
     """Return, by requirement code, the settings whose periods miss that requirement's own limit.
 
     The checks compare only with the declared periods, so they would not notice.
@@ -217,30 +222,36 @@ def _short_of(node: Node) -> dict[str, list[str]]:
     }
 
 
-def _external_roots(cluster: Cluster, node: Node) -> dict[str, str]:
+def _load_external_roots(cluster: Cluster, node: DeclaredHost) -> dict[str, str]:
     """Return the external CA's roots, in PEM, under the name of each CA that it replaces."""
-    signed = [str(name) for name in profiles.AuthorityName if node.tls.signed_outside(name)]
+    signed = [str(name) for name in profiles.CaName if node.tls.uses_external_ca(name)]
     roots: external_ca.Chain = ()
     if signed:
-        with suppress(external_ca.ExternalError):  # `wire.issuer` is then unknown
-            roots = external_ca.roots(cluster.authority_folder, datetime.datetime.now(datetime.UTC))
-    return dict.fromkeys(signed, pem_truststore(roots).decode())
+        with suppress(external_ca.ExternalCaError):  # `wire.issuer` is then unknown
+            roots = external_ca.read_external_roots(
+                cluster.ca_folder, datetime.datetime.now(datetime.UTC)
+            )
+    return dict.fromkeys(signed, encode_pem_certificates(roots).decode())
 
 
-def _switched_off(cluster: Cluster, node: Node, here: HostSite) -> dict[Check, list[str]]:
+def _find_switched_off_checks(
+    cluster: Cluster, node: DeclaredHost, here: HostContext
+) -> dict[Check, list[str]]:
     """Return the checks that weaker settings switch off on a host, with those settings."""
     ids = {
-        cluster.as_written(choice).partition(": ")[0]: switched_off_checks.SWITCHED_OFF.get(
-            setting_of(choice), ()
+        cluster.with_user_spelling(choice).partition(": ")[0]: switched_off_checks.SWITCHED_OFF.get(
+            parse_setting_name(choice), ()
         )
-        for choice in weaker(node)
+        for choice in list_weaker_settings(node)
     }
-    if _joined(here):
+    if _takeover_plaintext_ports(here):
         ids["kafka_joins (a port without TLS)"] = switched_off_checks.BY_PLAINTEXT_PORT
     if _has_plaintext_zookeeper(here):
         ids["kafka_joins (ZooKeeper without TLS)"] = switched_off_checks.BY_PLAINTEXT_ZOOKEEPER
     # A role can cite fewer requirements for a check on this host.
-    checks = {check.id: check for check in (*claims(), *(item.check for item in here.claims))}
+    checks = {
+        check.id: check for check in (*list_all_checks(), *(item.check for item in here.claims))
+    }
     by_check = {
         check: [setting for setting, off in ids.items() if id in off]
         for id, check in checks.items()
@@ -248,11 +259,11 @@ def _switched_off(cluster: Cluster, node: Node, here: HostSite) -> dict[Check, l
     return {check: settings for check, settings in by_check.items() if settings}
 
 
-def _has_plaintext_zookeeper(here: HostSite) -> bool:
+def _has_plaintext_zookeeper(here: HostContext) -> bool:
     return bool(here.broker and here.broker.ensemble and here.broker.ensemble.store is None)
 
 
-def command(unit: str, java: str) -> list[str]:
+def parse_unit_java_command(unit: str, java: str) -> list[str]:
     """Return the Java command line in a systemd unit's ExecStart, without any wrapper before it."""
     lines = re.sub(r"\\\n", " ", unit).splitlines()
     (start,) = [line for line in lines if line.startswith("ExecStart=")]
@@ -260,19 +271,19 @@ def command(unit: str, java: str) -> list[str]:
     return argv[argv.index(java) :]
 
 
-def _broker(here: HostSite) -> ExpectedBroker | None:
+def _build_expected_broker(here: HostContext) -> ExpectedBroker | None:
     if here.broker is None:
         return None
     config = here.broker.layout.config
     server_properties, log4j_properties = (
-        properties(item.content.decode())
+        parse_rendered_properties(item.content.decode())
         for name in ("server.properties", "log4j.properties")
         for item in here.managed
         if item.path == f"{config}/{name}" and isinstance(item, ManagedFile)
     )
     server = next(iter(here.ensemble.values()), None)
     is_first = here.broker == next(iter(here.brokers.values()))
-    owner = profiles.broker_zookeeper_client(here.broker.common.cluster).subject
+    owner = profiles.zookeeper_client_cert_spec(here.broker.common.cluster).subject
     return ExpectedBroker(
         id=here.broker.settings.broker_id,
         hostname=here.broker.common.hostname,
@@ -289,44 +300,44 @@ def _broker(here: HostSite) -> ExpectedBroker | None:
     )
 
 
-def properties(text: str) -> dict[str, str]:
+def parse_rendered_properties(text: str) -> dict[str, str]:
     """Parse a properties file rendered by our templates, which has no continuations or escapes."""
     lines = [line for line in text.splitlines() if line and not line.startswith("#")]
     return {key.strip(): value.strip() for key, _, value in (line.partition("=") for line in lines)}
 
 
-def _accepted(node: Node, choices: Sequence[str]) -> RoleClaim:
+def _check_acceptance_expiry(node: DeclaredHost, choices: Sequence[str]) -> RoleCheck:
     """Return the check that no weaker setting is in use after its acceptance has expired.
 
     Every report has this check, so that the history shows a finding as fixed even when no accepted
     setting is left.
     """
     accepted = node.evidence.accepted
-    chosen = {FORMER_KEYS.get(name, name) for name in map(setting_of, choices)}
+    chosen = {FORMER_KEYS.get(name, name) for name in map(parse_setting_name, choices)}
     in_force = sorted(name for name in accepted if FORMER_KEYS.get(name, name) in chosen)
     today = datetime.datetime.now(datetime.UTC).date()
     findings = [
         f"{name} is still in use, but was accepted only until {accepted[name].until}: "
         f"{accepted[name].reason}"
         for name in in_force
-        if accepted[name].has_ended(today)
+        if accepted[name].has_expired(today)
     ]
-    return RoleClaim(
+    return RoleCheck(
         ACCEPTED, lambda: findings, f"accepted and in use: {', '.join(in_force) or 'none'}"
     )
 
 
-def weaker(node: Node) -> list[str]:
+def list_weaker_settings(node: DeclaredHost) -> list[str]:
     """Return a line for each of a host's settings that is weaker than its default."""
     return [
         line
         for settings in vars(node).values()
         if isinstance(settings, RoleSettings)
-        for line in _weaker(settings, f"{settings.prefix}_")
+        for line in _describe_weaker_fields(settings, f"{settings.prefix}_")
     ]
 
 
-def _joined(here: HostSite) -> Mapping[str, int]:
+def _takeover_plaintext_ports(here: HostContext) -> Mapping[str, int]:
     """Return the plaintext ports that a host opens during a takeover, by listener name."""
     if here.broker:
         return here.broker.settings.plain
@@ -334,25 +345,29 @@ def _joined(here: HostSite) -> Mapping[str, int]:
     return {quorum.plain: quorum.listeners[quorum.plain]} if quorum and quorum.plain else {}
 
 
-def _joined_since(name: str, folder: str) -> str | None:
+def _fetch_join_date(name: str, folder: str) -> str | None:
     """Return the day on which a host joined the old cluster; None if it cannot be read.
 
     A host that does not answer must not end the verification.
     """
     target = inventory.get_host(name)
-    with suppress(Untold):
-        return joined_question(folder).of(target, _ignore_errors=True) if target.connected else None
+    with suppress(ProbeError):
+        return (
+            make_join_date_probe(folder).run_on(target, _ignore_errors=True)
+            if target.connected
+            else None
+        )
     return None
 
 
-def _without_tls(name: str, here: HostSite) -> Iterator[str]:
+def _describe_takeover_risks(name: str, here: HostContext) -> Iterator[str]:
     """Yield a line for each protection that a host gives up during a takeover, such as TLS."""
-    if ports := _joined(here):
-        folder = here.broker.log_dirs[0] if here.broker else here.running.layout.data
+    if ports := _takeover_plaintext_ports(here):
+        folder = here.broker.log_dirs[0] if here.broker else here.service_host.layout.data
         yield (
             f"kafka_joins: port {', '.join(map(str, ports.values()))} is open without TLS since "
-            f"{_joined_since(name, folder) or 'an unknown day'}, and anyone who can reach it has "
-            "full access"
+            f"{_fetch_join_date(name, folder) or 'an unknown day'}, and anyone who can reach it "
+            "has full access"
         )
     if here.broker is None:
         return
@@ -365,7 +380,7 @@ def _without_tls(name: str, here: HostSite) -> Iterator[str]:
         )
 
 
-def _weaker(settings: Settings, where: str) -> Iterator[str]:
+def _describe_weaker_fields(settings: Settings, where: str) -> Iterator[str]:
     """Yield a line for each weaker field that is not at its default, including nested settings.
 
     :param where: the prefix of the setting's name.
@@ -379,7 +394,7 @@ def _weaker(settings: Settings, where: str) -> Iterator[str]:
     for name in type(settings).model_fields:
         inner = getattr(settings, name)
         if isinstance(inner, Settings):
-            yield from _weaker(inner, f"{where}{name}: ")
+            yield from _describe_weaker_fields(inner, f"{where}{name}: ")
         for key, item in inner.items() if isinstance(inner, dict) else ():
             if isinstance(item, Settings):
-                yield from _weaker(item, f"{where}{name}: {key}: ")
+                yield from _describe_weaker_fields(item, f"{where}{name}: {key}: ")

@@ -15,10 +15,10 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine import bundler
-from strongbox.engine.operations import Commands, barrier, changing, observed
-from strongbox.engine.plan import Kind
+from strongbox.engine.operations import Commands, barrier, observe_paths, report_change
+from strongbox.engine.plan import PathKind
 from strongbox.roles.common.host import self_test
-from strongbox.roles.common.host.self_test import TRIAL_UNIT, Trial
+from strongbox.roles.common.host.self_test import TRIAL_UNIT, SelfTest
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.volumes import scripts
@@ -26,115 +26,121 @@ from strongbox.roles.volumes.host.disk import ONLY_THIS_KEY, WITH_FILES
 from strongbox.roles.volumes.host.volumes import FORMAT, KEY, STORE_TOKEN
 from strongbox.roles.volumes.pin import DECLARED
 from strongbox.services import jvm
-from strongbox.services.java_service import templates
+from strongbox.services.java_service import load_role_templates
 from strongbox.wiring.host import journal_query
-from strongbox.wiring.hosts import HostSite
+from strongbox.wiring.hosts import HostContext
 
 #: Programs that none of our packages installs, and that a minimal image may lack.
 REQUIRED = ("awk", "base64", "find", "grep", "sed", "setpriv", "sha256sum", "stdbuf", "tar")
 REQUIRED_FOR_VOLUMES = ("blkid", "flock", "mount", "wipefs")
 _LIMIT_S = 1800
-_REPORT = "install the distribution's updates, and report it if that does not help"
+_DEFAULT_FIX = "install the distribution's updates, and report it if that does not help"
 
 
-def try_new_host(here: HostSite) -> None:
+def self_test_new_host(here: HostContext) -> None:
     """Run the self-tests on a host that is not set up yet. If one fails, no host continues.
 
     Call on every host once its packages are installed.
     """
-    here.part(Metrics).install_exporter()
+    here.get_role(Metrics).install_exporter()
     # Both paths were probed with all others, so a host that is set up costs no extra command.
     paths = (here.root, f"/etc/systemd/system/{here.node.unit}.service")
-    path_states = observed(paths)
-    if all(path_states[path].kind is Kind.ABSENT for path in paths):
-        tried(name="Host: try its programs", trials=list(trials(here)))
+    path_states = observe_paths(paths)
+    if all(path_states[path].kind is PathKind.ABSENT for path in paths):
+        execute_self_tests(name="Host: try its programs", trials=list(list_self_tests(here)))
     barrier(name="wait for all hosts: new hosts are tested", label="new hosts are tried")
 
 
 @operation()
-def tried(trials: Sequence[Trial]) -> Commands:
+def execute_self_tests(trials: Sequence[SelfTest]) -> Commands:
     """Run the self-tests on the host, and fail with a line for each that does not pass.
 
     + trials: the tests, none of which leaves anything on the host
     """
-    changing(f"try {', '.join(item.what for item in trials)}")
+    report_change(f"try {', '.join(item.what for item in trials)}")
     payload = json.dumps([asdict(item) for item in trials])
-    yield StringCommand(bundler.command(Path(self_test.__file__), _LIMIT_S), _stdin=payload)
+    yield StringCommand(
+        bundler.bundled_program_command(Path(self_test.__file__), _LIMIT_S), _stdin=payload
+    )
 
 
-def trials(here: HostSite) -> Iterator[Trial]:
+def list_self_tests(here: HostContext) -> Iterator[SelfTest]:
     """Yield the self-tests for the features that the host is declared with."""
     volumes = () if here.volumes.settings.unencrypted else here.volumes.settings.layout.values()
     has_luks = any(item.encryption == "luks" for item in volumes)
-    yield installed([*REQUIRED, *(REQUIRED_FOR_VOLUMES if volumes else ())])
-    yield sandbox(here.node.unit, here.java)
-    yield journal(here.node.unit)
+    yield required_programs_trial([*REQUIRED, *(REQUIRED_FOR_VOLUMES if volumes else ())])
+    yield java_sandbox_trial(here.node.unit, here.java)
+    yield journal_query_trial(here.node.unit)
     if volumes:
-        yield guard()
+        yield start_guard_trial()
     if has_luks:
-        yield from (device_mapper(), cryptsetup())
-    if exporter := here.part(Metrics).host:
-        yield Trial(
+        yield from (device_mapper_trial(), cryptsetup_trial())
+    if exporter := here.get_role(Metrics).host:
+        yield SelfTest(
             "node_exporter's options",
             "set metrics_archive to a current release of node_exporter",
-            f"{metrics.command(exporter)} --version",
+            f"{metrics.exporter_command(exporter)} --version",
         )
 
 
-def installed(names: Sequence[str]) -> Trial:
+def required_programs_trial(names: Sequence[str]) -> SelfTest:
     """Return the self-test that the named programs are installed."""
     script = (
         f'missing=; for name in {shlex.join(names)}; do command -v "$name" || '
         'missing="$missing $name"; done; [ -z "$missing" ] || '
         '{ echo "not installed:$missing" >&2; exit 1; }'
     )
-    return Trial("the search for required programs", "install their packages", script)
+    return SelfTest("the search for required programs", "install their packages", script)
 
 
-def sandbox(unit: str, java: str) -> Trial:
+def java_sandbox_trial(unit: str, java: str) -> SelfTest:
     """Return the self-test that Java starts inside the service's systemd sandbox."""
     folder = f"/run/{TRIAL_UNIT}"
-    template = templates(jvm.UNIT_TEMPLATES).get_template("sandbox.j2")
+    template = load_role_templates(jvm.UNIT_TEMPLATES).get_template("sandbox.j2")
     service = (
         f"User={unit}\nRuntimeDirectory={TRIAL_UNIT}\n"
         f"ExecStart=/bin/sh -c 'exec {java} -Xmx32m -XX:-UsePerfData -version'\n"
         + template.render(writable=[folder], layout={"tmp": folder})
     )
     fix = "check common_java, and allow what the message names, such as user namespaces"
-    return Trial("Java in the service's sandbox", fix, service=service, like=unit)
+    return SelfTest("Java in the service's sandbox", fix, service=service, like=unit)
 
 
-def journal(unit: str) -> Trial:
+def journal_query_trial(unit: str) -> SelfTest:
     """Return the self-test that journalctl accepts the audit log's query."""
-    script = bundler.command(Path(journal_query.__file__), _LIMIT_S, unit)
-    return Trial("the audit log's journal query", _REPORT, script)
+    script = bundler.bundled_program_command(Path(journal_query.__file__), _LIMIT_S, unit)
+    return SelfTest("the audit log's journal query", _DEFAULT_FIX, script)
 
 
-def guard() -> Trial:
+def start_guard_trial() -> SelfTest:
     """Return the self-test that the start guard rejects an unencrypted folder.
 
     The test declares the tmpfs as a volume, so the guard must get as far as looking for its device.
     """
-    text = scripts.guard().decode().replace(f"declared={DECLARED}\n", "declared=declared\n")
+    text = (
+        scripts.read_start_guard_script()
+        .decode()
+        .replace(f"declared={DECLARED}\n", "declared=declared\n")
+    )
     script = (
         'mount=$(stat -c %m .); echo "luks $mount trial" >declared\n'
         f'said=$(sh -c {shlex.quote(text)} guard "$PWD" 2>&1) || :\n'
         'case $said in *"no block device was found"* | *"is not dm-crypt"*) ;;\n'
         '*) echo "${said:-it accepted an unencrypted folder}" >&2; exit 1 ;; esac'
     )
-    return Trial("the start guard", _REPORT, script)
+    return SelfTest("the start guard", _DEFAULT_FIX, script)
 
 
-def device_mapper() -> Trial:
+def device_mapper_trial() -> SelfTest:
     """Return the self-test that dmsetup runs as the start guard calls it to read a volume's cipher.
 
     The guard uses a systemd scope, because it runs under the unit's device policy.
     """
     fix = "use a kernel with device-mapper; in a container, set volumes_unencrypted"
-    return Trial("dmsetup", fix, "systemd-run --quiet --collect --scope dmsetup table")
+    return SelfTest("dmsetup", fix, "systemd-run --quiet --collect --scope dmsetup table")
 
 
-def cryptsetup() -> Trial:
+def cryptsetup_trial() -> SelfTest:
     """Return the self-test that formats a small file as LUKS2 with a throwaway key."""
     token = json.dumps({"type": "strongbox-trial", "keyslots": []})
     steps = (
@@ -146,4 +152,4 @@ def cryptsetup() -> Trial:
         "cryptsetup luksDump --dump-json-metadata disk",
     )
     fix = "install cryptsetup 2.4 or later, on a kernel with AES-XTS"
-    return Trial("cryptsetup's options", fix, "\n".join(steps))
+    return SelfTest("cryptsetup's options", fix, "\n".join(steps))

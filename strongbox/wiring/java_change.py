@@ -10,61 +10,71 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import Question, ask, question, recall
-from strongbox.engine.host_role import Part
-from strongbox.engine.operations import Commands, base_question, changing, known, refuse
+from strongbox.engine.fact_cache import HostQuery, get_cached, make_probe, query_uncached
+from strongbox.engine.host_role import HostRole
+from strongbox.engine.operations import (
+    Commands,
+    host_error,
+    make_prerequisites_query,
+    report_change,
+    require_fact,
+)
 from strongbox.services.host import java_probe
 
 _WHAT = "whether common_java exists"
 
 
-class NewJava(Part):
+class NewJava(HostRole):
     """Refuses a run if a running service's common_java is missing and no new package has it."""
 
     @property
-    def questions(self) -> Iterable[Question[Any]]:
+    def questions(self) -> Iterable[HostQuery[Any]]:
         return (self._question,)
 
     @property
     def obstacles(self) -> Iterable[Callable[[], object]]:
-        return (self._refuse_unless_installed,)
+        return (self._require_java_or_packages,)
 
     def install(self) -> None:
-        if known(recall(self._question), _WHAT):
-            installed_java(
+        if require_fact(get_cached(self._question), _WHAT):
+            require_java_installed(
                 name="Host: test the new Java", java=self.here.java, asked=self._question
             )
 
     @property
-    def _question(self) -> Question[bool]:
+    def _question(self) -> HostQuery[bool]:
         """The probe for whether the service is running while common_java does not exist."""
         node = self.here.node
-        return question(java_probe.is_missing_for_restart, node.unit, node.common.java, blank=False)
+        return make_probe(
+            java_probe.is_restart_java_missing, node.unit, node.common.java, blank=False
+        )
 
-    def _refuse_unless_installed(self) -> None:
+    def _require_java_or_packages(self) -> None:
         """Raise OperationError if Java is missing and this run installs no package that may have
         it.
         """
-        if known(recall(self._question), _WHAT):
-            base = base_question(self.here.base.packages, self.here.base.accounts)
-            missing, _ = known(recall(base), "installed packages")
+        if require_fact(get_cached(self._question), _WHAT):
+            base = make_prerequisites_query(
+                self.here.base_setup.packages, self.here.base_setup.accounts
+            )
+            missing, _ = require_fact(get_cached(base), "installed packages")
             if not missing:
-                raise OperationError(f"{self.here.name}: {_problem(self.here.java)}")
+                raise OperationError(f"{self.here.name}: {_missing_java_message(self.here.java)}")
 
 
 @operation()
-def installed_java(java: str, asked: Question[bool]) -> Commands:
+def require_java_installed(java: str, asked: HostQuery[bool]) -> Commands:
     """Stop the run if the Java launcher is still missing after the packages were installed.
 
     + java: path of the launcher
     """
-    changing(f"test that {java} was installed")
-    if state.is_executing and known(ask(asked, host.name), _WHAT):
-        raise refuse(_problem(java))
+    report_change(f"test that {java} was installed")
+    if state.is_executing and require_fact(query_uncached(asked, host.name), _WHAT):
+        raise host_error(_missing_java_message(java))
     yield StringCommand(":")
 
 
-def _problem(java: str) -> str:
+def _missing_java_message(java: str) -> str:
     return (
         f"{java} (common_java) does not exist, so the service could not restart: correct the "
         "path, or add its package to common_packages"

@@ -5,73 +5,81 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from strongbox.engine.listener import LOGIN, Listener
-from strongbox.inventory.cluster import Cluster, Node
-from strongbox.roles.kafka.layout import USER, BrokerHost, Layout, Stores
+from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.roles.kafka.layout import USER, BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.operations import KAFKA
-from strongbox.roles.kafka.releases import faults
-from strongbox.roles.kafka.settings import Entrance, KafkaSettings
-from strongbox.roles.migration.plan import Phase
-from strongbox.roles.tls.certificates import Store
+from strongbox.roles.kafka.releases import find_open_kafka_cves
+from strongbox.roles.kafka.settings import ClientListener, KafkaSettings
+from strongbox.roles.migration.plan import MigrationPhase
+from strongbox.roles.tls.certificates import StoreSpec
 from strongbox.roles.tls.pki import profiles
 from strongbox.wiring import role_inputs
 
 unit, life = USER, KAFKA
 
 
-def host(cluster: Cluster, node: Node) -> BrokerHost:
+def host(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
     """Return the kafka role's input for one broker."""
     assert node.kafka is not None
     base_dir, disks = node.common.base_dir, node.volumes
-    layout = Layout(base_dir)
+    layout = BrokerLayout(base_dir)
     volumes = [disks.mount_point(name, base_dir) for name in disks.data_volumes]
-    quorum = role_inputs.quorum(cluster, node, f"{layout.tls}/internal", node.kafka.broker_id)
-    phase, joins = cluster.phase, node.kafka.joins if node.kafka.with_others else None
+    quorum = role_inputs.build_quorum_config(
+        cluster, node, f"{layout.tls}/internal", node.kafka.broker_id
+    )
+    phase, joins = cluster.migration_phase, node.kafka.joins if node.kafka.with_others else None
     others = joins.brokers.values() if joins else ()
     return BrokerHost(
-        **role_inputs.java_host(cluster, node, layout, *(f"{mount}/kafka" for mount in volumes)),
-        brokers=[*role_inputs.addresses(cluster, "kafka", "asked_port"), *others],
-        stores=Stores(
-            internal=role_inputs.store(node, f"{layout.tls}/internal"),
-            client=role_inputs.store(node, f"{layout.tls}/client"),
+        **role_inputs.java_service_arguments(
+            cluster, node, layout, *(f"{mount}/kafka" for mount in volumes)
+        ),
+        brokers=[*role_inputs.service_addresses(cluster, "kafka", "asked_port"), *others],
+        stores=ListenerStores(
+            internal=role_inputs.node_store_paths(node, f"{layout.tls}/internal"),
+            client=role_inputs.node_store_paths(node, f"{layout.tls}/client"),
             added={
-                item.name: role_inputs.store(node, f"{layout.tls}/{item.store}")
-                for item in node.kafka.entrances[1:]
+                item.name: role_inputs.node_store_paths(node, f"{layout.tls}/{item.store}")
+                for item in node.kafka.client_listeners[1:]
             },
         ),
-        release=role_inputs.release(node),
+        release=role_inputs.node_kafka_release(node),
         data_volumes=volumes,
-        quorum=quorum if phase >= Phase.HYBRID else None,
-        ensemble=role_inputs.ensemble(cluster, node) if phase <= Phase.HYBRID else None,
+        quorum=quorum if phase >= MigrationPhase.HYBRID else None,
+        ensemble=role_inputs.build_ensemble_config(cluster, node)
+        if phase <= MigrationPhase.HYBRID
+        else None,
         has_controllers=quorum is not None,
-        authorities=role_inputs.issuers,
-        faults=faults(role_inputs.archive(node)),
+        authorities=role_inputs.load_external_issuers,
+        faults=find_open_kafka_cves(role_inputs.resolve_node_archive(node)),
     )
 
 
-def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
+def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
     """Return a broker's keystores by base path, with the ports that present them."""
     settings, common = node.kafka, node.common
     assert settings is not None
-    tls = Layout(common.base_dir).tls
+    tls = BrokerLayout(common.base_dir).tls
     hybrid = settings.is_internal_hybrid
-    internal = Store(
+    internal = StoreSpec(
         profiles.broker_internal(cluster.name, common.hostname, common.addresses),
         (Listener(settings.internal_port, "kafka", "cluster", "INTERNAL", hybrid=hybrid),),
         shown_as="cluster",
     )
     entrances = {
-        f"{tls}/{item.store}": _entrance(cluster, node, settings, item)
-        for item in settings.entrances
+        f"{tls}/{item.store}": _client_listener_store(cluster, node, settings, item)
+        for item in settings.client_listeners
     }
     zookeeper = {
-        role_inputs.as_zookeeper_client(node): Store(
-            profiles.broker_zookeeper_client(cluster.name), shown_as="zookeeper"
+        role_inputs.zookeeper_client_store_base(node): StoreSpec(
+            profiles.zookeeper_client_cert_spec(cluster.name), shown_as="zookeeper"
         )
     } if cluster.zookeepers else {}  # fmt: skip
     return {f"{tls}/internal": internal} | entrances | zookeeper
 
 
-def _entrance(cluster: Cluster, node: Node, settings: KafkaSettings, item: Entrance) -> Store:
+def _client_listener_store(
+    cluster: Cluster, node: DeclaredHost, settings: KafkaSettings, item: ClientListener
+) -> StoreSpec:
     """Return the keystore of one listener for applications."""
     name = node.common.hostname
     names = node.tls.extra_names if item.name == "CLIENT" else item.names
@@ -81,7 +89,7 @@ def _entrance(cluster: Cluster, node: Node, settings: KafkaSettings, item: Entra
     logs_in = (item.certificate and item.login) or (
         is_other_ca_identity and node.tls.client_issuer == "own"
     )
-    return Store(
+    return StoreSpec(
         profiles.broker_client_listener(
             cluster.name,
             name,
@@ -98,7 +106,7 @@ def _entrance(cluster: Cluster, node: Node, settings: KafkaSettings, item: Entra
                 protocols=settings.tls_protocols(item),
                 certificate=item.certificate,
                 for_peers=False,
-                reached=item.reached(name),
+                reached=item.advertised_address(name),
                 hybrid=item.hybrid,
             ),
         ),

@@ -17,76 +17,82 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 from pyinfra.context import ctx_host
 
-from strongbox.engine.fact_cache import Question, ask, question, recall
-from strongbox.engine.host_role import Part
+from strongbox.engine.fact_cache import HostQuery, get_cached, make_probe, query_uncached
+from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import (
     Commands,
-    base_question,
-    changing,
-    in_run,
-    known,
-    once,
-    refuse,
+    host_error,
+    is_in_limit,
+    make_prerequisites_query,
+    once_per_run,
+    report_change,
+    require_fact,
 )
-from strongbox.inventory.cluster import Cluster, Node
+from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.roles.controller.files import STORE as CONTROLLER
 from strongbox.services import key_exchange_plan
 from strongbox.services.host import key_exchange as on_host
-from strongbox.services.host.key_exchange import Clients, Process
-from strongbox.services.key_exchange_plan import Listeners, Peer
+from strongbox.services.host.key_exchange import ClientHybridSupport, ProcessKeyExchange
+from strongbox.services.key_exchange_plan import HybridListeners, KeyExchangePeer
 
 if TYPE_CHECKING:
-    from strongbox.wiring.hosts import HostSite
+    from strongbox.wiring.hosts import HostContext
 
 INTERNAL, CLIENT = "internal", "client"
 
 
-class HybridKeyExchange(Part):
+class HybridKeyExchange(HostRole):
     """Tests that a host's TLS clients support the hybrid key exchange that listeners require."""
 
     @property
-    def questions(self) -> Iterable[Question[Any]]:
+    def questions(self) -> Iterable[HostQuery[Any]]:
         node = self.here.node
-        tested = [_clients_question(node)] if _is_declared(self.here.cluster) else []
-        return _process_question(node), *tested
+        tested = (
+            [_client_key_exchange_probe(node)] if _has_hybrid_listener(self.here.cluster) else []
+        )
+        return _service_key_exchange_probe(node), *tested
 
     def install(self) -> None:
-        peers = _peers(self.here)
+        peers = _observe_peers_once(self.here)
         if (peer := peers.get(self.here.name)) and peer.installs:
-            installed_clients(
+            require_hybrid_clients(
                 name="Host: test hybrid key exchange",
                 peer=peer,
-                listeners=Listeners.of(peers.values()),
-                asked=_clients_question(self.here.node),
+                listeners=HybridListeners.from_peers(peers.values()),
+                asked=_client_key_exchange_probe(self.here.node),
             )
 
 
 @operation()
-def installed_clients(peer: Peer, listeners: Listeners, asked: Question[Clients]) -> Commands:
+def require_hybrid_clients(
+    peer: KeyExchangePeer, listeners: HybridListeners, asked: HostQuery[ClientHybridSupport]
+) -> Commands:
     """Stop the run if the newly installed TLS clients lack a required hybrid key exchange.
 
     They could not be tested when the run was planned.
 
     + peer: this host, as it was when the run was planned
     """
-    changing(f"test {peer.java}, python3 and openssl for hybrid key exchange")
+    report_change(f"test {peer.java}, python3 and openssl for hybrid key exchange")
     if state.is_executing:
-        clients = known(ask(asked, host.name), "the key exchange of its TLS clients")
+        clients = require_fact(
+            query_uncached(asked, host.name), "the key exchange of its TLS clients"
+        )
         current = replace(peer, clients=clients, installs=False)
-        if problem := next(key_exchange_plan.problems_of(current, listeners), ""):
-            raise refuse(problem)
+        if problem := next(key_exchange_plan.find_peer_lockouts(current, listeners), ""):
+            raise host_error(problem)
     yield StringCommand(":")
 
 
-def refuse_lockouts(here: HostSite) -> None:
+def refuse_key_exchange_lockouts(here: HostContext) -> None:
     """Raise OperationError if the run would lock a host out of a hybrid-only listener.
 
     Also warn that applications and operators' tools, which cannot be tested, may be locked out.
     """
-    peers = _peers(here)
-    if lockouts := key_exchange_plan.problems(peers):
+    peers = _observe_peers_once(here)
+    if lockouts := key_exchange_plan.find_hybrid_lockouts(peers):
         raise OperationError("\n    ".join(lockouts))
-    for name, setting in Listeners.of(peers.values()).tightened.items():
+    for name, setting in HybridListeners.from_peers(peers.values()).tightened.items():
         if name != CONTROLLER:
             users = "operators' tools" if name == INTERNAL else "applications"
             logger.warning(
@@ -95,7 +101,7 @@ def refuse_lockouts(here: HostSite) -> None:
             )
 
 
-def declared_peer(node: Node) -> Peer:
+def declared_key_exchange(node: DeclaredHost) -> KeyExchangePeer:
     """Return the listeners that a host is declared to serve and to use, and which of them are
     hybrid.
     """
@@ -103,7 +109,7 @@ def declared_peer(node: Node) -> Peer:
     uses: tuple[str, ...] = ()
     if kafka := node.kafka:
         listeners[INTERNAL] = kafka.key("internal_key_exchange"), kafka.is_internal_hybrid
-        for item in kafka.entrances:
+        for item in kafka.client_listeners:
             setting = f"kafka_listeners: {item.name}: key_exchange"
             is_client = item.store == CLIENT
             setting = kafka.key("client_key_exchange") if is_client else setting
@@ -114,7 +120,7 @@ def declared_peer(node: Node) -> Peer:
         uses = (CONTROLLER,)
     elif node.connect:
         uses = (CLIENT,)
-    return Peer(
+    return KeyExchangePeer(
         node.common.java,
         serves={name: setting for name, (setting, _) in listeners.items()},
         hybrid=[name for name, (_, is_hybrid) in listeners.items() if is_hybrid],
@@ -123,53 +129,55 @@ def declared_peer(node: Node) -> Peer:
 
 
 @lru_cache(maxsize=1)
-def _is_declared(cluster: Cluster) -> bool:
-    return any(declared_peer(node).hybrid for node in cluster.nodes.values())
+def _has_hybrid_listener(cluster: Cluster) -> bool:
+    return any(declared_key_exchange(node).hybrid for node in cluster.nodes.values())
 
 
-def _process_question(node: Node) -> Question[Process]:
-    return question(on_host.process, node.unit, blank=Process())
+def _service_key_exchange_probe(node: DeclaredHost) -> HostQuery[ProcessKeyExchange]:
+    return make_probe(on_host.probe_process_key_exchange, node.unit, blank=ProcessKeyExchange())
 
 
-def _clients_question(node: Node) -> Question[Clients]:
-    return question(on_host.clients, node.common.java, blank=Clients())
+def _client_key_exchange_probe(node: DeclaredHost) -> HostQuery[ClientHybridSupport]:
+    return make_probe(on_host.probe_hybrid_clients, node.common.java, blank=ClientHybridSupport())
 
 
-def _peers(here: HostSite) -> Mapping[str, Peer]:
+def _observe_peers_once(here: HostContext) -> Mapping[str, KeyExchangePeer]:
     """Return each host's key exchange state at planning time; empty if no listener is hybrid."""
-    return once("hybrid key exchange", lambda: _observe(here))
+    return once_per_run("hybrid key exchange", lambda: _observe_peers(here))
 
 
-def _observe(here: HostSite) -> dict[str, Peer]:
+def _observe_peers(here: HostContext) -> dict[str, KeyExchangePeer]:
     """Probe the key exchange of all hosts; empty if no hybrid-only listener is declared
     or running.
     """
     cluster = here.cluster
-    nodes = {name: node for name, node in cluster.nodes.items() if name not in cluster.absent}
+    nodes = {name: node for name, node in cluster.nodes.items() if name not in cluster.absent_hosts}
 
-    def process(name: str) -> Process:
-        found = recall(_process_question(nodes[name]), name)
-        return known(found, f"the key exchange of the service on {name}")
+    def process(name: str) -> ProcessKeyExchange:
+        found = get_cached(_service_key_exchange_probe(nodes[name]), name)
+        return require_fact(found, f"the key exchange of the service on {name}")
 
-    declared = _is_declared(cluster)
-    if not declared and not any(process(name).offers for name in filter(in_run, nodes)):
+    declared = _has_hybrid_listener(cluster)
+    if not declared and not any(process(name).offers for name in filter(is_in_limit, nodes)):
         return {}
     processes = {name: process(name) for name in nodes}
     if not declared and not any(item.requires for item in processes.values()):
         return {}
-    return {name: _tested(here.of.hosts[name], processes[name]) for name in nodes}
+    return {name: _observe_peer(here.of.hosts[name], processes[name]) for name in nodes}
 
 
-def _tested(here: HostSite, process: Process) -> Peer:
+def _observe_peer(here: HostContext, process: ProcessKeyExchange) -> KeyExchangePeer:
     """Return a host's declared key exchange with what its service and TLS clients support now."""
     with ctx_host.use(inventory.get_host(here.name)):
-        base = base_question(here.base.packages, here.base.accounts)
-        missing, _ = known(recall(base), "installed packages")
-        clients = known(recall(_clients_question(here.node)), "the key exchange of its TLS clients")
+        base = make_prerequisites_query(here.base_setup.packages, here.base_setup.accounts)
+        missing, _ = require_fact(get_cached(base), "installed packages")
+        clients = require_fact(
+            get_cached(_client_key_exchange_probe(here.node)), "the key exchange of its TLS clients"
+        )
     return replace(
-        declared_peer(here.node),
+        declared_key_exchange(here.node),
         process=process,
         clients=clients,
         installs=bool(missing),
-        in_run=in_run(here.name),
+        in_run=is_in_limit(here.name),
     )

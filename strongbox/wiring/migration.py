@@ -9,23 +9,28 @@ from typing import TypeVar
 from pyinfra import inventory, logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import known, properties_question
+from strongbox.engine.operations import make_properties_probe, require_fact
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.migration import plan
-from strongbox.roles.migration.facts import EnsembleState
-from strongbox.roles.migration.operations import told
-from strongbox.roles.migration.plan import Phase, Standing, needs_zookeeper, present
-from strongbox.services.java_service import JavaHost
-from strongbox.services.lifecycle import Lifecycle
-from strongbox.services.systemd import Service
+from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.roles.migration.operations import require_migration_state
+from strongbox.roles.migration.plan import (
+    MigrationPhase,
+    MigrationStatus,
+    cluster_migration_phase,
+    needs_zookeeper,
+)
+from strongbox.services.java_service import JavaServiceHost
+from strongbox.services.lifecycle import ServiceLifecycle
+from strongbox.services.systemd import ServiceState
 from strongbox.wiring import role_inputs
-from strongbox.wiring.hosts import CONTROLLER, KAFKA, service_of, site
+from strongbox.wiring.hosts import CONTROLLER, KAFKA, find_service_wiring, get_host_context
 
-Node = TypeVar("Node", bound=JavaHost)
-Seen = TypeVar("Seen", bound=Service)
+Node = TypeVar("Node", bound=JavaServiceHost)
+Seen = TypeVar("Seen", bound=ServiceState)
 
 
-def as_found(cluster: Cluster, without: Collection[str] = ()) -> Cluster:
+def with_migration_phase(cluster: Cluster, without: Collection[str] = ()) -> Cluster:
     """Return the cluster in the migration phase that its hosts are configured for.
 
     :param without: hosts that cannot be inspected.
@@ -34,22 +39,28 @@ def as_found(cluster: Cluster, without: Collection[str] = ()) -> Cluster:
         name for name in cluster.controllers.keys() - without if inventory.get_host(name).connected
     ]
     # Controllers that cannot be inspected may still be needed.
-    controller_phases = _configured(cluster, controllers) if controllers else [Phase.CONTROLLERS]
-    broker_phases = _configured(cluster, cluster.brokers.keys() - without)
-    phase = present(controller_phases, broker_phases)
+    controller_phases = (
+        _read_configured_phases(cluster, controllers)
+        if controllers
+        else [MigrationPhase.CONTROLLERS]
+    )
+    broker_phases = _read_configured_phases(cluster, cluster.brokers.keys() - without)
+    phase = cluster_migration_phase(controller_phases, broker_phases)
     if controllers:
-        logger.info(f"{cluster.name}: {plan.configured_for(phase, broker_phases)}")
+        logger.info(f"{cluster.name}: {plan.describe_configured_phase(phase, broker_phases)}")
     return replace(cluster, migration=phase)
 
 
-def refuse_without_zookeeper(cluster: Cluster) -> None:
+def refuse_zookeeper_removal(cluster: Cluster) -> None:
     """Raise OperationError if the hosts still need ZooKeeper. Call when the inventory has none."""
     # One broker is enough, as all brokers are configured before any of them restarts.
     inspected = [*cluster.controllers, *list(cluster.brokers)[:1]]
     # Kafka 4 cannot finalise a migration: none of its controllers would become the active one.
-    can_finalise = role_inputs.release(next(iter(cluster.controllers.values()))).zookeeper
-    is_finalising = can_finalise and cluster.shared.migrate.finalise == cluster.name
-    if needs_zookeeper(_configured(cluster, inspected), is_finalising):
+    can_finalise = role_inputs.node_kafka_release(
+        next(iter(cluster.controllers.values()))
+    ).zookeeper
+    is_finalising = can_finalise and cluster.any_host.migrate.finalise == cluster.name
+    if needs_zookeeper(_read_configured_phases(cluster, inspected), is_finalising):
         raise OperationError(
             f"{cluster.name} still depends on ZooKeeper: restore the group zookeepers (or "
             "kafka_joins) and finish the migration: see `strongbox help migration`. Nothing was "
@@ -57,19 +68,19 @@ def refuse_without_zookeeper(cluster: Cluster) -> None:
         )
 
 
-def _configured(cluster: Cluster, names: Iterable[str]) -> list[Phase]:
+def _read_configured_phases(cluster: Cluster, names: Iterable[str]) -> list[MigrationPhase]:
     """Return the migration phase of each named host that is reachable and has a configuration."""
-    found = properties(cluster, names, plan.PROPERTIES)
-    return [plan.configured(item) for item in found.values() if item]
+    found = fetch_server_properties(cluster, names, plan.PROPERTIES)
+    return [plan.node_migration_phase(item) for item in found.values() if item]
 
 
-def configuration(cluster: Cluster, name: str) -> str:
+def server_properties_path(cluster: Cluster, name: str) -> str:
     """Return the path of a broker's or controller's properties file."""
     node = cluster.nodes[name]
-    return str(service_of(node).host(cluster, node).properties)
+    return str(find_service_wiring(node).host(cluster, node).properties)
 
 
-def properties(
+def fetch_server_properties(
     cluster: Cluster, names: Iterable[str], of: Sequence[str]
 ) -> dict[str, dict[str, str]]:
     """Return the properties named in `of` from each reachable broker or controller, by
@@ -79,39 +90,43 @@ def properties(
     for name in names:
         host = inventory.get_host(name)
         if host.connected:
-            values = properties_question(configuration(cluster, name), of).of(host)
-            by_host[name] = known(values, f"the configuration of {name}")
+            values = make_properties_probe(server_properties_path(cluster, name), of).run_on(host)
+            by_host[name] = require_fact(values, f"the configuration of {name}")
     return by_host
 
 
-def standing(cluster: Cluster, serves: Callable[[], bool] = lambda: True) -> Standing:
+def observe_migration_status(
+    cluster: Cluster, serves: Callable[[], bool] = lambda: True
+) -> MigrationStatus:
     """Query ZooKeeper, the controllers and the brokers, and return the migration's state.
 
     :param serves: returns whether every partition can be read and written. Called only if all hosts
         are running and up to date.
     """
     name, node = next(iter(cluster.brokers.items()))
-    host_site = site(cluster, name)
+    host_site = get_host_context(cluster, name)
     unsettled = [
-        *_unsettled(CONTROLLER.life, host_site.controllers),
-        *_unsettled(KAFKA.life, host_site.brokers),
+        *_find_unready_hosts(CONTROLLER.life, host_site.controllers),
+        *_find_unready_hosts(KAFKA.life, host_site.brokers),
     ]
-    ask = role_inputs.ensemble(cluster, node).ask_command("look")
-    return Standing(
+    ask = role_inputs.build_ensemble_config(cluster, node).admin_command("look")
+    return MigrationStatus(
         name=cluster.name,
-        phase=cluster.phase,
-        known=told(inventory.get_host(name).get_fact(EnsembleState, ask=ask)),
+        phase=cluster.migration_phase,
+        known=require_migration_state(
+            inventory.get_host(name).get_fact(ZookeeperMigrationFact, ask=ask)
+        ),
         unsettled=unsettled,
         brokers=[node.settings.broker_id for node in host_site.brokers.values()],
         serves=not unsettled and serves(),
     )
 
 
-def _unsettled(life: Lifecycle[Node, Seen], hosts: Mapping[str, Node]) -> list[str]:
+def _find_unready_hosts(life: ServiceLifecycle[Node, Seen], hosts: Mapping[str, Node]) -> list[str]:
     """Return the hosts whose service is down, does not respond or has an outdated configuration."""
     observed = {name: life.observe(name, hosts, now=True) for name in hosts}
     return [
         name
         for name, service in observed.items()
-        if not service.running or service.silent or life.outdated(service, hosts[name])
+        if not service.running or service.silent or life.needs_restart(service, hosts[name])
     ]

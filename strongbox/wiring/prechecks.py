@@ -9,44 +9,54 @@ from pyinfra import host, inventory
 from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_host
 
-from strongbox.engine.operations import in_run, once
+from strongbox.engine.operations import is_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster
-from strongbox.roles.volumes.operations import refuse_while_locked
+from strongbox.roles.volumes.operations import check_all_volumes_unlocked
 from strongbox.wiring import key_exchange
-from strongbox.wiring.hosts import site
+from strongbox.wiring.hosts import get_host_context
 
 _UNCHANGED = "Nothing was changed."
 
 
-def refuse_obstacles(cluster: Cluster) -> None:
+def run_prechecks(cluster: Cluster) -> None:
     """Raise one OperationError that lists the failed prechecks of all hosts in the run.
 
     Call on every host while the run is planned.
     """
-    _of(cluster, host.name)  # hosts do this in parallel; then one of them combines the results
-    if failures := once("obstacles", lambda: _everywhere(cluster)):
+    _precheck_host_once(
+        cluster, host.name
+    )  # hosts do this in parallel; then one of them combines the results
+    if failures := once_per_run("obstacles", lambda: _collect_all_failures(cluster)):
         raise OperationError("\n    ".join([*failures, _UNCHANGED]))
 
 
-def _everywhere(cluster: Cluster) -> list[str]:
+def _collect_all_failures(cluster: Cluster) -> list[str]:
     """Return the error lines of all hosts' prechecks and of the cluster-wide ones."""
-    names = sorted(filter(in_run, cluster.nodes))
-    failures = [line for name in names for line in _of(cluster, name)]
-    failures += _refused(partial(key_exchange.refuse_lockouts, site(cluster, host.name)))
-    return failures + _refused(partial(refuse_while_locked, site(cluster, host.name).all_volumes))
+    names = sorted(filter(is_in_limit, cluster.nodes))
+    failures = [line for name in names for line in _precheck_host_once(cluster, name)]
+    failures += _capture_error_lines(
+        partial(key_exchange.refuse_key_exchange_lockouts, get_host_context(cluster, host.name))
+    )
+    return failures + _capture_error_lines(
+        partial(check_all_volumes_unlocked, get_host_context(cluster, host.name).all_volumes)
+    )
 
 
-def _of(cluster: Cluster, name: str) -> list[str]:
-    return once(f"obstacles of {name}", lambda: _look(cluster, name))
+def _precheck_host_once(cluster: Cluster, name: str) -> list[str]:
+    return once_per_run(f"obstacles of {name}", lambda: _precheck_host(cluster, name))
 
 
-def _look(cluster: Cluster, name: str) -> list[str]:
+def _precheck_host(cluster: Cluster, name: str) -> list[str]:
     """Run one host's prechecks and return their error lines."""
     with ctx_host.use(inventory.get_host(name)):
-        return [line for check in site(cluster, name).obstacles for line in _refused(check)]
+        return [
+            line
+            for check in get_host_context(cluster, name).obstacles
+            for line in _capture_error_lines(check)
+        ]
 
 
-def _refused(check: Callable[[], object]) -> list[str]:
+def _capture_error_lines(check: Callable[[], object]) -> list[str]:
     """Run a precheck and return the lines of its OperationError; empty if it passes."""
     try:
         check()

@@ -10,53 +10,52 @@ from pathlib import Path
 from typing import Any, Literal
 
 from strongbox.engine.settings import SettingsError
-from strongbox.inventory.cluster import Cluster, Node
+from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.audit import files as audit_files
 from strongbox.roles.clients.client_bundle import LZ4
-from strongbox.roles.clients.oauth_config import Bearer
+from strongbox.roles.clients.oauth_config import OAuthClientConfig
 from strongbox.roles.connect.files import PRINCIPAL
 from strongbox.roles.connectors.settings import Connector
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.custody.protocol import Custody
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.kafka.adopted_cluster import Joined
-from strongbox.roles.kafka.external_principals import Application
+from strongbox.roles.kafka.adopted_cluster import AdoptedCluster
+from strongbox.roles.kafka.external_principals import ExternalApplication
 from strongbox.roles.kafka.layout import CHROOT
 from strongbox.roles.kafka.releases import (
     KAFKA_3,
     KAFKA_4,
-    KNOWN,
-    MIGRATES,
-    Release,
-    older_than_migrates,
-    release_of,
-    tells,
+    MIN_MIGRATION_VERSION,
+    SUPPORTED_RELEASES,
+    KafkaRelease,
+    detect_kafka_release,
+    is_release_identifiable,
+    version_too_old_to_migrate,
 )
-from strongbox.roles.kafka.scram_passwords import User
-from strongbox.roles.kafka.settings import Entrance
-from strongbox.roles.messages.files import written
-from strongbox.roles.metrics.files import exporter
-from strongbox.roles.metrics.files import folders as metrics_folders
+from strongbox.roles.kafka.scram_passwords import ScramUser
+from strongbox.roles.kafka.settings import ClientListener
+from strongbox.roles.messages.files import topics_written_by
+from strongbox.roles.metrics.files import exporter_directory_paths, resolve_exporter_archive
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.rules import Rule, RuleError, load
+from strongbox.roles.redaction.rules import RedactionRule, RedactionRuleError, load_redaction_rules
 from strongbox.roles.tls.pki import external_ca, issued_certificates, keystores
-from strongbox.roles.tls.pki.external_ca import ExternalError
-from strongbox.roles.tls.pki.issued_certificates import IdentityError
+from strongbox.roles.tls.pki.external_ca import ExternalCaError
+from strongbox.roles.tls.pki.issued_certificates import IssuedRecordError
 from strongbox.roles.volumes import files as volumes_files
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.services.java_service import Folders, Recorded, UnitGuard
-from strongbox.services.kafka_node import Ensemble, Quorum
+from strongbox.services.java_service import AuditOptions, ServiceFolders, UnitGuard
+from strongbox.services.kafka_node import QuorumAccess, ZookeeperAccess
 from strongbox.system import archive as archives
 from strongbox.system.archive import Archive, ArchiveError
 
-_OF_WORKERS = (
+_WORKER_PRINCIPAL_ERROR = (
     f"{PRINCIPAL} is the principal of the Kafka Connect workers, and can make them run any "
     "code: choose another name for the application"
 )
 
 
-def archive(node: Node) -> Archive:
+def resolve_node_archive(node: DeclaredHost) -> Archive:
     """Return the Kafka archive of a node's service, with its digest.
 
     :raises SettingsError: if the archive or its digest cannot be found.
@@ -67,16 +66,16 @@ def archive(node: Node) -> Archive:
         raise SettingsError(f"{node.name}: {error}") from None
 
 
-_archive = cache(archives.resolve)
+_archive = cache(archives.resolve_archive)
 
 
-def release(node: Node) -> Release:
+def node_kafka_release(node: DeclaredHost) -> KafkaRelease:
     """Return the Kafka release in a node's archive.
 
     :raises SettingsError: if the release is not supported, or the archive cannot be found.
     """
     try:
-        return release_of(archive(node))
+        return detect_kafka_release(resolve_node_archive(node))
     except ArchiveError as error:
         raise SettingsError(f"{node.name}: {error}") from None
 
@@ -91,7 +90,7 @@ def archive_problems(cluster: Cluster) -> list[str]:
         except SettingsError as error:
             problems = [f"{setting}: {str(error).removeprefix(f'{name}: ')}"]
         try:
-            exporter(node.metrics)
+            resolve_exporter_archive(node.metrics)
         except ArchiveError as error:
             problems.append(f"metrics_archive: {error}")
         for problem in problems:
@@ -99,46 +98,48 @@ def archive_problems(cluster: Cluster) -> list[str]:
     return [f"{', '.join(names)}: {problem}" for problem, names in hosts.items()]
 
 
-def _release_problems(cluster: Cluster, node: Node, setting: str) -> list[str]:
+def _release_problems(cluster: Cluster, node: DeclaredHost, setting: str) -> list[str]:
     """Return the conflicts between a node's Kafka release and the cluster's mode or settings."""
-    found = release(node)
+    found = node_kafka_release(node)
     has_zookeeper = cluster.has_zookeeper
     wrong, required = ("cannot use", KAFKA_3) if has_zookeeper else ("needs", KAFKA_4)
     # Controllers also run on 3.9, before an upgrade to 4. An archive of unknown release could be
     # either.
-    if found.zookeeper != required.zookeeper and (has_zookeeper or not tells(archive(node))):
+    if found.zookeeper != required.zookeeper and (
+        has_zookeeper or not is_release_identifiable(resolve_node_archive(node))
+    ):
         has, advice = "has", ""
-        if archive(node).is_url:
+        if resolve_node_archive(node).is_url:
             has, advice = "is, by its file name,", ", with Apache's file name"
-        if cluster.leaves_zookeeper:
+        if cluster.is_migrating_to_kraft:
             advice += ", or, after the last phase, remove the group zookeepers from the inventory"
         return [
             f"{setting}: {node.service.archive} {has} Kafka {found.name}, which {wrong} ZooKeeper: "
             f"use {required.name}{advice}"
         ]
-    migrates = cluster.leaves_zookeeper and not node.zookeeper
-    if migrates and (old := older_than_migrates(archive(node))):
+    migrates = cluster.is_migrating_to_kraft and not node.zookeeper
+    if migrates and (old := version_too_old_to_migrate(resolve_node_archive(node))):
         return [
             f"{setting}: {node.service.archive} has Kafka {old}, which may lose metadata in a "
-            f"migration from ZooKeeper to KRaft: first upgrade to {MIGRATES}, without the group "
-            "controllers in the inventory"
+            f"migration from ZooKeeper to KRaft: first upgrade to {MIN_MIGRATION_VERSION}, without "
+            "the group controllers in the inventory"
         ]
     if node.kafka is None:
         return []
     protocol = node.kafka.config.get("inter.broker.protocol.version", KAFKA_3.name)
-    if cluster.leaves_zookeeper and not protocol.startswith(KAFKA_3.name):
+    if cluster.is_migrating_to_kraft and not protocol.startswith(KAFKA_3.name):
         return [
             f"kafka_config: inter.broker.protocol.version is {protocol}, but the migration to "
             f"KRaft requires {KAFKA_3.name}: remove the setting"
         ]
     return [
         *(f"kafka_config: {problem}" for problem in found.config_problems(node.kafka.config)),
-        *_access_problems(cluster, found),
+        *_unsupported_access_settings(cluster, found),
     ]
 
 
-@lru_cache(maxsize=len(KNOWN))  # all brokers have the same topics and ACLs
-def _access_problems(cluster: Cluster, of: Release) -> list[str]:
+@lru_cache(maxsize=len(SUPPORTED_RELEASES))  # all brokers have the same topics and ACLs
+def _unsupported_access_settings(cluster: Cluster, of: KafkaRelease) -> list[str]:
     """Return an error line for each topic setting or ACL that the Kafka release does not
     support.
     """
@@ -158,43 +159,45 @@ def _access_problems(cluster: Cluster, of: Release) -> list[str]:
 
 
 @cache
-def _rules(more: str | None) -> tuple[Rule, ...]:
-    return load(Path(more) if more else None)
+def _load_redaction_rules(more: str | None) -> tuple[RedactionRule, ...]:
+    return load_redaction_rules(Path(more) if more else None)
 
 
 @cache
-def _redactor(rules: str | None, log4j: Literal[1, 2], worker: bool) -> Redactor:
-    return Redactor(_rules(rules), log4j, worker)
+def _cached_redactor(rules: str | None, log4j: Literal[1, 2], worker: bool) -> Redactor:
+    return Redactor(_load_redaction_rules(rules), log4j, worker)
 
 
-def redactor(node: Node) -> Redactor:
-    return _redactor(node.redaction.rules, release(node).log4j, node.connect is not None)
+def build_log_redactor(node: DeclaredHost) -> Redactor:
+    return _cached_redactor(
+        node.redaction.rules, node_kafka_release(node).log4j, node.connect is not None
+    )
 
 
-def rule_problems(cluster: Cluster) -> list[str]:
+def redaction_rule_problems(cluster: Cluster) -> list[str]:
     """Return an error line for each invalid log redaction rule."""
     problems: list[str] = []
     for rules in {node.redaction.rules for node in cluster.nodes.values()}:
         try:
-            _rules(rules)
-        except RuleError as error:
+            _load_redaction_rules(rules)
+        except RedactionRuleError as error:
             problems += [f"redaction_rules: {line}" for line in str(error).splitlines()]
     return sorted(problems)
 
 
-def users_of(cluster: Cluster) -> dict[str, User]:
+def declared_scram_users(cluster: Cluster) -> dict[str, ScramUser]:
     """Return the declared SASL/SCRAM users, by name."""
     return cluster.kafka.users if cluster.kafka else {}
 
 
-def outside(cluster: Cluster) -> dict[str, Mapping[str, Application]]:
+def external_applications(cluster: Cluster) -> dict[str, Mapping[str, ExternalApplication]]:
     """Return the applications that use an external CA's certificates or OIDC tokens, by
     listener.
     """
     return cluster.kafka.outside if cluster.kafka else {}
 
 
-def bearer(entrance: Entrance, name: str) -> Bearer:
+def build_oauth_client_config(entrance: ClientListener, name: str) -> OAuthClientConfig:
     """Return the OAuth client configuration for an application, or for all people of a domain.
 
     :raises SettingsError: if the listener declares `name` as neither.
@@ -212,7 +215,7 @@ def bearer(entrance: Entrance, name: str) -> Bearer:
             "kafka_listeners: declare it there, then run deploys/site.py"
         )
     scope = (is_domain and provider.person_scope) or provider.scope
-    return Bearer(
+    return OAuthClientConfig(
         provider.issuer,
         provider.tokens,
         provider.audience,
@@ -220,13 +223,13 @@ def bearer(entrance: Entrance, name: str) -> Bearer:
         [f"@{name}"] if is_domain else entrance.applications[name].value,
         " ".join(dict.fromkeys(f"{provider.required_scope} {scope}".split())),
         (is_domain and provider.person_client) or "",
-        issuers(provider.authorities) if provider.authorities else (),
-        proof=provider.proof,
+        load_external_issuers(provider.authorities) if provider.authorities else (),
+        proof=provider.effective_proof,
         required_scope=provider.required_scope,
     )
 
 
-def compression(cluster: Cluster, principal: str) -> str:
+def choose_bundle_compression(cluster: Cluster, principal: str) -> str:
     """Return the compression type for a principal's client bundle; empty for none.
 
     LZ4 is chosen if ACLs let the principal write to a topic without message encryption, or if it is
@@ -243,24 +246,24 @@ def compression(cluster: Cluster, principal: str) -> str:
     topics = {it.name for it in acls if it.allows and it.operation in ("WRITE", "ALL")
             and it.kind == "TOPIC"}  # fmt: skip
     if acls:
-        return LZ4 if topics - {*written(cluster.messages, principal)} else ""
+        return LZ4 if topics - {*topics_written_by(cluster.messages, principal)} else ""
     # An application usually gets its bundle before its ACLs. People and operators mostly read.
-    domains = cluster.kafka.domains if cluster.kafka else ()
+    domains = cluster.kafka.all_user_domains if cluster.kafka else ()
     return "" if "@" in principal or principal in domains else LZ4
 
 
-def name_problem(cluster: Cluster, name: str, certificate: bool = True) -> str:
+def principal_clash_problem(cluster: Cluster, name: str, certificate: bool = True) -> str:
     """Return an error message if two applications would share the principal `name`, or else "".
 
     :param certificate: whether the cluster's own CA has issued, or is about to issue, a certificate
         with that name.
     """
     if cluster.workers and name == PRINCIPAL:
-        return _OF_WORKERS
-    declared: dict[str, Mapping[str, User | Application | Connector]] = {
-        "kafka_users": users_of(cluster),
-        **{f"kafka_listeners: {key}": item for key, item in outside(cluster).items()},
-        "connectors": cluster.run_by_workers if cluster.workers else {},
+        return _WORKER_PRINCIPAL_ERROR
+    declared: dict[str, Mapping[str, ScramUser | ExternalApplication | Connector]] = {
+        "kafka_users": declared_scram_users(cluster),
+        **{f"kafka_listeners: {key}": item for key, item in external_applications(cluster).items()},
+        "connectors": cluster.all_connectors if cluster.workers else {},
     }
     clashes = [
         where
@@ -276,73 +279,79 @@ def name_problem(cluster: Cluster, name: str, certificate: bool = True) -> str:
     )
 
 
-def issuers(file: str) -> external_ca.Chain:
+def load_external_issuers(file: str) -> external_ca.Chain:
     """Load the external CA certificates that a listener trusts, for clients or for its OIDC
     provider.
 
     :raises SettingsError: if the file has no CA certificate, or has other certificates.
     """
     try:
-        return external_ca.issuers(file)
-    except ExternalError as error:
+        return external_ca.read_external_client_cas(file)
+    except ExternalCaError as error:
         raise SettingsError(f"kafka_listeners: {error}") from None
 
 
-def user_problems(cluster: Cluster) -> list[str]:
+def authentication_problems(cluster: Cluster) -> list[str]:
     """Return an error line for each unusable external CA file and each principal used twice."""
     files = {
         file
         for node in cluster.brokers.values()
         if node.kafka
-        for item in node.kafka.entrances
+        for item in node.kafka.client_listeners
         for file in (item.issuers, item.provider.authorities if item.provider else "")
         if file
     }
     problems = []
     for file in sorted(files):
         try:
-            issuers(file)
+            load_external_issuers(file)
         except SettingsError as error:
             problems.append(str(error))
-    names = {name for applications in outside(cluster).values() for name in applications}
-    names |= users_of(cluster).keys()
+    names = {
+        name for applications in external_applications(cluster).values() for name in applications
+    }
+    names |= declared_scram_users(cluster).keys()
     if not names and not cluster.workers:
         return problems
     try:
-        issued = issued_certificates.load(cluster.authority_folder)
-    except IdentityError as error:
+        issued = issued_certificates.load_identity_records(cluster.ca_folder)
+    except IssuedRecordError as error:
         return [*problems, str(error)]
-    certificate_names = {item.name for item in issued if item.is_application}
+    certificate_names = {item.name for item in issued if item.is_mtls_application}
     if cluster.workers and PRINCIPAL in certificate_names - names:
         problems.append(
-            f"{_OF_WORKERS}. Once all copies of that application's key are deleted, run: "
-            f"strongbox client -i INVENTORY --forget {PRINCIPAL}"
+            f"{_WORKER_PRINCIPAL_ERROR}. Once all copies of that application's key are deleted, "
+            f"run: strongbox client -i INVENTORY --forget {PRINCIPAL}"
         )
-    names |= cluster.names_on_workers - {PRINCIPAL}
-    clashes = (name_problem(cluster, name, name in certificate_names) for name in sorted(names))
+    names |= cluster.connect_principals - {PRINCIPAL}
+    clashes = (
+        principal_clash_problem(cluster, name, name in certificate_names) for name in sorted(names)
+    )
     return [*problems, *filter(None, clashes)]
 
 
-def store(node: Node, base: str) -> keystores.StorePaths:
+def node_store_paths(node: DeclaredHost, base: str) -> keystores.StorePaths:
     """Return the paths of a node's keystore and truststore for a base path."""
-    return keystores.paths(base, node.tls.store_type)
+    return keystores.build_store_paths(base, node.tls.store_type)
 
 
-def volumes(cluster: Cluster, node: Node) -> VolumesHost:
+def build_volumes_host(cluster: Cluster, node: DeclaredHost) -> VolumesHost:
     """Return the volumes role's input for one node."""
     return VolumesHost(
         cluster=cluster.name,
         hostname=node.common.hostname,
         base_dir=node.common.base_dir,
         settings=node.volumes,
-        custody=partial(_custody, node.custody),
+        custody=partial(_cached_custody, node.custody),
         ours=cluster.known_volumes,
         unit=node.unit,
         records_dir=node.custody.records_dir,
     )
 
 
-def java_host(cluster: Cluster, node: Node, own: Folders, *data: str) -> dict[str, Any]:
+def java_service_arguments(
+    cluster: Cluster, node: DeclaredHost, own: ServiceFolders, *data: str
+) -> dict[str, Any]:
     """Return the keyword arguments that the role inputs of all Java services have in common.
 
     :param data: further folders of the service, in addition to those in *own*.
@@ -352,18 +361,18 @@ def java_host(cluster: Cluster, node: Node, own: Folders, *data: str) -> dict[st
     return {
         "settings": node.service,
         "common": node.common,
-        "software": archive(node).directory,
-        "log": redactor(node).log_of(node.unit, node.redaction),
-        "guard": guard(cluster, node, folders),
-        "metrics": f"{metrics_folders(own.root)[1]}/kafka.prom" if exports_metrics else "",
-        "recorded": Recorded(node.audit.period_s, node.audit.describes, node.audit.keep_gib),
+        "software": resolve_node_archive(node).directory,
+        "log": build_log_redactor(node).make_log_config(node.unit, node.redaction),
+        "guard": build_start_guard(cluster, node, folders),
+        "metrics": f"{exporter_directory_paths(own.root)[1]}/kafka.prom" if exports_metrics else "",
+        "recorded": AuditOptions(node.audit.period_s, node.audit.describes, node.audit.keep_gib),
     }
 
 
-def audit_problems(cluster: Cluster) -> list[str]:
+def siem_file_problems(cluster: Cluster) -> list[str]:
     """Return an error line for each unusable file in the settings for forwarding to a SIEM."""
     lines = (
-        node.audit.as_written(problem)
+        node.audit.with_user_spelling(problem)
         for node in cluster.nodes.values()
         for problem in audit_files.problems(node.audit, node.common.hostname)
     )
@@ -371,7 +380,7 @@ def audit_problems(cluster: Cluster) -> list[str]:
 
 
 @lru_cache(maxsize=3)
-def addresses(cluster: Cluster, service: str, port: str) -> Sequence[str]:
+def service_addresses(cluster: Cluster, service: str, port: str) -> Sequence[str]:
     """Return the ``host:port`` of each host of a service.
 
     :param port: the name of the service's setting that holds the port.
@@ -383,7 +392,9 @@ def addresses(cluster: Cluster, service: str, port: str) -> Sequence[str]:
     ]
 
 
-def quorum(cluster: Cluster, node: Node, base: str, number: int) -> Quorum | None:
+def build_quorum_config(
+    cluster: Cluster, node: DeclaredHost, base: str, number: int
+) -> QuorumAccess | None:
     """Return how a node reaches the KRaft controllers, including the old ones during a takeover.
 
     The result is None if the cluster has no controllers.
@@ -391,7 +402,7 @@ def quorum(cluster: Cluster, node: Node, base: str, number: int) -> Quorum | Non
     :param base: the base path of the keystore that the node presents to them.
     :param number: the node's ID.
     """
-    servers = addresses(cluster, ControllerSettings.unit, "port")
+    servers = service_addresses(cluster, ControllerSettings.unit, "port")
     own_address = next(
         (item for item in servers if item.startswith(f"{node.common.hostname}:")), ""
     )
@@ -400,18 +411,24 @@ def quorum(cluster: Cluster, node: Node, base: str, number: int) -> Quorum | Non
         for item in cluster.brokers.values()
         if item.kafka and own_address
     }
-    votes = not release(node).zookeeper
+    votes = not node_kafka_release(node).zookeeper
     settings = next((item.controller for item in cluster.controllers.values()), None)
     listeners = {settings.listener: settings.port} if settings else {}
-    config = Quorum(
-        servers, store(node, base), number, own_address, brokers, votes, listeners=listeners
+    config = QuorumAccess(
+        servers,
+        node_store_paths(node, base),
+        number,
+        own_address,
+        brokers,
+        votes,
+        listeners=listeners,
     )
     if cluster.joins and cluster.joins.controllers:
-        return _with_old(config, cluster.joins)
+        return _adapt_quorum_to_takeover(config, cluster.joins)
     return config if servers else None
 
 
-def _with_old(found: Quorum, joins: Joined) -> Quorum:
+def _adapt_quorum_to_takeover(found: QuorumAccess, joins: AdoptedCluster) -> QuorumAccess:
     """Return the quorum configuration for the current phase of a takeover.
 
     Brokers first use only the old cluster's controllers, then both old and new, and finally only
@@ -441,34 +458,40 @@ def _with_old(found: Quorum, joins: Joined) -> Quorum:
     return replace(found, listeners={first: found.listeners[first]}, plain=name)
 
 
-def as_zookeeper_client(node: Node) -> str:
+def zookeeper_client_store_base(node: DeclaredHost) -> str:
     """Return the base path of the keystore that a node presents to ZooKeeper."""
     return f"{node.common.base_dir}/{node.unit}/tls/zookeeper"
 
 
-def ensemble(cluster: Cluster, node: Node) -> Ensemble:
+def build_ensemble_config(cluster: Cluster, node: DeclaredHost) -> ZookeeperAccess:
     """Return how a node connects to ZooKeeper with the brokers' identity.
 
     During a takeover this is the old cluster's ZooKeeper, without TLS.
     """
     if cluster.joins:
         old_servers, slash, folder = cluster.joins.zookeeper.partition("/")
-        return Ensemble(old_servers.split(","), slash + folder, None)
-    servers = addresses(cluster, "zookeeper", "client_port")
-    return Ensemble(servers, CHROOT, store(node, as_zookeeper_client(node)))
+        return ZookeeperAccess(old_servers.split(","), slash + folder, None)
+    servers = service_addresses(cluster, "zookeeper", "client_port")
+    return ZookeeperAccess(
+        servers, CHROOT, node_store_paths(node, zookeeper_client_store_base(node))
+    )
 
 
-def guard(cluster: Cluster, node: Node, folders: Sequence[str]) -> UnitGuard | None:
+def build_start_guard(
+    cluster: Cluster, node: DeclaredHost, folders: Sequence[str]
+) -> UnitGuard | None:
     """Return the guard that stops a service from starting unless its folders are on its volumes.
 
     The result is None if the node's volumes are unencrypted.
     """
     if node.volumes.unencrypted:
         return None
-    return UnitGuard(*volumes_files.guard(volumes(cluster, node), folders))
+    return UnitGuard(
+        *volumes_files.get_guard_mounts_and_command(build_volumes_host(cluster, node), folders)
+    )
 
 
 @cache
-def _custody(settings: CustodySettings) -> Custody:
+def _cached_custody(settings: CustodySettings) -> Custody:
     """Return one `Custody` for all hosts, so that the operator's age identity is read only once."""
     return settings.custody()

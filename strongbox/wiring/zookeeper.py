@@ -6,23 +6,23 @@ from collections.abc import Mapping
 from functools import lru_cache
 
 from strongbox.engine.listener import Listener
-from strongbox.inventory.cluster import Cluster, Node
-from strongbox.roles.tls.certificates import Store
+from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.roles.tls.certificates import StoreSpec
 from strongbox.roles.tls.pki import profiles
 from strongbox.roles.zookeeper import files
-from strongbox.roles.zookeeper.files import Layout, ZookeeperHost
+from strongbox.roles.zookeeper.files import ZookeeperHost, ZookeeperLayout
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.wiring import role_inputs
 
 unit, life = files.USER, ZOOKEEPER
 
 
-def _store(node: Node) -> str:
-    return f"{Layout(node.common.base_dir).tls}/{files.STORE}"
+def _store_base_path(node: DeclaredHost) -> str:
+    return f"{ZookeeperLayout(node.common.base_dir).tls}/{files.STORE}"
 
 
 @lru_cache(maxsize=1)
-def _members(cluster: Cluster) -> Mapping[int, str]:
+def _ensemble_members(cluster: Cluster) -> Mapping[int, str]:
     """Return the host name of each ZooKeeper server, by server ID."""
     return {
         node.zookeeper.id: node.common.hostname
@@ -31,16 +31,16 @@ def _members(cluster: Cluster) -> Mapping[int, str]:
     }
 
 
-def host(cluster: Cluster, node: Node) -> ZookeeperHost:
+def host(cluster: Cluster, node: DeclaredHost) -> ZookeeperHost:
     """Return the zookeeper role's input for one server."""
     return ZookeeperHost(
-        **role_inputs.java_host(cluster, node, Layout(node.common.base_dir)),
-        members=_members(cluster),
-        store=role_inputs.store(node, _store(node)),
+        **role_inputs.java_service_arguments(cluster, node, ZookeeperLayout(node.common.base_dir)),
+        members=_ensemble_members(cluster),
+        store=role_inputs.node_store_paths(node, _store_base_path(node)),
     )
 
 
-def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
+def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
     """Return a ZooKeeper server's keystore by base path, with the ports that present it."""
     settings, common = node.zookeeper, node.common
     assert settings is not None
@@ -51,4 +51,4 @@ def stores(cluster: Cluster, node: Node) -> Mapping[str, Store]:
             Listener(settings.quorum_port, "quorum", "zookeeper", optional=True),  # leader only
         ]
     spec = profiles.zookeeper_server(cluster.name, common.hostname, common.addresses)
-    return {_store(node): Store(spec, tuple(ports), shown_as="zookeeper")}
+    return {_store_base_path(node): StoreSpec(spec, tuple(ports), shown_as="zookeeper")}

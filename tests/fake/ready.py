@@ -26,7 +26,7 @@ from strongbox.inventory.loader import read_cluster
 from strongbox.roles.ebs import aws_client
 from strongbox.roles.kafka import files as kafka
 from strongbox.roles.zookeeper import files as zookeeper
-from strongbox.runtime.process_security import end
+from strongbox.runtime.process_security import exit_forked_process
 from strongbox.services import lifecycle
 from strongbox.wiring import role_inputs
 from tests.unit.tls_support import FastAge
@@ -80,8 +80,8 @@ def main():
     try:
         COMMANDS[sys.argv[0]]()
     except SystemExit as exit:
-        end(exit.code)
-    end(0)
+        exit_forked_process(exit.code)
+    exit_forked_process(0)
 
 
 if __name__ == "__main__":
@@ -97,9 +97,9 @@ if __name__ == "__main__":
     arguments.all_global_arguments()
     with suppress(SettingsError):  # the example names nobody yet who could unlock volumes
         read_cluster("inventories/onprem.py")
-    role_inputs._rules(None)
+    role_inputs._load_redaction_rules(None)
     for name in ("kafka/host/partition_state", "access/host/reconcile"):
-        bundler.program(ROLES / f"{name}.py")
+        bundler.bundle_program(ROLES / f"{name}.py")
     gc.freeze()  # what is here already is not looked through in each fork
     sys.argv = serve()
     main()

@@ -10,17 +10,17 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from strongbox.engine.facts import END
-from strongbox.engine.plan import Kind, PathState
-from strongbox.inventory.cluster import Declared, load
+from strongbox.engine.plan import PathKind, PathState
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.host.stores import StoresThere, StoreThere
+from strongbox.roles.tls.host.stores import HostStoresReport, StoreReport
 from strongbox.roles.tls.operations import MODE
 from strongbox.roles.tls.pki import issued_certificates, keys, keystores
-from strongbox.roles.tls.pki.authority import Authorities
-from strongbox.roles.tls.pki.issued_certificates import Identity
-from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf, client, operator
-from strongbox.roles.tls.rotation.participants import Fleet
-from strongbox.wiring import fleet
+from strongbox.roles.tls.pki.authority import ClusterCas
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
+from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf, client, operator
+from strongbox.roles.tls.rotation.participants import RotationHosts
+from strongbox.wiring import build_rotation_hosts
 from tests.answers import answer
 from tests.fake.conftest import Inventory
 from tests.unit.ca_directory import WORDS
@@ -37,23 +37,23 @@ class Recorded:
 
     inventory: Inventory
     folder: Path
-    authorities: Authorities = field(init=False)
-    leaves: dict[tuple[str, str], Leaf] = field(default_factory=dict)
+    authorities: ClusterCas = field(init=False)
+    leaves: dict[tuple[str, str], IssuedLeaf] = field(default_factory=dict)
     shown: dict[tuple[str, int], x509.Certificate | None] = field(default_factory=dict)
-    fleet: Fleet = field(init=False)
+    fleet: RotationHosts = field(init=False)
     hosts: dict[str, HostCertificates] = field(init=False)
 
     def __post_init__(self):
         self.inventory.everywhere(common_cluster=CLUSTER, tls_authority_dir=str(self.folder))
         made, self.keyring = make_cluster(NOW - datetime.timedelta(days=100))
-        self.authorities = Authorities(CLUSTER, self.folder / CLUSTER, made.generations)
+        self.authorities = ClusterCas(CLUSTER, self.folder / CLUSTER, made.generations)
         self.authorities.folder.mkdir(parents=True)
-        for name in AuthorityName:
+        for name in CaName:
             certificate = made.generations[name][0].certificate
             path = self.authorities.folder / f"{name}-g1.crt"
-            path.write_bytes(keystores.pem_truststore([certificate]))
+            path.write_bytes(keystores.encode_pem_certificates([certificate]))
             path.with_suffix(".key.age").write_text("sealed")
-        self.fleet = fleet(load(self._declared(), FAKE_KEYS))
+        self.fleet = build_rotation_hosts(build_cluster(self._declared(), FAKE_KEYS))
         self.hosts = dict(self.fleet.hosts)
         for host, certificates in self.hosts.items():
             for base in certificates.stores:
@@ -61,14 +61,14 @@ class Recorded:
 
     def seal_keys(self):
         """Write the CAs' real keys, and return the variables of a command that can decrypt them."""
-        for item in self.authorities.all():
-            sealed = FastAge.encrypt(keys.to_pem(self.keyring.key(item)), WORDS)
+        for item in self.authorities.all_generations():
+            sealed = FastAge.encrypt(keys.private_key_to_pem(self.keyring.key(item)), WORDS)
             (self.authorities.folder / item.key_path.name).write_bytes(sealed)
         return {"STRONGBOX_CA_PASSPHRASE": WORDS}
 
     def _declared(self):
         return {
-            host: Declared([group], {**self.inventory.all, **data})
+            host: RawInventoryHost([group], {**self.inventory.all, **data})
             for group, members in self.inventory.groups.items()
             for host, data in members
         }
@@ -90,9 +90,9 @@ class Recorded:
         spec = (operator if admin else client)(CLUSTER, name)
         issuer = self.authorities.generations[spec.authority][0]
         made = self.keyring.issue(spec, issuer, lasts, NOW - datetime.timedelta(minutes=1))
-        issued_certificates.record(
+        issued_certificates.save_identity_record(
             self.authorities.folder,
-            Identity(name, admin, made.certificate, (issuer.certificate,)),
+            ClientIdentity(name, admin, made.certificate, (issuer.certificate,)),
         )
 
     def record(self):
@@ -104,22 +104,22 @@ class Recorded:
 
     def _stores(self, host):
         there, files = {}, {}
-        own = PathState(Kind.FILE, "root", self.hosts[host].owner, MODE)
+        own = PathState(PathKind.FILE, "root", self.hosts[host].owner, MODE)
         for base, of in self.hosts[host].stores.items():
             made = self.leaves.get((host, base))
             if made is None:
-                there[base] = StoreThere()
+                there[base] = StoreReport()
                 continue
             trusted = self.authorities.generations[of.spec.authority][0].certificate
-            paths = keystores.paths(base, keystores.StoreType.PEM)
+            paths = keystores.build_store_paths(base, keystores.StoreType.PEM)
             files |= dict.fromkeys((paths.keystore, paths.truststore), own)
             public = made.key.public_key().public_bytes(
                 Encoding.PEM, PublicFormat.SubjectPublicKeyInfo
             )
-            there[base] = StoreThere(
+            there[base] = StoreReport(
                 True, _pem(made.certificate), public.decode(), True, _pem(trusted)
             )
-        return answer(StoresThere(there, files, [*there]))
+        return answer(HostStoresReport(there, files, [*there]))
 
     def _ports(self, host):
         return [
@@ -133,7 +133,7 @@ class Recorded:
 
 
 def _pem(certificate):
-    return keystores.pem_truststore([certificate]).decode()
+    return keystores.encode_pem_certificates([certificate]).decode()
 
 
 def _encoded(certificate):

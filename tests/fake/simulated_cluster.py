@@ -15,12 +15,12 @@ from pyinfra import inventory, state
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.engine.facts import END
-from strongbox.engine.operations import once
-from strongbox.roles.kafka.facts import SeenBroker
-from strongbox.roles.kafka.host.partition_state import answer_line
+from strongbox.engine.operations import once_per_run
+from strongbox.roles.kafka.facts import ObservedBroker
+from strongbox.roles.kafka.host.partition_state import encode_output_line
 from strongbox.roles.patches import operations as patches
-from strongbox.roles.zookeeper.facts import SeenMember
-from strongbox.wiring import site
+from strongbox.roles.zookeeper.facts import ObservedZookeeper
+from strongbox.wiring import get_host_context
 from tests.answers import answer
 
 STORES = "0" * 64
@@ -54,7 +54,7 @@ def initial(brokers):
 
 
 def install():
-    once("simulated cluster", lambda: _Cluster(Path(os.environ["SIMULATED"])))
+    once_per_run("simulated cluster", lambda: _Cluster(Path(os.environ["SIMULATED"])))
 
 
 class _Cluster:
@@ -68,7 +68,7 @@ class _Cluster:
         name, text = full_name.removeprefix("@fake/"), str(command)
         if (part := self.now["fails"].get(name)) and part in text:
             return False, CommandOutput([OutputLine("stderr", f"{part} failed")])
-        lines = self.reply(name, site(state.strongbox_cluster, full_name), text)
+        lines = self.reply(name, get_host_context(state.strongbox_cluster, full_name), text)
         self.file.write_text(json.dumps(self.now))
         if lines is None:
             return False, CommandOutput([OutputLine("stderr", f"{name}: did not come back")])
@@ -125,10 +125,10 @@ class _Cluster:
             "started_with": started, "stores": STORES,
         }  # fmt: skip
         if here.broker:
-            return SeenBroker(**shared)
+            return ObservedBroker(**shared)
         leader = "leader\nzk_synced_followers\t2\nzk_quorum_size\t3\nzk_peer_state\tleading"
         mode = leader if name == "zk1" else "follower\nzk_peer_state\tfollowing"
-        return SeenMember(**shared, answer=f"Mode: {mode} - broadcast\n")
+        return ObservedZookeeper(**shared, answer=f"Mode: {mode} - broadcast\n")
 
     def described(self):
         now = self.now
@@ -139,6 +139,6 @@ class _Cluster:
             isr = [broker for broker in replicas if f"kafka{broker}" not in out]
             leader = next(iter(isr), None)
             partitions.append([topic, number, leader, replicas, isr, min_isr, min_isr or 2])
-        return answer_line(
+        return encode_output_line(
             {"partitions": partitions} | {it: now[it] for it in ("controller", "racks")}
         )

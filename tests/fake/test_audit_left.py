@@ -1,6 +1,6 @@
 """What a run removes of former audit settings, on recorded hosts."""
 
-from strongbox.engine.plan import Kind, PathState
+from strongbox.engine.plan import PathKind, PathState
 from strongbox.roles.audit.files import TRUSTED
 from tests.answers import answer
 from tests.fake.conftest import ended
@@ -8,20 +8,20 @@ from tests.fake.conftest import ended
 REMOVE = """\
 from pyinfra import host, state
 
-from strongbox.roles.audit.operations import unused_absent
+from strongbox.roles.audit.operations import remove_unused_tls_files
 from strongbox.roles.audit.role import Audit
-from strongbox.engine.session import begin
-from strongbox.wiring import site
+from strongbox.engine.session import begin_run
+from strongbox.wiring import get_host_context
 
-begin()
-unused_absent(node=site(state.strongbox_cluster, host.name).part(Audit).host)
+begin_run()
+remove_unused_tls_files(node=get_host_context(state.strongbox_cluster, host.name).part(Audit).host)
 """
 KEYS = "/srv/strongbox/kafka/host-audit-tls"
 
 
 def test_keys_that_no_setting_names_are_removed(inventory, pyinfra, tmp_path):
-    for name, kind in (("kafka1", Kind.DIRECTORY), ("kafka2", Kind.ABSENT)):
-        said = answer({KEYS: PathState(kind), TRUSTED: PathState(Kind.ABSENT)})
+    for name, kind in (("kafka1", PathKind.DIRECTORY), ("kafka2", PathKind.ABSENT)):
+        said = answer({KEYS: PathState(kind), TRUSTED: PathState(PathKind.ABSENT)})
         inventory.data(name).update(fake_responses={"path_states": said})
     deploy = tmp_path / "remove.py"
     deploy.write_text(REMOVE)

@@ -13,10 +13,10 @@ BEGIN = "from tests.fake.simulated_cluster import install\ninstall()\n"
 ROLL = """\
 from pyinfra import host
 from strongbox.roles.kafka import deploy as kafka
-from strongbox.runtime.session import begin
-from strongbox.wiring import site
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import get_host_context
 
-kafka.roll(site(begin(), host.name).brokers, lambda _: False, lambda _: True)
+kafka.roll_brokers(get_host_context(begin_deploy(), host.name).brokers, lambda _: False, lambda _: True)
 """
 PATCH = "from strongbox.deploys import patch_hosts\npatch_hosts()\n"
 REBOOT = ("--data", "patch_reboot=True")

@@ -11,26 +11,26 @@ import pytest
 
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import ca_lifecycle, keystores, manifest
-from strongbox.roles.tls.pki.authority import AuthorityMissing, Keyring, Stage
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.authority import CaKeyring, CaMissingError, RotationStage
+from strongbox.roles.tls.pki.profiles import CaName
 from tests.fake.conftest import ended, forked_run
 from tests.unit import ca_directory
 from tests.unit.ca_directory import NOW, PASSPHRASE, WORDS, snapshot
 from tests.unit.tls_support import CLUSTER, FastAge, pem
 
-NAME = AuthorityName.CLUSTER
+NAME = CaName.CLUSTER
 # What deploys/site.py does for a host's stores.
 DEPLOY = """
 from pyinfra import state
 from strongbox.engine.session import RunOptions
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.certificates import HostCertificates, Store
+from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
 from strongbox.roles.tls.deploy import distribute_stores
 from strongbox.roles.tls.settings import TlsSettings
 
 state.strongbox_options = RunOptions(dry={dry})
 settings = TlsSettings.load({{"tls_ca_dir": {ca!r}}})
-stores = {{{base!r}: Store(profiles.broker_internal("payments", "kafka1.test"))}}
+stores = {{{base!r}: StoreSpec(profiles.broker_internal("payments", "kafka1.test"))}}
 host = HostCertificates("@local", "payments", "kafka1.test", "java", settings, "root", stores)
 {steps}
 """
@@ -38,22 +38,22 @@ SITE = "distribute_stores(host)"
 # What deploys/rotate_certs.py does with rotate=recover, before the restarts.
 RECOVER = """
 from strongbox.roles.tls.rotation import recovery
-from strongbox.roles.tls.rotation.participants import Fleet
+from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.rotation.settings import RotateSettings
 
-fleet = Fleet({"@local": host}, {}, RotateSettings.load({"rotate": "recover"}), None, None)
-recovery.outlook(fleet, lambda: False)
-recovery.write_stores(fleet)
+fleet = RotationHosts({"@local": host}, {}, RotateSettings.load({"rotate": "recover"}), None, None)
+recovery.plan_expiry_recovery(fleet, lambda: False)
+recovery.write_recovery_stores(fleet)
 """
 # How deploys/rotate_certs.py begins with rotate=ca.
 ANNOUNCE = """
 from strongbox.roles.tls.rotation import deploy
-from strongbox.roles.tls.rotation.participants import Fleet
+from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.rotation.settings import RotateSettings
 
 settings = RotateSettings.load({"rotate": "ca", "rotate_ca": "cluster,clients"})
-fleet = Fleet({"@local": host}, {}, settings, None, lambda _: False)
-deploy.announce(fleet, deploy.outlook(fleet))
+fleet = RotationHosts({"@local": host}, {}, settings, None, lambda _: False)
+deploy.run_create_cas_step(fleet, deploy.plan_cert_rotation(fleet))
 """
 
 
@@ -84,7 +84,7 @@ class Host:
         return output
 
     def trusted(self):
-        return keystores.read_pem((self.tls / "internal-trust.pem").read_bytes())
+        return keystores.parse_pem_certificates((self.tls / "internal-trust.pem").read_bytes())
 
 
 @pytest.fixture
@@ -92,18 +92,20 @@ def host(tmp_path, monkeypatch, ready):
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
     (tmp_path / "tls").mkdir()
     return Host(
-        tmp_path, ca_lifecycle.create(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder, ready
+        tmp_path,
+        ca_lifecycle.create_initial_cas(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder,
+        ready,
     )
 
 
 def test_a_truststore_gains_a_signed_successor_and_no_planted_one(host):
     host.run(0, passphrase=WORDS)
-    ca_directory.plant(host.ca, NAME, 2, Stage.ANNOUNCED)
+    ca_directory.plant(host.ca, NAME, 2, RotationStage.ANNOUNCED)
     for how in ("-y", "--dry"):
         host.changes_nothing(1, "cluster-g2.announced.crt", "Nothing was changed", how=how)
     for path in host.ca.glob("cluster-g2.*"):
         path.unlink()
-    successor = ca_directory.rotate(host.ca, NAME, Stage.ANNOUNCED)
+    successor = ca_directory.rotate(host.ca, NAME, RotationStage.ANNOUNCED)
     host.run(0)
     assert successor.certificate in host.trusted()
 
@@ -112,15 +114,15 @@ def test_a_ca_that_is_planted_while_the_run_waits_is_refused(host):
     host.run(0, passphrase=WORDS)
     steps = f"""
 from pathlib import Path
-from strongbox.roles.tls.pki.authority import Stage
-from strongbox.roles.tls.facts import look
+from strongbox.roles.tls.pki.authority import RotationStage
+from strongbox.roles.tls.facts import fetch_current_stores
 from strongbox.roles.tls.operations import key_and_trust_stores
-from strongbox.roles.tls.store_state import decided
+from strongbox.roles.tls.store_state import plan_host_stores
 from tests.unit.ca_directory import plant
 
 def read():  # as deploys/rotate_certs.py, which reads the directory again for each step
-    plant(Path({str(host.ca)!r}), profiles.AuthorityName.CLUSTER, 2, Stage.ANNOUNCED)
-    return decided(host, look(host))
+    plant(Path({str(host.ca)!r}), profiles.CaName.CLUSTER, 2, RotationStage.ANNOUNCED)
+    return plan_host_stores(host, fetch_current_stores(host))
 
 key_and_trust_stores(certificates=host, read=read, foreseen=True)
 """
@@ -130,12 +132,14 @@ key_and_trust_stores(certificates=host, read=read, foreseen=True)
 
 def test_a_released_directory_is_adopted_once(host):
     ca_directory.as_released(host.ca)
-    signing_keys.record(host.ca / "issued", "payments", signing_keys.new())
+    signing_keys.add_accepted_key(
+        host.ca / "issued", "payments", signing_keys.generate_signing_key()
+    )
     assert "on trust" not in host.run(0, passphrase=WORDS, limit=True)
     assert "on trust" not in host.changes_nothing(0)
     host.changes_nothing(0, "was not created: the passphrase", passphrase="not the right one")
 
-    ca_directory.plant(host.ca, NAME, 2, Stage.ANNOUNCED)
+    ca_directory.plant(host.ca, NAME, 2, RotationStage.ANNOUNCED)
     host.changes_nothing(0, "no CA that it trusts has signed", how="--dry")
     host.changes_nothing(1, "cluster-g2.announced.crt is not trusted", passphrase=WORDS)
     for path in host.ca.glob("cluster-g2.*"):
@@ -159,10 +163,12 @@ def test_a_released_directory_is_adopted_once(host):
 
 
 def test_a_run_signs_the_retirement_that_a_killed_one_left_unsigned(host):
-    ca_directory.rotate(host.ca, NAME, Stage.ISSUING)
-    retired = ca_lifecycle.advance(ca_directory.load(host.ca).generation(NAME, 1), Stage.RETIRED)
+    ca_directory.rotate(host.ca, NAME, RotationStage.ISSUING)
+    retired = ca_lifecycle.set_rotation_stage(
+        ca_directory.load(host.ca).generation(NAME, 1), RotationStage.RETIRED
+    )
     host.run(0, passphrase=WORDS)
-    ca_lifecycle.advance(retired, Stage.ISSUING)
+    ca_lifecycle.set_rotation_stage(retired, RotationStage.ISSUING)
     for path in host.tls.iterdir():
         path.unlink()
     host.changes_nothing(1, "has no signature for cluster-g1.crt", passphrase=WORDS)
@@ -171,9 +177,13 @@ def test_a_run_signs_the_retirement_that_a_killed_one_left_unsigned(host):
 def test_recovery_adopts_a_released_directory_and_replaces_its_expired_ca(host):
     shutil.rmtree(host.ca)
     then = NOW - datetime.timedelta(days=9)
-    with pytest.raises(AuthorityMissing):  # the other CAs follow, and do not expire
-        ca_lifecycle.create(host.ca.parent, CLUSTER, PASSPHRASE, then, days=1, names=[NAME])
-    expired = ca_lifecycle.create(host.ca.parent, CLUSTER, PASSPHRASE, NOW).generation(NAME, 1)
+    with pytest.raises(CaMissingError):  # the other CAs follow, and do not expire
+        ca_lifecycle.create_initial_cas(
+            host.ca.parent, CLUSTER, PASSPHRASE, then, days=1, names=[NAME]
+        )
+    expired = ca_lifecycle.create_initial_cas(
+        host.ca.parent, CLUSTER, PASSPHRASE, NOW
+    ).get_generation(NAME, 1)
     ca_directory.as_released(host.ca)
     (host.tls / "internal-trust.pem").write_bytes(pem(expired.certificate))
     host.run(0, "taking on trust", passphrase=WORDS, steps=RECOVER)
@@ -184,11 +194,13 @@ def test_recovery_adopts_a_released_directory_and_replaces_its_expired_ca(host):
 
 def test_a_rotation_lists_what_it_carries_over_and_says_when_it_creates_no_ca(host):
     host.run(0, passphrase=WORDS)
-    keyring, clients = Keyring(lambda: PASSPHRASE), AuthorityName.CLIENTS
-    key = signing_keys.new()
-    entry = manifest.writer_entry("orders", signing_keys.public_key("orders", key))
-    manifest.add(ca_directory.load(host.ca), clients, keyring, NOW, entry)
-    signing_keys.record(host.ca / "issued", "orders", key)
+    keyring, clients = CaKeyring(lambda: PASSPHRASE), CaName.CLIENTS
+    key = signing_keys.generate_signing_key()
+    entry = manifest.make_writer_key_entry(
+        "orders", signing_keys.derive_public_signing_key("orders", key)
+    )
+    manifest.add_manifest_entries(ca_directory.load(host.ca), clients, keyring, NOW, entry)
+    signing_keys.add_accepted_key(host.ca / "issued", "orders", key)
     first = host.run(0, "review them: the key ending in", passphrase=WORDS, steps=ANNOUNCE)
     assert "no new" not in first
     host.run(0, "no new cluster CA is created, and g2 stays", passphrase=WORDS, steps=ANNOUNCE)
@@ -197,5 +209,7 @@ def test_a_rotation_lists_what_it_carries_over_and_says_when_it_creates_no_ca(ho
 def test_an_expired_successor_does_not_stand_in_for_a_rotation(host):
     host.run(0, passphrase=WORDS)
     long_ago = NOW - datetime.timedelta(days=9)
-    ca_lifecycle.announce(ca_directory.load(host.ca), NAME, PASSPHRASE, long_ago, days=1)
+    ca_lifecycle.create_next_generation(
+        ca_directory.load(host.ca), NAME, PASSPHRASE, long_ago, days=1
+    )
     host.changes_nothing(1, "has expired: remove it and", passphrase=WORDS, steps=ANNOUNCE)

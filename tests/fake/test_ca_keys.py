@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from strongbox.roles.tls.key_services.settings import KeyServiceSettings, connect
+from strongbox.roles.tls.key_services.settings import KeyServiceSettings, get_key_service_client
 from tests import softhsm, vault
 from tests.fake.conftest import ended, forked_run
 from tests.fake.test_ca_directory import ANNOUNCE, DEPLOY, SITE
@@ -12,10 +12,10 @@ from tests.unit.ca_directory import WORDS, snapshot
 
 INIT = """
 from strongbox.roles.tls.pki import ca_lifecycle
-from strongbox.roles.tls.operations import keyring
-from strongbox.roles.tls.store_state import now
+from strongbox.roles.tls.operations import get_run_keyring
+from strongbox.roles.tls.store_state import get_run_time
 
-ca_lifecycle.create(settings.authority_dir, "payments", keyring(settings), now())
+ca_lifecycle.create_initial_cas(settings.authority_dir, "payments", get_run_keyring(settings), get_run_time())
 """
 CHECK = """
 from strongbox.roles.tls.ca_key_check import check_ca_keys
@@ -29,15 +29,15 @@ ROTATE = (
     ANNOUNCE.partition("settings = ")[0]
     + """
 from types import SimpleNamespace
-from strongbox.roles.tls.rotation.plan import Step
+from strongbox.roles.tls.rotation.plan import RotationStep
 
 settings = RotateSettings.load({"rotate": "ca", "rotate_again_after_minutes": 0})
 service = lambda _: SimpleNamespace(uses_stores=True)
 fleet = Fleet({"@local": host}, {}, settings, service, lambda _: False)
 plan = deploy.outlook(fleet)
 deploy.announce(fleet, plan)
-for step in (Step.TRUST, Step.ISSUE, Step.DROP):
-    deploy.issue(fleet, plan) if step is Step.ISSUE else deploy.write_trust(fleet, plan, step)
+for step in (RotationStep.TRUST, RotationStep.ISSUE, RotationStep.DROP):
+    deploy.issue(fleet, plan) if step is RotationStep.ISSUE else deploy.write_trust(fleet, plan, step)
     deploy.advance(fleet, step)
 """
 )
@@ -118,7 +118,7 @@ def test_the_keys_move_from_files_to_an_hsm_and_on_to_vault(deploy, hsm, tmp_pat
     with vault.running(tmp_path) as bao:
         transit = {"vault": "kafka-ca", "address": bao.address, "ca_file": str(bao.ca)}
         transit["token_file"] = str(token)
-        policy = connect(KeyServiceSettings(**transit)).policy("payments")
+        policy = get_key_service_client(KeyServiceSettings(**transit)).policy("payments")
         vault.as_printed(bao, f"set -e\n{policy}", tmp_path)
 
         def allowed(uses, *said, **options):

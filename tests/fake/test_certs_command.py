@@ -13,11 +13,11 @@ from strongbox.cli import main
 from strongbox.cli.certs import certs
 from strongbox.engine.facts import END
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access.plan import denials
+from strongbox.roles.access.plan import revocation_acls
 from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.issued_certificates import IdentityError
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.rotation.participants import load
+from strongbox.roles.tls.pki.issued_certificates import IssuedRecordError
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.rotation.participants import load_cas_and_clients
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
@@ -52,9 +52,9 @@ def test_all_is_well(recorded, pyinfra):
 def test_other_authorities_than_the_hosts_have(recorded, pyinfra):
     """A copy of their folder from before one was replaced, or another cluster's."""
     recorded.record()
-    other = make_cluster()[0].generations[AuthorityName.CLIENTS][0].certificate
+    other = make_cluster()[0].generations[CaName.CLIENTS][0].certificate
     path = recorded.authorities.folder / "clients-g1.crt"
-    path.write_bytes(keystores.pem_truststore([other]))
+    path.write_bytes(keystores.encode_pem_certificates([other]))
     output = ended(pyinfra(recorded.inventory, before=CERTS), 2)
     assert "not in the CA directory" in re.sub(r"\s+", " ", output)
 
@@ -153,7 +153,7 @@ def test_a_client_is_revoked_and_forgotten(recorded, revoke):
     answers = in_force(ALLOWED)
     path = recorded.authorities.folder / "issued" / "client-orders.pem"
     ended(revoke(answers, "orders", "--dry"), 0, "orders would be denied")
-    in_part = in_force(ALLOWED, *sorted(denials("User:orders"))[1:])
+    in_part = in_force(ALLOWED, *sorted(revocation_acls("User:orders"))[1:])
     ended(revoke(in_part, "orders", "--dry"), 0, "orders would be denied")
     assert path.exists()
     for_another = (
@@ -162,7 +162,7 @@ def test_a_client_is_revoked_and_forgotten(recorded, revoke):
     )
     ended(revoke(answers, "orders"), 0, "orders is denied", for_another)
     assert not path.exists()
-    again = revoke(in_force(ALLOWED, *denials("User:orders"), success=False), "orders")
+    again = revoke(in_force(ALLOWED, *revocation_acls("User:orders"), success=False), "orders")
     ended(again, 0, "orders was denied already")
 
 
@@ -218,7 +218,7 @@ def test_a_user_is_revoked_where_applications_show_no_certificate(recorded, revo
 def test_one_with_a_company_s_certificate_is_revoked(recorded, revoke):
     """Who is on no record, as it was given nothing."""
     file = recorded.folder / "company.pem"
-    file.write_bytes(keystores.pem_truststore([make_cluster()[0].known()[0]]))
+    file.write_bytes(keystores.encode_pem_certificates([make_cluster()[0].known()[0]]))
     applications = {"payroll": "CN=payroll,O=Example Bank"}
     listener = {"port": 9095, "issuers": str(file), "applications": applications}
     recorded.inventory.everywhere(kafka_listeners={"COMPANY": listener})
@@ -254,9 +254,12 @@ def test_a_replacement_does_not_wait_for_who_is_cut_off(recorded):
 
     def waits_for(cut_off):
         settings = RotateSettings.load({"rotate_cut_off": cut_off})
-        return [item.principal for item in load(replace(recorded.fleet, settings=settings))[1]]
+        return [
+            item.principal
+            for item in load_cas_and_clients(replace(recorded.fleet, settings=settings))[1]
+        ]
 
     assert waits_for("") == ["billing", "orders", "admin@operators"]
     assert waits_for("orders,admin@operators") == ["billing"]
-    with pytest.raises(IdentityError, match="did you mean orders"):
+    with pytest.raises(IssuedRecordError, match="did you mean orders"):
         waits_for("ordres")

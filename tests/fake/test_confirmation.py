@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.roles.tls.pki.authority import Stage
+from strongbox.roles.tls.pki.authority import RotationStage
 from tests.fake.conftest import ended
 from tests.fake.test_rotation_steps import Replaced
 from tests.unit.tls_support import CLUSTER
@@ -15,29 +15,29 @@ from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 from strongbox.operator_io import atomic_write
-from strongbox.engine.operations import stop_run
-from strongbox.engine.session import begin
+from strongbox.engine.operations import fail_operation
+from strongbox.engine.session import begin_run
 from strongbox.roles.tls.pki import authority, ca_lifecycle
-from strongbox.roles.tls.rotation.operations import on_this_machine
+from strongbox.roles.tls.rotation.operations import run_on_operator_machine
 
 folder = Path(os.environ["FOLDER"])
 
 def advance():
-    new = authority.load(folder, {cluster!r}).generations["clients"][-1]
-    ca_lifecycle.advance(new, authority.Stage.OFFERED)
+    new = authority.load_cluster_cas(folder, {cluster!r}).generations["clients"][-1]
+    ca_lifecycle.set_rotation_stage(new, authority.RotationStage.OFFERED)
 
 @operation()
 def late(command):
     if state.is_executing:
         yield command
 
-begin()
+begin_run()
 if host.name == "@fake/kafka1" or {everywhere}:
     {step}
 """
 STEPS = {
-    "CA stage": "on_this_machine(name='Late', work=advance)",
-    "local file": "on_this_machine(name='Late', work=lambda: atomic_write.write(folder / 'new', b''))",
+    "CA stage": "run_on_operator_machine(name='Late', work=advance)",
+    "local file": "run_on_operator_machine(name='Late', work=lambda: atomic_write.write_atomically(folder / 'new', b''))",
     "command": "late(name='Late', command=FunctionCommand((folder / 'x').touch, (), {}))",
 }
 
@@ -46,7 +46,7 @@ STEPS = {
 def folder(inventory, tmp_path):
     """Has a new generation of the clients CA that nobody trusts yet."""
     made = Replaced(inventory, tmp_path / "ca")
-    made.succeed(Stage.ANNOUNCED)
+    made.succeed(RotationStage.ANNOUNCED)
     return made.folder
 
 

@@ -2,19 +2,19 @@
 
 import pytest
 
-from strongbox.engine.plan import Kind, PathState
+from strongbox.engine.plan import PathKind, PathState
 from tests import answers
 from tests.fake.conftest import ended
 from tests.fake.test_access import answer
 from tests.unit.roles.connectors.test_plugins import JAR, KAFKA, MOVED
 
 ALLOW = """\
-from strongbox.roles.access.deploy import allow
-from strongbox.runtime.session import begin
-from strongbox.wiring.access import of_workers, questions
+from strongbox.roles.access.deploy import grant_service_acls
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring.access import connect_worker_access, broker_admin_inputs
 
-cluster = begin()
-allow("workers", of_workers(cluster), questions(cluster))
+cluster = begin_deploy()
+grant_service_acls("workers", connect_worker_access(cluster), broker_admin_inputs(cluster))
 """
 
 
@@ -25,7 +25,7 @@ def test_rights_that_cannot_be_compared_yet_are_still_planned(inventory, pyinfra
         ("@fake/connect1", common | {"kafka_archive": str(inventory.archive),
                                      "kafka_archive_sha512": "0" * 128})
     ]  # fmt: skip
-    deploy = tmp_path / "allow.py"
+    deploy = tmp_path / "grant_service_acls.py"
     deploy.write_text(ALLOW)
     ended(pyinfra(inventory, str(deploy), "--dry"), 0, "Kafka: ACLs of workers", "kafka1")
     ended(pyinfra(inventory, str(deploy), "-y"), 1, "no broker listed")
@@ -42,10 +42,10 @@ def test_rights_that_cannot_be_compared_yet_are_still_planned(inventory, pyinfra
 CHECK = """\
 from pyinfra import host
 from strongbox.roles.connectors.role import Connectors
-from strongbox.runtime.session import begin
-from strongbox.wiring import site
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import get_host_context
 
-for check in site(begin(), host.name).part(Connectors).obstacles:
+for check in get_host_context(begin_deploy(), host.name).part(Connectors).obstacles:
     check()
 """
 OLD_LIBS = "/opt/strongbox/dist/old/libs"
@@ -78,7 +78,7 @@ def test_a_plugin_that_cannot_run_is_named_first(
         "fake_responses": {
             "libs.configured_libs": answers.answer(libs),
             "libs.classes_in": answers.answer(had),
-            ".path_states": answers.answer({held: PathState(Kind.ABSENT)}),
+            ".path_states": answers.answer({held: PathState(PathKind.ABSENT)}),
         },
     }
     inventory.groups["connect"] = [("@fake/connect1", worker)]

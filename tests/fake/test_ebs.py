@@ -16,7 +16,7 @@ import pytest
 from werkzeug.serving import make_server
 
 from strongbox.engine.facts import END
-from strongbox.engine.plan import Kind, PathState
+from strongbox.engine.plan import PathKind, PathState
 from tests.answers import answer
 from tests.fake.conftest import Inventory, ended, forked_run
 
@@ -98,11 +98,11 @@ class OnAws:
         lines = [f"nvme\tnvme{n}n1\t{serial}\t{model}" for n, (serial, model) in
                  enumerate(disks.items())]  # fmt: skip
         path = "/etc/strongbox/ebs-verified"
-        there = PathState(Kind.ABSENT)
+        there = PathState(PathKind.ABSENT)
         if verified:
             digest = hashlib.sha256(verified).hexdigest()
-            there = PathState(Kind.FILE, "root", "root", "600", digest)
-        folder = PathState(Kind.DIRECTORY, "root", "root", "755")
+            there = PathState(PathKind.FILE, "root", "root", "600", digest)
+        folder = PathState(PathKind.DIRECTORY, "root", "root", "755")
         self.inventory.data(host)["fake_responses"] = {
             "look.sh": [*lines, *more, END],
             "if {": ["yes", END],

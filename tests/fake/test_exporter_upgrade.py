@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from strongbox.engine.facts import END
-from strongbox.roles.metrics.host.exporter import Exporter
+from strongbox.roles.metrics.host.exporter import ExporterState
 from tests.answers import answer
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, YEAR, Recorded
@@ -18,9 +18,9 @@ DEPLOY = """\
 from pyinfra import host
 from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.tls.deploy import distribute_stores
-from strongbox.runtime.session import begin
-from strongbox.wiring import site
-here = site(begin(), host.name)
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring import get_host_context
+here = get_host_context(begin_deploy(), host.name)
 distribute_stores(here.certificates)
 here.part(Metrics).start()
 """
@@ -53,7 +53,7 @@ def test_a_run_names_the_step_that_is_left(upgraded, pyinfra, tmp_path):
     (deploy := tmp_path / "stages.py").write_text(DEPLOY)
     for members in upgraded.groups.values():
         for _, data in members:
-            data["fake_responses"]["exporter.exporter"] = answer(Exporter(True, True, False))
+            data["fake_responses"]["exporter.exporter"] = answer(ExporterState(True, True, False))
     output = ended(pyinfra(upgraded, str(deploy), "--dry"), 0, STEP)
     assert "-DNS:kafka1.fake.test" not in output
     dropped = pyinfra(upgraded, str(deploy), "--dry", *STEP.split())

@@ -16,8 +16,8 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from strongbox.roles.tls.pki import ca_lifecycle, keys, keystores, manifest
-from strongbox.roles.tls.pki.authority import Keyring
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.authority import CaKeyring
+from strongbox.roles.tls.pki.profiles import CaName
 from tests import signing_ca
 from tests.examples import takes_long
 from tests.fake.conftest import forked_run
@@ -35,23 +35,23 @@ DEPLOY = """
 from pyinfra import state
 from strongbox.engine.session import RunOptions
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.certificates import HostCertificates, Store
+from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
 from strongbox.roles.tls.deploy import distribute_stores, remove_old_stores
-from strongbox.roles.tls.facts import look
+from strongbox.roles.tls.facts import fetch_current_stores
 from strongbox.roles.tls.operations import key_and_trust_stores
-from strongbox.roles.tls.store_state import decided
+from strongbox.roles.tls.store_state import plan_host_stores
 from strongbox.roles.tls.settings import TlsSettings
 
 state.strongbox_options = RunOptions(dry={dry})
 spec = profiles.broker_client_listener("payments", {hostname!r}, ["10.0.0.1"], {names!r})
 settings = TlsSettings.load({settings!r})
-worker = Store(profiles.client("payments", "connect"), kafka_client=True)
-stores = {{base: worker if base.endswith("/worker") else Store(spec) for base in {bases!r}}}
+worker = StoreSpec(profiles.client("payments", "connect"), kafka_client=True)
+stores = {{base: worker if base.endswith("/worker") else StoreSpec(spec) for base in {bases!r}}}
 host = HostCertificates(
     "@local", "payments", {hostname!r}, {java!r}, settings, "root", stores
 )
 if {renews}:  # as deploys/rotate_certs.py
-    read = lambda: decided(host, look(host))
+    read = lambda: plan_host_stores(host, fetch_current_stores(host))
     key_and_trust_stores(certificates=host, read=read, foreseen=True, goes_on=True)
 else:
     distribute_stores(host)
@@ -134,13 +134,16 @@ class Host:
 def host(tmp_path, monkeypatch, ready):
     made = Host(tmp_path, "pem", ready)
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
-    authorities = ca_lifecycle.create(tmp_path / "ca", "payments", PASSPHRASE, NOW)
+    authorities = ca_lifecycle.create_initial_cas(tmp_path / "ca", "payments", PASSPHRASE, NOW)
     (tmp_path / "passphrase").touch(0o600)
     (tmp_path / "passphrase").write_text(WORDS)
     made.external.mkdir()
     (made.external / "trusted.pem").write_bytes(pem(ROOT.root))
-    clients = manifest.read(authorities, AuthorityName.CLIENTS, NOW)
-    clients.write(clients.contents, map(Keyring(lambda: PASSPHRASE).key, clients.signers))
+    clients = manifest.read_ca_manifest(authorities, CaName.CLIENTS, NOW)
+    clients.sign_and_write(
+        clients.required_entries,
+        map(CaKeyring(lambda: PASSPHRASE).get_private_key, clients.signing_generations),
+    )
     made.tls.mkdir()
     return made
 
@@ -148,8 +151,8 @@ def host(tmp_path, monkeypatch, ready):
 def test_a_worker_has_our_certificate_and_trusts_the_external_root(host):
     host.stores = ("worker",)
     assert (said := host.run()).startswith("0 "), said
-    (own,) = keystores.read_pem((host.tls / "worker.pem").read_bytes())
-    ca, root = keystores.read_pem((host.tls / "worker-trust.pem").read_bytes())
+    (own,) = keystores.parse_pem_certificates((host.tls / "worker.pem").read_bytes())
+    ca, root = keystores.parse_pem_certificates((host.tls / "worker-trust.pem").read_bytes())
     assert (own.issuer, root) == (ca.subject, ROOT.root)
     before = host.files()
     assert host.run().startswith("0 ") and host.files() == before
@@ -170,7 +173,7 @@ def test_round_trip(host):
     assert first.startswith("1 ") and "kafka1.test.csr waits for its signature" in first, first
     key = host.tls / "client-new.key"
     assert (key.stat().st_uid, key.stat().st_mode & 0o777) == (0, 0o600)
-    public = keys.spki_sha256(keys.from_pem(key.read_bytes()))
+    public = keys.spki_sha256(keys.private_key_from_pem(key.read_bytes()))
     asked = host.files()
     assert not any(b"PRIVATE" in path.read_bytes() for path in host.external.iterdir())
 
@@ -182,8 +185,8 @@ def test_round_trip(host):
     third = host.run()
     assert third.startswith("0 "), third
     store = (host.tls / "client.pem").read_bytes()
-    assert keys.spki_sha256(keys.from_pem(store)) == public
-    chain = keystores.read_pem(store)
+    assert keys.spki_sha256(keys.private_key_from_pem(store)) == public
+    chain = keystores.parse_pem_certificates(store)
     assert keys.spki_sha256(chain[0]) == public
     assert chain[1:] == (ISSUING.certificate,)
     assert not key.exists()
@@ -196,12 +199,12 @@ def test_round_trip(host):
 def test_a_store_with_a_password(host):
     host.store_type = "pkcs12"
     host.run()
-    public = keys.spki_sha256(keys.from_pem((host.tls / "client-new.key").read_bytes()))
+    public = keys.spki_sha256(keys.private_key_from_pem((host.tls / "client-new.key").read_bytes()))
     host.sign()
     signed = host.run()
     assert signed.startswith("0 "), signed
     password = (host.tls / "client.password").read_text()
-    chain = keystores.read_pkcs12((host.tls / "client.p12").read_bytes(), password)
+    chain = keystores.parse_pkcs12_certificates((host.tls / "client.p12").read_bytes(), password)
     assert (keys.spki_sha256(chain[0]), chain[1:]) == (public, (ISSUING.certificate,))
     assert not (host.tls / "client-new.key").exists()
     assert "nothing changed" in host.run()
@@ -229,7 +232,7 @@ def test_a_signer_signs_in_the_same_run(signs):
     first = signs.run()
     assert first.startswith("0 "), first
     assert "the external CA signed for 30 days, not tls_leaf_days (365): renewal is due" in first
-    chain = keystores.read_pem((signs.tls / "client.pem").read_bytes())
+    chain = keystores.parse_pem_certificates((signs.tls / "client.pem").read_bytes())
     assert chain[1:] == (ISSUING.certificate,)
     assert not (signs.tls / "client-new.key").exists()
     before = signs.files()

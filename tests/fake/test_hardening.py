@@ -3,30 +3,30 @@
 from dataclasses import replace
 
 from strongbox.engine.facts import END
-from strongbox.engine.plan import Kind, ManagedFile, PathState
-from strongbox.roles.common.host.policy import Rules
-from strongbox.roles.hardening.files import wanted
-from strongbox.roles.hardening.host.heap import Process
-from strongbox.roles.hardening.host.kernel import Kernel, Swap
-from strongbox.roles.hardening.plan import UNITS, sysctl
+from strongbox.engine.plan import ManagedFile, PathKind, PathState
+from strongbox.roles.common.host.policy import HostRestrictions
+from strongbox.roles.hardening.files import render_hardening_files
+from strongbox.roles.hardening.host.heap import HeapDumpState
+from strongbox.roles.hardening.host.kernel import KernelState, SwapArea
+from strongbox.roles.hardening.plan import UNITS, get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
 from tests.answers import answer
 from tests.fake.conftest import ended
 
 PROTECT, DUMP = "tests/lab/kernel_only.py", "deploys/heap_dump.py"
 SETTINGS = HardeningSettings()
-WITHOUT_YAMA = {key: it for key, it in sysctl(SETTINGS).items() if "yama" not in key}
+WITHOUT_YAMA = {key: it for key, it in get_desired_sysctls(SETTINGS).items() if "yama" not in key}
 
 
 def says(inventory, **changed):
-    """Every host is as it should be, but for these parts of `Kernel`."""
-    kernel = Kernel(sysctl(SETTINGS), available_kib=1000, masked=frozenset(UNITS))
+    """Every host is as it should be, but for these parts of `KernelState`."""
+    kernel = KernelState(get_desired_sysctls(SETTINGS), available_kib=1000, masked=frozenset(UNITS))
     files = {
         item.path: PathState(
-            Kind.FILE if isinstance(item, ManagedFile) else Kind.DIRECTORY,
+            PathKind.FILE if isinstance(item, ManagedFile) else PathKind.DIRECTORY,
             "root", "root", item.mode, getattr(item, "sha256", ""),
         )
-        for item in wanted(SETTINGS)
+        for item in render_hardening_files(SETTINGS)
     }  # fmt: skip
     answers = {
         "kernel.kernel": answer(replace(kernel, **changed)),
@@ -44,8 +44,8 @@ def test_hosts_as_they_should_be_are_left_alone(inventory, pyinfra):
 
 def test_a_dry_run_shows_what_would_change(inventory, pyinfra):
     line = "UUID=1 none swap sw 0 0"
-    says(inventory, swaps=(Swap("/dev/sda5", 5),), fstab=(line,),
-         sysctl=sysctl(SETTINGS) | {"fs.suid_dumpable": "2"})  # fmt: skip
+    says(inventory, swaps=(SwapArea("/dev/sda5", 5),), fstab=(line,),
+         sysctl=get_desired_sysctls(SETTINGS) | {"fs.suid_dumpable": "2"})  # fmt: skip
     ended(
         pyinfra(inventory, PROTECT, "--dry", "--diff"), 0,
         "fs.suid_dumpable: 2 -> 0",
@@ -62,7 +62,7 @@ def test_what_cannot_be_put_right_ends_the_run(inventory, pyinfra):
 
 
 def test_a_container_is_left_alone_when_the_inventory_says_so(inventory, pyinfra):
-    says(inventory, crash_kernel=True, swaps=(Swap("/dev/sda5", 5),), sysctl=WITHOUT_YAMA)
+    says(inventory, crash_kernel=True, swaps=(SwapArea("/dev/sda5", 5),), sysctl=WITHOUT_YAMA)
     inventory.everywhere(hardening_kernel_unprotected=True)
     result = pyinfra(inventory, PROTECT, "-y")
     assert result.returncode == 0, result.stdout + result.stderr
@@ -70,7 +70,7 @@ def test_a_container_is_left_alone_when_the_inventory_says_so(inventory, pyinfra
 
 def test_a_heap_dump_is_refused_without_a_host_and_off_the_encrypted_volume(inventory, pyinfra):
     assert "is not a host of this cluster" in pyinfra(inventory, DUMP, "-y").stderr
-    seen = Process(7, 2, dump=False, free_kib=9, process_kib=1, exposed="plain folder")
+    seen = HeapDumpState(7, 2, dump=False, free_kib=9, process_kib=1, exposed="plain folder")
     inventory.everywhere(fake_responses={"heap.heap": answer(seen)})
     result = pyinfra(inventory, DUMP, "-y", "--data", "hardening_heap_dump=kafka1.fake.test")
     ended(result, 1, "would not be encrypted: plain folder")
@@ -85,7 +85,7 @@ def test_all_that_stands_in_the_way_is_said_in_one_go(inventory, pyinfra):
         "dpkg-query": ["missing curl", "missing a|b", END],
         "--print-uris": ["unknown a|b", END],
     }
-    own = answer(Rules(closed=(9093,), no_folders=True))
+    own = answer(HostRestrictions(closed=(9093,), no_folders=True))
     inventory.data("kafka3")["fake_responses"] = right | installs | {"rules.rules": own}
     output = ended(pyinfra(inventory, "deploys/site.py", "--dry"), 1, "Nothing was changed.")
     said = [line.partition("@fake/")[2].partition(": ")[::2] for line in output.splitlines()]

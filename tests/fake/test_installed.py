@@ -12,7 +12,7 @@ from click.testing import CliRunner
 
 from strongbox import project as project_folder
 from strongbox.cli import main
-from strongbox.roles.connectors.plugins import Converter
+from strongbox.roles.connectors.plugins import EncryptionConverter
 from tests.examples import takes_long
 from tests.fake.conftest import PROJECT, forked_run
 from tests.fake.test_guards import RELEASED
@@ -75,8 +75,8 @@ def test_the_examples_of_the_manual_are_installed(installed, tmp_path):
 
 def test_the_sources_of_the_message_converter_are_installed(installed, tmp_path):
     """The folder's name is their digest."""
-    show = "from strongbox.roles.connectors.plugins import Converter as C; print(C('', '').base)"
-    assert installed.run(tmp_path, "-c", show).stdout.strip() == Converter("", "").base
+    show = "from strongbox.roles.connectors.plugins import EncryptionConverter as C; print(C('', '').base)"
+    assert installed.run(tmp_path, "-c", show).stdout.strip() == EncryptionConverter("", "").base
 
 
 def test_the_version_is_pinned_to_where_it_came_from(project):

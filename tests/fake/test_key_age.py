@@ -7,17 +7,17 @@ import subprocess
 import pytest
 from pyrage import x25519
 
-from strongbox.compliance.cryptoperiods import today
-from strongbox.inventory.cluster import load
+from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.inventory.cluster import build_cluster
 from strongbox.roles.audit.crypto_assets import SiemAssets
 from strongbox.roles.connectors.host import secret_files
-from strongbox.roles.evidence.model import Outcome
+from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.messages.role import Messages
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.pki.keystores import pem_keystore
-from strongbox.wiring import site
-from strongbox.wiring.evidence import evidence
+from strongbox.roles.tls.pki.keystores import encode_pem_keystore
+from strongbox.wiring import get_host_context
+from strongbox.wiring.evidence import build_expected_hosts
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import FAKE_KEYS, Recorded
 from tests.fake.test_connectors import CONNECTORS, SECRETS, SHOP, answer
@@ -40,32 +40,35 @@ def test_a_connector_s_signing_key(inventory, pyinfra, workers, tmp_path):
     ended(pyinfra(inventory, before=sign, variables=variables), 0)
     hosts.record()
     stores = inventory.data("connect1")["fake_responses"]
-    here = site(load(hosts._declared(), FAKE_KEYS), "@fake/kafka1")
+    here = get_host_context(build_cluster(hosts._declared(), FAKE_KEYS), "@fake/kafka1")
     # This directory stands for that of the workers.
-    secrets, key = tmp_path / "secrets", signing_keys.new()
+    secrets, key = tmp_path / "secrets", signing_keys.generate_signing_key()
     (secrets / "shop-db/1").mkdir(parents=True)
     (secrets / "shop-db/1/writer.pem").write_bytes(key)
 
     def deploy(name):
         answer(inventory, changes=["+ connector shop-db"])
-        held = json.dumps(secret_files.held(secrets, ["shop-db"], "writer.pem"))
+        held = json.dumps(secret_files.read_newest_secret(secrets, ["shop-db"], "writer.pem"))
         for worker in ("connect1", "connect2"):
             inventory.data(worker)["fake_responses"] |= {f"held {SECRETS}": held, **stores}
         ended(pyinfra(inventory, name, "-y", variables=variables), 0)
 
     def age():
-        return judged([it for it in here.part(Messages).assets if it.kind == "signing"])
+        return judged([it for it in here.get_role(Messages).assets if it.kind == "signing"])
 
     deploy(CONNECTORS)
-    assert age().outcome is Outcome.UNKNOWN, "the workers had this key before"
-    signing_keys.record_date(issued, "shop-db", key, THEN.date())
+    assert age().outcome is CheckOutcome.UNKNOWN, "the workers had this key before"
+    signing_keys.record_signing_key_date(issued, "shop-db", key, THEN.date())
     delete, rotate, _ = re.findall(r"`(.*?)`", rotation(age()))
     words = delete.replace(SECRETS.split()[0], str(secrets))
     assert words.startswith(f"rm -f {secrets}/")
     subprocess.run(["sh", "-c", words], check=True)
     deploy(rotate.split()[-1])
-    assert age().outcome is Outcome.HOLDS
-    assert [*signing_keys.dates(issued, "shop-db").values()] == [THEN.date(), today()]
+    assert age().outcome is CheckOutcome.HOLDS
+    assert [*signing_keys.read_signing_key_dates(issued, "shop-db").values()] == [
+        THEN.date(),
+        today_utc(),
+    ]
 
 
 def test_a_siem_client_certificate(inventory, tmp_path):
@@ -78,17 +81,17 @@ def test_a_siem_client_certificate(inventory, tmp_path):
         authorities, keyring = make_cluster(time)
         spec = profiles.client("payments", "siem")
         made = keyring.issue(spec, authorities.current(spec.authority, time), 2 * YEAR, time)
-        file.write_bytes(pem_keystore(made))
-        here = site(load(hosts._declared(), FAKE_KEYS), "@fake/kafka1")
-        return judged(here.part(SiemAssets).assets)
+        file.write_bytes(encode_pem_keystore(made))
+        here = get_host_context(build_cluster(hosts._declared(), FAKE_KEYS), "@fake/kafka1")
+        return judged(here.get_role(SiemAssets).assets)
 
     assert "the file that audit_identity names" in rotation(age(THEN))
-    assert age(THEN + YEAR).outcome is Outcome.HOLDS
+    assert age(THEN + YEAR).outcome is CheckOutcome.HOLDS
 
 
 @pytest.mark.parametrize(("uninspected", "lists"), [((), "kafka1"), (["@fake/kafka1"], "kafka2")])
 def test_one_host_that_is_inspected_lists_the_cas(inventory, tmp_path, uninspected, lists):
-    cluster = load(Recorded(inventory, tmp_path / "ca")._declared(), FAKE_KEYS)
-    hosts = evidence(cluster, uninspected).items()
+    cluster = build_cluster(Recorded(inventory, tmp_path / "ca")._declared(), FAKE_KEYS)
+    hosts = build_expected_hosts(cluster, uninspected).items()
     with_cas = [name for name, it in hosts if "CA cluster g1" in repr(it.assets())]
     assert with_cas == [f"@fake/{lists}"]

@@ -1,28 +1,28 @@
 """A run asks all hosts before a listener becomes hybrid-only, and tests what it installs."""
 
 from strongbox.engine.facts import END
-from strongbox.services.host.key_exchange import Clients, Process
+from strongbox.services.host.key_exchange import ClientHybridSupport, ProcessKeyExchange
 from tests.answers import answer
 from tests.fake.conftest import ended
 
 DEPLOY = """
 from pyinfra import host, state
-from strongbox.engine.operations import once
-from strongbox.engine.session import begin
-from strongbox.wiring import key_exchange, site
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.session import begin_run
+from strongbox.wiring import key_exchange, get_host_context
 
-begin()
-here = site(state.strongbox_cluster, host.name)
-once("lockouts", lambda: key_exchange.refuse_lockouts(here))
+begin_run()
+here = get_host_context(state.strongbox_cluster, host.name)
+once_per_run("lockouts", lambda: key_exchange.refuse_key_exchange_lockouts(here))
 here.part(key_exchange.HybridKeyExchange).install()
 """
-ALL = Clients(True, True, True)
+ALL = ClientHybridSupport(True, True, True)
 
 
 def run(inventory, pyinfra, tmp_path, *options, missing=(), exchange="hybrid", **clients):
     for name in (f"{kind}{number}" for kind in ("zk", "kafka") for number in (1, 2, 3)):
         inventory.data(name)["fake_responses"] = {
-            "key_exchange.process": answer(Process(running=True)),
+            "key_exchange.process": answer(ProcessKeyExchange(running=True)),
             "key_exchange.clients": answer(clients.get(name, ALL)),
             "dpkg-query": [*missing, END],
         }
@@ -37,17 +37,20 @@ def test_applications_are_warned_of_once(inventory, pyinfra, tmp_path):
 
 
 def test_an_old_openssl_outside_the_limit_is_refused(inventory, pyinfra, tmp_path):
-    old = Clients(False, False, False)
+    old = ClientHybridSupport(False, False, False)
     result = run(inventory, pyinfra, tmp_path, "--dry", "--limit", "@fake/kafka1", zk2=old)
     ended(result, 1, "zk2: python3 and openssl have no hybrid key exchange")
 
 
 def test_the_default_asks_for_nothing(inventory, pyinfra, tmp_path):
-    result = run(inventory, pyinfra, tmp_path, "-y", exchange="any", kafka1=Clients())
+    result = run(inventory, pyinfra, tmp_path, "-y", exchange="any", kafka1=ClientHybridSupport())
     assert "hybrid" not in ended(result, 0)
 
 
 def test_a_java_that_the_run_installs_is_tested_afterwards(inventory, pyinfra, tmp_path):
-    new = {"missing": ["missing openjdk-21-jre-headless"], "kafka2": Clients(False, True, True)}
+    new = {
+        "missing": ["missing openjdk-21-jre-headless"],
+        "kafka2": ClientHybridSupport(False, True, True),
+    }
     ended(run(inventory, pyinfra, tmp_path, "--dry", **new), 0, "test /usr/bin/java, python3")
     ended(run(inventory, pyinfra, tmp_path, "-y", **new), 1, "kafka2: /usr/bin/java (common_java)")

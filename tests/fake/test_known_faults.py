@@ -7,14 +7,14 @@ from tests.fake.conftest import ended
 INSTALL = """\
 from pyinfra import host, state
 
-from strongbox.engine.session import begin
-from strongbox.roles.kafka.deploy import tell_faults
-from strongbox.wiring import site
+from strongbox.engine.session import begin_run
+from strongbox.roles.kafka.deploy import log_broker_warnings
+from strongbox.wiring import get_host_context
 
-begin()
-here = site(state.strongbox_cluster, host.name)
+begin_run()
+here = get_host_context(state.strongbox_cluster, host.name)
 if here.broker:
-    tell_faults(here.broker)
+    log_broker_warnings(here.broker)
 """
 
 

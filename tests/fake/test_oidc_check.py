@@ -4,7 +4,7 @@ application."""
 import json
 
 from strongbox.engine.facts import END
-from strongbox.roles.access.oidc_check import judge
+from strongbox.roles.access.oidc_check import check_application_proofs
 from tests.answers import answer
 from tests.fake.conftest import ended
 from tests.fake.test_known_faults import INSTALL
@@ -45,6 +45,6 @@ def test_a_deploy_warns_once(inventory, pyinfra, tmp_path):
 
 
 def test_a_proof_that_the_broker_lacks_is_a_finding():
-    (line,) = judge(LISTED, {"STAFF": PROOF}, []).wrong
+    (line,) = check_application_proofs(LISTED, {"STAFF": PROOF}, []).wrong
     assert "differs from the declared one: run deploys/site.py" in line
-    assert not judge([], {"STAFF": {}}, []).seen
+    assert not check_application_proofs([], {"STAFF": {}}, []).seen

@@ -20,8 +20,8 @@ from pyinfra import host, state
 from pyinfra.api.operation import operation
 from pyinfra.facts.server import Command
 from pyinfra.operations import server
-from strongbox.engine.operations import barrier, refuse, show_diff
-from strongbox.engine.session import begin
+from strongbox.engine.operations import barrier, host_error, show_diff
+from strongbox.engine.session import begin_run
 
 @operation()
 def configure(broken):
@@ -29,10 +29,10 @@ def configure(broken):
     if state.config.DIFF:
         show_diff("/etc/x", ["old"], ["new"])
     if broken and state.is_executing:
-        raise refuse("not restarted, as 3 partitions cannot spare it: pyinfra INVENTORY unlock.py")
+        raise host_error("not restarted, as 3 partitions cannot spare it: pyinfra INVENTORY unlock.py")
     yield "true"
 
-begin()
+begin_run()
 server.shell(name="Idle", commands=[])
 barrier(name="barrier: all idle", label="all idle")
 if "kafka" in host.name:
@@ -129,7 +129,7 @@ WORK = """
 from pyinfra import host
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.engine.session import begin
+from strongbox.engine.session import begin_run
 
 def work(state, host):
     host.log("main: done: make a key")
@@ -140,7 +140,7 @@ def keys():
     host.log("main: make a key")
     yield FunctionCommand(work, (), {})
 
-begin()
+begin_run()
 if host.name == "@fake/zk1":
     keys(name="Volumes: keys")
 """
@@ -181,7 +181,7 @@ UPLOAD = """
 from pyinfra import logger
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.engine.session import begin
+from strongbox.engine.session import begin_run
 
 def put(state, host):  # as pyinfra does over SSH, without the host's name
     if host.name == "@fake/kafka2":
@@ -192,7 +192,7 @@ def put(state, host):  # as pyinfra does over SSH, without the host's name
 def upload():
     yield FunctionCommand(put, (), {})
 
-begin()
+begin_run()
 upload(name="Upload")
 """
 
@@ -214,14 +214,14 @@ WARNS = """
 from pyinfra import host, logger, state
 from pyinfra.api.operation import operation
 from pyinfra.operations import server
-from strongbox.engine.session import begin
+from strongbox.engine.session import begin_run
 
 @operation()
 def warn():
     host.log("Kafka is restarted", logger.warning)
     yield "true"
 
-begin()
+begin_run()
 if host.name == "@fake/kafka2":
     warn(name="Warn")
 server.shell(name="Start", commands=["start it"])
@@ -258,8 +258,8 @@ import gevent
 from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.engine.operations import stop_run
-from strongbox.engine.session import begin
+from strongbox.engine.operations import fail_operation
+from strongbox.engine.session import begin_run
 
 waiting = vars(state).setdefault("x_waiting", [])  # this file is run for each host
 
@@ -275,7 +275,7 @@ def start():
         yield FunctionCommand(stop_run, ("no space left",), {})
     yield FunctionCommand(wait, (), {})
 
-begin()
+begin_run()
 start(name="Start")
 """
 
@@ -313,7 +313,7 @@ def test_who_is_asked_whether_to_go_on_has_heard_what_failed(inventory, pyinfra,
 def test_a_host_that_cannot_be_read(inventory, pyinfra, write):
     """Nobody is asked whether to go on without it: all that follows needs every host."""
     inventory.data("zk1")["fake_responses"] = {"look": {"success": False, "stderr": "E: gone"}}
-    path = write(DEPLOY.replace("begin()\n", "begin()\nhost.get_fact(Command, 'look')\n"))
+    path = write(DEPLOY.replace("begin_run()\n", "begin_run()\nhost.get_fact(Command, 'look')\n"))
     result = pyinfra(inventory, path, answer="\n")
     assert result.returncode == 1
     assert said(result, path).splitlines() == [
@@ -368,8 +368,8 @@ def test_a_host_whose_connection_is_lost(inventory, pyinfra, tmp_path):
     path.write_text(
         "from pyinfra import host\n"
         "from pyinfra.operations import server\n"
-        "from strongbox.engine.session import tune\n"
-        "tune(host)\n"
+        "from strongbox.engine.session import tune_ssh_connection\n"
+        "tune_ssh_connection(host)\n"
         "server.shell(name='Start', commands=['start it'])\n"
     )
     with socket.create_server(("127.0.0.1", 0)) as server:

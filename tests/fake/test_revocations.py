@@ -6,23 +6,23 @@ import pytest
 
 from strongbox.roles.access import revocations
 from strongbox.roles.access.host.super_users import SuperUsers
-from strongbox.roles.access.plan import denials
+from strongbox.roles.access.plan import revocation_acls
 from strongbox.roles.access.revocations import FILE
 from tests.answers import answer
 from tests.fake import test_access
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
 
-DENIED = sorted(denials("User:billing"))
+DENIED = sorted(revocation_acls("User:billing"))
 REVOKE = ("-m", "strongbox", "revoke", "-i")
 FAILS = {"success": False, "stderr": "asked to change ACLs"}
 # The step of deploys/site.py, which recorded hosts cannot run to its end.
 STEP = """\
 from strongbox.roles.access.deploy import restore_revocations
-from strongbox.runtime.session import begin
-from strongbox.wiring.access import questions, revocations
-cluster = begin()
-restore_revocations(revocations(cluster), questions(cluster))
+from strongbox.runtime.session import begin_deploy
+from strongbox.wiring.access import broker_admin_inputs, load_cluster_revocations
+cluster = begin_deploy()
+restore_revocations(load_cluster_revocations(cluster), broker_admin_inputs(cluster))
 """
 
 
@@ -92,7 +92,7 @@ def test_a_revocation_of_an_earlier_release_or_a_deleted_list_is_recorded(
 def test_planted_entries_are_reported(inventory, pyinfra, folder, step, verified):
     folder.mkdir(parents=True)
     (folder / FILE).write_text("broker@cluster\nadmin@operators\n")
-    kafka_has(inventory, sorted(denials("User:admin@operators")))
+    kafka_has(inventory, sorted(revocation_acls("User:admin@operators")))
     found = verified()
     assert "line 1 is not a principal that can be revoked" in found
     assert "admin@operators is revoked, but is a super user" in found

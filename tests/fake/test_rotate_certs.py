@@ -1,7 +1,7 @@
 """`deploys/rotate_certs.py` by the real pyinfra, on hosts that answer with real certificates."""
 
-from strongbox.inventory.cluster import load
-from strongbox.wiring import site
+from strongbox.inventory.cluster import build_cluster
+from strongbox.wiring import get_host_context
 from tests import signing_ca
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import FAKE_KEYS, NOW, Recorded
@@ -40,7 +40,7 @@ def test_a_dry_run_shows_that_a_listener_learns_of_a_company_s_authority(
     recorded = Recorded(inventory, tmp_path / "ca")
     recorded.record()
     # What a broker reads is what is written.
-    here = site(load(recorded._declared(), FAKE_KEYS), "@fake/kafka1")
+    here = get_host_context(build_cluster(recorded._declared(), FAKE_KEYS), "@fake/kafka1")
     shown = {item.keystore for item in here.broker.stores.listening.values()}
     assert shown == {f"{base}.pem" for base, _ in here.certificates.listeners}
     result = pyinfra(inventory, "deploys/rotate_certs.py", "--dry")

@@ -12,17 +12,21 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.session import RunOptions
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.tls.facts import HostStores, Served
+from strongbox.roles.tls.facts import ObservedHostStores, PortHandshake
 from strongbox.roles.tls.pki import authority, keys, keystores
-from strongbox.roles.tls.pki.authority import AuthorityError, Stage
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.authority import CaError, RotationStage
+from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.roles.tls.rotation import deploy, operations, plan_table, recovery
-from strongbox.roles.tls.rotation.deploy import advance_authorities, nobody_waits, on_this_machine
-from strongbox.roles.tls.rotation.plan import SIEM, Forecast, Step
+from strongbox.roles.tls.rotation.deploy import (
+    advance_and_sign_cas,
+    check_old_cas_unused,
+    run_on_operator_machine,
+)
+from strongbox.roles.tls.rotation.plan import SIEM, CaRotationForecast, RotationStep
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.roles.tls.store_diff import StoreObservation
+from strongbox.roles.tls.store_diff import ObservedStore
 from strongbox.roles.tls.store_state import CertificateError
-from strongbox.services.systemd import Service
+from strongbox.services.systemd import ServiceState
 from tests.fake.recorded_certificates import NOW, Recorded
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 from tests.unit.tls_support import CLUSTER, make_authority
@@ -36,24 +40,26 @@ class Replaced(Recorded):
 
     def __post_init__(self):
         super().__post_init__()
-        as_it_is = Service(running=True, enabled=True, started_with={"stores": "x"}, stores="x")
+        as_it_is = ServiceState(
+            running=True, enabled=True, started_with={"stores": "x"}, stores="x"
+        )
         self.services = dict.fromkeys(self.hosts, as_it_is)
 
-    def succeed(self, stage, name=AuthorityName.CLIENTS):
+    def succeed(self, stage, name=CaName.CLIENTS):
         made, _ = make_authority(name, 2, now=NOW)
         path = self.authorities.folder / replace(made, stage=stage).path.name
-        path.write_bytes(keystores.pem_truststore([made.certificate]))
+        path.write_bytes(keystores.encode_pem_certificates([made.certificate]))
         (self.authorities.folder / f"{name}-g2.key.age").write_text("sealed")
 
     def load(self):
-        return authority.load(self.folder, CLUSTER), []
+        return authority.load_cluster_cas(self.folder, CLUSTER), []
 
     def look(self, certificates):
         host = certificates.name
         generations = self.load()[0].generations
-        return HostStores(
+        return ObservedHostStores(
             {
-                base: StoreObservation(
+                base: ObservedStore(
                     True,
                     (self.leaves[host, base].certificate,),
                     keys.spki_sha256(self.leaves[host, base].key),
@@ -67,54 +73,56 @@ class Replaced(Recorded):
 
     def served(self, certificates):
         shown = self.shown.items()
-        return {port: Served(leaf) for (name, port), leaf in shown if name == certificates.name}
+        return {
+            port: PortHandshake(leaf) for (name, port), leaf in shown if name == certificates.name
+        }
 
-    def stages(self, name=AuthorityName.CLIENTS):
+    def stages(self, name=CaName.CLIENTS):
         return [item.stage for item in self.load()[0].generations[name]]
 
     def run(self, work, **more):
         with Run({}) as made:
             fleet = replace(self.fleet, **more)
-            made.commands(NAMES[0], on_this_machine, work=partial(work, fleet))
+            made.commands(NAMES[0], run_on_operator_machine, work=partial(work, fleet))
 
 
 @pytest.fixture
 def replaced(inventory, tmp_path, monkeypatch):
     made = Replaced(inventory, tmp_path / "ca")
-    monkeypatch.setattr(operations, "look", made.look)
+    monkeypatch.setattr(operations, "fetch_current_stores", made.look)
     return made
 
 
 def test_no_authority_advances_while_a_service_uses_something_else(replaced):
-    replaced.succeed(Stage.ANNOUNCED)
-    replaced.services[KAFKA] = Service(
+    replaced.succeed(RotationStage.ANNOUNCED)
+    replaced.services[KAFKA] = ServiceState(
         running=True, enabled=True, started_with={"stores": "before"}, stores="now"
     )
     with pytest.raises(OperationError, match=f"^{KAFKA}: the service there may not have loaded"):
-        replaced.run(advance_authorities, service=replaced.services.__getitem__)
-    assert replaced.stages() == [Stage.ISSUING, Stage.ANNOUNCED]
+        replaced.run(advance_and_sign_cas, service=replaced.services.__getitem__)
+    assert replaced.stages() == [RotationStage.ISSUING, RotationStage.ANNOUNCED]
     # One that is down serves nobody.
     replaced.services[KAFKA] = replace(replaced.services[KAFKA], running=False)
-    replaced.run(advance_authorities, service=replaced.services.__getitem__)
-    assert replaced.stages() == [Stage.ISSUING, Stage.ISSUING]
+    replaced.run(advance_and_sign_cas, service=replaced.services.__getitem__)
+    assert replaced.stages() == [RotationStage.ISSUING, RotationStage.ISSUING]
 
 
 def test_what_is_wrong_on_this_machine_is_said_of_no_host(replaced):
-    replaced.succeed(Stage.ANNOUNCED)
+    replaced.succeed(RotationStage.ANNOUNCED)
     (replaced.authorities.folder / "clients-g2.key.age").unlink()
-    with pytest.raises(AuthorityError, match=f"^{replaced.authorities.folder}"):
-        replaced.run(advance_authorities, service=replaced.services.__getitem__)
+    with pytest.raises(CaError, match=f"^{replaced.authorities.folder}"):
+        replaced.run(advance_and_sign_cas, service=replaced.services.__getitem__)
 
 
 def test_a_process_that_would_need_a_restart_is_refused_before_anything_changes(
     replaced, monkeypatch
 ):
-    monkeypatch.setattr(deploy, "reading", lambda *_: None)
-    monkeypatch.setattr(deploy, "_outlook", lambda *_: None)
+    monkeypatch.setattr(deploy, "get_host_store_plan", lambda *_: None)
+    monkeypatch.setattr(deploy, "_build_and_print_plan", lambda *_: None)
 
     def outlook(former):
         with Run({}) as run, run.on(KAFKA):
-            deploy.outlook(replace(replaced.fleet, former=lambda _: former))
+            deploy.plan_cert_rotation(replace(replaced.fleet, former=lambda _: former))
 
     outlook(False)
     with pytest.raises(
@@ -124,18 +132,18 @@ def test_a_process_that_would_need_a_restart_is_refused_before_anything_changes(
 
 
 def test_no_service_is_asked_when_nothing_advances(replaced):
-    replaced.run(advance_authorities, service=pytest.fail)
-    replaced.succeed(Stage.ISSUING)
-    replaced.run(advance_authorities, service=pytest.fail)
-    assert replaced.stages() == [Stage.ISSUING, Stage.ISSUING]
+    replaced.run(advance_and_sign_cas, service=pytest.fail)
+    replaced.succeed(RotationStage.ISSUING)
+    replaced.run(advance_and_sign_cas, service=pytest.fail)
+    assert replaced.stages() == [RotationStage.ISSUING, RotationStage.ISSUING]
 
 
 def test_an_authority_that_hosts_still_use_is_not_called_replaced(replaced):
     """As while their new certificates are being signed outside."""
-    replaced.run(nobody_waits)
-    replaced.succeed(Stage.ISSUING)
+    replaced.run(check_old_cas_unused)
+    replaced.succeed(RotationStage.ISSUING)
     with pytest.raises(OperationError) as raised:
-        replaced.run(nobody_waits)
+        replaced.run(check_old_cas_unused)
     for broker in ("kafka1", "kafka2", "kafka3"):
         line = f"@fake/{broker}: /srv/strongbox/kafka/tls/client has a certificate of clients g1"
         assert line in str(raised.value)
@@ -144,13 +152,13 @@ def test_an_authority_that_hosts_still_use_is_not_called_replaced(replaced):
 
 def test_what_to_do_when_a_host_that_was_left_out_is_back(replaced, caplog, monkeypatch):
     monkeypatch.setattr(logging.getLogger("pyinfra"), "propagate", True)
-    replaced.run(nobody_waits)
+    replaced.run(check_old_cas_unused)
     assert caplog.text == ""
     absent = {"kafka3": replaced.hosts[KAFKA]}
-    replaced.run(nobody_waits, absent=absent)
+    replaced.run(check_old_cas_unused, absent=absent)
     assert "skipped: kafka3. They keep their certificates" in caplog.text
     assert "new CA" not in caplog.text
-    replaced.run(partial(nobody_waits, replaces=True), absent=absent)
+    replaced.run(partial(check_old_cas_unused, replaces=True), absent=absent)
     assert "skipped: kafka3. When they return, they refuse applications" in caplog.text
 
 
@@ -158,16 +166,16 @@ def test_what_to_do_when_a_host_that_was_left_out_is_back(replaced, caplog, monk
 def test_a_cluster_that_serves_is_not_restarted_for_one_expired_certificate(
     replaced, monkeypatch, capsys, serves
 ):
-    monkeypatch.setattr(recovery, "found", replaced.look)
-    monkeypatch.setattr(recovery, "served", replaced.served)
-    monkeypatch.setattr("strongbox.roles.tls.deploy.options", lambda: RunOptions(dry=True))
+    monkeypatch.setattr(recovery, "get_initial_stores", replaced.look)
+    monkeypatch.setattr(recovery, "fetch_port_handshakes", replaced.served)
+    monkeypatch.setattr("strongbox.roles.tls.deploy.get_run_options", lambda: RunOptions(dry=True))
     fleet = replace(replaced.fleet, settings=RotateSettings.load({"rotate": "recover"}))
 
     def outlook():
         # What one run has read is kept in pyinfra's state, which is the whole process's.
         monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
         with Run({}) as run, run.on(KAFKA):
-            recovery.outlook(fleet, lambda: serves)
+            recovery.plan_expiry_recovery(fleet, lambda: serves)
 
     with pytest.raises(CertificateError, match="there is nothing to recover"):
         outlook()
@@ -186,30 +194,30 @@ def test_a_cluster_that_serves_is_not_restarted_for_one_expired_certificate(
 @pytest.mark.parametrize("siem", ["relp://siem.test:2514", ""])
 def test_a_new_cluster_ca_waits_for_the_siem(inventory, tmp_path, monkeypatch, siem):
     inventory.everywhere(audit_siem=siem)
-    made, name = Replaced(inventory, tmp_path / "ca"), AuthorityName.CLUSTER
-    monkeypatch.setattr(operations, "look", made.look)
-    made.succeed(Stage.ANNOUNCED, name)
+    made, name = Replaced(inventory, tmp_path / "ca"), CaName.CLUSTER
+    monkeypatch.setattr(operations, "fetch_current_stores", made.look)
+    made.succeed(RotationStage.ANNOUNCED, name)
 
     def advance(**data):
         settings = RotateSettings.load(data)
-        made.run(advance_authorities, service=made.services.__getitem__, settings=settings)
+        made.run(advance_and_sign_cas, service=made.services.__getitem__, settings=settings)
         return made.stages(name)[-1]
 
     if siem:
-        assert advance() is advance(rotate_siem_trusts="cluster-g1") is Stage.OFFERED
+        assert advance() is advance(rotate_siem_trusts="cluster-g1") is RotationStage.OFFERED
         with pytest.raises(OperationError) as raised:
-            made.run(nobody_waits)
+            made.run(check_old_cas_unused)
         reason, command = str(raised.value).splitlines()
         assert "audit_siem" in reason and "cluster-g2.offered.crt" in reason
         assert command.endswith("rotate_certs.py --data rotate_siem_trusts=cluster-g2")
-        assert advance(rotate_siem_trusts="cluster-g2") is Stage.ISSUING
-    assert advance() is Stage.ISSUING
+        assert advance(rotate_siem_trusts="cluster-g2") is RotationStage.ISSUING
+    assert advance() is RotationStage.ISSUING
 
 
 def test_the_siem_cannot_be_confirmed_in_advance(replaced):
-    deploy._refuse_unknown_generation("cluster-g1", replaced.authorities)
+    deploy._validate_siem_confirmation("cluster-g1", replaced.authorities)
     with pytest.raises(CertificateError, match="cluster-g2 does not exist"):
-        deploy._refuse_unknown_generation("cluster-g2", replaced.authorities)
+        deploy._validate_siem_confirmation("cluster-g2", replaced.authorities)
     with pytest.raises(SettingsError, match="such as cluster-g2"):
         RotateSettings.load({"rotate_siem_trusts": "yes"})
 
@@ -220,17 +228,17 @@ def test_the_siem_cannot_be_confirmed_in_advance(replaced):
 )
 def test_whether_a_run_replaces_a_ca(replaced, rotate, is_under_way, replaces):
     if is_under_way:
-        replaced.succeed(Stage.OFFERED)
+        replaced.succeed(RotationStage.OFFERED)
     fleet = replace(replaced.fleet, settings=RotateSettings.load({"rotate": rotate}))
-    assert deploy._replaces_ca(fleet) is replaces
+    assert deploy._is_rotating_any_ca(fleet) is replaces
 
 
 def test_the_plan_prints_commands_that_can_be_pasted(replaced, capsys):
     command = f"strongbox client -i INVENTORY --renew {'shop' * 50}"
-    forecast = Forecast(dict.fromkeys(Step, frozenset()), {}, 1, (command, SIEM))
+    forecast = CaRotationForecast(dict.fromkeys(RotationStep, frozenset()), {}, 1, (command, SIEM))
     with click.Context(click.Command("pyinfra")) as context:
         context.params["inventory"] = "my inventories/prod.py"
-        plan_table.show({}, replaced.authorities, (), {AuthorityName.CLUSTER: forecast}, "")
+        plan_table.print_rotation_plan({}, replaced.authorities, (), {CaName.CLUSTER: forecast}, "")
     said = capsys.readouterr().err
     assert f"\n  {command.replace('INVENTORY', repr('my inventories/prod.py'))}\n" in said
     assert "until the SIEM (audit_siem) trusts the new cluster CA" in said

@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.engine.plan import Kind, PathState
+from strongbox.engine.plan import PathKind, PathState
 from strongbox.system.archive import Archive
 from tests.answers import answer
 
@@ -11,19 +11,19 @@ INSTALL = """\
 from pyinfra import host, state
 
 from strongbox.roles.common.deploy import install_software
-from strongbox.engine.session import begin
-from strongbox.wiring import site
+from strongbox.engine.session import begin_run
+from strongbox.wiring import get_host_context
 
-begin()
-install_software(site(state.strongbox_cluster, host.name).archive)
+begin_run()
+install_software(get_host_context(state.strongbox_cluster, host.name).archive)
 """
 
 
 @pytest.mark.parametrize("installed", [True, False])
 def test_an_old_zookeeper_is_told_with_the_remedy(inventory, pyinfra, tmp_path, installed):
-    libs = PathState(Kind.DIRECTORY if installed else Kind.ABSENT)
-    for name, jar in (("zk1", Kind.FILE), ("zk2", Kind.ABSENT)):
-        said = answer({ARCHIVE.libs: libs, ARCHIVE.old_jar: PathState(jar)})
+    libs = PathState(PathKind.DIRECTORY if installed else PathKind.ABSENT)
+    for name, jar in (("zk1", PathKind.FILE), ("zk2", PathKind.ABSENT)):
+        said = answer({ARCHIVE.libs: libs, ARCHIVE.old_zookeeper_jar: PathState(jar)})
         inventory.data(name).update(
             zookeeper_archive=ARCHIVE.source, fake_responses={"path_states": said}
         )
@@ -33,5 +33,5 @@ def test_an_old_zookeeper_is_told_with_the_remedy(inventory, pyinfra, tmp_path, 
     output = " ".join((result.stdout + result.stderr).split())
     assert result.returncode == 0, output
     assert f"download {ARCHIVE.source} to this machine and give its path" in output
-    assert f"zk1: {ARCHIVE.old_jar} needs a restart" in output
-    assert f"zk2: {ARCHIVE.old_jar}" not in output
+    assert f"zk1: {ARCHIVE.old_zookeeper_jar} needs a restart" in output
+    assert f"zk2: {ARCHIVE.old_zookeeper_jar}" not in output

@@ -1,18 +1,18 @@
 """Which hosts are tried, and that a failed trial stops all of them."""
 
-from strongbox.engine.plan import Kind, PathState
+from strongbox.engine.plan import PathKind, PathState
 from tests.answers import answer
 from tests.fake.conftest import ended
 
 TRY = """
 from pyinfra import host, state
 from pyinfra.operations import server
-from strongbox.engine.session import begin
-from strongbox.wiring import site
-from strongbox.wiring.host_self_test import try_new_host
+from strongbox.engine.session import begin_run
+from strongbox.wiring import get_host_context
+from strongbox.wiring.host_self_test import self_test_new_host
 
-begin()
-try_new_host(site(state.strongbox_cluster, host.name))
+begin_run()
+self_test_new_host(get_host_context(state.strongbox_cluster, host.name))
 server.shell(name="The next step", commands=["true"])
 """
 ROOT, UNIT = "/srv/strongbox/kafka", "/etc/systemd/system/kafka.service"
@@ -20,7 +20,7 @@ ROOT, UNIT = "/srv/strongbox/kafka", "/etc/systemd/system/kafka.service"
 
 def run(inventory, pyinfra, tmp_path, **responses):
     """kafka1 is new, kafka2 has a new disk, and kafka3 was set up up to its unit."""
-    there, absent = PathState(Kind.FILE), PathState(Kind.ABSENT)
+    there, absent = PathState(PathKind.FILE), PathState(PathKind.ABSENT)
     states = {"kafka1": (absent, absent), "kafka2": (absent, there), "kafka3": (there, absent)}
     for name, (root, unit) in states.items():
         said = {"path_states": answer({ROOT: root, UNIT: unit})}

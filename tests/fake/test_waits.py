@@ -20,9 +20,9 @@ import gevent
 from pyinfra import host, state
 from pyinfra.api.operation import operation
 from pyinfra.facts.server import Command
-from strongbox.services.lifecycle import patiently
-from strongbox.services.systemd import renewed_command, start_commands
-from strongbox.engine.session import begin
+from strongbox.services.lifecycle import poll_until_clear
+from strongbox.services.systemd import wait_for_reload_command, start_unit_commands
+from strongbox.engine.session import begin_run
 from strongbox.runtime import output
 
 if waits := getattr(output, "waits", None):
@@ -41,7 +41,7 @@ def stuck(command, *arguments, run=host.connector.run_shell_command, **options):
 def step():
     yield from {commands}
 
-begin()
+begin_run()
 if host.name == "@fake/kafka2":
     host.connector.run_shell_command = stuck
     {planning}
@@ -57,11 +57,11 @@ def deploy(folder, commands="()", planning=""):
 @pytest.mark.parametrize(
     ("code", "progress", "condition"),
     [
-        ({"commands": "[renewed_command('kafka', 'STUCK', 60)]"}, "off",
+        ({"commands": "[wait_for_reload_command('kafka', 'STUCK', 60)]"}, "off",
          "kafka to load the new certificates"),
-        ({"commands": "start_commands('kafka', 'start', 'STUCK', 60, '')"}, "off",
+        ({"commands": "start_unit_commands('kafka', 'start', 'STUCK', 60, '')"}, "off",
          "kafka to become ready"),
-        ({"planning": "patiently(is_silent, 30)"}, "off", "the other nodes to be in sync"),
+        ({"planning": "poll_until_clear(is_silent, 30)"}, "off", "the other nodes to be in sync"),
         ({"commands": "['STUCK']"}, "on", "the step 'Slow' to finish"),
         ({"planning": "host.get_fact(Command, 'STUCK')"}, "on", "the host to answer"),
     ],
@@ -86,7 +86,7 @@ def test_a_terminal_shows_the_wait_in_its_progress_line(inventory, ready, tmp_pa
 
     listening = threading.Thread(target=listen, daemon=True)
     listening.start()
-    path = deploy(tmp_path, "[renewed_command('kafka', 'STUCK', 60)]")
+    path = deploy(tmp_path, "[wait_for_reload_command('kafka', 'STUCK', 60)]")
     words = ["pyinfra", str(inventory.write(tmp_path)), path, "-y"]
     variables = {"SEEN": str(seen), "PYINFRA_PROGRESS": "on"}
     forked_run(ready, tmp_path, words, variables, shown=os.ttyname(theirs))
@@ -100,15 +100,15 @@ def test_a_terminal_shows_the_wait_in_its_progress_line(inventory, ready, tmp_pa
 STAGGERED = """
 from types import SimpleNamespace
 from pyinfra import host
-from strongbox.engine.wait_status import Wait
+from strongbox.engine.wait_status import ActiveWait
 from strongbox.runtime import wait_reporter
 
 if host.name == "@fake/kafka1":
-    before, reporter = (wait_reporter.WAITS, wait_reporter.time), wait_reporter.Waits()
-    wait_reporter.WAITS = [Wait(f"k{second}", "Kafka", began=second) for second in range(6)]
+    before, reporter = (wait_reporter.WAITS, wait_reporter.time), wait_reporter.WaitTracker()
+    wait_reporter.WAITS = [ActiveWait(f"k{second}", "Kafka", began=second) for second in range(6)]
     for second in range(20):
         wait_reporter.time = SimpleNamespace(monotonic=lambda at=second: at)
-        for line in wait_reporter.described(reporter.due(with_work=False)):
+        for line in wait_reporter.format_waits(reporter.due(with_work=False)):
             print(line)
     wait_reporter.WAITS, wait_reporter.time = before
 """

@@ -216,7 +216,7 @@ class Cluster:
         """Hosts as new, and what a first run of site.py needs beside them."""
         self.resize(*options, **environment)
         if not self.lab.identity.exists():
-            age_identity.create(self.lab.identity)
+            age_identity.create_age_identity(self.lab.identity)
         for words in (
             ("lab.dist", "--release", release.version),
             ("strongbox", "ca", "init", "-i", INVENTORY),

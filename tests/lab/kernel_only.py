@@ -2,9 +2,9 @@
 
 from pyinfra import host, state
 
-from strongbox.engine.session import begin
-from strongbox.roles.hardening.deploy import protect
-from strongbox.wiring import site
+from strongbox.engine.session import begin_run
+from strongbox.roles.hardening.deploy import harden_kernel
+from strongbox.wiring import get_host_context
 
-begin()
-protect(site(state.strongbox_cluster, host.name).hardening)
+begin_run()
+harden_kernel(get_host_context(state.strongbox_cluster, host.name).hardening)

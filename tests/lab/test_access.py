@@ -19,9 +19,9 @@ from cryptography import x509
 from lab import network
 from lab.state import GATEWAY
 from strongbox.protocol import kafka_api
-from strongbox.protocol.connection import context, conversation
-from strongbox.protocol.kafka_api import FrameError
-from strongbox.roles.clients.standalone.oauth import log_in_with
+from strongbox.protocol.connection import make_client_context, open_transport
+from strongbox.protocol.kafka_api import ProtocolError
+from strongbox.roles.clients.standalone.oauth import authenticate_with_token
 from tests import signing_ca
 from tests.examples import takes_long
 from tests.lab.clients import exchange
@@ -262,18 +262,20 @@ def test_whoever_is_connected_by_a_token_is_out_at_once(
 
         def connected(name: str) -> Any:
             """Asks what it may do with the topic, over one connection."""
-            opened = conversation(cluster.address("kafka1"), 9098, context(), HANGS_S)
+            opened = open_transport(cluster.address("kafka1"), 9098, make_client_context(), HANGS_S)
             ask = there.submit(ends.enter_context, opened).result()
-            log_in_with(ask, provider.token(f"{name}-id"))
+            authenticate_with_token(ask, provider.token(f"{name}-id"))
             return ask
 
         def may(ask: Any) -> bool:
             try:
                 return (
                     "tokens"
-                    in kafka_api.metadata(ask(kafka_api.describe_cluster(["tokens"]))).operations
+                    in kafka_api.parse_metadata(
+                        ask(kafka_api.metadata_request(["tokens"]))
+                    ).operations
                 )
-            except FrameError:
+            except ProtocolError:
                 return False
 
         let_in(*names)

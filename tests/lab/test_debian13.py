@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from strongbox.engine.facts import HostBaseState
+from strongbox.engine.facts import MissingPrerequisites
 from strongbox.roles.volumes.boot import files
 from strongbox.system.distros import DEBIAN
 from tests.examples import takes_long
@@ -40,8 +40,10 @@ def test_a_broker_comes_back_by_itself_and_every_claim_holds(booting: Booting) -
 
 def test_what_unlocks_at_boot_is_missed(booting: Booting) -> None:
     booting.ssh("dpkg --purge systemd-cryptsetup")
-    fact = HostBaseState()
+    fact = MissingPrerequisites()
     said = booting.ssh(
-        fact.command(DEBIAN.named(files.PACKAGES), [], DEBIAN.manager).get_raw_value()
+        fact.command(
+            DEBIAN.resolve_package_names(files.PACKAGES), [], DEBIAN.manager
+        ).get_raw_value()
     )
     assert fact.process(said.splitlines()) == (("systemd-cryptsetup",), ())

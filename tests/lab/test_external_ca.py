@@ -28,7 +28,7 @@ ISSUING = ROOT.subordinate("Bank issuing", NOW - 9 * DAY)
 
 def renew_applications(cluster: Cluster, elsewhere: Path) -> None:
     """Everybody on record gets a new bundle; the lab's own stays where it is."""
-    for item in issued_certificates.load(cluster.lab.authority_dir / "lab"):
+    for item in issued_certificates.load_identity_records(cluster.lab.authority_dir / "lab"):
         if not item.operator:
             out = cluster.lab.clients if item.name == "demo" else elsewhere
             renewed = cluster.python("-m", "strongbox", "client", "-i", INVENTORY, item.name,
@@ -57,7 +57,7 @@ def shown(cluster: Cluster, broker: str) -> tuple[x509.Certificate, ...]:
     """The chain that the CLIENT listener shows."""
     answer = cluster.within("openssl", "s_client", "-connect", f"{cluster.address(broker)}:9094",
                             "-servername", f"{broker}.lab.test", "-showcerts")  # fmt: skip
-    return keystores.read_pem(answer.stdout.encode())
+    return keystores.parse_pem_certificates(answer.stdout.encode())
 
 
 @takes_long
@@ -104,14 +104,14 @@ def test_round_trip_with_an_intermediate(cluster: Cluster, outside: Path, tmp_pa
 def refuses_who_is_signed_outside(cluster: Cluster, folder: Path) -> None:
     """The listener shows that authority's certificates and trusts none of them, whatever name it
     gives; with the lab's own identity the same attempt succeeds."""
-    key = keys.generate(KeyType.EC_P256)
+    key = keys.generate_private_key(KeyType.EC_P256)
     subject = profiles.client("lab", "demo").subject
     names = x509.SubjectAlternativeName([x509.DNSName("demo")])
     asked = x509.CertificateSigningRequestBuilder().subject_name(subject)
     request = asked.add_extension(names, False).sign(key, hashes.SHA256())
     made = ISSUING.sign(request.public_bytes(Encoding.PEM), NOW - DAY, subject=subject)
     identity, root = folder / "demo.pem", folder / "root.pem"
-    identity.write_bytes(keys.to_pem(key) + pem(made, ISSUING.certificate))
+    identity.write_bytes(keys.private_key_to_pem(key) + pem(made, ISSUING.certificate))
     root.write_bytes(pem(ROOT.root))
     own = str(cluster.lab.clients / "demo" / "keystore.pem")
     answers = probe(

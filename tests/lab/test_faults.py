@@ -58,7 +58,7 @@ def test_a_wrong_passphrase_changes_nothing(cluster: Cluster, tmp_path: Path) ->
 @takes_long
 def test_other_authorities_are_refused(cluster: Cluster, tmp_path: Path) -> None:
     """Made anew for the same cluster, where the real ones were not at hand."""
-    ca_lifecycle.create(
+    ca_lifecycle.create_initial_cas(
         tmp_path,
         "lab",
         Passphrase("CANARY-of-new-authorities"),
@@ -130,7 +130,7 @@ def test_a_lock_that_is_lost_stops_the_run(cluster: Cluster) -> None:
 @takes_long
 def test_expired_authorities_are_named(cluster: Cluster, tmp_path: Path) -> None:
     long_ago = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=40)
-    ca_lifecycle.create(
+    ca_lifecycle.create_initial_cas(
         tmp_path, "lab", Passphrase("CANARY-of-an-old-authority"), long_ago, days=30
     )
     output = said(cluster.pyinfra("-y", "--data", f"tls_authority_dir={tmp_path}"))

@@ -10,9 +10,9 @@ import pyrage
 import pytest
 
 from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, profiles
-from strongbox.roles.tls.pki.authority import Keyring
+from strongbox.roles.tls.pki.authority import CaKeyring
 from strongbox.roles.tls.pki.passphrase import Passphrase
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.profiles import CaName
 from tests.cbom import validated
 from tests.examples import takes_long
 from tests.lab.conftest import INVENTORY, Cluster, lab_beside, provisioned, said
@@ -38,11 +38,13 @@ def aged(ready):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(pyrage, "passphrase", FastAge)
         folder = made.lab.authority_dir
-        with suppress(authority.AuthorityMissing):  # the other CAs, which the next call adds
-            ca_lifecycle.create(
-                folder, "lab", passphrase(made), THEN, names=[AuthorityName.CLIENTS]
+        with suppress(authority.CaMissingError):  # the other CAs, which the next call adds
+            ca_lifecycle.create_initial_cas(
+                folder, "lab", passphrase(made), THEN, names=[CaName.CLIENTS]
             )
-        ca_lifecycle.create(folder, "lab", passphrase(made), datetime.datetime.now(datetime.UTC))
+        ca_lifecycle.create_initial_cas(
+            folder, "lab", passphrase(made), datetime.datetime.now(datetime.UTC)
+        )
     yield from provisioned(made.lab, ready, *HOSTS)
 
 
@@ -97,12 +99,14 @@ def command_in(finding):
 
 
 def test_a_ca_and_a_host_certificate_are_rotated_by_the_printed_commands(aged):
-    ca = authority.load(aged.lab.authority_dir, "lab").generations[AuthorityName.CLIENTS][-1]
+    ca = authority.load_cluster_cas(aged.lab.authority_dir, "lab").generations[CaName.CLIENTS][-1]
     spec = profiles.broker_client_listener("lab", "kafka1.lab.test", [aged.address("kafka1")])
-    old = profiles.issue(
-        spec, ca.certificate, Keyring(lambda: passphrase(aged)).key(ca), YEAR, THEN
+    old = profiles.issue_leaf_certificate(
+        spec, ca.certificate, CaKeyring(lambda: passphrase(aged)).get_private_key(ca), YEAR, THEN
     )
-    _write(aged, "kafka1", "/srv/strongbox/kafka/tls/client.pem", keystores.pem_keystore(old))
+    _write(
+        aged, "kafka1", "/srv/strongbox/kafka/tls/client.pem", keystores.encode_pem_keystore(old)
+    )
     pids = aged.pids()
 
     of_ca, of_host = old_keys(aged)

@@ -6,7 +6,7 @@ from __future__ import annotations
 import signal
 from pathlib import Path
 
-from strongbox.roles.migration.plan import Phase
+from strongbox.roles.migration.plan import MigrationPhase
 from tests.examples import takes_long
 from tests.lab.clients import bundles, read_no_file
 from tests.lab.conftest import Cluster, changed, nothing_lost, said, serves
@@ -21,7 +21,7 @@ MIGRATE = "deploys/migrate_to_kraft.py"
 BACK = ("--data", "migrate_back=True")
 
 
-def go(cluster: Cluster, folder: Path, phase: Phase, *options: str) -> None:
+def go(cluster: Cluster, folder: Path, phase: MigrationPhase, *options: str) -> None:
     """One phase on or back. The first run is killed once it has started, restarted or stopped
     something.
 
@@ -49,16 +49,16 @@ def all_holds(cluster: Cluster) -> None:
 
 def test_controllers_wait_for_the_brokers(leaving: Cluster, tmp_path: Path) -> None:
     before = leaving.pids(leaving.brokers)
-    go(leaving, tmp_path / "on", Phase.CONTROLLERS)
+    go(leaving, tmp_path / "on", MigrationPhase.CONTROLLERS)
     assert leaving.pids(leaving.brokers) == before
     leaving.assert_in_step()
-    go(leaving, tmp_path / "back", Phase.ZOOKEEPER, *BACK)
-    go(leaving, tmp_path / "again", Phase.CONTROLLERS)
+    go(leaving, tmp_path / "back", MigrationPhase.ZOOKEEPER, *BACK)
+    go(leaving, tmp_path / "again", MigrationPhase.CONTROLLERS)
     assert leaving.pids(leaving.brokers) == before
 
 
 def test_they_decide_once_all_brokers_know_them(leaving: Cluster, tmp_path: Path) -> None:
-    go(leaving, tmp_path / "load", Phase.HYBRID)
+    go(leaving, tmp_path / "load", MigrationPhase.HYBRID)
     leaving.assert_in_step()
     all_holds(leaving)
     (stranger,) = bundles(leaving, tmp_path, "stranger")
@@ -80,18 +80,18 @@ def test_zookeeper_gets_the_cluster_back(leaving: Cluster, tmp_path: Path) -> No
     shell = "sudo kafka-cli zookeeper-shell"
     until(lambda: "made" in leaving.ssh("kafka1", f"echo ls /brokers/topics | {shell} 2>&1"), node)
     leaving.ssh("kafka1", f"echo deleteall {node} | {shell}")
-    go(leaving, tmp_path / "load", Phase.ZOOKEEPER, *BACK)
+    go(leaving, tmp_path / "load", MigrationPhase.ZOOKEEPER, *BACK)
     assert "made-meanwhile" in leaving.kafka("topics", "--list").split()
     assert changed(leaving.site()) == {}
     all_holds(leaving)
 
 
 def test_brokers_leave_zookeeper_and_come_back(leaving: Cluster, tmp_path: Path) -> None:
-    for phase in (Phase.CONTROLLERS, Phase.HYBRID):
+    for phase in (MigrationPhase.CONTROLLERS, MigrationPhase.HYBRID):
         assert leaving.pyinfra("-y", deploy=MIGRATE).returncode == 0, phase
-    go(leaving, tmp_path / "left", Phase.KRAFT)
-    go(leaving, tmp_path / "back", Phase.HYBRID, *BACK)
-    go(leaving, tmp_path / "left-again", Phase.KRAFT)
+    go(leaving, tmp_path / "left", MigrationPhase.KRAFT)
+    go(leaving, tmp_path / "back", MigrationPhase.HYBRID, *BACK)
+    go(leaving, tmp_path / "left-again", MigrationPhase.KRAFT)
     leaving.assert_in_step()
 
 
@@ -109,7 +109,7 @@ def test_the_last_step_is_confirmed_by_name(leaving: Cluster, tmp_path: Path) ->
     before = leaving.pids()
     assert "migrate_finalise=lab" in said(leaving.pyinfra("-y", deploy=MIGRATE))
     assert leaving.pids() == before
-    go(leaving, tmp_path / "load", Phase.FINAL, "--data", "migrate_finalise=lab")
+    go(leaving, tmp_path / "load", MigrationPhase.FINAL, "--data", "migrate_finalise=lab")
     assert "rollback is no longer possible" in said(leaving.pyinfra("-y", *BACK, deploy=MIGRATE))
 
 

@@ -20,7 +20,7 @@ import pytest
 from lab import network
 from lab.dist.__main__ import KAFKA_3
 from lab.state import PROJECT
-from strongbox.cli.mirror import RIGHTS
+from strongbox.cli.mirror import MIRROR_ACLS
 from strongbox.roles.custody import age_identity
 from tests.examples import takes_long
 from tests.lab.clients import bundles
@@ -37,7 +37,7 @@ _ALONE = {
     "access_rights": {
         "shop": {"produces": ["*"], "consumes": ["*"], "groups": ["*"]},
         "payments": {"produces": ["*"]}, "billing": {"consumes": ["*"], "groups": ["*"]},
-        "mirror": {"may": [*RIGHTS]},
+        "mirror": {"may": [*MIRROR_ACLS]},
     },
     "kafka_archive": str(PROJECT / ".lab/dist" / KAFKA_3.archive),
 }  # fmt: skip
@@ -187,7 +187,7 @@ def sites(
     made = Cluster(lab_beside("s"), ready=ready)
     try:
         made.resize("--driver", "nspawn", "--controllers", "2", "--brokers", "2", *workers)
-        age_identity.create(made.lab.identity)
+        age_identity.create_age_identity(made.lab.identity)
         assert made.python("-m", "lab.dist", "--release", KAFKA_3.version).returncode == 0
         found = []
         for number, topics in enumerate((_WEST, _EAST), 1):
@@ -337,7 +337,7 @@ def test_workers_copy_topics_to_their_site_and_back_to_one_that_was_lost(
             name: {"bundle": str(mirror.folder / name / "mirror"), "topics": ["orders"]}
             for name in sources
         }
-        kept_out = {"mirror": {"may": [*RIGHTS], "may_not": ["All topic workers-*"]}}
+        kept_out = {"mirror": {"may": [*MIRROR_ACLS], "may_not": ["All topic workers-*"]}}
         rights = _ALONE["access_rights"] | kept_out
         site.declare(topics, connect_mirrors=found, access_rights=rights)
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.rules import MASK, load, marked
+from strongbox.roles.redaction.rules import MASK, load_redaction_rules, parse_marked_example
 from tests.examples import takes_long
 from tests.lab.conftest import Cluster
 from tests.speed import until
@@ -25,10 +25,12 @@ UNIT = "/etc/systemd/system/kafka.service"
 LOG4J = "/etc/strongbox/kafka/log4j.properties"
 DROP_IN = "/run/systemd/system/kafka.service.d"
 
-REDACTOR = f"{Redactor(load()).directory}/strongbox"
+REDACTOR = f"{Redactor(load_redaction_rules()).directory}/strongbox"
 
 # A text that stands in a log, and the secrets in it: every example of every default rule.
-EXAMPLES = [marked(example) for rule in load() for example in rule.hides]
+EXAMPLES = [
+    parse_marked_example(example) for rule in load_redaction_rules() for example in rule.hides
+]
 
 # Kafka logs all values of a change that it refuses, here one of log.dirs.
 _REFUSED_CHANGES = """

@@ -13,8 +13,8 @@ import pytest
 
 from lab.state import PROJECT
 from strongbox.roles.tls.pki import authority, passphrase, profiles
-from strongbox.roles.tls.pki.authority import Keyring
-from strongbox.roles.tls.pki.keys import to_pem
+from strongbox.roles.tls.pki.authority import CaKeyring
+from strongbox.roles.tls.pki.keys import private_key_to_pem
 from strongbox.roles.tls.pki.passphrase import PassphraseSource
 from tests.examples import takes_long
 from tests.lab.conftest import Cluster
@@ -30,14 +30,14 @@ PROTOCOLS = {2182: "zookeeper", 2888: "quorum", 3888: "quorum", 9093: "kafka", 9
 def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """A PEM file with key and certificate for each kind of peer, from the lab's authorities."""
     folder = tmp_path_factory.mktemp("identities")
-    authorities = authority.load(cluster.lab.authority_dir, "lab")
+    authorities = authority.load_cluster_cas(cluster.lab.authority_dir, "lab")
     source = PassphraseSource(file=str(cluster.lab.passphrase))
-    keyring = Keyring(lambda: passphrase.read(source))
+    keyring = CaKeyring(lambda: passphrase.read_ca_passphrase(source))
     now = datetime.datetime.now(datetime.UTC)
     peer = ("peer.lab.test", ["10.77.0.101"])
     specs = {
         "zookeeper": profiles.zookeeper_server("lab", *peer),
-        "zookeeper-client": profiles.broker_zookeeper_client("lab"),
+        "zookeeper-client": profiles.zookeeper_client_cert_spec("lab"),
         "cluster": profiles.broker_internal("lab", *peer),
         "operator": profiles.operator("lab", "admin"),
         "clients": profiles.client("lab", "demo"),
@@ -46,23 +46,23 @@ def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> di
     }
     made = {}
     for name, spec in specs.items():
-        issuer = authorities.current(spec.authority, now)
+        issuer = authorities.get_host_issuer(spec.authority, now)
         for suffix, when, days in (("", now, 1.0), ("-expired", now, 1 / 86400 / 1000)):
             if suffix:
                 # Issued with the authority's real key, a day that ended before now.
-                item = profiles.issue(
-                    spec, issuer.certificate, keyring.key(issuer),
+                item = profiles.issue_leaf_certificate(
+                    spec, issuer.certificate, keyring.get_private_key(issuer),
                     datetime.timedelta(seconds=1), when,
                 )  # fmt: skip
             else:
-                item = keyring.issue(spec, issuer, datetime.timedelta(days=days), when)
+                item = keyring.issue_certificate(spec, issuer, datetime.timedelta(days=days), when)
             path = folder / f"{name}{suffix}.pem"
             path.touch(mode=0o600)
-            path.write_bytes(to_pem(item.key) + _pem(item.certificate))
+            path.write_bytes(private_key_to_pem(item.key) + _pem(item.certificate))
             made[f"{name}{suffix}"] = str(path)
     for name in ("cluster", "zookeeper", "clients"):
         ca = folder / f"{name}-ca.pem"
-        ca.write_bytes(_pem(authorities.current(profiles.AuthorityName(name), now).certificate))
+        ca.write_bytes(_pem(authorities.get_host_issuer(profiles.CaName(name), now).certificate))
         made[f"ca-{name}"] = str(ca)
     return made
 

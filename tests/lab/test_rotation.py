@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, profiles
-from strongbox.roles.tls.pki.authority import Keyring
+from strongbox.roles.tls.pki.authority import CaKeyring
 from strongbox.roles.tls.pki.keys import PrivateKey
 from strongbox.roles.tls.pki.passphrase import Passphrase
-from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf
+from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf
 from tests.examples import takes_long
 from tests.lab import handshakes
 from tests.lab.conftest import INVENTORY, Cluster, changed, nothing_lost, said, serves
@@ -47,8 +47,12 @@ def serials(cluster: Cluster) -> dict[str, str]:
     return found
 
 
-def newest(cluster: Cluster, name: AuthorityName) -> int:
-    return authority.load(cluster.lab.authority_dir, "lab").generations[name][-1].generation
+def newest(cluster: Cluster, name: CaName) -> int:
+    return (
+        authority.load_cluster_cas(cluster.lab.authority_dir, "lab")
+        .generations[name][-1]
+        .generation
+    )
 
 
 def renew_identities(cluster: Cluster) -> None:
@@ -82,7 +86,7 @@ def test_every_certificate_is_renewed_without_a_restart(cluster: Cluster, tmp_pa
 def test_all_authorities_are_replaced_while_identities_change(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    pids, old = cluster.pids(), {name: newest(cluster, name) for name in AuthorityName}
+    pids, old = cluster.pids(), {name: newest(cluster, name) for name in CaName}
     with handshakes.going_on(cluster) as hands:
         with cluster.under_load("authorities", tmp_path / "first", RATE) as report:
             output = said(cluster.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE))
@@ -90,9 +94,9 @@ def test_all_authorities_are_replaced_while_identities_change(
         assert f"strongbox client -i {INVENTORY} --renew demo\n" in output
         assert f"strongbox client -i {INVENTORY} --renew --operator admin\n" in output
         issuers = serials(cluster)
-        assert f"zookeeper CA g{old[AuthorityName.ZOOKEEPER] + 1}" in issuers["zk1:2182"]
+        assert f"zookeeper CA g{old[CaName.ZOOKEEPER] + 1}" in issuers["zk1:2182"]
         # Not yet, as demo would refuse it.
-        assert f"clients CA g{old[AuthorityName.CLIENTS]}" in issuers["kafka1:9094"]
+        assert f"clients CA g{old[CaName.CLIENTS]}" in issuers["kafka1:9094"]
         renew_identities(cluster)
         with cluster.under_load("authorities", tmp_path / "second", RATE) as report:
             rotate(cluster)
@@ -163,7 +167,7 @@ def test_a_broker_that_was_frozen_refuses_nobody_once_it_goes_on(
     frozen = cluster.brokers[-1]
     renewed, old = cluster.lab.clients / "demo/keystore.pem", tmp_path / "old.pem"
     shutil.copy(renewed, old)
-    generation = newest(cluster, AuthorityName.CLIENTS) + 1
+    generation = newest(cluster, CaName.CLIENTS) + 1
     offered = cluster.lab.authority_dir / f"lab/clients-g{generation}.offered.crt"
     only = ("--data", "rotate=ca", "--data", "rotate_authority=clients")
     patience = ("--data", "kafka_start_timeout_s=30")
@@ -189,7 +193,7 @@ def test_a_broker_that_was_frozen_refuses_nobody_once_it_goes_on(
     until(all_listen, "every broker listens")
     assert answers == ["answered"] * len(attempts)
     rotate(cluster)
-    assert newest(cluster, AuthorityName.CLIENTS) == generation
+    assert newest(cluster, CaName.CLIENTS) == generation
     cluster.assert_in_step()
 
 
@@ -248,18 +252,18 @@ def test_an_expired_cluster_is_brought_back(cluster: Cluster, what: str) -> None
     then = now - datetime.timedelta(days=60)
     serves(cluster, "rotation")
     passphrase = Passphrase(cluster.lab.passphrase.read_text().strip())
-    loaded = authority.load(cluster.lab.authority_dir, "lab")
-    issuers: dict[AuthorityName, tuple[authority.Authority, PrivateKey]] = {}
-    ring = Keyring(lambda: passphrase)
-    for name in AuthorityName:
-        current = loaded.current(name, now)
-        begun = ca_lifecycle.self_signed(
-            "lab", name, current.generation, ring.key(current),
+    loaded = authority.load_cluster_cas(cluster.lab.authority_dir, "lab")
+    issuers: dict[CaName, tuple[authority.CertificateAuthority, PrivateKey]] = {}
+    ring = CaKeyring(lambda: passphrase)
+    for name in CaName:
+        current = loaded.get_host_issuer(name, now)
+        begun = ca_lifecycle.build_ca_certificate(
+            "lab", name, current.generation, ring.get_private_key(current),
             30 if what == "authorities" else 3650, then,
         )  # fmt: skip
-        current.path.write_bytes(keystores.pem_truststore([begun]))
-        issuers[name] = current, ring.key(current)
-    loaded = authority.load(cluster.lab.authority_dir, "lab")
+        current.path.write_bytes(keystores.encode_pem_certificates([begun]))
+        issuers[name] = current, ring.get_private_key(current)
+    loaded = authority.load_cluster_cas(cluster.lab.authority_dir, "lab")
     month = datetime.timedelta(days=30)
     for host in cluster.hosts:
         name, address = f"{host}.lab.test", cluster.address(host)
@@ -269,18 +273,23 @@ def test_an_expired_cluster_is_brought_back(cluster: Cluster, what: str) -> None
             specs = {
                 "kafka/tls/internal": profiles.broker_internal("lab", name, [address]),
                 "kafka/tls/client": profiles.broker_client_listener("lab", name, [address]),
-                "kafka/tls/zookeeper": profiles.broker_zookeeper_client("lab"),
+                "kafka/tls/zookeeper": profiles.zookeeper_client_cert_spec("lab"),
             }
         exporter = f"{cluster.service(host)}/exporter/exporter"
-        specs[exporter] = profiles.exporter("lab", name, [address])
+        specs[exporter] = profiles.node_exporter_cert_spec("lab", name, [address])
         for store, spec in specs.items():
             item = loaded.generations[spec.authority][-1]
-            made: Leaf = profiles.issue(
+            made: IssuedLeaf = profiles.issue_leaf_certificate(
                 spec, item.certificate, issuers[spec.authority][1], month, then
             )
             base = f"/srv/strongbox/{store}"
-            _write(cluster, host, f"{base}.pem", keystores.pem_keystore(made))
-            _write(cluster, host, f"{base}-trust.pem", keystores.pem_truststore([item.certificate]))
+            _write(cluster, host, f"{base}.pem", keystores.encode_pem_keystore(made))
+            _write(
+                cluster,
+                host,
+                f"{base}-trust.pem",
+                keystores.encode_pem_certificates([item.certificate]),
+            )
     for host in cluster.hosts:
         cluster.ssh(host, "systemctl restart --no-block kafka zookeeper 2>/dev/null; :")
     result = cluster.pyinfra("-y", "--data", "rotate=recover", deploy=ROTATE)

@@ -51,7 +51,7 @@ def upgraded(ready, tmp_path_factory, request):
     cluster.resize("--driver", "uml", "--zookeepers", "1", "--brokers", "2")
     assert cluster.python("-m", "lab.dist", "--release", KAFKA_3.version).returncode == 0
     if not cluster.lab.identity.exists():
-        age_identity.create(cluster.lab.identity)
+        age_identity.create_age_identity(cluster.lab.identity)
     client = ("strongbox", "client", "-i", INVENTORY, "--out", str(cluster.lab.clients))
     for words in (
         ("strongbox", "ca", "init", "-i", INVENTORY),

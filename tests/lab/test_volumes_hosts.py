@@ -150,7 +150,7 @@ def _device(cluster: Cluster, host: str) -> str:
 def _volume_key(cluster: Cluster, host: str) -> bytes:
     """Unwrapped as the controller does it."""
     dumped = cluster.ssh(host, f"cryptsetup luksDump --dump-json-metadata {_device(cluster, host)}")
-    found = [token.parse(item) for item in json.loads(dumped)["tokens"].values()]
+    found = [token.parse_luks_token(item) for item in json.loads(dumped)["tokens"].values()]
     wrapped = next(item.wrapped for item in found if item is not None and item.wrapped)
     name = next(item["fqdn"] for item in cluster.info["hosts"] if item["name"] == host)
     settings = CustodySettings(

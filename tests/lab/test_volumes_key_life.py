@@ -15,14 +15,13 @@ import pytest
 
 from lab.state import PROJECT, Lab
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import IdentitySource, create
-from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import WrappedKey
-from strongbox.roles.volumes.crypto_assets import luks_keys
-from strongbox.roles.volumes.keys.executor import Life, VolumeKeys, look
-from strongbox.roles.volumes.luks2 import Header, read_backup
-from strongbox.roles.volumes.scripts import Result as ScriptResult
-from strongbox.roles.volumes.scripts import Script
+from strongbox.roles.volumes.crypto_assets import list_luks_keys
+from strongbox.roles.volumes.keys.executor import KeyExecutor, LuksVolume, fetch_luks_header
+from strongbox.roles.volumes.luks2 import LuksHeader, parse_header_backup
+from strongbox.roles.volumes.scripts import HostScript, ScriptResult
 from strongbox.roles.volumes.token import Purpose, Token
 from tests.examples import takes_long
 from tests.lab.conftest import lab_with
@@ -45,8 +44,8 @@ class Guest:
     lab: Lab
     inventory: Path
     custody: AgeCustody
-    records: Records
-    keys: VolumeKeys
+    records: KeyBackupStore
+    keys: LuksVolume
 
     def tool(self, *arguments: str, stdin: str = "") -> Result:
         return subprocess.run(
@@ -74,18 +73,20 @@ class Guest:
         assert run.returncode == status, output
         return output
 
-    def run_script(self, script: Script) -> ScriptResult:
-        """As `roles.volumes.keys.operations.on_host`, over the lab's own ssh."""
-        done = self.tool("ssh", HOST, f"sudo {script.command}", stdin=script.input)
+    def run_script(self, script: HostScript) -> ScriptResult:
+        """As `roles.volumes.keys.operations.make_host_script_runner`, over the lab's own ssh."""
+        done = self.tool("ssh", HOST, f"sudo {script.command}", stdin=script.stdin_text)
         return ScriptResult(done.returncode, done.stdout.splitlines(), done.stderr.splitlines())
 
-    def header(self) -> Header:
-        return look(self.run_script, self.keys)
+    def header(self) -> LuksHeader:
+        return fetch_luks_header(self.run_script, self.keys)
 
     def key(self, purpose: Purpose) -> bytes:
-        token = self.header().keys.current(purpose)
+        token = self.header().keys.get_current_token(purpose)
         assert token is not None
-        return Life(self.keys, self.run_script, self.custody, self.records).key_of(token)
+        return KeyExecutor(self.keys, self.run_script, self.custody, self.records).unwrap_token_key(
+            token
+        )
 
     def opens(self, key: bytes) -> bool:
         """Whether a key opens any keyslot, as cryptsetup itself says."""
@@ -98,12 +99,12 @@ class Guest:
 
     def slots_opened_by(self, key: bytes) -> list[int]:
         found = self.header()
-        life = Life(self.keys, self.run_script, _Fixed(key), self.records)
+        life = KeyExecutor(self.keys, self.run_script, _Fixed(key), self.records)
         wrapped = WrappedKey("fixed", "-", "AAAA")
         return [
             slot
             for slot in sorted(found.keys.keyslots)
-            if life.opens(found, Token(slot, 1, wrapped))
+            if life.can_key_open_keyslot(found, Token(slot, 1, wrapped))
         ]
 
 
@@ -121,15 +122,17 @@ class _Fixed(AgeCustody):
 def guest(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guest]:
     lab = Lab("keylife")
     folder = tmp_path_factory.mktemp("controller")
-    custody = AgeCustody([create(folder / "age")], IdentitySource(str(folder / "age"), ()))
+    custody = AgeCustody(
+        [create_age_identity(folder / "age")], IdentitySource(str(folder / "age"), ())
+    )
     inventory = lab_with(
         folder,
         custody_recipients=[custody.describe().split("(")[1].rstrip(")")],
         custody_identity_file=str(folder / "age"),
         custody_records_dir=str(folder / "records"),
     )
-    keys = VolumeKeys("lab", f"{HOST}.lab.test", "main", DISK)
-    made = Guest(lab, inventory, custody, Records(folder / "records", custody), keys)
+    keys = LuksVolume("lab", f"{HOST}.lab.test", "main", DISK)
+    made = Guest(lab, inventory, custody, KeyBackupStore(folder / "records", custody), keys)
     up = made.tool("up", "--driver", "uml", "--zookeepers", "1", "--brokers", "0")
     try:
         assert up.returncode == 0, up.stdout + up.stderr
@@ -207,7 +210,7 @@ def _refused(guest: Guest) -> None:
 
 def _reencryption_through_a_power_cut(guest: Guest) -> None:
     digests = guest.header().metadata["digests"]
-    old_key = next(luks_keys(guest.keys, guest.header()))
+    old_key = next(list_luks_keys(guest.keys, guest.header()))
     guest.ssh(f"sudo sh -c 'umask 077; echo canary-of-reencryption >{MOUNT}/canary; sync'")
     confirm = ("--data", f"volumes_reencrypt_confirm={guest.keys.name}")
     run = guest.started("deploys/reencrypt_volumes.py", *confirm)
@@ -230,7 +233,7 @@ def _reencryption_through_a_power_cut(guest: Guest) -> None:
     after = guest.header()
     assert not after.requirements
     assert after.metadata["digests"] != digests
-    new_key = next(luks_keys(guest.keys, after))
+    new_key = next(list_luks_keys(guest.keys, after))
     assert new_key.id != old_key.id and new_key.created
     for purpose in Purpose:
         assert len(guest.slots_opened_by(guest.key(purpose))) == 1
@@ -254,17 +257,17 @@ def _header_restored(guest: Guest) -> None:
 
 def _erased(guest: Guest) -> None:
     keys = [guest.key(purpose) for purpose in Purpose]
-    image = guest.records.open_header(
-        guest.keys.context("header"),
-        guest.records.headers(guest.keys.context("header"))[0].path,
+    image = guest.records.decrypt_header(
+        guest.keys.make_key_context("header"),
+        guest.records.list_header_backups(guest.keys.make_key_context("header"))[0].path,
     )
-    assert read_backup(image) is not None
+    assert parse_header_backup(image) is not None
     guest.ssh(f"sudo umount {MOUNT} && sudo cryptsetup close strongbox-main")
     erase = ("deploys/erase_volumes.py", "--data", "volumes_erase_confirm=lab-main")
     assert "erase the LUKS header" in guest.pyinfra(*erase, "--dry")
-    assert guest.header().whole
+    assert guest.header().is_intact
     guest.pyinfra(*erase)
     assert guest.header().newest is None
     assert not any(guest.opens(key) for key in keys)
-    assert guest.records.headers(guest.keys.context("header")) == []
+    assert guest.records.list_header_backups(guest.keys.make_key_context("header")) == []
     assert "erase the LUKS header" not in guest.pyinfra(*erase)

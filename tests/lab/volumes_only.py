@@ -6,17 +6,17 @@
 from pyinfra import host, state
 
 from strongbox.engine.operations import barrier
-from strongbox.engine.session import begin
-from strongbox.roles.volumes.deploy import provision, unlock
-from strongbox.roles.volumes.keys.deploy import complete
-from strongbox.roles.volumes.operations import being_set_up
-from strongbox.wiring import site
+from strongbox.engine.session import begin_run
+from strongbox.roles.volumes.deploy import provision_volumes, unlock_volumes
+from strongbox.roles.volumes.keys.deploy import complete_volume_keys
+from strongbox.roles.volumes.operations import find_pending_header_writes
+from strongbox.wiring import get_host_context
 
-begin()
-here = site(state.strongbox_cluster, host.name)
+begin_run()
+here = get_host_context(state.strongbox_cluster, host.name)
 if host.data.get("x_step") == "unlock":
-    unlock(here.volumes)
+    unlock_volumes(here.volumes)
 else:
-    provision(here.volumes, here.all_volumes)
+    provision_volumes(here.volumes, here.all_volumes)
     barrier(name="wait for all hosts: volumes are open", label="volumes are open")
-    complete(here.keys, being_set_up(here.volumes))
+    complete_volume_keys(here.keys, find_pending_header_writes(here.volumes))

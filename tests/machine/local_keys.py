@@ -10,22 +10,24 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.key_backups import Records
-from strongbox.roles.volumes.keys.executor import Life, VolumeKeys
+from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.volumes.keys.executor import KeyExecutor, LuksVolume
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.pin import pin_of
-from strongbox.roles.volumes.scripts import Result, Script, key_line
+from strongbox.roles.volumes.scripts import HostScript, ScriptResult, encode_key_for_stdin
 from strongbox.roles.volumes.token import Token
 from tests.machine.disks import Disk, etc_of, on_own_host
 
 PBKDF2 = ("--pbkdf", "pbkdf2", "--pbkdf-force-iterations", "1000")
 
 
-def local(script: Script) -> Result:
+def local(script: HostScript) -> ScriptResult:
     """Runs a script as a host would, only on this machine."""
     command = on_own_host(script.command, script.arguments[0])
-    done = subprocess.run(["sh", "-c", command], input=script.input, capture_output=True, text=True)
-    return Result(done.returncode, done.stdout.splitlines(), done.stderr.splitlines())
+    done = subprocess.run(
+        ["sh", "-c", command], input=script.stdin_text, capture_output=True, text=True
+    )
+    return ScriptResult(done.returncode, done.stdout.splitlines(), done.stderr.splitlines())
 
 
 def cryptsetup(*arguments: str, key: bytes = b"", status: int = 0) -> str:
@@ -54,30 +56,30 @@ def metadata(device: str) -> dict[str, Any]:
 class LocalVolume:
     """A formatted volume with its machine key's token, as formatting leaves it."""
 
-    keys: VolumeKeys
+    keys: LuksVolume
     custody: AgeCustody
-    records: Records
-    runner: Callable[[Script], Result] = local
+    records: KeyBackupStore
+    runner: Callable[[HostScript], ScriptResult] = local
     first_key: bytes = field(default=b"", repr=False)
 
     @property
     def device(self) -> str:
         return self.keys.device
 
-    def life(self, runner: Callable[[Script], Result] | None = None) -> Life:
-        return Life(self.keys, runner or self.runner, self.custody, self.records)
+    def life(self, runner: Callable[[HostScript], ScriptResult] | None = None) -> KeyExecutor:
+        return KeyExecutor(self.keys, runner or self.runner, self.custody, self.records)
 
     def key(self, purpose: Purpose) -> bytes:
         """The present key, through custody."""
-        _, seen = self.life().look()
-        token = seen.current(purpose)
+        _, seen = self.life().fetch_header_and_keys()
+        token = seen.get_current_token(purpose)
         assert token is not None
-        return self.life().key_of(token)
+        return self.life().unwrap_token_key(token)
 
 
 def formatted(disk: Disk, custody: AgeCustody, folder: Path, host: str = "zk1") -> LocalVolume:
-    keys = VolumeKeys("payments", host, "main", disk.path)
-    key, wrapped = custody.new_key(keys.context("volume"))
+    keys = LuksVolume("payments", host, "main", disk.path)
+    key, wrapped = custody.new_key(keys.make_key_context("volume"))
     cryptsetup(
         "luksFormat", "--batch-mode", "--type", "luks2", "--sector-size", "4096", "--key-size",
         "512", "--hash", "sha256", "--uuid", keys.uuid, *PBKDF2, "--key-file", "-", disk.path,
@@ -88,7 +90,15 @@ def formatted(disk: Disk, custody: AgeCustody, folder: Path, host: str = "zk1") 
     pins = etc_of(disk.path) / "luks"
     pins.mkdir(parents=True, exist_ok=True)
     (pins / f"{keys.uuid}.json").write_text(f"{pin_of(metadata(disk.path)).to_json()}\n")
-    return LocalVolume(keys, custody, Records(folder, custody), first_key=key)
+    return LocalVolume(keys, custody, KeyBackupStore(folder, custody), first_key=key)
 
 
-__all__ = ["LocalVolume", "cryptsetup", "formatted", "key_line", "local", "metadata", "opens"]
+__all__ = [
+    "LocalVolume",
+    "cryptsetup",
+    "encode_key_for_stdin",
+    "formatted",
+    "local",
+    "metadata",
+    "opens",
+]

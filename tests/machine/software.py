@@ -29,7 +29,7 @@ def compiled(redactor: Redactor, libs: Path) -> str:
     """Has our classes made as on a host; the folder that stands for its ``/opt``."""
     opt = _folder().name
     subprocess.run(
-        ["sh", "-c", redactor.install_command("java", str(libs)).replace("/opt/", f"{opt}/")],
-        input=base64.b64encode(redactor.archive()), check=True,
+        ["sh", "-c", redactor.build_install_command("java", str(libs)).replace("/opt/", f"{opt}/")],
+        input=base64.b64encode(redactor.build_source_archive()), check=True,
     )  # fmt: skip
     return opt

@@ -55,44 +55,54 @@ from lab.load import prepare, read_properties
 from strongbox.engine.settings import CommonSettings
 from strongbox.operator_io.secret_source import Secret
 from strongbox.protocol import kafka_api
-from strongbox.protocol.connection import context, conversation
-from strongbox.roles.access.commands import command
-from strongbox.roles.access.plan import Topic, Wanted, denials
+from strongbox.protocol.connection import make_client_context, open_transport
+from strongbox.roles.access.commands import reconcile_command
+from strongbox.roles.access.plan import DesiredAccess, Topic, revocation_acls
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.chain import check_export
+from strongbox.roles.audit.host.chain import verify_export_chains
 from strongbox.roles.audit.host.events import parse_event
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.evidence.host import collect_state, port_scan
 from strongbox.roles.kafka import config_check, external_principals, releases
-from strongbox.roles.kafka.commands import question, users_command, users_question
-from strongbox.roles.kafka.files import properties
+from strongbox.roles.kafka.commands import (
+    build_connection_query,
+    build_scram_query,
+    scram_users_command,
+)
+from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.host import scram_users
-from strongbox.roles.kafka.layout import CLI, BrokerHost, Layout, Stores, directories
+from strongbox.roles.kafka.layout import (
+    CLI,
+    BrokerHost,
+    BrokerLayout,
+    ListenerStores,
+    broker_directories,
+)
 from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.rules import load, marked
+from strongbox.roles.redaction.rules import load_redaction_rules, parse_marked_example
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.tls.pki import keys, profiles
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.keystores import (
     StorePaths,
     StoreType,
-    new_password,
-    paths,
-    pem_keystore,
-    pem_truststore,
-    pkcs12_keystore,
-    pkcs12_truststore,
-    read_pem,
+    build_store_paths,
+    encode_pem_certificates,
+    encode_pem_keystore,
+    encode_pkcs12_keystore,
+    encode_pkcs12_truststore,
+    generate_store_password,
+    parse_pem_certificates,
 )
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.services.java_service import Recorded, stores_digest_command
-from strongbox.services.kafka_node import CONTROLLER, Quorum
-from strongbox.services.log4j import RedactedLog
-from strongbox.services.systemd import renewed_command
-from strongbox.wiring.access import wanted
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.services.java_service import AuditOptions, stores_digest_command
+from strongbox.services.kafka_node import CONTROLLER, QuorumAccess
+from strongbox.services.log4j import RedactedLogConfig
+from strongbox.services.systemd import wait_for_reload_command
+from strongbox.wiring.access import desired_access_state
 from tests import signing_ca
 from tests.examples import THOROUGH, examples, takes_long
 from tests.machine.conftest import free_ports
@@ -126,12 +136,12 @@ class Running:
     run: Path
 
     def at(self, listener: str) -> str:
-        ports = {item.name: item.port for item in self.node.settings.entrances}
+        ports = {item.name: item.port for item in self.node.settings.client_listeners}
         return f"{NAME}:{(ports | {'INTERNAL': self.node.settings.internal_port})[listener]}"
 
     def uses_stores(self) -> str:
         """Empty once the broker uses what is on disk, or else why it does not."""
-        command = renewed_command("kafka", stores_digest_command(self.node), HANGS_S)
+        command = wait_for_reload_command("kafka", stores_digest_command(self.node), HANGS_S)
         script = str(command).replace("/run/strongbox-kafka", str(self.run))
         said = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False)
         return said.stderr
@@ -143,7 +153,7 @@ class Running:
     def users(self, step: str, **passwords: dict[str, str]) -> dict[str, Any]:
         """What is said of them, after they were set with ``set``."""
         said = subprocess.run(
-            ["sh", "-c", users_command(self.node, step)],
+            ["sh", "-c", scram_users_command(self.node, step)],
             input=json.dumps(passwords), capture_output=True, text=True, check=False,
         )  # fmt: skip
         assert said.returncode == 0, said.stderr
@@ -157,14 +167,18 @@ class Running:
         parent.mkdir(exist_ok=True)
         authorities, keyring = self.authorities
         mechanism, password = login or ("", "")
-        client = client_bundle.Client(
+        client = client_bundle.BundleClient(
             name, operator=listener == "INTERNAL", listener=listener if login else "",
-            login=client_bundle.Login(mechanism, Secret(password), listener == "STRICT")
+            login=client_bundle.ScramLogin(mechanism, Secret(password), listener == "STRICT")
             if login else None, compression=client_bundle.LZ4,
         )  # fmt: skip
         now = datetime.datetime.now(datetime.UTC)
-        issuer = client_bundle.Issuer(replace(authorities, folder=parent), keyring, YEAR, now)
-        return client_bundle.create(parent, client, issuer, bootstrap=[self.at(listener)]).folder
+        issuer = client_bundle.ClientCertIssuer(
+            replace(authorities, folder=parent), keyring, YEAR, now
+        )
+        return client_bundle.create_bundle(
+            parent, client, issuer, bootstrap=[self.at(listener)]
+        ).folder
 
 
 @pytest.fixture(
@@ -180,8 +194,8 @@ def libs(request: pytest.FixtureRequest) -> Path:
 class Ours:
     """What a host compiles for a broker of that release."""
 
-    release: releases.Release
-    log: RedactedLog
+    release: releases.KafkaRelease
+    log: RedactedLogConfig
     classpath: str
     main: Sequence[str]
 
@@ -189,9 +203,9 @@ class Ours:
 @pytest.fixture(scope="module")
 def ours(libs: Path) -> Ours:
     release = releases.KAFKA_3 if any(libs.glob("zookeeper-*.jar")) else releases.KAFKA_4
-    redactor = Redactor(load(), release.log4j)
+    redactor = Redactor(load_redaction_rules(), release.log4j)
     folder = compiled(redactor, libs)
-    log = redactor.log_of("kafka", RedactionSettings())
+    log = redactor.make_log_config("kafka", RedactionSettings())
     unit = written(replace(host(), log=log, software=str(libs.parent)), "kafka.service").content
     found = re.search(r"-cp (\S+) \\\n +(.+) /", unit.decode())
     assert found
@@ -203,35 +217,41 @@ def stored(
 ) -> StorePaths:
     authorities, keyring = of
     now = datetime.datetime.now(datetime.UTC)
-    found = paths(base, kind)
+    found = build_store_paths(base, kind)
     if found.password:
-        Path(found.password).write_text(new_password())
+        Path(found.password).write_text(generate_store_password())
     write_key(found, keyring.issue(spec, authorities.current(spec.authority, now), YEAR, now))
     write_trust(found, authorities.trusted(spec.authority, now))
     return found
 
 
-def write_key(store: StorePaths, made: profiles.Leaf) -> None:
+def write_key(store: StorePaths, made: profiles.IssuedLeaf) -> None:
     password = Path(store.password).read_text() if store.password else ""
-    content = pkcs12_keystore(made, password) if password else pem_keystore(made)
+    content = encode_pkcs12_keystore(made, password) if password else encode_pem_keystore(made)
     Path(store.keystore).write_bytes(content)
 
 
 def write_trust(store: StorePaths, trusted: Sequence[x509.Certificate]) -> None:
     password = Path(store.password).read_text() if store.password else ""
-    content = pkcs12_truststore(trusted, password) if password else pem_truststore(trusted)
+    content = (
+        encode_pkcs12_truststore(trusted, password)
+        if password
+        else encode_pem_certificates(trusted)
+    )
     Path(store.truststore).write_bytes(content)
 
 
 def listed(node: BrokerHost, *issuers: Signer) -> bytes:
     certificates = [item.certificate for item in issuers]
-    return external_principals.listed(node.settings.outside, {"COMPANY": certificates})
+    return external_principals.render_principal_mapping(
+        node.settings.outside, {"COMPANY": certificates}
+    )
 
 
-def declared(folder: Path, number: int, stores: Stores) -> BrokerHost:
+def declared(folder: Path, number: int, stores: ListenerStores) -> BrokerHost:
     """A broker with folders of its own."""
     internal, client, login, strict, company = free_ports(5)
-    for item in directories(str(folder)):
+    for item in broker_directories(str(folder)):
         if item.path.startswith(str(folder)):
             Path(item.path).mkdir(parents=True, exist_ok=True)
     made = host(
@@ -247,7 +267,7 @@ def declared(folder: Path, number: int, stores: Stores) -> BrokerHost:
         },
         kafka_reauth_s=10,
     )
-    return replace(made, metrics=f"{folder}/{MEASURED}", recorded=Recorded(period_s=5))
+    return replace(made, metrics=f"{folder}/{MEASURED}", recorded=AuditOptions(period_s=5))
 
 
 class Java:
@@ -304,7 +324,9 @@ def _text(java: Java, item: BrokerHost, *more: str) -> str:
     """What a broker reads, with the list of applications where it is here."""
     # Groups need a topic of Kafka's own, and there are two brokers.
     more = (*more, "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1")
-    text = properties(item).decode().replace(item.applications, str(java.folder / LIST))
+    text = (
+        render_server_properties(item).decode().replace(item.applications, str(java.folder / LIST))
+    )
     config = item.layout.config
     cli = java.folder / f"cli-{item.settings.broker_id}"
     cli.write_bytes(written(item, "cli.properties").content)
@@ -341,7 +363,7 @@ def _with_controller(java: Java, of: Any, brokers: Sequence[BrokerHost]) -> Brok
             {"controller_id": 1001, "controller_port": port, "kafka_archive": "kafka.tgz"}
         ),
         common=first.common, software="", log=first.log,
-        quorum=Quorum(servers, shown, 1001, *servers, listeners=listeners), declared=[1001],
+        quorum=QuorumAccess(servers, shown, 1001, *servers, listeners=listeners), declared=[1001],
         super_users=first.settings.super_user_principals,
         of_cluster={"default.replication.factor": "3"}, metrics=str(java.folder / MEASURED),
         recorded=first.recorded,
@@ -351,7 +373,7 @@ def _with_controller(java: Java, of: Any, brokers: Sequence[BrokerHost]) -> Brok
         replace(
             item, ensemble=None, release=releases.KAFKA_4,
             brokers=[f"{NAME}:{other.settings.internal_port}" for other in brokers],
-            quorum=Quorum(
+            quorum=QuorumAccess(
                 servers, item.stores.internal, item.settings.broker_id, listeners=listeners
             ),
         )
@@ -372,9 +394,9 @@ def _with_controller(java: Java, of: Any, brokers: Sequence[BrokerHost]) -> Brok
     return nodes[-1]
 
 
-def all_stores(folder: Path, of: Any, kind: StoreType) -> Stores:
+def all_stores(folder: Path, of: Any, kind: StoreType) -> ListenerStores:
     def made(name: str, spec: profiles.LeafSpec) -> StorePaths:
-        return stored(f"{Layout(str(folder)).tls}/{name}", spec, of, kind)
+        return stored(f"{BrokerLayout(str(folder)).tls}/{name}", spec, of, kind)
 
     entrance = profiles.broker_client_listener(CLUSTER, NAME)
     added = {
@@ -384,14 +406,14 @@ def all_stores(folder: Path, of: Any, kind: StoreType) -> Stores:
     }
     write_trust(added["COMPANY"], [COMPANY.certificate])
     internal = made("internal", profiles.broker_internal(CLUSTER, NAME))
-    return Stores(internal, made("client", entrance), added=added)
+    return ListenerStores(internal, made("client", entrance), added=added)
 
 
 @pytest.fixture(scope="module")
 def broker(ours: Ours, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
     folder = tmp_path_factory.mktemp("broker")
     of = make_cluster(datetime.datetime.now(datetime.UTC))
-    Path(Layout(str(folder)).tls).mkdir(parents=True)
+    Path(BrokerLayout(str(folder)).tls).mkdir(parents=True)
     kinds = (StoreType.PKCS12, StoreType.PEM)
     brokers = [
         declared(folder / str(number), number, all_stores(folder, of, kind))
@@ -430,8 +452,8 @@ def test_passwords_are_set_only_where_they_are_not_in_force(broker: Running) -> 
 
 def test_who_is_not_known_yet_has_no_password_in_force(broker: Running) -> None:
     """A broker hears of a new user a moment after it was made."""
-    question = json.loads(users_question(broker.node))
-    assert not scram_users.logs_in(question, ("nobody", "SCRAM-SHA-512"), canary())
+    question = json.loads(build_scram_query(broker.node))
+    assert not scram_users.can_log_in(question, ("nobody", "SCRAM-SHA-512"), canary())
 
 
 def gets_in(settings: dict[str, str]) -> bool:
@@ -486,13 +508,15 @@ def test_a_user_named_like_a_super_user_is_refused(broker: Running, tmp_path: Pa
 def test_a_new_certificate_is_taken_over_without_a_restart(broker: Running, name: str) -> None:
     spec = profiles.broker_client_listener(CLUSTER, NAME, logs_in=name == "STRICT")
     base = broker.node.stores.added[name].keystore.removesuffix(".pem")
-    new = read_pem(Path(stored(base, spec, broker.authorities).keystore).read_bytes())[0]
+    new = parse_pem_certificates(
+        Path(stored(base, spec, broker.authorities).keystore).read_bytes()
+    )[0]
     assert not broker.uses_stores()
     assert shown(broker.node.settings.listeners[name].port) == new
 
 
 def shown(port: int) -> x509.Certificate:
-    return read_pem(ssl.get_server_certificate((NAME, port)).encode())[0]
+    return parse_pem_certificates(ssl.get_server_certificate((NAME, port)).encode())[0]
 
 
 @takes_long
@@ -519,11 +543,11 @@ def test_settings_that_are_only_tried_change_no_store(broker: Running, tmp_path:
     spec = profiles.broker_client_listener(CLUSTER, NAME)
     stored(str(kept.with_suffix("")), spec, broker.authorities)
     until(lambda: state.read_text() != before, "a look at the stores")
-    new = read_pem(kept.read_bytes())[0]
+    new = parse_pem_certificates(kept.read_bytes())[0]
     assert shown(port) == new
     # One that is altered is in use.
     assert not refused("admin", "INTERNAL", AlterConfigOpType.SET, False)
-    until(lambda: shown(port) == read_pem(other.read_bytes())[0], "the other store")
+    until(lambda: shown(port) == parse_pem_certificates(other.read_bytes())[0], "the other store")
     assert not refused("admin", "INTERNAL", AlterConfigOpType.DELETE, False)
     assert not broker.uses_stores()
     assert shown(port) == new
@@ -537,7 +561,7 @@ def _stranger() -> bytes:
     now, spec = datetime.datetime.now(datetime.UTC), profiles.broker_internal(CLUSTER, NAME)
     authorities, keyring = make_cluster(now)
     issuer = authorities.current(spec.authority, now)
-    return pem_keystore(keyring.issue(spec, issuer, YEAR, now))
+    return encode_pem_keystore(keyring.issue(spec, issuer, YEAR, now))
 
 
 @pytest.mark.parametrize(
@@ -562,14 +586,16 @@ def test_stores_that_cannot_be_used_are_not(
     new = Path(stored(str(tmp_path / "new"), spec, broker.authorities).keystore).read_bytes()
     keystore.write_bytes(damage(new, before))
     told, still = broker.uses_stores(), shown(port)
-    monkeypatch.setattr(collect_state, "said_by", lambda *_: (broker.run / "stores").read_text())
-    (verified,) = collect_state.unused_stores("kafka", list(broker.node.store_files))
+    monkeypatch.setattr(
+        collect_state, "read_runtime_file", lambda *_: (broker.run / "stores").read_text()
+    )
+    (verified,) = collect_state.explain_unloaded_stores("kafka", list(broker.node.store_files))
     keystore.write_bytes(new)
     assert f"kafka does not use the certificates on disk: {keystore}" in told
     assert why in told and why in verified
-    assert still == read_pem(before)[0]
+    assert still == parse_pem_certificates(before)[0]
     assert not broker.uses_stores()
-    assert shown(port) == read_pem(new)[0]
+    assert shown(port) == parse_pem_certificates(new)[0]
 
 
 def signed(
@@ -583,7 +609,7 @@ def signed(
 
 def let_in(broker: Running, port: int, identity: Path) -> bool:
     target = {"name": NAME, "port": port, "protocol": "kafka"}
-    answer = port_scan.shake(target, context(str(identity)))
+    answer = port_scan.try_tls_handshake(target, make_client_context(str(identity)))
     assert answer["let_in"] is not None, answer
     return bool(answer["let_in"])
 
@@ -593,12 +619,14 @@ def test_who_is_listed_writes_with_a_certificate_of_the_company(
 ) -> None:
     authorities, keyring = broker.authorities
     now = datetime.datetime.now(datetime.UTC)
-    issuer = client_bundle.Issuer(replace(authorities, folder=tmp_path), keyring, YEAR, now)
-    client = client_bundle.Client("billing", listener="COMPANY", outside=True)
+    issuer = client_bundle.ClientCertIssuer(
+        replace(authorities, folder=tmp_path), keyring, YEAR, now
+    )
+    client = client_bundle.BundleClient("billing", listener="COMPANY", outside=True)
     topic = {"company": {"replicas": 2, "min.insync.replicas": 1}}
     rights = {"billing": {"produces": "company"}}
     assert not access(broker, "change", declared_access(topics=topic, rights=rights))["changes"]
-    made = client_bundle.create(tmp_path, client, issuer, bootstrap=[broker.at("COMPANY")])
+    made = client_bundle.create_bundle(tmp_path, client, issuer, bootstrap=[broker.at("COMPANY")])
     folder = made.folder
     assert not list(folder.glob("keystore*"))
     own = signed(tmp_path, x509.Name.from_rfc4514_string(BILLING))
@@ -627,7 +655,7 @@ def test_a_company_signs_for_listed_applications_on_its_listener_alone(
     broker: Running, tmp_path: Path
 ) -> None:
     settings = broker.node.settings
-    ports = {item.name: item.port for item in settings.entrances if item.certificate}
+    ports = {item.name: item.port for item in settings.client_listeners if item.certificate}
     ports["INTERNAL"] = settings.internal_port
     company = ports["COMPANY"]
     name = x509.Name.from_rfc4514_string
@@ -663,12 +691,12 @@ def test_who_is_taken_off_the_list_is_cut_off_though_connected(
     port, path = broker.node.settings.listeners["COMPANY"].port, broker.log.parent / LIST
     before, new = path.read_bytes(), tmp_path / "new"
     identity = signed(tmp_path, x509.Name.from_rfc4514_string(BILLING))
-    with conversation(NAME, port, context(str(identity)), HANGS_S) as send:
-        send(kafka_api.describe_acls())
+    with open_transport(NAME, port, make_client_context(str(identity)), HANGS_S) as send:
+        send(kafka_api.describe_acls_request())
         new.write_bytes(re.sub(rb"COMPANY billing .*\n", b"", before))
         new.rename(path)
         with pytest.raises(OSError):
-            send(kafka_api.describe_acls())
+            send(kafka_api.describe_acls_request())
     assert not let_in(broker, port, identity)
     new.write_bytes(before)
     new.rename(path)
@@ -690,7 +718,7 @@ def test_a_company_replaces_its_authority_without_a_restart(
         ([successor], [False, True]),
         ([COMPANY], [True, False]),
     ):
-        truststore.write_bytes(pem_truststore([item.certificate for item in trusted]))
+        truststore.write_bytes(encode_pem_certificates([item.certificate for item in trusted]))
         assert not broker.uses_stores()
         assert [let_in(broker, port, identity) for identity in (old, new)] == answers
 
@@ -702,19 +730,21 @@ def test_nobody_stays_connected_whose_authority_was_dropped(
     truststore = Path(broker.node.stores.added["COMPANY"].truststore)
     subject = x509.Name.from_rfc4514_string(BILLING)
     (broker.log.parent / LIST).write_bytes(listed(broker.node, COMPANY, OTHER))
-    stays, goes = (context(str(signed(tmp_path, subject, by=by))) for by in (COMPANY, OTHER))
-    truststore.write_bytes(pem_truststore([COMPANY.certificate, OTHER.certificate]))
+    stays, goes = (
+        make_client_context(str(signed(tmp_path, subject, by=by))) for by in (COMPANY, OTHER)
+    )
+    truststore.write_bytes(encode_pem_certificates([COMPANY.certificate, OTHER.certificate]))
     assert not broker.uses_stores()
     with (
-        conversation(NAME, port, stays, HANGS_S) as one,
-        conversation(NAME, port, goes, HANGS_S) as other,
+        open_transport(NAME, port, stays, HANGS_S) as one,
+        open_transport(NAME, port, goes, HANGS_S) as other,
     ):
-        one(kafka_api.describe_acls()), other(kafka_api.describe_acls())
-        truststore.write_bytes(pem_truststore([COMPANY.certificate]))
+        one(kafka_api.describe_acls_request()), other(kafka_api.describe_acls_request())
+        truststore.write_bytes(encode_pem_certificates([COMPANY.certificate]))
         assert not broker.uses_stores()
-        one(kafka_api.describe_acls())
+        one(kafka_api.describe_acls_request())
         with pytest.raises(OSError):
-            other(kafka_api.describe_acls())
+            other(kafka_api.describe_acls_request())
 
 
 _TEXT = st.text(st.sampled_from('aA ,=+<>#;"\\é\n'), min_size=1, max_size=4)
@@ -741,7 +771,7 @@ def named(parts: list[list[tuple[x509.ObjectIdentifier, str]]]) -> x509.Name:
 def who_is(ours: Ours, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     """Whom the broker's class takes the owner of a certificate with that subject for."""
     path = tmp_path_factory.mktemp("list") / "applications"
-    key = keys.generate(KeyType.EC_P256)
+    key = keys.generate_private_key(KeyType.EC_P256)
     with subprocess.Popen(
         [*JAVA, "-cp", ours.classpath, "tests/data/WhoIs.java", path],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
@@ -749,7 +779,7 @@ def who_is(ours: Ours, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any
 
         def tell(lines: bytes, subject: x509.Name, by: Signer = COMPANY) -> str:
             path.write_bytes(lines)
-            made = profiles.certificate(subject, key, START, START + 2 * DAY, ())
+            made = profiles.make_certificate_builder(subject, key, START, START + 2 * DAY, ())
             made = made.issuer_name(by.certificate.subject)
             shown = made.sign(by.key, hashes.SHA256()).public_bytes(Encoding.DER)
             assert java.stdin and java.stdout
@@ -769,10 +799,10 @@ def test_a_subject_is_who_is_listed_with_the_same_and_nobody_else(
     subject = named(parts)
     text = subject.rfc4514_string(external_principals.ATTRIBUTES)
     try:
-        item = external_principals.Application(subject=[text])
+        item = external_principals.ExternalApplication(subject=[text])
     except ValidationError:
         return
-    lines = external_principals.listed(
+    lines = external_principals.render_principal_mapping(
         {"COMPANY": {"billing": item}, "OTHER": {"orders": item}},
         {"COMPANY": [COMPANY.certificate], "OTHER": [OTHER.certificate]},
     )
@@ -798,7 +828,7 @@ def test_kafka_itself_tells_what_it_refuses(
     broker: Running, libs: Path, config: dict[str, str], why: str
 ) -> None:
     node = replace(broker.declaring(config=config).node, software=str(libs.parent))
-    asked = config_check.question(node)
+    asked = config_check.make_config_check_probe(node)
     # Here the broker's user is not there.
     command = re.sub(r"setpriv .* sh -c", "sh -c", str(asked.fact().command(**asked.arguments)))
     said = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=True)
@@ -846,7 +876,9 @@ def test_values_that_are_refused_are_logged_without_their_secrets(
     """Kafka 3.9 logs all values of a change that it refuses, here one of log.dirs; 4.4 none."""
     admin = broker.bundle(tmp_path, "admin", "INTERNAL")
     client = AdminClient(read_properties(admin / "librdkafka.properties"))
-    examples = [marked(example) for rule in load() for example in rule.hides]
+    examples = [
+        parse_marked_example(example) for rule in load_redaction_rules() for example in rule.hides
+    ]
     before = broker.log.read_text()
     for text, _ in examples:
         change = ConfigResource(ConfigResource.Type.BROKER, str(broker.node.settings.broker_id))
@@ -862,16 +894,18 @@ def test_values_that_are_refused_are_logged_without_their_secrets(
     assert [secret for _, secrets in examples for secret in secrets if secret in log] == []
 
 
-def declared_access(**settings: Any) -> Wanted:
+def declared_access(**settings: Any) -> DesiredAccess:
     """What group_data say, for brokers that have no topics yet."""
-    return wanted(cluster(**{f"access_{key}": value for key, value in settings.items()}))
+    return desired_access_state(
+        cluster(**{f"access_{key}": value for key, value in settings.items()})
+    )
 
 
-def access(broker: Running, step: str, declared: Wanted) -> dict[str, Any]:
+def access(broker: Running, step: str, declared: DesiredAccess) -> dict[str, Any]:
     """What is said of it; after ``change`` what would still change."""
     said = subprocess.run(
-        ["sh", "-c", command(question(broker.node), step)],
-        input=declared.sent(), capture_output=True, text=True, check=False,
+        ["sh", "-c", reconcile_command(build_connection_query(broker.node), step)],
+        input=declared.to_json(), capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert said.returncode == 0, said.stderr
     return dict(json.loads(said.stdout)) if said.stdout else access(broker, "compare", declared)
@@ -959,11 +993,11 @@ def test_who_is_revoked_may_do_nothing_though_connected(broker: Running, tmp_pat
     bundle = broker.bundle(tmp_path, "stolen", "CLIENT")
     client = AdminClient(read_properties(bundle / "librdkafka.properties"))
     until(lambda: "seen" in client.list_topics(timeout=HANGS_S).topics, "its rights")
-    denied = Wanted(acls=frozenset(denials("User:stolen")))
+    denied = DesiredAccess(acls=frozenset(revocation_acls("User:stolen")))
     assert len(access(broker, "compare", denied)["changes"]) == 4
     assert not access(broker, "change", denied)["changes"]
     until(lambda: not client.list_topics(timeout=HANGS_S).topics, "the denial")
-    assert not access(broker, "change", Wanted(lifted=denied.acls))["changes"]
+    assert not access(broker, "change", DesiredAccess(lifted=denied.acls))["changes"]
     until(lambda: "seen" in client.list_topics(timeout=HANGS_S).topics, "the end of the denial")
     assert not access(broker, "change", declared_access(delete_topics="seen"))["changes"]
 
@@ -976,10 +1010,10 @@ def test_only_a_brokers_certificate_passes_as_one(
     store = stored(str(tmp_path / kind), getattr(profiles, kind)(CLUSTER, NAME), broker.authorities)
     port = broker.node.settings.internal_port
     try:
-        with conversation(NAME, port, context(store.keystore, ""), HANGS_S) as talk:
-            kafka_api.acls(talk(kafka_api.describe_acls()))
+        with open_transport(NAME, port, make_client_context(store.keystore, ""), HANGS_S) as talk:
+            kafka_api.parse_acls_response(talk(kafka_api.describe_acls_request()))
         passes = True
-    except (OSError, kafka_api.FrameError):
+    except (OSError, kafka_api.ProtocolError):
         passes = False
     assert passes == (kind == "broker_internal")
 
@@ -1006,11 +1040,11 @@ def test_what_kafka_refuses_is_told_before_anything_changes(broker: Running) -> 
     assert re.match(
         "topic many: (Replication factor: 3 larger|Unable to replicate .* 3 time)", line
     )
-    assert access(broker, "compare", Wanted())["others"]["topics"].count("new") == 0
+    assert access(broker, "compare", DesiredAccess())["others"]["topics"].count("new") == 0
     fewer = declared_access(topics={"moved": {"partitions": 1, **two}})
     (line,) = access(broker, "compare", fewer)["refused"]
     assert "moved has 2 partitions, and Kafka cannot remove partitions" in line
-    (line,) = access(broker, "compare", Wanted({"moved": Topic(2, 1)}))["replicas"]
+    (line,) = access(broker, "compare", DesiredAccess({"moved": Topic(2, 1)}))["replicas"]
     assert "deploys/move_partitions.py" in line
 
 
@@ -1207,10 +1241,10 @@ def test_a_run_that_was_killed_is_finished_by_the_next(broker: Running) -> None:
     declared = declared_access(
         rights={f"app{number}": {"produces": f"t{number}"} for number in range(count)}
     )
-    words = ["sh", "-c", command(question(broker.node), "change")]
+    words = ["sh", "-c", reconcile_command(build_connection_query(broker.node), "change")]
     with subprocess.Popen(words, stdin=subprocess.PIPE, start_new_session=True) as run:
         assert run.stdin is not None
-        run.stdin.write(declared.sent().encode())
+        run.stdin.write(declared.to_json().encode())
         run.stdin.close()
         while not access(broker, "compare", declared)["kept"]["rights"]:
             assert run.poll() is None
@@ -1342,13 +1376,13 @@ def test_new_stores_are_used_once_nothing_stands_in_the_way(ours: Ours, tmp_path
     now, spec = datetime.datetime.now(datetime.UTC), profiles.broker_internal(CLUSTER, NAME)
     authorities, keyring = make_cluster(now)
     issuer = authorities.current(spec.authority, now)
-    store = paths(str(tmp_path / "internal"), StoreType.PKCS12)
+    store = build_store_paths(str(tmp_path / "internal"), StoreType.PKCS12)
 
     def write(issued: datetime.datetime) -> str:
         password, made = canary(), keyring.issue(spec, issuer, YEAR, issued)
         Path(store.password).write_text(password)
-        Path(store.keystore).write_bytes(pkcs12_keystore(made, password))
-        Path(store.truststore).write_bytes(pkcs12_truststore([issuer.certificate], password))
+        Path(store.keystore).write_bytes(encode_pkcs12_keystore(made, password))
+        Path(store.truststore).write_bytes(encode_pkcs12_truststore([issuer.certificate], password))
         return password
 
     password = write(now)
@@ -1372,7 +1406,9 @@ class HalfOpen:
 
     def __init__(self, port: int, certificate: str) -> None:
         self.come, self.left = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self.tls = context(certificate).wrap_bio(self.come, self.left, server_hostname=NAME)
+        self.tls = make_client_context(certificate).wrap_bio(
+            self.come, self.left, server_hostname=NAME
+        )
         self.socket = socket.create_connection((NAME, port), HANGS_S)
         while True:
             try:
@@ -1384,7 +1420,7 @@ class HalfOpen:
 
     def is_ended(self) -> bool:
         """After whatever the client had to say."""
-        frame = kafka_api.describe_acls()
+        frame = kafka_api.describe_acls_request()
         self.tls.write(struct.pack(">i", len(frame)) + frame)
         try:
             self.socket.sendall(self.left.read())
@@ -1403,14 +1439,16 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
     }
     if broker.node.quorum:
         (tls,) = folder.glob("*/*/tls/controller.pem")
-        specs[paths(str(tls.with_suffix("")), StoreType.PEM)] = profiles.controller(CLUSTER, NAME)
+        specs[build_store_paths(str(tls.with_suffix("")), StoreType.PEM)] = profiles.controller(
+            CLUSTER, NAME
+        )
     old, new = (
-        (made.current(AuthorityName.CLUSTER, now), keyring)
+        (made.current(CaName.CLUSTER, now), keyring)
         for made, keyring in (broker.authorities, make_cluster(now))
     )
     operator = folder / "operator.pem"
     operator.write_bytes(
-        pem_keystore(old[1].issue(profiles.operator(CLUSTER, "admin"), old[0], YEAR, now))
+        encode_pem_keystore(old[1].issue(profiles.operator(CLUSTER, "admin"), old[0], YEAR, now))
     )
 
     def rotate(source: Any, target: Any, before_each_step: Any = lambda: None) -> None:
@@ -1425,10 +1463,10 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
             _everybody_uses_what_is_there(folder)
 
     half_open = HalfOpen(port, str(operator))
-    with conversation(NAME, port, context(str(operator)), HANGS_S) as send:
-        rotate(old, new, lambda: send(kafka_api.describe_acls()))
+    with open_transport(NAME, port, make_client_context(str(operator)), HANGS_S) as send:
+        rotate(old, new, lambda: send(kafka_api.describe_acls_request()))
         with pytest.raises(OSError):
-            send(kafka_api.describe_acls())
+            send(kafka_api.describe_acls_request())
     assert not let_in(broker, port, operator)
     with half_open.socket:
         until(half_open.is_ended, "the end of a connection that had just begun")
@@ -1461,7 +1499,7 @@ def _say(process: subprocess.Popen[str], *lines: str) -> None:
 
 
 def _records(folder: Path) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in search.lines(search.files(str(folder)))]
+    return [json.loads(line) for line in search.read_log_lines(search.list_log_files(str(folder)))]
 
 
 @takes_long
@@ -1470,12 +1508,12 @@ def test_records_follow_one_another_over_a_crash(ours: Ours, tmp_path: Path) -> 
     for number in range(2):
         with _recorder(ours, folder, 10**9) as process:
             _say(process, f"admin a DeleteTopics DELETE topic-{number}")
-        newest = search.files(str(folder))[-1]
+        newest = search.list_log_files(str(folder))[-1]
         whole = newest.read_bytes()
         newest.write_bytes(whole + whole[:100])  # what a loss of power leaves
     newest.write_bytes(whole)
     assert [item["metadata"]["sequence"] for item in _records(folder)] == [*range(1, 7)]
-    (server,) = search.check_folders([str(folder)]).servers
+    (server,) = search.verify_log_folders([str(folder)]).servers
     assert (server.count, server.broken) == (6, [])
     assert {path.stat().st_mode & 0o777 for path in folder.iterdir()} == {0o640}
 
@@ -1491,7 +1529,7 @@ def test_whoever_makes_names_up_fills_neither_lines_nor_the_disk(
         _say(process, f"admin password={secret} Fetch READ paid")
         _say(process, *(f"shop made-up-{number} Fetch READ x" for number in range(1_200)))
     found = _records(folder)
-    assert max(map(len, search.lines(search.files(str(folder))))) <= 8_001
+    assert max(map(len, search.read_log_lines(search.list_log_files(str(folder))))) <= 8_001
     names = [item["name"] for record in found for item in record.get("resources", ())]
     assert sorted(name for name in names if name != "x") == sorted([*topics, "paid"])
     assert names.count("x") == 1_200
@@ -1510,7 +1548,9 @@ def test_what_there_is_no_room_for_is_told_later(ours: Ours, tmp_path: Path) -> 
         return sum(item["count"] for item in _written() if item["activity_id"] == 99)
 
     def _written() -> list[dict[str, Any]]:
-        lines = search.lines(path for path in search.files(str(folder)) if path != others)
+        lines = search.read_log_lines(
+            path for path in search.list_log_files(str(folder)) if path != others
+        )
         return [json.loads(line) for line in lines]
 
     with _recorder(ours, folder, most) as process:
@@ -1546,7 +1586,7 @@ def _cli(broker: Running, libs: Path, person: str, *words: str) -> None:
 
 def _lines(broker: Running) -> list[bytes]:
     """Records of all servers."""
-    return [*search.lines(sorted(broker.log.parent.glob("*/*/audit/audit-*.jsonl")))]
+    return [*search.read_log_lines(sorted(broker.log.parent.glob("*/*/audit/audit-*.jsonl")))]
 
 
 def _told(broker: Running) -> Counter[tuple[Any, ...]]:
@@ -1610,9 +1650,12 @@ def test_who_reads_writes_and_changes_what_is_recorded(
     each(operator.alter_user_scram_credentials([slot]))
 
     def has_the_acls(node: BrokerHost) -> bool:
-        using = context(admin["ssl.certificate.location"])
-        with conversation(NAME, node.settings.internal_port, using, HANGS_S) as send:
-            names = [acl.name for acl in kafka_api.acls(send(kafka_api.describe_acls()))]
+        using = make_client_context(admin["ssl.certificate.location"])
+        with open_transport(NAME, node.settings.internal_port, using, HANGS_S) as send:
+            names = [
+                acl.name
+                for acl in kafka_api.parse_acls_response(send(kafka_api.describe_acls_request()))
+            ]
         return (names.count("audited"), names.count("auditors")) == (2, 1)
 
     # A broker that has not received them yet would refuse the message, and record that.
@@ -1683,7 +1726,7 @@ def test_who_reads_writes_and_changes_what_is_recorded(
     until(counted, "how often something was done")
     lines = _lines(broker)
     assert max(map(len, lines)) <= 8_001
-    checked = check_export(map(parse_event, lines), {})
+    checked = verify_export_chains(map(parse_event, lines), {})
     assert [server.broken for server in checked.servers] == [[]] * len(checked.servers)
     assert len(checked.servers) == 1 + bool(broker.node.quorum) and not checked.strange
     text = b"".join(lines)

@@ -17,7 +17,7 @@ import pytest
 from strongbox.engine import bundler
 from strongbox.roles.audit.host import forward
 from strongbox.roles.tls.pki import keystores, profiles
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.profiles import CaName
 from tests.machine import siem
 from tests.machine.conftest import free_ports
 from tests.unit.tls_support import CLUSTER, make_cluster, pem
@@ -43,9 +43,7 @@ class Trial:
         self.out, self.records = folder / "out", folder / "audit"
         for made in (self.records, folder / "own"):
             made.mkdir(exist_ok=True)
-        trusted = self.authorities.trusted(
-            AuthorityName.CLUSTER, datetime.datetime.now(datetime.UTC)
-        )
+        trusted = self.authorities.trusted(CaName.CLUSTER, datetime.datetime.now(datetime.UTC))
         (folder / "trusted").write_bytes(pem(*trusted))
         self.identity("siem", profiles.controller(CLUSTER, "localhost"))
         self.identity("host", profiles.controller(CLUSTER, HOST))
@@ -61,7 +59,7 @@ class Trial:
             "rules": [],
         }
         (folder / "config").write_text(json.dumps(self.config))
-        (folder / "forward.py").write_text(bundler.program(Path(forward.__file__)))
+        (folder / "forward.py").write_text(bundler.bundle_program(Path(forward.__file__)))
 
     def identity(self, name, spec):
         """Shown from now on, by whoever reads it again."""
@@ -69,7 +67,7 @@ class Trial:
         issuer = self.authorities.current(spec.authority, now)
         made = self.keyring.issue(spec, issuer, datetime.timedelta(days=9), now)
         new = self.folder / f"{name}.new"
-        new.write_bytes(keystores.pem_keystore(made))
+        new.write_bytes(keystores.encode_pem_keystore(made))
         new.replace(self.folder / name)
         return f"{made.certificate.serial_number:X}"
 
@@ -219,7 +217,7 @@ def test_a_ca_without_key_usage_is_accepted_with_the_defaults_of_python_3_13(tri
 
     def connects():
         config = trial.config | {"trusted": str(trial.folder / "plain-ca")}
-        with suppress(ConnectionRefusedError), forward.connected(config):
+        with suppress(ConnectionRefusedError), forward.open_siem_session(config):
             return True
 
     monkeypatch.setattr(ssl, "create_default_context", strict)

@@ -24,8 +24,8 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.protocol import kafka_api
-from strongbox.protocol.codec import packed
-from strongbox.protocol.connection import conversation
+from strongbox.protocol.codec import encode_value
+from strongbox.protocol.connection import open_transport
 from strongbox.roles.audit.host import search
 from strongbox.roles.kafka import releases
 from tests.examples import takes_long
@@ -71,12 +71,12 @@ sasl.oauthbearer.jwks.endpoint.url=file://{folder}/keys.json
 sasl.oauthbearer.expected.issuer=https://login.example.com
 sasl.oauthbearer.expected.audience=kafka
 """
-_FETCH = kafka_api.Api(
+_FETCH = kafka_api.KafkaApi(
     1, 4,
     "replica:int32 wait_ms:int32 least:int32 most:int32 isolation:int8 "
     "topics:[name:string partitions:[number:int32 offset:int64 most:int32]]", "",
 )  # fmt: skip
-_ALTER_CONFIGS = kafka_api.Api(
+_ALTER_CONFIGS = kafka_api.KafkaApi(
     44, 0, "of:[kind:int8 name:string configs:[name:string how:int8 value:string?]] dry:bool",
     f"{kafka_api.DELAY} of:[{kafka_api.ERROR} kind:int8 name:string]",
 )  # fmt: skip
@@ -89,16 +89,18 @@ def libs(request):
 
 @contextmanager
 def logged_in(port, user, password=None):
-    with conversation("127.0.0.1", port, None, HANGS_S) as send:
+    with open_transport("127.0.0.1", port, None, HANGS_S) as send:
         kafka_api.HANDSHAKE(send, "PLAIN")
         kafka_api.AUTHENTICATE(send, f"\0{user}\0{password or user}")
         yield send
 
 
 def fetch(client, *topics):
-    frame = _FETCH.frame(-1, 0, 0, 1 << 20, 0, [(name, [(0, 0, 1 << 20)]) for name in topics])
+    frame = _FETCH.encode_request(
+        -1, 0, 0, 1 << 20, 0, [(name, [(0, 0, 1 << 20)]) for name in topics]
+    )
     (length,) = struct.unpack_from(">h", frame, 8)
-    return frame[:8] + packed("string", client) + frame[10 + length :]
+    return frame[:8] + encode_value("string", client) + frame[10 + length :]
 
 
 def done(futures):
@@ -140,7 +142,7 @@ def misbehave(port):
     with logged_in(port, "flooder") as send:
         for number in range(5):
             names = [f"{number}-{at}".ljust(200, "y") for at in range(FLOOD // 5)]
-            send(kafka_api.describe_cluster(names))
+            send(kafka_api.metadata_request(names))
     produce(port, "paid")
     with logged_in(port, "shop") as send:
         send(fetch("shop-1", "paid"))  # which it may only write
@@ -158,22 +160,24 @@ def fail_to_log_in(port, log):
     until(lambda: "Tokens are accepted" in log.read_text(), "the provider's keys")
     set_level("root")
     for _ in range(3):
-        with pytest.raises(kafka_api.FrameError), logged_in(port, "shop", "wrong"):
+        with pytest.raises(kafka_api.ProtocolError), logged_in(port, "shop", "wrong"):
             pass
     for acknowledges in (False,) * 5 + (True,) * 2:
-        with conversation("127.0.0.1", port, None, HANGS_S) as send:
+        with open_transport("127.0.0.1", port, None, HANGS_S) as send:
             kafka_api.HANDSHAKE(send, "OAUTHBEARER")
             answer = kafka_api.AUTHENTICATE(send, "n,,\1auth=Bearer e30.e30.e30\1\1")
             assert b"invalid_token" in answer["login"]
             if acknowledges:
-                with pytest.raises(kafka_api.FrameError):
+                with pytest.raises(kafka_api.ProtocolError):
                     kafka_api.AUTHENTICATE(send, "\1")
     return set_level
 
 
 def level(port, logger):
     with logged_in(port, "admin") as send:
-        found = kafka_api.configs(send(kafka_api.describe_configs(kafka_api.BROKER_LOGGER, "1")))
+        found = kafka_api.parse_config_entries(
+            send(kafka_api.describe_configs_request(kafka_api.BROKER_LOGGER, "1"))
+        )
     return next(item.value for item in found if item.name == logger)
 
 
@@ -275,7 +279,7 @@ def test_a_change_of_a_log_level_is_logged_though_it_silences_the_log(attacked):
 def recorded(ours, folder, *lines, limit=10**9):
     with _recorder(ours, folder, limit) as process:
         _say(process, *lines)
-    return [json.loads(line) for line in search.lines(sorted(folder.glob("*.jsonl")))]
+    return [json.loads(line) for line in search.read_log_lines(sorted(folder.glob("*.jsonl")))]
 
 
 def pending(folder):
@@ -324,7 +328,7 @@ def test_logging_resumes_after_a_full_disk(ours, disk, tmp_path):
         assert [item["count"] for item in records if "loss" in item["unmapped"]] == [6]
         assert named(records) == {("DeleteTopics", "later", True)}
         assert [item["metadata"]["sequence"] for item in records] == [1, 2, 3, 4, 5]
-        assert all(path.stat().st_size for path in search.files(str(folder)))
+        assert all(path.stat().st_size for path in search.list_log_files(str(folder)))
     finally:
         subprocess.run(["umount", volume], check=True)
 
@@ -384,5 +388,5 @@ def test_control_characters_are_spelled_out(varied):
 
 
 def test_no_file_grows_so_large_that_pruning_cannot_free_space(varied):
-    sizes = [path.stat().st_size for path in search.files(str(varied))]
+    sizes = [path.stat().st_size for path in search.list_log_files(str(varied))]
     assert max(sizes) <= 1_000_000 / 20 < sum(sizes)

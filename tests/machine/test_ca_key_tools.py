@@ -12,7 +12,7 @@ from moto.server import ThreadedMotoServer
 
 from lab.state import PROJECT
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.tls.key_services.settings import connect
+from strongbox.roles.tls.key_services.settings import get_key_service_client
 from tests import softhsm
 from tests.examples import takes_long
 from tests.speed import HANGS_S
@@ -31,10 +31,10 @@ from strongbox.roles.tls.pki.passphrase import Passphrase
 
 assert authority.__file__.startswith(sys.argv[1])
 now, secret = datetime.datetime.now(datetime.UTC), Passphrase(sys.argv[3])
-names = [authority.AuthorityName.CLUSTER, authority.AuthorityName.CLIENTS]
+names = [authority.CaName.CLUSTER, authority.CaName.CLIENTS]
 for work in (
-    lambda: authority.load(sys.argv[2], "payments"),
-    lambda: ca_lifecycle.create(sys.argv[2], "payments", secret, now, names=names),
+    lambda: authority.load_cluster_cas(sys.argv[2], "payments"),
+    lambda: ca_lifecycle.create_initial_cas(sys.argv[2], "payments", secret, now, names=names),
 ):
     try:
         work()
@@ -57,7 +57,7 @@ def test_the_printed_command_destroys_a_retired_key_in_the_hsm(tmp_path, hsm):
     first, second = printed_commands(ca)
     for command in (first, second):
         shell(f"{command} --pin env:PIN", PIN=softhsm.PIN)  # it would ask at the terminal
-    connect.cache_clear()
+    get_key_service_client.cache_clear()
     pkcs11.unload(softhsm.LIBRARY)
     ca = Ca(tmp_path, hsm)
     assert not ca.check().wrong and ca.check().seen.count == 2
@@ -72,7 +72,7 @@ def test_the_printed_commands_destroy_keys_in_kms(
     server.start()
     request.addfinalizer(server.stop)
     endpoint = f"http://127.0.0.1:{server.get_host_and_port()[1]}"
-    client = aws_kms.client("eu-central-1", endpoint)
+    client = aws_kms.get_kms_client("eu-central-1", endpoint)
     ca = Ca(tmp_path, {"aws_kms": "eu-central-1", "endpoint": endpoint})
     killed(monkeypatch, client, "create_alias", ca.init)
     ca.service._new_until.clear()  # as in a new process

@@ -19,9 +19,9 @@ from confluent_kafka import Consumer, TopicPartition
 from pyrage import x25519
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
-from strongbox.roles.connect.rest_access import Operators
-from strongbox.roles.connectors.host.reconcile import in_clear
-from strongbox.roles.connectors.plugins import Converter
+from strongbox.roles.connect.rest_access import RestAccessList
+from strongbox.roles.connectors.host.reconcile import find_plaintext_secrets
+from strongbox.roles.connectors.plugins import EncryptionConverter
 from strongbox.roles.messages import signing_keys
 from tests.examples import takes_long
 from tests.machine.conftest import Broker
@@ -38,7 +38,7 @@ def worker(
 ) -> Iterator[Worker]:
     libs = jars(request.param)
     folder = tmp_path_factory.mktemp("worker")
-    converter = Converter("java", str(libs))
+    converter = EncryptionConverter("java", str(libs))
     build = converter.build_command.replace(converter.base, f"{folder}/plugins")
     subprocess.run(["sh", "-c", build], input=converter.sources, text=True, check=True)
     with working(libs, folder, broker.address) as made:
@@ -153,7 +153,7 @@ def test_operators_have_the_access_that_is_declared(worker: Worker) -> None:
     for method, path in (("POST", ""), ("PUT", "/a/pause"), ("DELETE", "/a")):
         status, said = worker.ask(f"/connectors{path}", method, who="viewer")
         assert (status, "may only read" in said["message"]) == (403, True)
-    worker.allow(Operators(["ann@operators", "bob@operators"]))
+    worker.allow(RestAccessList(["ann@operators", "bob@operators"]))
     assert worker.ask("/connectors/a", "DELETE", who="unlisted")[0] == 404
     (worker.folder / "config/operators").unlink()
     assert worker.ask("/connectors")[0] == 403
@@ -226,7 +226,7 @@ def test_a_secret_in_a_task_s_configuration_is_reported(worker: Worker, running:
         return worker.ask(path, method)[1]
 
     until(lambda: running in str(rest("GET", "/connectors?expand=status")), "its status")
-    (line,) = in_clear(rest, ["canary-of-the-task"])
+    (line,) = find_plaintext_secrets(rest, ["canary-of-the-task"])
     assert line.startswith(f"{running}: its plugin copies a secret into the task property url")
 
 
@@ -301,7 +301,7 @@ def test_the_converter_that_a_worker_compiles_encrypts(
 ) -> None:
     key = tmp_path / "signing.pem"
     key.touch(0o600)
-    key.write_bytes(signing_keys.new())
+    key.write_bytes(signing_keys.generate_signing_key())
     topic = worker.folder.name
     converter = {
         "converter": "org.apache.kafka.connect.storage.StringConverter",

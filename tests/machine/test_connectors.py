@@ -13,12 +13,12 @@ import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from strongbox.cli.mirror_progress import Part, _of_workers
+from strongbox.cli.mirror_progress import PartitionRange, _make_rest_offset
 from strongbox.engine import bundler
 from strongbox.roles.connectors import mirrors
-from strongbox.roles.connectors.files import Workers
+from strongbox.roles.connectors.files import WorkerContext
 from strongbox.roles.connectors.host import reconcile, rest
-from strongbox.roles.connectors.plan import Step, Wanted
+from strongbox.roles.connectors.plan import ConnectorStep, DesiredConnectors
 from strongbox.roles.connectors.settings import ConnectorsSettings
 from tests.examples import takes_long
 from tests.machine.conftest import Broker, running
@@ -37,9 +37,11 @@ class Declared:
     worker: Worker
 
     @property
-    def question(self) -> rest.Question:
+    def question(self) -> rest.WorkerConnection:
         at = f"{HOST}:{self.worker.port}"
-        return rest.Question(at, [at], f"{self.worker.tls}/rest", f"{self.worker.folder}/secrets")
+        return rest.WorkerConnection(
+            at, [at], f"{self.worker.tls}/rest", f"{self.worker.folder}/secrets"
+        )
 
     def with_stores(self, connectors: Mapping[str, Any]) -> dict[str, dict[str, str]]:
         return {name: {**it, **self.worker.own_stores(name)} for name, it in connectors.items()}
@@ -50,9 +52,9 @@ class Declared:
         if "connectors" in sent:
             sent["connectors"] = self.with_stores(sent["connectors"])
         said = subprocess.run(
-            ["sh", "-c", bundler.command(PROGRAM, 300, json.dumps(question._asdict()), step)],
+            ["sh", "-c", bundler.bundled_program_command(PROGRAM, 300, json.dumps(question._asdict()), step)],
             input=json.dumps(sent), capture_output=True, text=True, check=False,
-        )  # fmt: skip
+        )
         assert "Traceback" not in said.stderr, said.stderr
         return json.loads(said.stdout or "null"), said.stderr.strip()
 
@@ -138,7 +140,11 @@ def test_a_connector_goes_on_where_it_was(declared: Declared, tmp_path: Path) ->
     new = {"name": "lines", "config": wanted["lines"], "initial_state": "STOPPED"}
     declared.worker.ask("/connectors", "POST", new)
     # Workers do not list it at once, so a run may make it again.
-    reconcile.take(rest.Rest(declared.question), Step("create", "lines"), Wanted(wanted))
+    reconcile.apply_connector_step(
+        rest.RetryingRestClient(declared.question),
+        ConnectorStep("create", "lines"),
+        DesiredConnectors(wanted),
+    )
     assert declared.change(**given) == ""
     until(lambda: copy.exists() and copy.read_text() == "two\n", "the second line")
     assert declared.compare(**given)["changes"] == []
@@ -189,15 +195,15 @@ def test_mirrormaker_runs_as_connectors(
 ) -> None:
     """Topics come under their own names, and groups go on where they were."""
     mirror = {"bundle": "-", "topics": ["orders"]}
-    found = mirrors.connectors(ConnectorsSettings.load({"connect_mirrors": {"other": mirror}}))
-    at = Workers("workers-payments", "/", lambda _: ("", ""))
+    found = mirrors.all_connectors(ConnectorsSettings.load({"connect_mirrors": {"other": mirror}}))
+    at = WorkerContext("workers-payments", "/", lambda _: ("", ""))
     with running(libs, tmp_path) as other:
         sides = {"source": other.address, "target": broker.address}
         # Both brokers are without TLS.
         wanted = {
             name: {
                 key: value
-                for key, value in at.config(name, item, 1, {}).items()
+                for key, value in at.render_config(name, item, 1, {}).items()
                 if ".ssl." not in key
             }
             | {f"{side}.cluster.bootstrap.servers": to for side, to in sides.items()}
@@ -230,8 +236,8 @@ def test_mirrormaker_runs_as_connectors(
         for number in (100, 102):
             producer.produce("orders", str(number), partition=0)
         producer.flush()
-        rest_of = Part(0, 51, 52), Part(1, 0, 50)
-        place = {"offsets": [_of_workers("other", "orders", part) for part in rest_of]}
+        rest_of = PartitionRange(0, 51, 52), PartitionRange(1, 0, 50)
+        place = {"offsets": [_make_rest_offset("other", "orders", part) for part in rest_of]}
         assert declared.change(connectors=wanted, places={"mirror-other": place}) == ""
         again = read(broker.address, 51, **(group | {"group.id": "nobody"}))
         assert sorted(map(int, again)) == [*range(1, 100, 2), 102]

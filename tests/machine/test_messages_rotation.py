@@ -33,7 +33,7 @@ from strongbox_messages.custody.protocol import Disabled
 from strongbox_messages.scan import Scan
 
 from strongbox.cli import messages_disable_key
-from strongbox.cli.common import OneLine
+from strongbox.cli.common import CliError
 from tests.examples import takes_long
 from tests.machine.conftest import Broker
 from tests.speed import HANGS_S
@@ -80,11 +80,11 @@ def disable(site: Applications, broker: Broker) -> Disable:
     ) -> str:
         settings, said = site.cluster("cluster.py").messages, []
         try:
-            for line in messages_disable_key.disable(
+            for line in messages_disable_key.disable_message_key(
                 settings, client, key, version, "token", erase, dry
             ):
                 said.append(line)
-        except OneLine as error:
+        except CliError as error:
             said.append(f"refused: {error.message}")
         return "\n".join(said)
 

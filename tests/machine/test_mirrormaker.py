@@ -4,7 +4,7 @@ import struct
 import subprocess
 from pathlib import Path
 
-from strongbox.cli.mirror_progress import Part, _sync
+from strongbox.cli.mirror_progress import PartitionRange, _encode_offset_sync
 from tests.examples import takes_long
 from tests.speed import JAVA
 from tests.unit.cli.test_mirror import mirrored as mirrored
@@ -51,12 +51,14 @@ def test_groups_get_no_positions_of_a_cluster_that_is_lost(libs):
         )  # fmt: skip
         return [int(word) for word in said.stdout.split()]
 
-    key, _ = _sync("orders", Part(0, 0, 0), 0)
+    key, _ = _encode_offset_sync("orders", PartitionRange(0, 0, 0), 0)
     former = [(key, struct.pack(">qq", *known)) for known in ((10, 9000), (20, 9010))]
     assert positions(former, 10, 15, 30) == [9000, 9001, 9011]
     # All its messages have expired, so nothing will be copied that tells MirrorMaker better.
-    assert positions([*former, _sync("orders", Part(0, 30, 30), 0)], 10, 15, 30) == [0, 0, 0]
+    assert positions(
+        [*former, _encode_offset_sync("orders", PartitionRange(0, 30, 30), 0)], 10, 15, 30
+    ) == [0, 0, 0]
     # As many are there as at the source; who has read on finds the rest.
-    assert positions([*former, _sync("orders", Part(0, 25, 30), 9015)], 10, 25, 30) == [
+    assert positions([*former, _encode_offset_sync("orders", PartitionRange(0, 25, 30), 9015)], 10, 25, 30) == [
         9000, 9015, 9015
-    ]  # fmt: skip
+    ]

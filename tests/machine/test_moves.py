@@ -17,9 +17,9 @@ def test_a_broker_of_kafka_3_keeps_nothing_of_a_run(broker):
             words, input=frames, capture_output=True, text=True, check=True
         ).stdout
 
-    relay = admin_client.Relay(run, [broker.address])
-    seen = admin_client.look(relay)
-    admin_client.close(relay, seen, [1])
-    assert admin_client.left_over(relay, seen).closed == [1]
-    admin_client.close(relay, seen, [1], closed=False)
-    assert admin_client.left_over(relay, seen).closed == []
+    relay = admin_client.BrokerRelay(run, [broker.address])
+    seen = admin_client.fetch_assignment(relay)
+    admin_client.set_brokers_cordoned(relay, seen, [1])
+    assert admin_client.find_leftover_throttles(relay, seen).closed == [1]
+    admin_client.set_brokers_cordoned(relay, seen, [1], closed=False)
+    assert admin_client.find_leftover_throttles(relay, seen).closed == []

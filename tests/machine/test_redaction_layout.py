@@ -13,9 +13,9 @@ import pytest
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, unpack
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.rules import MASK, load
+from strongbox.roles.redaction.rules import MASK, load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.services.log4j import RedactedLog
+from strongbox.services.log4j import RedactedLogConfig
 from tests.examples import takes_long
 from tests.speed import JAVA
 
@@ -45,8 +45,10 @@ class Process:
     folder: Path
 
     @property
-    def log(self) -> RedactedLog:
-        return self.redactor.log_of("kafka", RedactionSettings(log_file_mib=1, log_files=2))
+    def log(self) -> RedactedLogConfig:
+        return self.redactor.make_log_config(
+            "kafka", RedactionSettings(log_file_mib=1, log_files=2)
+        )
 
     @property
     def config(self) -> str:
@@ -89,8 +91,8 @@ class Process:
 @pytest.fixture(
     scope="module",
     params=[
-        (KAFKA_3, Redactor(load()), _exchanged),
-        pytest.param((KAFKA_4, Redactor(load(), 2), _exchanged2), marks=takes_long),
+        (KAFKA_3, Redactor(load_redaction_rules()), _exchanged),
+        pytest.param((KAFKA_4, Redactor(load_redaction_rules(), 2), _exchanged2), marks=takes_long),
     ],
     ids=["3.9", "4.x"],
 )
@@ -100,9 +102,9 @@ def installed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathF
     folder = tmp_path_factory.mktemp("host")
     libs = unpack(folder, release, "*4j*.jar")
     subprocess.run(
-        ["sh", "-c", redactor.install_command("java", str(libs)).replace("/opt/", f"{folder}/")],
+        ["sh", "-c", redactor.build_install_command("java", str(libs)).replace("/opt/", f"{folder}/")],
         input=base64.b64encode(redactor.archive()), check=True,
-    )  # fmt: skip
+    )
     subprocess.run(
         [*JAVA, "-m", "jdk.compiler/com.sun.tools.javac.Main", "-d", folder,
          "-cp", next(libs.glob("slf4j-api-*")), PROGRAM], check=True,

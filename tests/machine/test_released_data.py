@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.clients import client_bundle
-from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.tls.pki import authority, issued_certificates, keystores, passphrase
-from strongbox.roles.tls.pki.authority import Keyring
+from strongbox.roles.tls.pki.authority import CaKeyring
 from strongbox.roles.tls.pki.passphrase import PassphraseSource
 from strongbox.roles.volumes import token
 
@@ -37,21 +37,26 @@ def released(tmp_path: Path) -> Path:
 
 
 def test_authorities_and_a_client_s_identity(released: Path) -> None:
-    authorities = authority.load(released / "ca", "lab")
-    keyring = Keyring(
-        lambda: passphrase.read(PassphraseSource(file=str(released / "ca-passphrase")))
+    authorities = authority.load_cluster_cas(released / "ca", "lab")
+    keyring = CaKeyring(
+        lambda: passphrase.read_ca_passphrase(
+            PassphraseSource(file=str(released / "ca-passphrase"))
+        )
     )
-    (before,) = keystores.read_pem((released / "clients/demo/keystore.pem").read_bytes())[:1]
+    (before,) = keystores.parse_pem_certificates(
+        (released / "clients/demo/keystore.pem").read_bytes()
+    )[:1]
     known = {
-        item.principal: item.certificate for item in issued_certificates.load(authorities.folder)
+        item.principal: item.certificate
+        for item in issued_certificates.load_identity_records(authorities.folder)
     }
     assert known.keys() == {"admin@operators", "demo"}
     assert known["demo"] == before
-    issuer = client_bundle.Issuer(
+    issuer = client_bundle.ClientCertIssuer(
         authorities, keyring, datetime.timedelta(days=9), datetime.datetime.now(datetime.UTC)
     )
-    renewed = client_bundle.create(
-        released / "clients", client_bundle.Client("demo"), issuer,
+    renewed = client_bundle.create_bundle(
+        released / "clients", client_bundle.BundleClient("demo"), issuer,
         bootstrap=["kafka1.lab.test:9094"], renew=True,
     )  # fmt: skip
     assert renewed.principal == "User:demo"
@@ -68,16 +73,16 @@ def opens(header: Path, key: bytes) -> bool:
 
 def test_a_volume_s_keys(released: Path) -> None:
     custodian = CustodySettings(identity_file=str(released / "custody-identity")).custody()
-    records = Records(released / "custody", custodian)
+    records = KeyBackupStore(released / "custody", custodian)
     header = released / "header"
-    header.write_bytes(records.open_header(VOLUME, records.headers(VOLUME)[0].path))
+    header.write_bytes(records.decrypt_header(VOLUME, records.list_header_backups(VOLUME)[0].path))
     dumped = subprocess.run(
         ["cryptsetup", "luksDump", "--dump-json-metadata", header], capture_output=True, check=True
     ).stdout
-    tokens = [token.parse(item) for item in json.loads(dumped)["tokens"].values()]
+    tokens = [token.parse_luks_token(item) for item in json.loads(dumped)["tokens"].values()]
     (wrapped,) = [item.wrapped for item in tokens if item is not None and item.wrapped]
     assert opens(header, custodian.unwrap(wrapped, VOLUME))
-    recovery = records.recoveries(VOLUME)[0].wrapped
+    recovery = records.list_recovery_keys(VOLUME)[0].wrapped
     context = KeyContext("lab", "zk1.lab.test", "main", "recovery")
     assert opens(header, custodian.unwrap(recovery, context))
     assert not opens(header, bytes(64))

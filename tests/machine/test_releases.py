@@ -12,10 +12,10 @@ import pytest
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, build
 from strongbox.roles.access.settings import _CONFIG_REFUSED as REFUSED_OF_TOPICS
-from strongbox.roles.kafka.releases import Release, release_of
+from strongbox.roles.kafka.releases import KafkaRelease, detect_kafka_release
 from strongbox.roles.kafka.settings import _CONFIG_REFUSED
-from strongbox.services.kafka_configs import definitions, problem
-from strongbox.system.archive import resolve
+from strongbox.services.kafka_configs import find_config_problem, load_config_definitions
+from strongbox.system.archive import resolve_archive
 from tests.examples import takes_long
 from tests.machine.software import jars
 from tests.speed import JAVA
@@ -36,7 +36,7 @@ VALUES += ["", "delete, compact"]
 class Software:
     """An archive, unpacked, and what it is taken for."""
 
-    release: Release
+    release: KafkaRelease
     version: str
     libs: Path
 
@@ -51,7 +51,9 @@ class Software:
 def software(request: pytest.FixtureRequest) -> Software:
     archive = build(release=request.param)
     libs = jars(request.param)
-    return Software(release_of(resolve(str(archive), None)), request.param.version, libs)
+    return Software(
+        detect_kafka_release(resolve_archive(str(archive), None)), request.param.version, libs
+    )
 
 
 def test_an_archive_is_taken_for_what_it_is(software: Software) -> None:
@@ -89,7 +91,7 @@ def test_the_definitions_are_those_of_the_release(software: Software, of: str) -
     released = {line.split()[0]: line.split()[1:] for line in software.settings(of, "all")}
     known = {
         name: None if item.kind == "gone" else [item.kind, *item.allowed]
-        for name, item in definitions(of, software.release.name).items()
+        for name, item in load_config_definitions(of, software.release.name).items()
     }
     assert known == {name: released.get(name) for name in known}
     others = [name for name in released.keys() - known.keys() if not name.startswith("internal.")]
@@ -103,13 +105,15 @@ def test_every_value_is_judged_as_kafka_does(software: Software, of: str) -> Non
     known = {
         # Whether there is such a class only a broker's start tells.
         name: item
-        for name, item in definitions(of, software.release.name).items()
+        for name, item in load_config_definitions(of, software.release.name).items()
         if item.kind not in ("class", "gone")
     }
     # Java reads 3d as a number.
     tried = [(name, value) for name in known for value in VALUES if value != "3d"]
     said = software.settings(of, stdin="".join(f"{name}={value}\n" for name, value in tried))
-    judged = [(*item, problem(of, *item, release=software.release.name)) for item in tried]
+    judged = [
+        (*item, find_config_problem(of, *item, release=software.release.name)) for item in tried
+    ]
     wrong = [
         (verdict, item)
         for item, verdict in zip(judged, said, strict=True)

@@ -25,15 +25,15 @@ from lab.load import read_properties
 from lab.state import PROJECT
 from strongbox.engine.settings import CommonSettings
 from strongbox.protocol import kafka_api
-from strongbox.protocol.connection import context, conversation
-from strongbox.protocol.kafka_api import FrameError
+from strongbox.protocol.connection import make_client_context, open_transport
+from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.roles.clients import client_bundle
-from strongbox.roles.clients.standalone.oauth import log_in_with
-from strongbox.roles.kafka.files import properties
-from strongbox.roles.kafka.layout import BrokerHost, Layout, Stores
-from strongbox.roles.kafka.releases import Release
+from strongbox.roles.clients.standalone.oauth import authenticate_with_token
+from strongbox.roles.kafka.files import render_server_properties
+from strongbox.roles.kafka.layout import BrokerHost, BrokerLayout, ListenerStores
+from strongbox.roles.kafka.releases import KafkaRelease
 from strongbox.roles.tls.pki import profiles
-from strongbox.wiring import bearer
+from strongbox.wiring import build_oauth_client_config
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
 from tests.machine.keycloak import Keycloak
@@ -80,7 +80,7 @@ class Running:
     ports: dict[str, int]
     log: Path
     list: Path
-    release: Release
+    release: KafkaRelease
     listener: str = "STAFF"
 
     @property
@@ -91,11 +91,15 @@ class Running:
         """What `strongbox client NAME --listener STAFF` writes, with the provider's secret."""
         authorities, keyring = self.authorities
         now = datetime.datetime.now(datetime.UTC)
-        issuer = client_bundle.Issuer(replace(authorities, folder=parent), keyring, YEAR, now)
-        (entrance,) = (it for it in self.node.settings.entrances if it.name == self.listener)
-        client = client_bundle.Client(name, listener=self.listener, login=bearer(entrance, name))
+        issuer = client_bundle.ClientCertIssuer(
+            replace(authorities, folder=parent), keyring, YEAR, now
+        )
+        (entrance,) = (it for it in self.node.settings.client_listeners if it.name == self.listener)
+        client = client_bundle.BundleClient(
+            name, listener=self.listener, login=build_oauth_client_config(entrance, name)
+        )
         servers = [f"{NAME}:{self.port}"]
-        folder = client_bundle.create(parent, client, issuer, bootstrap=servers).folder
+        folder = client_bundle.create_bundle(parent, client, issuer, bootstrap=servers).folder
         for path in folder.glob("*.properties") if name == "billing" else ():
             secret = self.provider.secret("9c1e")
             path.write_text(path.read_text().replace("YOUR-SECRET", secret))
@@ -104,11 +108,11 @@ class Running:
     def is_let_in(self, token: str) -> bool:
         """Whether a token is taken, and its bearer gets an answer."""
         with (
-            suppress(OSError, FrameError),
-            conversation(NAME, self.port, context(), HANGS_S) as send,
+            suppress(OSError, ProtocolError),
+            open_transport(NAME, self.port, make_client_context(), HANGS_S) as send,
         ):
-            log_in_with(send, token)
-            send(kafka_api.describe_cluster([]))
+            authenticate_with_token(send, token)
+            send(kafka_api.metadata_request([]))
             return True
         return False
 
@@ -144,13 +148,13 @@ def started(
         "protocols": ",".join(f"{name}:SASL_SSL" for name in listeners),
     }
     of = make_cluster(datetime.datetime.now(datetime.UTC))
-    tls = Layout(str(folder)).tls
+    tls = BrokerLayout(str(folder)).tls
     Path(tls).mkdir(parents=True)
     store = stored(f"{tls}/staff", profiles.broker_client_listener(CLUSTER, NAME), of)
     common = CommonSettings(cluster=CLUSTER, hostname=NAME)
     node = replace(
         host(
-            Stores(store, store, dict.fromkeys(listeners, store)),
+            ListenerStores(store, store, dict.fromkeys(listeners, store)),
             common.model_copy(update={"base_dir": str(folder)}),
             kafka_listeners=listeners,
         ),
@@ -158,7 +162,7 @@ def started(
     )
     listed = folder / "applications"
     listed.write_bytes(file(node, "applications").content)
-    text = properties(node).decode().replace(node.applications, str(listed))
+    text = render_server_properties(node).decode().replace(node.applications, str(listed))
     added = "|".join(names[2:])
     own = re.findall(rf"(?m)^(?:listener\.name\.(?:{added})|strongbox\.applications).*\n", text)
     config = folder / "server.properties"
@@ -204,10 +208,10 @@ def test_who_is_listed_comes_in_by_the_name_there(broker: Running) -> None:
         assert broker.is_let_in(shown)
     # Whoever may do nothing is named when it is refused something.
     for shown, name in ((token("77ab"), "reports"), (token("any", **person), "anna.o'")):
-        with conversation(NAME, broker.ports["staff"], context(), HANGS_S) as send:
-            log_in_with(send, shown)
-            with suppress(FrameError):
-                kafka_api.metadata(send(kafka_api.describe_cluster(["orders"])))
+        with open_transport(NAME, broker.ports["staff"], make_client_context(), HANGS_S) as send:
+            authenticate_with_token(send, shown)
+            with suppress(ProtocolError):
+                kafka_api.parse_metadata(send(kafka_api.metadata_request(["orders"])))
         until(lambda name=name: f"User:{name}" in broker.log.read_text(), name)
 
 
@@ -293,11 +297,11 @@ def test_a_new_key_of_the_provider_is_taken_soon(broker: Running) -> None:
 
 def test_a_connection_ends_with_its_token(broker: Running) -> None:
     soon = int(datetime.datetime.now(datetime.UTC).timestamp()) + 3
-    with conversation(NAME, broker.ports["staff"], context(), HANGS_S) as send:
-        log_in_with(send, broker.provider.token("9c1e", exp=soon))
-        send(kafka_api.describe_cluster([]))
+    with open_transport(NAME, broker.ports["staff"], make_client_context(), HANGS_S) as send:
+        authenticate_with_token(send, broker.provider.token("9c1e", exp=soon))
+        send(kafka_api.metadata_request([]))
         with pytest.raises(OSError):
-            until(lambda: not send(kafka_api.describe_cluster([])), "the end of the connection")
+            until(lambda: not send(kafka_api.metadata_request([])), "the end of the connection")
 
 
 def test_whoever_is_taken_off_the_list_is_out(broker: Running) -> None:
@@ -305,15 +309,15 @@ def test_whoever_is_taken_off_the_list_is_out(broker: Running) -> None:
     listed, token = broker.list.read_text(), broker.provider.token
     ends = int(datetime.datetime.now(datetime.UTC).timestamp())
     ends += 10 if broker.release.name.startswith("4") else 2 * int(HANGS_S)
-    with conversation(NAME, broker.ports["staff"], context(), HANGS_S) as send:
-        log_in_with(send, token("77aa", exp=ends))
-        send(kafka_api.describe_cluster([]))
+    with open_transport(NAME, broker.ports["staff"], make_client_context(), HANGS_S) as send:
+        authenticate_with_token(send, token("77aa", exp=ends))
+        send(kafka_api.metadata_request([]))
         broker.list.write_text(listed.replace("STAFF reports 77aa\n", ""))
         try:
             assert not broker.is_let_in(token("77aa"))
             assert broker.is_let_in(token("77ab"))
             with pytest.raises(OSError):
-                until(lambda: not send(kafka_api.describe_cluster([])), "the end of the connection")
+                until(lambda: not send(kafka_api.metadata_request([])), "the end of the connection")
         finally:
             broker.list.write_text(listed)
 

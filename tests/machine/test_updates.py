@@ -11,7 +11,7 @@ import pytest
 
 from strongbox.engine import bundler
 from strongbox.roles.patches.host import updates
-from strongbox.roles.patches.host.updates import newer_kernel
+from strongbox.roles.patches.host.updates import find_newer_kernel
 from tests.machine.conftest import free_ports
 
 
@@ -29,7 +29,7 @@ def told(
     config = folder / "apt.conf"
     # None of this machine's configuration is read.
     config.write_text(f'Dir::Etc "{folder}/etc";\nAcquire::Retries "0";\n')
-    program = bundler.program(Path(updates.__file__))
+    program = bundler.bundle_program(Path(updates.__file__))
     done = subprocess.run(
         [sys.executable, "-I", "-c", program, "cron", "apt", java],
         env={"APT_CONFIG": str(config), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
@@ -101,4 +101,4 @@ def test_lists_that_are_missing_are_told(tmp_path: Path) -> None:
 def test_the_newest_kernel_of_the_kind_that_runs(
     runs: str, installed: list[str], newest: str
 ) -> None:
-    assert newer_kernel(runs, installed) == newest
+    assert find_newer_kernel(runs, installed) == newest

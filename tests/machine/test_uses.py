@@ -11,10 +11,15 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from strongbox.roles.access.commands import command
-from strongbox.roles.access.plan import Wanted
-from strongbox.roles.access.settings import Application
-from strongbox.roles.access.usage import Use, needed, of_applications, read
+from strongbox.roles.access.commands import reconcile_command
+from strongbox.roles.access.plan import DesiredAccess
+from strongbox.roles.access.settings import PrincipalAcls
+from strongbox.roles.access.usage import (
+    UsageRecord,
+    filter_application_usage,
+    parse_usage_log,
+    suggest_acl_entry,
+)
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
 from tests.machine.test_access import Java, Ours, ours
@@ -96,7 +101,7 @@ def test_rights_that_were_used_let_the_same_clients_go_on(
             process.terminate()
             process.wait(HANGS_S)
     found = _uses(tmp_path)
-    declared = needed("shop", found)
+    declared = suggest_acl_entry("shop", found)
     print(json.dumps(declared, indent=2))
     assert {"bills", "orders"} <= {*declared["produces"]} and "orders" in declared["consumes"]
     assert declared["transactions"] == ["billing"]
@@ -106,9 +111,9 @@ def test_rights_that_were_used_let_the_same_clients_go_on(
         start(java, "true")
         question = {"servers": [f"127.0.0.1:{ports['plain']}"], "keystore": "", "truststore": "",
                     "password": "", "broker": 2, "quorum": []}  # fmt: skip
-        wanted = Wanted(acls=frozenset(Application(**declared).rights("shop")))
-        subprocess.run(["sh", "-c", command(json.dumps(question), "change")],
-                       input=wanted.sent(), text=True, check=True)  # fmt: skip
+        wanted = DesiredAccess(acls=frozenset(PrincipalAcls(**declared).rights("shop")))
+        subprocess.run(["sh", "-c", reconcile_command(json.dumps(question), "change")],
+                       input=wanted.to_json(), text=True, check=True)  # fmt: skip
         done = clients()
         assert done.returncode == 0, done.stderr[-3000:]
         assert "AuthorizationException" in clients("other-").stderr
@@ -119,8 +124,10 @@ def _folder(parent: Path, name: str) -> Path:
     return parent / name
 
 
-def _uses(folder: Path) -> Sequence[Use]:
+def _uses(folder: Path) -> Sequence[UsageRecord]:
     lines = [
         (folder / f"{role}-uses").read_text().splitlines() for role in ("broker", "controller")
     ]
-    return of_applications([use for some in lines for use in read(some).uses], ())
+    return filter_application_usage(
+        [use for some in lines for use in parse_usage_log(some).uses], ()
+    )

@@ -25,19 +25,19 @@ import pytest
 
 from strongbox.roles.custody.protocol import WrappedKey
 from strongbox.roles.volumes import scripts
-from strongbox.roles.volumes.host.disk import Seen
-from strongbox.roles.volumes.host.status import volumes
+from strongbox.roles.volumes.host.disk import ObservedDisk
+from strongbox.roles.volumes.host.status import probe_volumes
 from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.plan import (
     GIB,
     SMALLEST,
-    Action,
-    Reason,
+    DesiredVolume,
+    VolumeAction,
     VolumeRefusal,
-    Wanted,
-    Why,
-    new_label,
-    plan,
+    VolumeRefusalReason,
+    VolumeStepReason,
+    make_unfinished_label,
+    plan_volume,
 )
 from strongbox.roles.volumes.settings import Volume
 from strongbox.roles.volumes.token import Token
@@ -60,7 +60,7 @@ MARK_AT = 16 * MIB
 
 def program(name: str, arguments: tuple[str, ...]) -> str:
     device = next((item for item in arguments if item.startswith("/dev/")), "")
-    return on_own_host(scripts.text(name), device)
+    return on_own_host(scripts.get_step_program_source(name), device)
 
 
 def run(name: str, *arguments: str, stdin: str = "", under: tuple[str, ...] = ()) -> Result:
@@ -73,24 +73,24 @@ def run(name: str, *arguments: str, stdin: str = "", under: tuple[str, ...] = ()
     )
 
 
-def declared(made: Disk, **settings: object) -> Wanted:
+def declared(made: Disk, **settings: object) -> DesiredVolume:
     values: dict[str, object] = {"min_gib": 0, "max_gib": 1, "filesystem": "ext4"}
     volume = Volume(device=made.path, **(values | settings))  # type: ignore[arg-type]
-    return Wanted(HOST, "main", volume, "/srv/strongbox-test-of-devices", UUID)
+    return DesiredVolume(HOST, "main", volume, "/srv/strongbox-test-of-devices", UUID)
 
 
-def look(made: Disk, part: str = "") -> Seen:
+def look(made: Disk, part: str = "") -> ObservedDisk:
     volume = declared(made)
     asked = (volume.name, f"{made.path}{part}", volume.mapping, volume.mount)
-    return volumes([asked]).volumes["main"]
+    return probe_volumes([asked]).volumes["main"]
 
 
-def why(made: Disk, confirmed: str = "", part: str = "") -> Why | Reason:
+def why(made: Disk, confirmed: str = "", part: str = "") -> VolumeStepReason | VolumeRefusalReason:
     """For what reason the disk, or that partition of it, would be formatted, or would not."""
-    found = plan(declared(made), look(made, part), OURS, confirmed=confirmed)
+    found = plan_volume(declared(made), look(made, part), OURS, confirmed=confirmed)
     if isinstance(found, VolumeRefusal):
         return found.reason
-    assert found[0].action is Action.FORMAT
+    assert found[0].action is VolumeAction.FORMAT
     return found[0].why
 
 
@@ -100,7 +100,7 @@ def format_disk(made: Disk, reason: str, under: tuple[str, ...] = (), **changes:
         "why": reason,
         "device": made.path,
         "uuid": UUID,
-        "label": new_label("main"),
+        "label": make_unfinished_label("main"),
         "mapping": volume.mapping,
         "serial": str(made.backing),
         "min": "0",
@@ -153,54 +153,69 @@ def ambivalent(made: Disk) -> None:
     made.write(0, struct.pack("<4s24xHH", b"hsqs", 4, 0))  # squashfs 4.0
 
 
-CONTENT: dict[str, tuple[Callable[[Disk], object], Reason]] = {
-    "xfs": (lambda made: tool("mkfs.xfs", "-q", made.path), Reason.FILESYSTEM),
-    "ext4": (lambda made: tool("mkfs.ext4", "-q", made.path), Reason.FILESYSTEM),
-    "swap": (lambda made: tool("mkswap", made.path), Reason.SWAP),
-    "gpt": (lambda made: tool("sgdisk", "--new=1:2048:0", made.path), Reason.PARTITION_TABLE),
-    "dos": (lambda made: tool("sfdisk", made.path, stdin="start=2048\n"), Reason.PARTITION_TABLE),
-    "backup gpt": (backup_gpt, Reason.BACKUP_GPT),
-    "lvm": (lvm, Reason.LVM),
-    "md": (md, Reason.MD_MEMBER),
-    "ambivalent": (ambivalent, Reason.AMBIVALENT),
-    "luks": (luks, Reason.FOREIGN_LUKS),
+CONTENT: dict[str, tuple[Callable[[Disk], object], VolumeRefusalReason]] = {
+    "xfs": (lambda made: tool("mkfs.xfs", "-q", made.path), VolumeRefusalReason.FILESYSTEM),
+    "ext4": (lambda made: tool("mkfs.ext4", "-q", made.path), VolumeRefusalReason.FILESYSTEM),
+    "swap": (lambda made: tool("mkswap", made.path), VolumeRefusalReason.SWAP),
+    "gpt": (
+        lambda made: tool("sgdisk", "--new=1:2048:0", made.path),
+        VolumeRefusalReason.PARTITION_TABLE,
+    ),
+    "dos": (
+        lambda made: tool("sfdisk", made.path, stdin="start=2048\n"),
+        VolumeRefusalReason.PARTITION_TABLE,
+    ),
+    "backup gpt": (backup_gpt, VolumeRefusalReason.BACKUP_GPT),
+    "lvm": (lvm, VolumeRefusalReason.LVM),
+    "md": (md, VolumeRefusalReason.MD_MEMBER),
+    "ambivalent": (ambivalent, VolumeRefusalReason.AMBIVALENT),
+    "luks": (luks, VolumeRefusalReason.FOREIGN_LUKS),
     "luks, 32 KiB": (
         lambda made: luks(made, "--luks2-metadata-size", "32k"),
-        Reason.FOREIGN_LUKS,
+        VolumeRefusalReason.FOREIGN_LUKS,
     ),
     "luks, 4 MiB, first header gone": (
         lambda made: (luks(made, "--luks2-metadata-size", "4m"), made.write(0, bytes(4 * MIB))),
-        Reason.FOREIGN_LUKS,
+        VolumeRefusalReason.FOREIGN_LUKS,
     ),
-    "luks1": (lambda made: luks(made, "--type", "luks1"), Reason.FOREIGN_LUKS),
-    "other cluster": (lambda made: luks(made, "--label", "strongbox-main"), Reason.OTHER_CLUSTER),
-    "other host": (lambda made: luks(made, "--uuid", OTHER), Reason.OTHER_VOLUME),
+    "luks1": (lambda made: luks(made, "--type", "luks1"), VolumeRefusalReason.FOREIGN_LUKS),
+    "other cluster": (
+        lambda made: luks(made, "--label", "strongbox-main"),
+        VolumeRefusalReason.OTHER_CLUSTER,
+    ),
+    "other host": (lambda made: luks(made, "--uuid", OTHER), VolumeRefusalReason.OTHER_VOLUME),
     "first header gone": (
         lambda made: (luks(made), made.write(0, bytes(16384))),
-        Reason.FOREIGN_LUKS,
+        VolumeRefusalReason.FOREIGN_LUKS,
     ),
-    "no header": (no_header, Reason.DATA_WITHOUT_SIGNATURE),
-    "data at the start": (lambda made: made.write(9, b"x"), Reason.DATA_WITHOUT_SIGNATURE),
+    "no header": (no_header, VolumeRefusalReason.DATA_WITHOUT_SIGNATURE),
+    "data at the start": (
+        lambda made: made.write(9, b"x"),
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
+    ),
     "data before the mark": (
         lambda made: made.write(MARK_AT - 1, b"x"),
-        Reason.DATA_WITHOUT_SIGNATURE,
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
     ),
-    "data at the mark": (lambda made: made.write(MARK_AT, b"x"), Reason.DATA_WITHOUT_SIGNATURE),
+    "data at the mark": (
+        lambda made: made.write(MARK_AT, b"x"),
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
+    ),
     "data behind the mark": (
         lambda made: made.write(MARK_AT + 4096, b"x"),
-        Reason.DATA_WITHOUT_SIGNATURE,
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
     ),
     "random data": (
         lambda made: made.write(30 * MIB, secrets.token_bytes(MIB)),
-        Reason.DATA_WITHOUT_SIGNATURE,
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
     ),
     "data in the last byte": (
         lambda made: made.write(SIZE * MIB - 1, b"x"),
-        Reason.DATA_WITHOUT_SIGNATURE,
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
     ),
     "data 4 MiB before the end": (
         lambda made: made.write((SIZE - 4) * MIB, b"x"),
-        Reason.DATA_WITHOUT_SIGNATURE,
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
     ),
 }
 
@@ -225,7 +240,7 @@ def test_a_disk_with_content_stays_byte_for_byte(content: str, disk: MakeDisk) -
 
 def test_an_empty_disk_is_formatted_as_declared(disk: MakeDisk) -> None:
     made = disk(SIZE)
-    assert why(made) is Why.EMPTY
+    assert why(made) is VolumeStepReason.EMPTY
     result = format_disk(made, "empty")
     assert result.returncode == 0, result.stderr
     assert base64.b64encode(KEY).decode() not in result.stdout + result.stderr
@@ -239,7 +254,7 @@ def test_an_empty_disk_is_formatted_as_declared(disk: MakeDisk) -> None:
     seen = look(made)
     assert seen.luks is not None
     assert (seen.luks.uuid, seen.luks.label) == (UUID, "strongbox-new-main")
-    assert seen.luks.keys.machine == TOKEN
+    assert seen.luks.keys.machine_key_token == TOKEN
     dates = json.loads((etc_of(made.path) / f"luks/{UUID}.dates").read_text())
     assert len(dates) == 2, "the volume key and the machine key"
     opened = subprocess.run(
@@ -248,12 +263,12 @@ def test_an_empty_disk_is_formatted_as_declared(disk: MakeDisk) -> None:
     )  # fmt: skip
     assert opened.returncode == 0
     # It has no file system, so it is formatted anew; as soon as its label is final, never again.
-    assert why(made) is Why.INTERRUPTED
+    assert why(made) is VolumeStepReason.INTERRUPTED
     tool("cryptsetup", "config", "--label", "strongbox-main", made.path)
     before = made.sha256()
-    assert [step.action for step in plan(declared(made), look(made), OURS)] == [  # type: ignore[union-attr]
-        Action.OPEN,
-        Action.MOUNT,
+    assert [step.action for step in plan_volume(declared(made), look(made), OURS)] == [  # type: ignore[union-attr]
+        VolumeAction.OPEN,
+        VolumeAction.MOUNT,
     ]
     for excuse in ("empty", "interrupted", "wipe"):
         assert format_disk(made, excuse).returncode == 1
@@ -265,18 +280,18 @@ def test_a_partition_can_end_anywhere(disk: MakeDisk) -> None:
     tool("sfdisk", "--quiet", made.path, stdin=f"start=2048, size={SIZE * 2048 + 1}\n")
     tool("partx", "--update", made.path)
     try:
-        assert why(made, part="p1") is Why.EMPTY
+        assert why(made, part="p1") is VolumeStepReason.EMPTY
         serial = f"{made.backing}-part1"
         result = format_disk(made, "empty", device=f"{made.path}p1", serial=serial)
         assert result.returncode == 0, result.stderr
-        assert why(made, part="p1") is Why.INTERRUPTED
+        assert why(made, part="p1") is VolumeStepReason.INTERRUPTED
     finally:
         tool("partx", "--delete", made.path)
 
 
 def run_mapped(sys: Path, name: str, *arguments: str) -> Result:
     """A step with a made-up /sys, in which a loop device stands for the mapping's."""
-    text = scripts.text(name)
+    text = scripts.get_step_program_source(name)
     for part, other in (("/sys/class/block", str(sys)), ("dm-*", "loop*")):
         assert part in text
         text = text.replace(part, other)
@@ -331,8 +346,8 @@ def test_looking_repairs_nothing(disk: MakeDisk) -> None:
     seen = look(made)
     assert made.sha256() == before
     assert seen.luks is not None and seen.luks.torn == "first"
-    found = plan(declared(made), seen, OURS)
-    assert isinstance(found, list) and found[0].action is Action.REPAIR
+    found = plan_volume(declared(made), seen, OURS)
+    assert isinstance(found, list) and found[0].action is VolumeAction.REPAIR
     repaired = run("repair", made.path, UUID)
     assert repaired.returncode == 0, repaired.stderr
     seen = look(made)
@@ -346,7 +361,7 @@ def test_a_volume_under_another_signature_is_not_formatted(disk: MakeDisk) -> No
     made.write(0, bytes(4096))
     md(made)
     before = made.sha256()
-    assert why(made, confirmed=f"{HOST}:{made.backing}") is Reason.DAMAGED_HEADER
+    assert why(made, confirmed=f"{HOST}:{made.backing}") is VolumeRefusalReason.DAMAGED_HEADER
     assert made.sha256() == before
 
 
@@ -359,24 +374,24 @@ def test_in_use_or_not_the_declared_disk(disk: MakeDisk, tmp_path: Path) -> None
     before = mounted.sha256()
     assert look(mounted).exclusive is False
     for confirmed in ("", f"{HOST}:{mounted.backing}"):
-        assert why(mounted, confirmed) is Reason.MOUNTED
+        assert why(mounted, confirmed) is VolumeRefusalReason.MOUNTED
     for excuse in ("empty", "wipe"):
         assert "mounted" in format_disk(mounted, excuse).stderr
     assert mounted.sha256() == before
 
     read_only = disk(SIZE, read_only=True)
-    assert why(read_only) is Reason.READ_ONLY
+    assert why(read_only) is VolumeRefusalReason.READ_ONLY
     assert format_disk(read_only, "empty").returncode == 1
 
     empty = disk(SIZE)
     small = declared(empty, min_gib=1, max_gib=2)
-    found = plan(small, look(empty), OURS)
-    assert isinstance(found, VolumeRefusal) and found.reason is Reason.WRONG_SIZE
+    found = plan_volume(small, look(empty), OURS)
+    assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.WRONG_SIZE
     assert "max_gib; not formatted" in format_disk(empty, "empty", min=str(GIB)).stderr
     assert "its serial number changed" in format_disk(empty, "empty", serial="x").stderr
     assert SMALLEST["xfs"] > SIZE * MIB
-    found = plan(declared(empty, filesystem="xfs"), look(empty), OURS)
-    assert isinstance(found, VolumeRefusal) and found.reason is Reason.TOO_SMALL
+    found = plan_volume(declared(empty, filesystem="xfs"), look(empty), OURS)
+    assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.TOO_SMALL
     assert empty.sha256() == disk(SIZE).sha256()
 
 
@@ -387,23 +402,23 @@ def test_swap_in_use(disk: MakeDisk) -> None:
     if not listed.exists():
         pytest.skip("this kernel has no swap")
     seen = replace(look(made), swap=True)
-    found = plan(declared(made), seen, OURS, confirmed=f"{HOST}:{seen.serial}")
-    assert isinstance(found, VolumeRefusal) and found.reason is Reason.SWAP_IN_USE
+    found = plan_volume(declared(made), seen, OURS, confirmed=f"{HOST}:{seen.serial}")
+    assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.SWAP_IN_USE
 
 
 def test_an_absent_or_failing_disk(disk: MakeDisk) -> None:
     made = disk(SIZE)
     gone = replace(made, path="/dev/loop4095")
-    assert why(gone) is Reason.ABSENT
+    assert why(gone) is VolumeRefusalReason.ABSENT
     assert "the disk is gone" in format_disk(gone, "empty").stderr
     # A loop device over a file that is too short answers with I/O errors.
     with made.backing.open("r+b") as file:
         file.truncate(40 * MIB)
-    assert why(made) is Reason.UNREADABLE
+    assert why(made) is VolumeRefusalReason.UNREADABLE
     assert format_disk(made, "empty").returncode == 1
     with made.backing.open("r+b") as file:
         file.truncate(0)
-    assert why(made) is Reason.UNREADABLE
+    assert why(made) is VolumeRefusalReason.UNREADABLE
     assert format_disk(made, "empty").returncode == 1
 
 
@@ -414,7 +429,7 @@ def test_a_key_that_was_cut_off_changes_nothing(
     made = disk(SIZE)
     monkeypatch.setitem(globals(), "GIVEN", GIVEN[:arrived])
     assert "was truncated in transit; nothing was changed" in format_disk(made, "empty").stderr
-    assert why(made) is Why.EMPTY
+    assert why(made) is VolumeStepReason.EMPTY
 
 
 def test_a_disk_is_formatted_for_known_reasons_only(disk: MakeDisk) -> None:
@@ -426,8 +441,8 @@ def test_a_disk_is_formatted_for_known_reasons_only(disk: MakeDisk) -> None:
 def test_a_disk_stays_locked_while_a_command_changes_it(disk: MakeDisk) -> None:
     made = disk(SIZE)
     program = (
-        "import sys; from strongbox.roles.volumes.host.disk import locked;"
-        "locked(sys.argv[1]).run('sh', '-c', 'echo $$ >&2; exec sleep 60')"
+        "import sys; from strongbox.roles.volumes.host.disk import lock_disk;"
+        "lock_disk(sys.argv[1]).run('sh', '-c', 'echo $$ >&2; exec sleep 60')"
     )
     words = [sys.executable, "-c", program, made.path]
     with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as step:
@@ -449,7 +464,7 @@ def test_random_bytes_that_look_like_a_file_system(disk: MakeDisk, tmp_path: Pat
     opened.write(1024, (b"H+\0\4" + bytes(36) + struct.pack(">I", 4096)).ljust(512, b"\0"))
     assert "TYPE=hfsplus" in tool("blkid", "-p", "-o", "export", opened.path)
     mapped(tmp_path, made, opened)
-    words = [made.path, UUID, new_label("main"), declared(made).mapping, "ext4", "-"]
+    words = [made.path, UUID, make_unfinished_label("main"), declared(made).mapping, "ext4", "-"]
     result = run_mapped(tmp_path, "mkfs", *words)
     assert result.returncode == 0, result.stderr
     assert "TYPE=ext4" in tool("blkid", "-p", "-o", "export", opened.path)
@@ -491,11 +506,11 @@ def test_systemd_mounts_the_volume_at_the_same_time(
 def test_a_confirmed_disk_is_wiped(content: str, disk: MakeDisk) -> None:
     made = disk(400 if content == "xfs" else SIZE)
     CONTENT[content][0](made)
-    assert why(made, confirmed=f"{HOST}:{made.backing}") is Why.WIPE_CONFIRMED
+    assert why(made, confirmed=f"{HOST}:{made.backing}") is VolumeStepReason.WIPE_CONFIRMED
     result = format_disk(made, "wipe")
     assert result.returncode == 0, result.stderr
     assert look(made).signatures == ("0x0 crypto_LUKS", "0x4000 crypto_LUKS")
-    assert why(made) is Why.INTERRUPTED
+    assert why(made) is VolumeStepReason.INTERRUPTED
 
 
 @pytest.mark.parametrize(
@@ -507,8 +522,8 @@ def test_formatting_that_was_killed_begins_again(write: int, disk: MakeDisk) -> 
     inject = f"inject=write,pwrite64:signal=KILL:when={write}"
     cut = format_disk(made, "empty", under=(*STRACE, "-P", made.path, "-e", inject))
     reason = why(made)
-    assert reason in (Why.EMPTY, Why.INTERRUPTED), cut.stderr
-    again = format_disk(made, {Why.EMPTY: "empty"}.get(reason, "interrupted"))  # type: ignore[arg-type]
+    assert reason in (VolumeStepReason.EMPTY, VolumeStepReason.INTERRUPTED), cut.stderr
+    again = format_disk(made, {VolumeStepReason.EMPTY: "empty"}.get(reason, "interrupted"))  # type: ignore[arg-type]
     assert again.returncode == 0, again.stderr
     seen = look(made)
-    assert seen.luks is not None and seen.luks.keys.machine == TOKEN
+    assert seen.luks is not None and seen.luks.keys.machine_key_token == TOKEN

@@ -11,12 +11,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.compliance.cryptoperiods import today
-from strongbox.roles.custody.crypto_assets import wrapping_keys
-from strongbox.roles.custody.key_backups import Records
+from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.roles.custody.crypto_assets import list_wrapping_keys
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.evidence.model import Outcome
-from strongbox.roles.volumes.crypto_assets import luks_keys
+from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.roles.volumes.crypto_assets import list_luks_keys
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.pin import Pin
 from strongbox.roles.volumes.token import Purpose
@@ -38,11 +38,11 @@ from tests.unit.roles.evidence.test_port_scan import listener
 
 pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 DUE = ("deploys/rotate_volume_keys.py", "--data", "volumes_rotate=due")
-LONG_AGO = str(today() - datetime.timedelta(days=400))
+LONG_AGO = str(today_utc() - datetime.timedelta(days=400))
 
 
 def keys(controller):
-    return {key.kind: key for key in luks_keys(controller.volume.keys, controller.header())}
+    return {key.kind: key for key in list_luks_keys(controller.volume.keys, controller.header())}
 
 
 def outcome(controller, kind):
@@ -57,7 +57,7 @@ def backdate(controller, kind):
     path = pin_path(controller.volume)
     pin = Pin.from_json(path.read_text())
     purpose = {"machine": Purpose.VOLUME, "recovery": Purpose.RECOVERY}.get(kind)
-    identity = pin.of(purpose)[-1].identity if purpose else pin.volume_key
+    identity = pin.list_entries(purpose)[-1].identity if purpose else pin.volume_key
     dates = path.with_suffix(".dates")
     dates.write_text(json.dumps(json.loads(dates.read_text()) | {identity: LONG_AGO}))
 
@@ -73,10 +73,10 @@ def test_keyslot_keys(controller):
     assert controller.header() == before, "the setting changes neither the header nor the pin"
 
     # This machine key has no date, as one of an earlier release. One in its token does not count.
-    token = metadata(volume.device)["tokens"]["0"] | {"created": str(today())}
+    token = metadata(volume.device)["tokens"]["0"] | {"created": str(today_utc())}
     replacing = ("token", "import", "--token-id", "0", "--token-replace", volume.device)
     cryptsetup(*replacing, key=json.dumps(token).encode())
-    assert outcome(controller, "machine").outcome is Outcome.UNKNOWN
+    assert outcome(controller, "machine").outcome is CheckOutcome.UNKNOWN
     controller.pyinfra(*DUE)
     assert not opens(volume.device, volume.first_key)
 
@@ -84,7 +84,7 @@ def test_keyslot_keys(controller):
         backdate(controller, kind)
         old = {it: volume.key(it) for it in Purpose}
         controller.pyinfra(*rotation(outcome(controller, kind)).split()[2:])
-        assert outcome(controller, kind).outcome is Outcome.HOLDS
+        assert outcome(controller, kind).outcome is CheckOutcome.HOLDS
         assert [it for it in Purpose if not opens(volume.device, old[it])] == [purpose]
     before = controller.header()
     controller.pyinfra(*DUE)
@@ -94,7 +94,7 @@ def test_keyslot_keys(controller):
 def test_the_volume_key_and_a_restored_header(controller):
     volume = controller.volume
     controller.pyinfra(controller.complete)
-    assert outcome(controller, "volume").outcome is Outcome.UNKNOWN
+    assert outcome(controller, "volume").outcome is CheckOutcome.UNKNOWN
     for kind in ("volume", "machine", "recovery"):
         backdate(controller, kind)
     old = keys(controller)
@@ -107,8 +107,8 @@ def test_the_volume_key_and_a_restored_header(controller):
     # Without a device mapper the printed command gets this far; its steps then run offline.
     command = rotation(outcome(controller, "volume")).split()[2:]
     assert f"{VOLUME} is not open" in controller.pyinfra(*command, status=1)
-    list(Reencryption(volume.life(), offline=True).reach())
-    assert outcome(controller, "volume").outcome is Outcome.HOLDS
+    list(Reencryption(volume.life(), offline=True).run_to_completion())
+    assert outcome(controller, "volume").outcome is CheckOutcome.HOLDS
     new = keys(controller)
     assert [kind for kind in old if old[kind] != new[kind]] == ["volume"]
 
@@ -117,7 +117,7 @@ def test_dates_stay_out_of_the_pin_and_damaged_ones_close_no_volume(controller):
     """A host's boot program may be of an earlier version, which refuses a pin with other fields."""
     path = pin_path(controller.volume)
     controller.pyinfra(controller.complete)
-    assert keys(controller)["recovery"].created == today()
+    assert keys(controller)["recovery"].created == today_utc()
     (stored,) = FORMAT_5.iterdir()
     assert json.loads(path.read_text()).keys() == json.loads(stored.read_text()).keys()
     for damaged in ("", "[]", json.dumps({Pin.from_json(path.read_text()).volume_key: 7})):
@@ -142,10 +142,10 @@ def custody_of(controller):
 
 
 def wrapping(controller):
-    wrapping_keys.cache_clear()
+    list_wrapping_keys.cache_clear()
     dates = settings_of(controller).get("evidence_key_dates", {})
     dates = {key: datetime.date.fromisoformat(day) for key, day in dates.items()}
-    return judged(wrapping_keys(custody_of(controller), ask=True), dates=dates)
+    return judged(list_wrapping_keys(custody_of(controller), ask=True), dates=dates)
 
 
 def commands_in(steps):
@@ -163,15 +163,15 @@ def assert_only_the_declared_custody_is_needed(controller):
     settings = custody_of(controller)
     custody = settings.custody()
     volume = replace(
-        controller.volume, custody=custody, records=Records(settings.records_dir, custody)
+        controller.volume, custody=custody, records=KeyBackupStore(settings.records_dir, custody)
     )
     assert all(opens(volume.device, volume.key(purpose)) for purpose in Purpose)
     context = volume.keys.context("")
     assert volume.records.is_current(context)
     assert all(
-        volume.records.open_header(context, it.path) for it in volume.records.headers(context)
+        volume.records.decrypt_header(context, it.path) for it in volume.records.headers(context)
     )
-    assert wrapping(controller).outcome is Outcome.HOLDS
+    assert wrapping(controller).outcome is CheckOutcome.HOLDS
 
 
 def test_an_age_recipient_of_custody(controller, tmp_path):
@@ -181,7 +181,7 @@ def test_an_age_recipient_of_custody(controller, tmp_path):
     create, rotate = commands_in(rotation(wrapping(controller)))
     file = tmp_path / "new.age"
     new = re.search(r"age1\w+", run_printed(controller, create.replace("FILE", str(file))))[0]
-    declare(controller, custody_recipients=[new], evidence_key_dates={new: str(today())})
+    declare(controller, custody_recipients=[new], evidence_key_dates={new: str(today_utc())})
     with (tmp_path / "age").open("a") as both:
         both.write(file.read_text())
     run_printed(controller, rotate)

@@ -14,11 +14,11 @@ import pytest
 
 from strongbox.roles.custody import drill_log
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import IdentitySource, create
+from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.keys.executor import look
+from strongbox.roles.volumes.keys.executor import fetch_luks_header
 from strongbox.roles.volumes.keys.plan import Purpose
-from strongbox.roles.volumes.keys.recovery_drill import untried
+from strongbox.roles.volumes.keys.recovery_drill import find_overdue_drills
 from tests.examples import takes_long
 from tests.fake.conftest import forked_run, ready
 from tests.machine.disks import MakeDisk, etc_of
@@ -30,12 +30,12 @@ VOLUME = "zk1/main"
 
 _COMPLETE = """\
 from pyinfra import host, state
-from strongbox.engine.session import begin
-from strongbox.roles.volumes.keys.deploy import complete
-from strongbox.wiring import volume_keys
+from strongbox.engine.session import begin_run
+from strongbox.roles.volumes.keys.deploy import complete_volume_keys
+from strongbox.wiring import volumes_by_host
 
-begin()
-complete(volume_keys(state.strongbox_cluster)[host.name], {})
+begin_run()
+complete_volume_keys(volumes_by_host(state.strongbox_cluster)[host.name], {})
 """
 
 # This machine may have none, and is root already. Programs come as arguments and on stdin.
@@ -66,7 +66,7 @@ class Controller:
         return said
 
     def header(self) -> object:
-        return look(local, self.volume.keys)
+        return fetch_luks_header(local, self.volume.keys)
 
 
 @pytest.fixture
@@ -75,7 +75,7 @@ def controller(
 ) -> Controller:
     """An indirect parameter gives the host another name."""
     identity = tmp_path / "age"
-    custody = AgeCustody([create(identity)], IdentitySource(str(identity), ()))
+    custody = AgeCustody([create_age_identity(identity)], IdentitySource(str(identity), ()))
     volume = formatted(disk(20), custody, tmp_path / "records", getattr(request, "param", "zk1"))
     (tmp_path / "archive.tgz").write_bytes(b"")
     data = {
@@ -86,7 +86,7 @@ def controller(
         "common_hostname": volume.keys.host,
         "common_addresses": ["10.0.0.1"],
         "tls_authority_dir": str(tmp_path / "ca"),
-        "custody_recipients": [create(tmp_path / "second"), *custody._recipients],
+        "custody_recipients": [create_age_identity(tmp_path / "second"), *custody._recipients],
         "custody_identity_file": str(identity),
         "custody_records_dir": str(tmp_path / "records"),
         "volumes_layout": {
@@ -95,7 +95,7 @@ def controller(
     }
     inventory = tmp_path / "cluster.py"
     inventory.write_text(f"zookeepers = [('@local', {data!r})]\n")
-    deploy = tmp_path / "complete.py"
+    deploy = tmp_path / "complete_volume_keys.py"
     deploy.write_text(_COMPLETE)
     tools = tmp_path / "tools"
     tools.mkdir()
@@ -109,7 +109,7 @@ def test_rotation(controller: Controller) -> None:
     before = controller.header()
     planned = controller.pyinfra(controller.complete, "--dry")
     assert controller.header() == before
-    assert not list(volume.records.recoveries(volume.keys.context("")))
+    assert not list(volume.records.list_recovery_keys(volume.keys.make_key_context("")))
     done = controller.pyinfra(controller.complete)
     steps = [line.split("done: ")[1] for line in done.splitlines() if "done: " in line]
     assert len(steps) == 5
@@ -167,20 +167,22 @@ def test_whoever_can_open_a_volume_shows_it_before_that_is_needed(controller: Co
         str(controller.inventory.parent / "records"),
     )  # fmt: skip
     (holder,) = volume.custody.holders()
-    assert [f"{holder} has not tested its keys yet" in line for line in untried(hosts, 30)] == [
-        True
-    ]
+    assert [
+        f"{holder} has not tested its keys yet" in line for line in find_overdue_drills(hosts, 30)
+    ] == [True]
     before = controller.header()
     assert "both keys and the header backup passed" in controller.pyinfra("deploys/try_keys.py")
     assert controller.header() == before
-    assert untried(hosts, 30) == []
+    assert find_overdue_drills(hosts, 30) == []
     long_ago = datetime.date(2020, 1, 1)
-    drill_log.note(hosts.records_dir, [holder], volume.keys.name, long_ago)
-    assert "since 2020-01-01" in untried(hosts, 30)[0]
-    drill_log.note(hosts.records_dir, [holder], volume.keys.name, datetime.date(2099, 1, 1))
-    assert "2099-01-01, which is in the future" in untried(hosts, 30)[0]
+    drill_log.record_drill_date(hosts.records_dir, [holder], volume.keys.name, long_ago)
+    assert "since 2020-01-01" in find_overdue_drills(hosts, 30)[0]
+    drill_log.record_drill_date(
+        hosts.records_dir, [holder], volume.keys.name, datetime.date(2099, 1, 1)
+    )
+    assert "2099-01-01, which is in the future" in find_overdue_drills(hosts, 30)[0]
     # Other commands pass these files over.
-    assert volume.records.contexts(volume.keys.cluster)
+    assert volume.records.list_volume_contexts(volume.keys.cluster)
 
 
 def test_header_restored_and_erased(controller: Controller) -> None:
@@ -204,7 +206,7 @@ def test_header_restored_and_erased(controller: Controller) -> None:
     assert "no key opens it" in controller.pyinfra(*erase)
     assert not opens(volume.device, key)
     assert "erased disk by its serial" in controller.pyinfra(*erase, status=1)
-    serial = look(local, volume.keys).serial
+    serial = fetch_luks_header(local, volume.keys).serial
     again = (*erase[:2], f"volumes_erase_confirm={serial}")
     assert "erase the LUKS header" not in controller.pyinfra(*again)
 

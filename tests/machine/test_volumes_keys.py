@@ -14,15 +14,15 @@ import pytest
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import IdentitySource, create
-from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes import scripts
 from strongbox.roles.volumes.keys import erase, plan, restore
-from strongbox.roles.volumes.keys.executor import VolumeKeys, look
+from strongbox.roles.volumes.keys.executor import LuksVolume, fetch_luks_header
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
-from strongbox.roles.volumes.keys.restore import Remedy
-from strongbox.roles.volumes.scripts import BUSY, Result, Script, ScriptError
+from strongbox.roles.volumes.keys.restore import HeaderRemedy
+from strongbox.roles.volumes.scripts import BUSY, HostScript, ScriptError, ScriptResult
 from tests.examples import takes_long
 from tests.machine.disks import MIB, MakeDisk, attach, detach
 from tests.machine.local_keys import LocalVolume, cryptsetup, formatted, local, metadata, opens
@@ -35,7 +35,7 @@ SIZE_MIB = 20
 @pytest.fixture(scope="module")
 def custody(tmp_path_factory: pytest.TempPathFactory) -> AgeCustody:
     identity = tmp_path_factory.mktemp("identity") / "age"
-    return AgeCustody([create(identity)], IdentitySource(str(identity), ()))
+    return AgeCustody([create_age_identity(identity)], IdentitySource(str(identity), ()))
 
 
 @dataclass(frozen=True)
@@ -74,21 +74,21 @@ def complete(
     subprocess.run(["cp", "--sparse=always", template.disk, backing], check=True)
     shutil.copytree(template.records, records)
     shutil.copytree(f"{template.disk}.etc", f"{backing}.etc")
-    keys = VolumeKeys("payments", "zk1", "main", disk(backing=backing).path)
-    return LocalVolume(keys, custody, Records(records, custody))
+    keys = LuksVolume("payments", "zk1", "main", disk(backing=backing).path)
+    return LocalVolume(keys, custody, KeyBackupStore(records, custody))
 
 
 def run(
     volume: LocalVolume,
     rotate: frozenset[Purpose] = frozenset(),
-    runner: Callable[[Script], Result] = local,
+    runner: Callable[[HostScript], ScriptResult] = local,
     kill: frozenset[int] = frozenset(),
 ) -> list[str]:
     life = volume.life(runner)
-    _, seen = life.look()
-    goal = plan.goal(seen, rotate, kill)
-    listed = [str(step) for step in plan.steps(seen, goal)]
-    done = [str(step) for step in life.reach(goal)]
+    _, seen = life.fetch_header_and_keys()
+    goal = plan.compute_key_goal(seen, rotate, kill)
+    listed = [str(step) for step in plan.plan_all_key_steps(seen, goal)]
+    done = [str(step) for step in life.run_steps_to_goal(goal)]
     assert done == listed
     return done
 
@@ -101,9 +101,9 @@ def assert_complete(volume: LocalVolume, others: int = 0) -> None:
     assert types == ["strongbox", "strongbox-recovery"]
     for purpose in Purpose:
         assert opens(volume.device, volume.key(purpose))
-    header = look(local, volume.keys)
-    (backup,) = volume.records.headers(volume.keys.context("header"))
-    image = volume.records.open_header(volume.keys.context("header"), backup.path)
+    header = fetch_luks_header(local, volume.keys)
+    (backup,) = volume.records.list_header_backups(volume.keys.make_key_context("header"))
+    image = volume.records.decrypt_header(volume.keys.make_key_context("header"), backup.path)
     assert hashlib.sha256(image).hexdigest() == header.image
     assert run(volume) == []
 
@@ -113,9 +113,11 @@ def test_in_fips_mode_the_recovery_key_does_without_argon2(
     complete: LocalVolume, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "fips").write_text("1\n")
-    text = scripts.text("keys-add").replace("/proc/sys/crypto/fips_enabled", f"{tmp_path}/fips")
+    text = scripts.get_step_program_source("keys-add").replace(
+        "/proc/sys/crypto/fips_enabled", f"{tmp_path}/fips"
+    )
     with monkeypatch.context() as patch:
-        patch.setattr(scripts, "text", lambda _: text)
+        patch.setattr(scripts, "get_step_program_source", lambda _: text)
         assert run(complete, frozenset({Purpose.RECOVERY}))
     found = metadata(complete.device)["keyslots"].values()
     assert {slot["kdf"]["type"] for slot in found} == {"pbkdf2"}
@@ -155,18 +157,23 @@ def test_rotation_of_both_keys(
     assert_complete(complete)
     assert not any(opens(complete.device, key) for key in old)
     assert {token["epoch"] for token in metadata(complete.device)["tokens"].values()} == {"2"}
-    assert [item.epoch for item in complete.records.recoveries(complete.keys.context(""))] == [2]
+    assert [
+        item.epoch
+        for item in complete.records.list_recovery_keys(complete.keys.make_key_context(""))
+    ] == [2]
 
 
 class Killed(BaseException):
     pass
 
 
-def _killed_before(chance: int, only: frozenset[str] = frozenset()) -> Callable[[Script], Result]:
+def _killed_before(
+    chance: int, only: frozenset[str] = frozenset()
+) -> Callable[[HostScript], ScriptResult]:
     """A connection that ends before the command of that number; reading does not count."""
     left = chance
 
-    def runner(script: Script) -> Result:
+    def runner(script: HostScript) -> ScriptResult:
         nonlocal left
         if script.name in only or (not only and script.name != "keys-look"):
             left -= 1
@@ -207,8 +214,8 @@ def test_unknown_keyslot_is_left_alone_until_it_is_named(complete: LocalVolume) 
     )  # fmt: skip
     run(complete, frozenset({Purpose.VOLUME}))
     assert opens(complete.device, mine)
-    _, seen = complete.life().look()
-    assert plan.notes(seen, plan.goal(seen))
+    _, seen = complete.life().fetch_header_and_keys()
+    assert plan.describe_unknown_keyslots(seen, plan.compute_key_goal(seen))
     assert_complete(complete, others=1)
     run(complete, kill=frozenset({9}))
     assert not opens(complete.device, mine)
@@ -216,24 +223,24 @@ def test_unknown_keyslot_is_left_alone_until_it_is_named(complete: LocalVolume) 
 
 
 def test_keyslot_is_removed_only_with_the_key_of_another(complete: LocalVolume) -> None:
-    header = look(local, complete.keys)
+    header = fetch_luks_header(local, complete.keys)
     before = metadata(complete.device)
     wrong = ("c" * 64 + "\n",)
     for slot, kept, status in (("0", "1", 2), ("0", "0", 1), ("0", "7", 1)):
         arguments = (complete.device, header.digest, slot, kept)
-        assert local(Script("keys-kill", arguments, wrong)).status == status
-    assert local(Script("keys-kill", (*arguments[:2], "0", "1"), ())).status == 1
+        assert local(HostScript("keys-kill", arguments, wrong)).status == status
+    assert local(HostScript("keys-kill", (*arguments[:2], "0", "1"), ())).status == 1
     assert metadata(complete.device) == before
 
 
 def test_script_for_another_header_changes_nothing(complete: LocalVolume) -> None:
-    header = look(local, complete.keys)
+    header = fetch_luks_header(local, complete.keys)
     cryptsetup("config", "--label", "touched", complete.device)
     cryptsetup("token", "import", complete.device, key=b'{"type":"other","keyslots":[]}')
     before = metadata(complete.device)
     for name, rest in (("keys-token", ("remove", "0")), ("keys-header", ())):
         arguments = (complete.device, header.digest, *rest)
-        result = local(Script(name, arguments))
+        result = local(HostScript(name, arguments))
         assert result.status == 3
         assert "LUKS header changed after this step was planned" in result.errors[0]
     assert metadata(complete.device) == before
@@ -255,18 +262,18 @@ def test_damaged_token_is_replaced(complete: LocalVolume) -> None:
 @pytest.mark.parametrize(
     ("at", "size", "action"),
     [
-        pytest.param(0, 4096, Remedy.REPAIR, marks=takes_long),
-        pytest.param(4096, 12288, Remedy.REPAIR, marks=takes_long),
-        pytest.param(16384, 16384, Remedy.REPAIR, marks=takes_long),
-        pytest.param(0, 32768, Remedy.RESTORE, marks=takes_long),
-        pytest.param(32768, 1 << 20, Remedy.RESTORE, marks=takes_long),
-        (0, 1 << 20, Remedy.RESTORE),
+        pytest.param(0, 4096, HeaderRemedy.REPAIR, marks=takes_long),
+        pytest.param(4096, 12288, HeaderRemedy.REPAIR, marks=takes_long),
+        pytest.param(16384, 16384, HeaderRemedy.REPAIR, marks=takes_long),
+        pytest.param(0, 32768, HeaderRemedy.RESTORE, marks=takes_long),
+        pytest.param(32768, 1 << 20, HeaderRemedy.RESTORE, marks=takes_long),
+        (0, 1 << 20, HeaderRemedy.RESTORE),
     ],
 )
 def test_damaged_header_is_restored(
-    complete: LocalVolume, at: int, size: int, action: Remedy
+    complete: LocalVolume, at: int, size: int, action: HeaderRemedy
 ) -> None:
-    whole = look(local, complete.keys)
+    whole = fetch_luks_header(local, complete.keys)
     key = complete.key(Purpose.VOLUME)
     _overwrite(complete.device, at, size)
     with pytest.raises(OperatorError, match=r"restore_header|does not open") as refused:
@@ -276,14 +283,14 @@ def test_damaged_header_is_restored(
     assert done is action
     assert said == "the machine key opens keyslot 0"
     assert opens(complete.device, key)
-    found = look(local, complete.keys)
-    assert (found.whole, found.metadata) == (True, whole.metadata)
+    found = fetch_luks_header(local, complete.keys)
+    assert (found.is_intact, found.metadata) == (True, whole.metadata)
     run(complete)
     assert_complete(complete)
 
 
-def _restore(volume: LocalVolume) -> tuple[Remedy, str]:
-    return restore.restore(volume.life())
+def _restore(volume: LocalVolume) -> tuple[HeaderRemedy, str]:
+    return restore.recover_luks_header(volume.life())
 
 
 def _overwrite(device: str, at: int, size: int) -> None:
@@ -294,10 +301,10 @@ def _overwrite(device: str, at: int, size: int) -> None:
 
 
 def test_intact_header_is_not_restored(complete: LocalVolume) -> None:
-    before = look(local, complete.keys)
+    before = fetch_luks_header(local, complete.keys)
     with pytest.raises(OperatorError, match="is intact: the machine key opens keyslot 0"):
         _restore(complete)
-    assert look(local, complete.keys) == before
+    assert fetch_luks_header(local, complete.keys) == before
 
 
 @takes_long
@@ -305,10 +312,10 @@ def test_older_backup_is_not_put_over_a_whole_header(complete: LocalVolume, tmp_
     shutil.copytree(tmp_path / "records", tmp_path / "older")
     run(complete, frozenset({Purpose.VOLUME}))
     _overwrite(complete.device, 32768, 1 << 20)
-    older = Records(tmp_path / "older", complete.custody)
+    older = KeyBackupStore(tmp_path / "older", complete.custody)
     with pytest.raises(OperatorError, match="would bring back removed keys"):
         _restore(replace(complete, records=older))
-    assert _restore(complete)[0] is Remedy.RESTORE
+    assert _restore(complete)[0] is HeaderRemedy.RESTORE
 
 
 def test_header_is_not_restored_over_a_file_system(complete: LocalVolume) -> None:
@@ -322,29 +329,33 @@ def test_header_of_another_volume_is_refused_by_every_deploy(
     complete: LocalVolume, custody: AgeCustody, tmp_path: Path
 ) -> None:
     stranger = LocalVolume(replace(complete.keys, host="zk2"), custody, complete.records)
-    header = look(local, complete.keys)
+    header = fetch_luks_header(local, complete.keys)
     for attempt in (
         lambda: run(stranger),
         lambda: _restore(stranger),
-        lambda: erase.erase(stranger.life()),
-        lambda: list(Reencryption(stranger.life(), offline=True).reach()),
+        lambda: erase.crypto_erase_volume(stranger.life()),
+        lambda: list(Reencryption(stranger.life(), offline=True).run_to_completion()),
     ):
         with pytest.raises(OperatorError, match="it is another disk"):
             attempt()
-    assert look(local, complete.keys) == header
+    assert fetch_luks_header(local, complete.keys) == header
 
 
 def test_erased_volume_opens_with_no_key_and_no_backup_is_left(complete: LocalVolume) -> None:
     keys = [complete.key(purpose) for purpose in Purpose]
-    header = look(local, complete.keys)
-    assert erase.named(complete.keys.uuid, {complete.keys: header}) == complete.keys
-    erase.erase(complete.life())
+    header = fetch_luks_header(local, complete.keys)
+    assert erase.find_volume_to_erase(complete.keys.uuid, {complete.keys: header}) == complete.keys
+    erase.crypto_erase_volume(complete.life())
     assert not any(opens(complete.device, key) for key in keys)
     with open(complete.device, "rb") as file:  # noqa: PTH123
         assert not any(file.read(16 << 20))
-    assert erase.done(complete.keys, look(local, complete.keys), complete.records)
-    context = complete.keys.context("header")
-    assert not complete.records.headers(context) + complete.records.recoveries(context)
+    assert erase.is_volume_erased(
+        complete.keys, fetch_luks_header(local, complete.keys), complete.records
+    )
+    context = complete.keys.make_key_context("header")
+    assert not complete.records.list_header_backups(context) + complete.records.list_recovery_keys(
+        context
+    )
 
 
 def _whole_disk(device: str) -> str:
@@ -362,9 +373,9 @@ def partitioned(complete: LocalVolume) -> LocalVolume:
 
 def assert_left_alone(volume: LocalVolume, said: str) -> None:
     """By the decision, and by the scripts if that was wrong."""
-    before, header = _whole_disk(volume.device), look(local, volume.keys)
+    before, header = _whole_disk(volume.device), fetch_luks_header(local, volume.keys)
     for attempt in (
-        lambda: erase.erase(volume.life()),
+        lambda: erase.crypto_erase_volume(volume.life()),
         lambda: _restore(volume),
     ):
         with pytest.raises((OperatorError, ScriptError), match=said):
@@ -374,7 +385,7 @@ def assert_left_alone(volume: LocalVolume, said: str) -> None:
         ("keys-restore", (volume.keys.uuid, "repair")),
         ("keys-restore", (volume.keys.uuid, "restore", "0" * 64)),
     ):
-        result = local(Script(name, (volume.device, header.digest, *rest)))
+        result = local(HostScript(name, (volume.device, header.digest, *rest)))
         assert result.status == BUSY, result.errors
         assert "nothing was changed" in result.errors[0]
     assert _whole_disk(volume.device) == before
@@ -413,16 +424,18 @@ def test_disk_that_somebody_has_claimed_is_not_erased(complete: LocalVolume) -> 
 
 def test_uuid_confirms_only_what_is_on_the_disk(complete: LocalVolume) -> None:
     _overwrite(complete.device, 0, 4096)
-    header = look(local, complete.keys)
+    header = fetch_luks_header(local, complete.keys)
     with pytest.raises(OperatorError, match="erased disk by its serial"):
-        erase.named(complete.keys.uuid, {complete.keys: header})
-    assert erase.named(header.serial, {complete.keys: header}) == complete.keys
+        erase.find_volume_to_erase(complete.keys.uuid, {complete.keys: header})
+    assert erase.find_volume_to_erase(header.serial, {complete.keys: header}) == complete.keys
 
 
 def test_volume_is_erased_whatever_is_left_of_its_header(complete: LocalVolume) -> None:
     _overwrite(complete.device, 0, 8192)
-    erase.erase(complete.life())
-    assert erase.done(complete.keys, look(local, complete.keys), complete.records)
+    erase.crypto_erase_volume(complete.life())
+    assert erase.is_volume_erased(
+        complete.keys, fetch_luks_header(local, complete.keys), complete.records
+    )
 
 
 @takes_long
@@ -435,7 +448,7 @@ def test_reencryption_gives_a_new_volume_key_and_keeps_both_keys(
     before = metadata(complete.device)["digests"]
     keys = [complete.key(purpose) for purpose in Purpose]
     reencryption = Reencryption(complete.life(), offline=True)
-    done = list(reencryption.reach())
+    done = list(reencryption.run_to_completion())
     assert len(done) > 3
     assert metadata(complete.device)["digests"] != before
     assert [complete.key(purpose) for purpose in Purpose] == keys
@@ -450,11 +463,11 @@ def test_reencryption_that_was_killed_is_gone_on_with(
         runner = _killed_before(chance, frozenset({"keys-reencrypt", "keys-header"}))
         again = Reencryption(complete.life(runner), offline=True)
         try:
-            list(again.reach())
+            list(again.run_to_completion())
             break
         except Killed:
-            token = look(local, complete.keys).keys.machine
-            assert token and opens(complete.device, complete.life().key_of(token))
+            token = fetch_luks_header(local, complete.keys).keys.machine_key_token
+            assert token and opens(complete.device, complete.life().unwrap_token_key(token))
     assert chance > 2
     assert_complete(complete)
 
@@ -463,13 +476,13 @@ def test_reencryption_that_was_killed_is_gone_on_with(
 def test_reencryption_that_ended_without_its_run_is_not_begun_again(complete: LocalVolume) -> None:
     lost = _killed_before(0, frozenset({"keys-token"}))
     with pytest.raises(Killed):
-        list(Reencryption(complete.life(lost), offline=True).reach())
+        list(Reencryption(complete.life(lost), offline=True).run_to_completion())
 
     def volume_keys() -> list[str]:
         return [item["digest"] for item in metadata(complete.device)["digests"].values()]
 
     before = volume_keys()
-    assert list(Reencryption(complete.life(), offline=True).reach())[-1] == FINISH
+    assert list(Reencryption(complete.life(), offline=True).run_to_completion())[-1] == FINISH
     assert volume_keys() == before
     assert_complete(complete)
 
@@ -478,7 +491,7 @@ def test_keys_are_not_changed_and_no_older_header_restored_while_reencrypting(
     complete: LocalVolume, custody: AgeCustody
 ) -> None:
     again = Reencryption(complete.life(), offline=True)
-    steps = again.reach()
+    steps = again.run_to_completion()
     next(steps)
     next(steps)
     with pytest.raises(OperatorError, match="a re-encryption is unfinished"):
@@ -496,9 +509,9 @@ def test_device_that_vanished_is_refused(complete: LocalVolume, custody: AgeCust
 
 @takes_long
 def test_no_key_reaches_an_argument(complete: LocalVolume) -> None:
-    seen: list[Script] = []
+    seen: list[HostScript] = []
 
-    def watching(script: Script) -> Result:
+    def watching(script: HostScript) -> ScriptResult:
         seen.append(script)
         return local(script)
 

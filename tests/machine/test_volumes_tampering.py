@@ -16,19 +16,19 @@ import pytest
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import recovery_key
-from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.volumes.crypto_assets import luks_keys
-from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
-from strongbox.roles.volumes.host.disk import HEAD, Looked
-from strongbox.roles.volumes.host.status import volumes as look_at_disks
+from strongbox.roles.volumes.crypto_assets import list_luks_keys
+from strongbox.roles.volumes.files import LuksVolume, VolumesHost
+from strongbox.roles.volumes.host.disk import LUKS_DATA_OFFSET, ObservedVolumes
+from strongbox.roles.volumes.host.status import probe_volumes
 from strongbox.roles.volumes.keys import erase, restore, trust
-from strongbox.roles.volumes.keys.executor import look
-from strongbox.roles.volumes.keys.operations import header_deviations, planned
+from strongbox.roles.volumes.keys.executor import fetch_luks_header
+from strongbox.roles.volumes.keys.operations import find_header_deviations, plan_volume_keys
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.luks2 import AREA, HEADER
-from strongbox.roles.volumes.operations import _answers
-from strongbox.roles.volumes.scripts import Script, key_line
+from strongbox.roles.volumes.operations import _plan_or_refuse_volumes
+from strongbox.roles.volumes.scripts import HostScript, encode_key_for_stdin
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
 from strongbox.roles.volumes.token import Purpose, Token
 from tests.aws import KEY, FakeAws
@@ -87,26 +87,30 @@ class Host(LocalVolume):
 
     def site(self, rotate=frozenset(), kill="", runner=local):
         """Returns what the run has to say besides its steps, which are those of a dry run."""
-        _, goal, steps = planned(self.keys, look(local, self.keys), self.declared(kill), rotate)
-        said = self.life(runner).authenticate()
-        assert [*map(str, self.life(runner).reach(goal))] == [*map(str, steps)]
+        _, goal, steps = plan_volume_keys(
+            self.keys, fetch_luks_header(local, self.keys), self.declared(kill), rotate
+        )
+        said = self.life(runner).fetch_and_pin_header()
+        assert [*map(str, self.life(runner).run_steps_to_goal(goal))] == [*map(str, steps)]
         return said
 
     def findings(self):
-        return header_deviations(self.keys, look(local, self.keys), self.declared())
+        return find_header_deviations(
+            self.keys, fetch_luks_header(local, self.keys), self.declared()
+        )
 
     def unlock_plan(self):
         """Returns the steps that open the volume, or the line that refuses it."""
         declared = self.declared()
         (wanted,) = declared.wanted
-        seen = look_at_disks([("main", self.device, wanted.mapping, wanted.mount)]).of("main")
-        seen = replace(seen, header=look(local, self.keys))
-        answer = _answers(declared, Looked({"main": seen}))["main"]
+        seen = probe_volumes([("main", self.device, wanted.mapping, wanted.mount)]).get_disk("main")
+        seen = replace(seen, header=fetch_luks_header(local, self.keys))
+        answer = _plan_or_refuse_volumes(declared, ObservedVolumes({"main": seen}))["main"]
         return answer if isinstance(answer, str) else [step.action.name for step in answer]
 
     def stored(self):
         files = {path.name: path.read_bytes() for path in self.folder.glob("*")}
-        return read_start(self.device, MIB), files, look(local, self.keys).pins
+        return read_start(self.device, MIB), files, fetch_luks_header(local, self.keys).pins
 
     def as_released(self):
         """Earlier releases wrote the same header and key backups, and no pin."""
@@ -173,8 +177,8 @@ def template(custody, tmp_path_factory):
 def host(template, custody, disk, tmp_path):
     kept = [template.folder / name for name in ("disk.img", "disk.img.etc", "records")]
     subprocess.run(["cp", "-r", "--sparse=always", *kept, tmp_path], check=True)
-    keys = VolumeKeys("payments", "zk1", "main", disk(backing=tmp_path / "disk.img").path)
-    return Host(keys, custody, Records(tmp_path / "records", custody))
+    keys = LuksVolume("payments", "zk1", "main", disk(backing=tmp_path / "disk.img").path)
+    return Host(keys, custody, KeyBackupStore(tmp_path / "records", custody))
 
 
 def put_token(host, token):
@@ -198,7 +202,7 @@ def strangers_token(host, _):
 
 
 def strangers_record(host, _, epoch=3):
-    host.records.put_recovery(host.keys.context(""), host.keys.uuid, epoch, STRANGERS)
+    host.records.save_recovery_key(host.keys.context(""), host.keys.uuid, epoch, STRANGERS)
 
 
 def retired_token(host, template):
@@ -254,7 +258,7 @@ def unbound_keyslot(host, _):
         "luksAddKey", "--batch-mode", "--unbound", "--key-size", "512", *PBKDF2, "--key-slot", "7",
         host.device, "-", key=STRANGERS,
     )  # fmt: skip
-    number = str(look(local, host.keys).keys.current(Purpose.RECOVERY).id)
+    number = str(fetch_luks_header(local, host.keys).keys.get_current_token(Purpose.RECOVERY).id)
     edit_header(host.device, lambda data: data["tokens"][number].update(keyslots=["7"]))
 
 
@@ -281,7 +285,7 @@ def copied_tokens(host):
 
 
 def removed_recovery_keyslot(host):
-    slot = look(local, host.keys).keys.current(Purpose.RECOVERY).slot
+    slot = fetch_luks_header(local, host.keys).keys.get_current_token(Purpose.RECOVERY).slot
     cryptsetup("luksKillSlot", "--batch-mode", host.device, str(slot))
 
 
@@ -325,7 +329,7 @@ def assert_refused(host, said):
     for attempt in (
         lambda: host.site(BOTH),
         lambda: list(host.life().reach()),
-        lambda: list(Reencryption(host.life(), offline=True).reach()),
+        lambda: list(Reencryption(host.life(), offline=True).run_to_completion()),
     ):
         with pytest.raises(trust.NotAuthenticError) as refused:
             attempt()
@@ -344,10 +348,10 @@ def test_tampering_is_refused_and_reported(host, template, attack):
         return
     if attack is not label_of_a_new_volume:  # the host checks again, when it is given the key
         arguments = (host.device, host.keys.uuid, "strongbox-test-of-tampering")
-        opening = local(Script("open", arguments, (key_line(key),)))
+        opening = local(HostScript("open", arguments, (encode_key_for_stdin(key),)))
         assert opening.status == 1
         assert ATTACKS[attack] in opening.errors[-1]
-    restore.restore(host.life())
+    restore.recover_luks_header(host.life())
     assert host.findings() == []
     assert opens(host.device, key)
     assert not opens(host.device, STRANGERS)
@@ -362,36 +366,39 @@ def test_no_confirmation_accepts_what_strongbox_never_writes(host, template, att
 
 
 def test_a_swapped_recovery_key_is_refused_and_a_rewrapped_one_is_not(host):
-    (record,) = host.records.recoveries(host.keys.context(""))
+    (record,) = host.records.list_recovery_keys(host.keys.context(""))
     key = host.key(Purpose.RECOVERY)
     strangers_record(host, None, epoch=2)
     before = host.stored()
     assert host.findings() == [f"check {record.path}, which has changed, and pin it"]
-    for attempt in (host.site, lambda: list(Reencryption(host.life(), offline=True).reach())):
+    for attempt in (
+        host.site,
+        lambda: list(Reencryption(host.life(), offline=True).run_to_completion()),
+    ):
         with pytest.raises(trust.NotAuthenticError, match="it holds another key"):
             attempt()
     assert host.stored() == before
-    host.records.put_recovery(host.keys.context(""), host.keys.uuid, 2, key)
+    host.records.save_recovery_key(host.keys.context(""), host.keys.uuid, 2, key)
     assert host.site() == [f"done: {record.path} holds the pinned key"]
     assert host.findings() == []
 
 
 def test_a_header_with_a_ruined_keyslot_does_not_replace_the_backup(host):
-    slot = look(local, host.keys).keys.current(Purpose.RECOVERY).slot
+    slot = fetch_luks_header(local, host.keys).keys.get_current_token(Purpose.RECOVERY).slot
     at = int(metadata(host.device)["keyslots"][str(slot)]["area"]["offset"])
     write_start(host.device, read_start(host.device, at) + secrets.token_bytes(4096))
     before = host.stored()
     with pytest.raises(OperatorError, match="so the header is not backed up: restore it"):
         host.site()
     assert host.stored() == before
-    restore.restore(host.life())
+    restore.recover_luks_header(host.life())
     assert opens(host.device, host.key(Purpose.RECOVERY))
 
 
 def test_a_header_that_cryptsetup_rejects_is_restored(host):
     edit_header(host.device, lambda data: data["tokens"].update({"9": {"type": "other"}}))
     assert host.findings()
-    restore.restore(host.life())
+    restore.recover_luks_header(host.life())
     assert opens(host.device, host.key(Purpose.VOLUME))
 
 
@@ -406,7 +413,7 @@ def test_metadata_that_cryptsetup_reads_differently_counts_as_damaged(host):
     with pytest.raises(OperatorError, match="restore_header"):
         host.site()
     assert host.stored() == before
-    restore.restore(host.life())
+    restore.recover_luks_header(host.life())
     assert host.findings() == []
 
 
@@ -414,7 +421,7 @@ def test_a_token_does_not_decide_what_is_backed_up(host):
     put_token(host, {"type": "other", "keyslots": [], "keyslots_size": "1"})
     host.site()
     write_start(host.device, bytes(MIB))
-    restore.restore(host.life())
+    restore.recover_luks_header(host.life())
     assert opens(host.device, host.key(Purpose.RECOVERY))
 
 
@@ -442,21 +449,21 @@ def test_a_mistaken_confirmation_deletes_no_backup(host, template):
 
 
 def test_a_planted_header_backup_is_not_restored(host, template):
-    image = template.old_header.ljust(HEAD, b"\0")
-    host.records.put_header(host.keys.context(""), host.keys.uuid, 99, image)
+    image = template.old_header.ljust(LUKS_DATA_OFFSET, b"\0")
+    host.records.save_header_backup(host.keys.context(""), host.keys.uuid, 99, image)
     assert_refused(host, "header-99.sealed is not authentic")
     write_start(host.device, bytes(MIB))
     with pytest.raises(trust.NotAuthenticError, match="is not the header backup that the host"):
-        restore.restore(host.life())
+        restore.recover_luks_header(host.life())
     with pytest.raises(trust.NotAuthenticError, match="as it is from before a key rotation"):
-        restore.restore(host.confirmed.life())
+        restore.recover_luks_header(host.confirmed.life())
 
 
 def test_a_host_restored_from_a_snapshot_gets_its_newest_header_back(host, template):
     old_header(host, template)
     host.pin.write_text(template.old_pin)
     assert_refused(host, "If the host was restored from a snapshot")
-    restore.restore(host.confirmed.life())
+    restore.recover_luks_header(host.confirmed.life())
     host.site()
     assert host.findings() == []
     assert not any(opens(host.device, key) for key in template.old_keys.values())
@@ -465,7 +472,7 @@ def test_a_host_restored_from_a_snapshot_gets_its_newest_header_back(host, templ
 @takes_long
 def test_an_erased_volume_does_not_come_back(host):
     header = read_start(host.device, 2 * MIB)
-    erase.erase(host.life())
+    erase.crypto_erase_volume(host.life())
     write_start(host.device, header)
     assert_refused(host, "is that of an erased disk")
 
@@ -491,15 +498,15 @@ def test_only_a_reencryption_that_strongbox_began_is_resumed(host):
         return local(script)
 
     with pytest.raises(KeyboardInterrupt):
-        list(Reencryption(host.life(runner), offline=True).reach())
-    slot = str(look(local, host.keys).keys.machine.slot)
+        list(Reencryption(host.life(runner), offline=True).run_to_completion())
+    slot = str(fetch_luks_header(local, host.keys).keys.machine_key_token.slot)
     cryptsetup(
         "reencrypt", "--batch-mode", "--init-only", "--key-slot", slot, *PBKDF2, "--key-file", "-",
         host.device, key=host.key(Purpose.VOLUME),
     )  # fmt: skip
     with pytest.raises(trust.NotAuthenticError, match="it has another volume key"):
-        list(Reencryption(host.life(), offline=True).reach())
-    restore.restore(host.life())
+        list(Reencryption(host.life(), offline=True).run_to_completion())
+    restore.recover_luks_header(host.life())
     assert host.findings() == []
 
 
@@ -507,7 +514,7 @@ def test_only_a_reencryption_that_strongbox_began_is_resumed(host):
 def test_a_header_cannot_pretend_that_a_reencryption_has_ended(host):
     before = metadata(host.device)["digests"]["0"]["digest"]
     removed_recovery_keyslot(host)
-    list(Reencryption(host.life(), offline=True).reach())
+    list(Reencryption(host.life(), offline=True).run_to_completion())
     assert before not in json.dumps(metadata(host.device)["digests"])
     assert host.findings() == []
 
@@ -524,8 +531,14 @@ def test_a_token_that_makes_no_sense_is_reported(host, token):
 @takes_long
 def test_a_rotation_does_not_use_the_key_of_an_interrupted_one(host):
     life, rotate = host.life(), frozenset({Purpose.RECOVERY})
-    next(life.reach(planned(host.keys, look(local, host.keys), host.declared(), rotate)[1]))
-    known = life.key_of(Token(None, 3, purpose=Purpose.RECOVERY))
+    next(
+        life.reach(
+            plan_volume_keys(
+                host.keys, fetch_luks_header(local, host.keys), host.declared(), rotate
+            )[1]
+        )
+    )
+    known = life.unwrap_token_key(Token(None, 3, purpose=Purpose.RECOVERY))
     host.site(rotate)
     assert not opens(host.device, known)
     assert host.findings() == []
@@ -539,9 +552,9 @@ def test_a_token_that_opens_the_volume_proves_no_key(host):
     put_token(host, {"type": "luks2-keyring", "keyslots": ["7"], "key_description": name})
     with in_keyring(name, STRANGERS):
         assert opens(host.device, bytes(64))
-        found = look(local, host.keys)
+        found = fetch_luks_header(local, host.keys)
         arguments = (host.device, found.digest, "2", "7")
-        wrong = local(Script("keys-opened", arguments, (key_line(bytes(64)),)))
+        wrong = local(HostScript("keys-opened", arguments, (encode_key_for_stdin(bytes(64)),)))
         assert (wrong.status, "".join(wrong.output)) == (0, "")
 
 
@@ -559,7 +572,7 @@ def in_keyring(name, key):
 def test_erasing_a_replaced_disk_keeps_the_backups_of_its_replacement(host, template):
     strangers_header(host, template)
     before = host.stored()[1:]
-    assert "are kept" in erase.erase(host.life())
+    assert "are kept" in erase.crypto_erase_volume(host.life())
     assert not opens(host.device, STRANGERS)
     assert host.stored()[1:] == before
 
@@ -567,9 +580,9 @@ def test_erasing_a_replaced_disk_keeps_the_backups_of_its_replacement(host, temp
 def test_a_header_without_its_signature_is_not_erased_yet(host):
     subprocess.run(["wipefs", "--all", "--quiet", host.device], check=True)
     shutil.rmtree(host.folder)
-    assert not erase.done(host.keys, look(local, host.keys), host.records)
-    erase.erase(host.life())
-    assert erase.done(host.keys, look(local, host.keys), host.records)
+    assert not erase.is_volume_erased(host.keys, fetch_luks_header(local, host.keys), host.records)
+    erase.crypto_erase_volume(host.life())
+    assert erase.is_volume_erased(host.keys, fetch_luks_header(local, host.keys), host.records)
 
 
 def test_a_keyslot_of_another_program_is_reported_unless_it_is_declared(host):
@@ -585,7 +598,13 @@ def test_a_keyslot_of_another_program_is_reported_unless_it_is_declared(host):
 
 def test_a_token_of_another_program_does_not_keep_an_old_key(host):
     old = host.key(Purpose.VOLUME)
-    put_token(host, {"type": "clevis", "keyslots": [str(look(local, host.keys).keys.machine.slot)]})
+    put_token(
+        host,
+        {
+            "type": "clevis",
+            "keyslots": [str(fetch_luks_header(local, host.keys).keys.machine_key_token.slot)],
+        },
+    )
     host.site(frozenset({Purpose.VOLUME}))
     assert not opens(host.device, old)
 
@@ -614,7 +633,7 @@ def test_a_volume_without_a_pin_is_adopted_once_and_needs_no_key_for_that(host, 
     assert host.findings() == ["pin the LUKS header on this host"]
     assert host.unlock_plan() == ["PIN", "OPEN", "MOUNT"]
     before = host.stored()[:2]
-    (said,) = replace(host, custody=None, records=Records(host.records._folder, None)).site()
+    (said,) = replace(host, custody=None, records=KeyBackupStore(host.records._folder, None)).site()
     assert "taken on trust as found: volume key, machine key of epoch 2, recovery key of" in said
     assert (host.site(), host.findings(), host.stored()[:2]) == ([], [], before)
     strangers_token(host, template)
@@ -636,7 +655,7 @@ def test_adoption_enrols_no_key(host, template, attack):
     assert "cannot be authenticated" in host.site()[0]
     assert [host.key(purpose) for purpose in Purpose] == keys
     assert len(metadata(host.device)["keyslots"]) == 2
-    assert [item.epoch for item in host.records.recoveries(host.keys.context(""))] == [2]
+    assert [item.epoch for item in host.records.list_recovery_keys(host.keys.context(""))] == [2]
     assert host.findings() == []
 
 
@@ -647,11 +666,11 @@ def test_adoption_compares_the_header_with_its_backup(host, template, attack, ho
     attack(host, template)
     before = host.stored()
     with pytest.raises(trust.NotAuthenticError) as refused:
-        host.life().authenticate()
+        host.life().fetch_and_pin_header()
     # On another host, the newer recovery key in the backups is noticed first.
     assert ATTACKS[attack] in str(refused.value) or (how, attack) == (Host.moved, old_header)
     assert host.stored() == before
-    restore.restore(host.confirmed.life())
+    restore.recover_luks_header(host.confirmed.life())
     host.site()
     assert host.findings() == []
 
@@ -664,15 +683,22 @@ def test_a_recovery_key_that_was_swapped_before_adoption_is_never_enrolled(host)
     removed_recovery_keyslot(host)
     host.site()
     assert not opens(host.device, STRANGERS)
-    assert opens(host.device, recovery_key.parse(host.key(Purpose.RECOVERY).decode()).passphrase)
+    assert opens(
+        host.device, recovery_key.parse_recovery_key(host.key(Purpose.RECOVERY).decode()).passphrase
+    )
 
 
 def test_a_retired_recovery_key_does_not_pass_as_the_adopted_one(host, template):
     host.as_released()
     host.site()
-    retired_keyslot(host, template, 1, look(local, host.keys).keys.current(Purpose.RECOVERY).slot)
+    retired_keyslot(
+        host,
+        template,
+        1,
+        fetch_luks_header(local, host.keys).keys.get_current_token(Purpose.RECOVERY).slot,
+    )
     old = template.old_keys[Purpose.RECOVERY]
-    host.records.put_recovery(host.keys.context(""), host.keys.uuid, 2, old)
+    host.records.save_recovery_key(host.keys.context(""), host.keys.uuid, 2, old)
     assert opens(host.device, old)
     with pytest.raises(trust.NotAuthenticError, match=r"recovery-2\.json is not authentic"):
         host.site()
@@ -683,7 +709,9 @@ def test_a_retired_recovery_key_does_not_pass_as_the_adopted_one(host, template)
 def test_an_adopted_recovery_key_can_be_rewrapped(host):
     host.as_released()
     host.site()
-    host.records.put_recovery(host.keys.context(""), host.keys.uuid, 2, host.key(Purpose.RECOVERY))
+    host.records.save_recovery_key(
+        host.keys.context(""), host.keys.uuid, 2, host.key(Purpose.RECOVERY)
+    )
     assert "holds the pinned key" in host.site()[0]
     assert host.findings() == []
 
@@ -694,7 +722,7 @@ def test_an_adopted_recovery_key_can_be_rewrapped(host):
 )
 def test_a_retired_machine_key_with_another_epoch_is_not_adopted(host, template, how, epoch):
     how(host)
-    token = look(local, host.keys).keys.machine
+    token = fetch_luks_header(local, host.keys).keys.machine_key_token
     retired_keyslot(host, template, 0, token.slot)
     relabelled = template.old_token | {"epoch": str(epoch), "keyslots": [str(token.slot)]}
     edit_header(host.device, lambda data: data["tokens"].update({str(token.id): relabelled}))
@@ -735,9 +763,9 @@ def test_a_reencryption_that_an_earlier_release_began_is_finished(host, until):
         return local(script)
 
     with pytest.raises(Killed):
-        list(Reencryption(host.life(runner), offline=True).reach())
+        list(Reencryption(host.life(runner), offline=True).run_to_completion())
     host.as_released()
-    list(Reencryption(host.life(), offline=True).reach())
+    list(Reencryption(host.life(), offline=True).run_to_completion())
     assert host.findings() == []
     assert all(opens(host.device, host.key(purpose)) for purpose in Purpose)
 
@@ -748,10 +776,10 @@ def test_stored_volumes_open_and_rotate(released, disk, pinned):
         identity_file=str(released / "custody-identity"),
         recipients=tuple((RELEASED / "custody-identity").read_text().split()[3:4]),
     ).custody()
-    keys = VolumeKeys("lab", "zk1.lab.test", "main", disk(64).path)
-    host = Host(keys, custody, Records(released / "custody", custody))
-    (backup,) = host.records.headers(keys.context(""))
-    write_start(host.device, host.records.open_header(keys.context(""), backup.path))
+    keys = LuksVolume("lab", "zk1.lab.test", "main", disk(64).path)
+    host = Host(keys, custody, KeyBackupStore(released / "custody", custody))
+    (backup,) = host.records.list_header_backups(keys.make_key_context(""))
+    write_start(host.device, host.records.decrypt_header(keys.make_key_context(""), backup.path))
     host.pin.parent.mkdir(parents=True)
     shutil.copy(FORMAT_5 / host.pin.name, host.pin)
     if not pinned:
@@ -760,7 +788,10 @@ def test_stored_volumes_open_and_rotate(released, disk, pinned):
     assert host.pin.read_text() == (FORMAT_5 / host.pin.name).read_text()
 
     def ages():
-        return {it.kind: judged([it]).evidence[0] for it in luks_keys(keys, look(local, keys))}
+        return {
+            it.kind: judged([it]).evidence[0]
+            for it in list_luks_keys(keys, fetch_luks_header(local, keys))
+        }
 
     assert ["is of unknown age" in it for it in ages().values()] == [True] * 3
     old = [host.key(purpose) for purpose in Purpose]

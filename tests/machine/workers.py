@@ -17,9 +17,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.connect.rest_access import Operators
+from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.rules import load
+from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.tls.pki import keystores, profiles
 from strongbox.roles.tls.pki.profiles import LeafSpec
@@ -39,7 +39,7 @@ SHOWN = {
     "prometheus": profiles.prometheus(CLUSTER),
     "worker": profiles.worker(CLUSTER, "connect2.test", ()),
 }
-OPERATORS = Operators(["ann@operators"], ["monitor@operators"])
+OPERATORS = RestAccessList(["ann@operators"], ["monitor@operators"])
 
 
 def of_worker() -> LeafSpec:
@@ -58,7 +58,7 @@ class Worker:
     def tls(self) -> Path:
         return self.folder / "tls"
 
-    def allow(self, operators: Operators) -> None:
+    def allow(self, operators: RestAccessList) -> None:
         """Writes who may call it, as a run does."""
         for file in operators.files():
             (self.folder / "config" / Path(file.path).name).write_bytes(file.content)
@@ -77,7 +77,7 @@ class Worker:
         lines = [line for file in files for line in file.read_text().split("\n")[:-1]]
         return [event for event in map(json.loads, lines) if "api" in event]
 
-    def identity(self, spec: LeafSpec) -> profiles.Leaf:
+    def identity(self, spec: LeafSpec) -> profiles.IssuedLeaf:
         authorities, keyring = self.authorities
         now = datetime.datetime.now(datetime.UTC)
         return keyring.issue(spec, authorities.current(spec.authority, now), YEAR, now)
@@ -86,14 +86,14 @@ class Worker:
         """Writes a new certificate for the REST port, as a run does."""
         password = self.tls / "rest.password"
         if not password.exists():
-            password.write_text(keystores.new_password())
+            password.write_text(keystores.generate_store_password())
         authorities, _ = self.authorities
         now = datetime.datetime.now(datetime.UTC)
-        trusted = authorities.trusted(profiles.AuthorityName.CLUSTER, now)
+        trusted = authorities.trusted(profiles.CaName.CLUSTER, now)
         secret = password.read_text()
         written = {
-            "rest-trust.p12": keystores.pkcs12_truststore(trusted, secret),
-            "rest.p12": keystores.pkcs12_keystore(self.identity(of_worker()), secret),
+            "rest-trust.p12": keystores.encode_pkcs12_truststore(trusted, secret),
+            "rest.p12": keystores.encode_pkcs12_keystore(self.identity(of_worker()), secret),
         }
         for name, content in written.items():
             (self.tls / "new").write_bytes(content)
@@ -102,13 +102,15 @@ class Worker:
     def context(self, who: str) -> ssl.SSLContext:
         """:param who: one of `SHOWN`, or nobody."""
         trusted = self.authorities[0].trusted(
-            profiles.AuthorityName.CLUSTER, datetime.datetime.now(datetime.UTC)
+            profiles.CaName.CLUSTER, datetime.datetime.now(datetime.UTC)
         )
-        made = ssl.create_default_context(cadata=keystores.pem_truststore(trusted).decode())
+        made = ssl.create_default_context(
+            cadata=keystores.encode_pem_certificates(trusted).decode()
+        )
         if who in SHOWN:
             file = self.folder / f"{who}.pem"
             if not file.exists():
-                file.write_bytes(keystores.pem_keystore(self.identity(SHOWN[who])))
+                file.write_bytes(keystores.encode_pem_keystore(self.identity(SHOWN[who])))
             made.load_cert_chain(file)
         return made
 
@@ -154,7 +156,7 @@ class Worker:
     def shown(self) -> int:
         """Serial number of what the REST port shows."""
         shown = ssl.get_server_certificate((HOST, self.port))
-        return keystores.read_pem(shown.encode())[0].serial_number
+        return keystores.parse_pem_certificates(shown.encode())[0].serial_number
 
 
 def sources(libs: Path, folder: Path) -> None:
@@ -173,8 +175,11 @@ def sources(libs: Path, folder: Path) -> None:
 
 def ours(libs: Path, folder: Path) -> list[str]:
     """Java's options with what a worker's host compiles; it logs to ``folder/log``."""
-    redactor = Redactor(load(), 1 if [*libs.glob("reload4j-*")] else 2, worker=True)
-    log, config = redactor.log_of("kafka-connect", RedactionSettings()), folder / "log4j.properties"
+    redactor = Redactor(load_redaction_rules(), 1 if [*libs.glob("reload4j-*")] else 2, worker=True)
+    log, config = (
+        redactor.make_log_config("kafka-connect", RedactionSettings()),
+        folder / "log4j.properties",
+    )
     lines = f"{log.logger('', 'INFO', 'file')}\n{log.appender('file', str(folder / 'log'))}\n"
     config.write_text(lines.replace("/run/strongbox-kafka-connect", str(folder)))
     (folder / "started-with").touch()

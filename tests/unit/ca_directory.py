@@ -4,7 +4,7 @@ import datetime
 from dataclasses import replace
 
 from strongbox.roles.tls.pki import authority, ca_lifecycle, keys
-from strongbox.roles.tls.pki.authority import Stage
+from strongbox.roles.tls.pki.authority import RotationStage
 from strongbox.roles.tls.pki.passphrase import Passphrase
 
 from .tls_support import CLUSTER, FastAge, make_authority, pem
@@ -15,7 +15,7 @@ NOW = datetime.datetime.now(datetime.UTC)
 
 
 def load(folder):
-    return authority.load(folder.parent, CLUSTER)
+    return authority.load_cluster_cas(folder.parent, CLUSTER)
 
 
 def remove_manifests(folder):
@@ -27,23 +27,27 @@ def as_released(folder):
     """Turn it into a directory of data formats 1 to 4: no manifests, and keys without labels."""
     remove_manifests(folder)
     for path in folder.glob("*.key.age"):
-        key = authority.open_key(path, PASSPHRASE)
-        path.write_bytes(FastAge.encrypt(keys.to_pem(key), WORDS))
+        key = authority.decrypt_ca_key(path, PASSPHRASE)
+        path.write_bytes(FastAge.encrypt(keys.private_key_to_pem(key), WORDS))
 
 
-def plant(folder, name, generation, stage=Stage.ISSUING):
+def plant(folder, name, generation, stage=RotationStage.ISSUING):
     """Add or replace a generation, with its key under another passphrase. Return the key."""
     made, key = make_authority(name, generation, now=NOW)
     for path in folder.glob(f"{name}-g{generation}.*"):
         path.unlink()
     (folder / replace(made, stage=stage).path.name).write_bytes(pem(made.certificate))
-    (folder / made.key_path.name).write_bytes(FastAge.encrypt(keys.to_pem(key), "another one"))
+    (folder / made.key_path.name).write_bytes(
+        FastAge.encrypt(keys.private_key_to_pem(key), "another one")
+    )
     return key
 
 
 def rotate(folder, name, stage):
     """Create a successor as a rotation does, and take it to that stage."""
-    return ca_lifecycle.advance(ca_lifecycle.announce(load(folder), name, PASSPHRASE, NOW), stage)
+    return ca_lifecycle.set_rotation_stage(
+        ca_lifecycle.create_next_generation(load(folder), name, PASSPHRASE, NOW), stage
+    )
 
 
 def snapshot(folder):

@@ -6,17 +6,17 @@ import pytest
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.ca_key_check import check_ca_keys
-from strongbox.roles.tls.key_services.settings import connect
+from strongbox.roles.tls.key_services.settings import get_key_service_client
 from strongbox.roles.tls.pki import ca_lifecycle, manifest, profiles
-from strongbox.roles.tls.pki.authority import Keyring, Stage
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.authority import CaKeyring, RotationStage
+from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.roles.tls.settings import TlsSettings
 from tests import softhsm, vault
 
 from .ca_directory import NOW, PASSPHRASE, load
 from .tls_support import CLUSTER, YEAR, FastAge
 
-NAME = AuthorityName.CLUSTER
+NAME = CaName.CLUSTER
 SPEC = profiles.broker_internal(CLUSTER, "kafka1")
 EVERYWHERE = pytest.mark.parametrize("service", ["hsm", "transit", "aws"], indirect=True)
 
@@ -24,9 +24,9 @@ EVERYWHERE = pytest.mark.parametrize("service", ["hsm", "transit", "aws"], indir
 @pytest.fixture(autouse=True)
 def new_process(monkeypatch):
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
-    connect.cache_clear()
+    get_key_service_client.cache_clear()
     yield
-    connect.cache_clear()
+    get_key_service_client.cache_clear()
     pkcs11.unload(softhsm.LIBRARY)
 
 
@@ -69,15 +69,15 @@ class Ca:
         self.folder = parent / "ca" / CLUSTER
         data = {"tls_ca_dir": str(parent / "ca"), "tls_ca_key_service": service}
         self.settings = TlsSettings.load(data | more)
-        self.service = connect(self.settings.ca_key_service) if service else None
+        self.service = get_key_service_client(self.settings.ca_key_service) if service else None
 
     def keyring(self):
         uses_files = self.settings.ca_old_key_files or not self.service
-        return Keyring(lambda: PASSPHRASE if uses_files else pytest.fail("read"), self.settings)
+        return CaKeyring(lambda: PASSPHRASE if uses_files else pytest.fail("read"), self.settings)
 
     def init(self, **options):
-        names = [NAME, AuthorityName.CLIENTS]
-        ca_lifecycle.create(
+        names = [NAME, CaName.CLIENTS]
+        ca_lifecycle.create_initial_cas(
             self.folder.parent, CLUSTER, self.keyring(), NOW, names=names, **options
         )
         return self
@@ -91,15 +91,19 @@ class Ca:
         made.certificate.verify_directly_issued_by(self.current.certificate)
 
     def announce(self, name=NAME, **options):
-        return ca_lifecycle.announce(load(self.folder), name, self.keyring(), NOW, **options)
+        return ca_lifecycle.create_next_generation(
+            load(self.folder), name, self.keyring(), NOW, **options
+        )
 
     def rotate(self):
         for name in load(self.folder).generations:
-            ca_lifecycle.advance(self.announce(name), Stage.ISSUING)
-            ca_lifecycle.advance(load(self.folder).replaced(name)[0], Stage.RETIRED)
+            ca_lifecycle.set_rotation_stage(self.announce(name), RotationStage.ISSUING)
+            ca_lifecycle.set_rotation_stage(
+                load(self.folder).replaced(name)[0], RotationStage.RETIRED
+            )
 
     def manifest(self):
-        return manifest.load(load(self.folder), NAME, NOW)
+        return manifest.load_checked_manifest(load(self.folder), NAME, NOW)
 
     def check(self):
         return check_ca_keys(self.settings, CLUSTER)

@@ -32,9 +32,9 @@ def kms(credentials):
     from strongbox.roles.custody import aws_kms
 
     with mock_aws():
-        aws_kms.client.cache_clear()
+        aws_kms.get_kms_client.cache_clear()
         yield boto3.client("kms", region_name="eu-central-1")
-        aws_kms.client.cache_clear()  # they would ask AWS itself from now on
+        aws_kms.get_kms_client.cache_clear()  # they would ask AWS itself from now on
 
 
 @pytest.fixture(scope="module")

@@ -15,7 +15,7 @@ CONTEXT = KeyContext("payments", "kafka1.test", "main", "volume")
 def local(folder, name="operator"):
     """Custody of one recipient, whose identity is in a file."""
     path = folder / f"{name}.age"
-    recipient = age_identity.create(path)
+    recipient = age_identity.create_age_identity(path)
     return AgeCustody((recipient,), IdentitySource(file=str(path)))
 
 

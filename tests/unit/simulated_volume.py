@@ -10,12 +10,12 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import CustodyError, KeyContext, WrappedKey
-from strongbox.roles.volumes.keys.executor import Life, VolumeKeys
-from strongbox.roles.volumes.luks2 import Header, copy_of
+from strongbox.roles.volumes.keys.executor import KeyExecutor, LuksVolume
+from strongbox.roles.volumes.luks2 import LuksHeader, parse_header_copy
 from strongbox.roles.volumes.pin import CIPHER, pin_of
-from strongbox.roles.volumes.scripts import CHANGED, WRONG_KEY, Result
+from strongbox.roles.volumes.scripts import CHANGED, WRONG_KEY, ScriptResult
 from strongbox.roles.volumes.token import Token
 
 
@@ -97,9 +97,9 @@ class SimulatedVolume:
     :param tokens: their JSON by id.
     """
 
-    keys: VolumeKeys
+    keys: LuksVolume
     custody: MemoryCustody
-    records: Records
+    records: KeyBackupStore
     slots: dict[int, bytes] = field(default_factory=dict)
     tokens: dict[int, dict[str, Any]] = field(default_factory=dict)
     sequence: int = 1
@@ -112,16 +112,16 @@ class SimulatedVolume:
     @classmethod
     def formatted(cls, folder):
         custody = MemoryCustody()
-        keys = VolumeKeys("payments", "zk1", "main", "/dev/disk/by-id/sim")
-        volume = cls(keys, custody, Records(folder, custody))
-        key, wrapped = custody.new_key(keys.context("volume"))
+        keys = LuksVolume("payments", "zk1", "main", "/dev/disk/by-id/sim")
+        volume = cls(keys, custody, KeyBackupStore(folder, custody))
+        key, wrapped = custody.new_key(keys.make_key_context("volume"))
         volume.slots[0] = key
         volume.tokens[0] = json.loads(Token(0, 1, wrapped).to_json())
         volume.pins[keys.uuid] = pin_of(volume.metadata()).to_json()
         return volume
 
     def life(self):
-        return Life(self.keys, self.run, self.custody, self.records)
+        return KeyExecutor(self.keys, self.run, self.custody, self.records)
 
     def metadata(self):
         return luks2_metadata(self._areas(), self.tokens)
@@ -144,38 +144,38 @@ class SimulatedVolume:
             return self._told()
         _, digest, *rest = script.arguments
         if digest != self._digest():
-            return Result(CHANGED, (), ["the header changed"])
+            return ScriptResult(CHANGED, (), ["the header changed"])
         if script.name == "keys-header":
-            return Result(0, [packed(self.image())], ())
+            return ScriptResult(0, [packed(self.image())], ())
         if script.name == "keys-opened":
             opened = [slot for slot in rest if not self._opens(slot, script.stdin[0])]
-            return Result(0, [" ".join(opened)], ())
+            return ScriptResult(0, [" ".join(opened)], ())
         self.at(f"before {script.name}")
         if script.name == "keys-pin":
             self.pins[rest[0]] = script.stdin[0]
             self.at("after keys-pin")
-            return Result(0, (), ())
+            return ScriptResult(0, (), ())
         status = self._change(script.name, rest, script.stdin)
         if status == 0 and script.name != "keys-prove":
             self.sequence += 1
         self.at(f"after {script.name}")
         if status:
-            return Result(status, (), ["refused"])
-        return Result(0, (), ()) if script.name == "keys-prove" else self._told()
+            return ScriptResult(status, (), ["refused"])
+        return ScriptResult(0, (), ()) if script.name == "keys-prove" else self._told()
 
     def _told(self):
         told = {self.keys.device: asdict(self.header())}
-        return Result(0, [json.dumps(told, default=list)], ())
+        return ScriptResult(0, [json.dumps(told, default=list)], ())
 
     def _digest(self):
         return hashlib.sha256(self.image()[:32768]).hexdigest()
 
     def header(self):
         image = self.image()
-        return Header(
+        return LuksHeader(
             there=True,
-            first=copy_of(image[:16384], 0),
-            second=copy_of(image[16384:32768], 1),
+            first=parse_header_copy(image[:16384], 0),
+            second=parse_header_copy(image[16384:32768], 1),
             claimed=frozenset({self.keys.uuid}),
             digest=self._digest(),
             image=hashlib.sha256(image).hexdigest(),

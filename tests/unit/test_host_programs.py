@@ -59,7 +59,7 @@ def test_all_that_the_source_uses_is_listed():
 
 def test_the_exporters_options_are_listed():
     host = metrics.MetricsHost(9100, "kafka", "/srv/kafka", (), 0.3, MetricsSettings())
-    options = re.findall(r"--[\w.-]+", metrics.command(host))
+    options = re.findall(r"--[\w.-]+", metrics.exporter_command(host))
     assert {("node_exporter", option) for option in options} <= USES
 
 

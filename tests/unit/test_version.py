@@ -119,8 +119,10 @@ def test_a_copy_has_that_of_its_newest_file(clone, without, monkeypatch):
     for made in ("strongbox/__pycache__/code.pyc", "libraries/python/src/x.egg-info/PKG-INFO"):
         (clone.folder / made).parent.mkdir(parents=True)
         (clone.folder / made).touch()
-    assert version.building() == version.running.__wrapped__() == f"{NUMBER}+changed"
-    assert version.order(f"{NUMBER}+changed") == (), "it may be that of an older one's copy"
+    assert version.building() == version.get_running_version.__wrapped__() == f"{NUMBER}+changed"
+    assert version.version_sort_key(f"{NUMBER}+changed") == (), (
+        "it may be that of an older one's copy"
+    )
 
 
 def test_the_applications_library_alone(tmp_path):
@@ -144,7 +146,9 @@ def test_their_order():
         "2026.1.2.100000",
         "2026.1.10.5+gaaaaaaa.changed",
     ]
-    assert sorted(reversed(versions), key=version.order) == versions
-    assert version.order(f"{NUMBER}+gaaaaaaa") == version.order(f"{NUMBER}+gbbbbbbb")
+    assert sorted(reversed(versions), key=version.version_sort_key) == versions
+    assert version.version_sort_key(f"{NUMBER}+gaaaaaaa") == version.version_sort_key(
+        f"{NUMBER}+gbbbbbbb"
+    )
     for none in (version.UNKNOWN, "3000 files", "3000.1\n", f"{'9' * 5000}.1"):
-        assert version.order(none) == ()
+        assert version.version_sort_key(none) == ()

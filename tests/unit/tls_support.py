@@ -14,11 +14,11 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from strongbox.roles.tls.pki import ca_lifecycle, keys, keystores
-from strongbox.roles.tls.pki.authority import Authorities, Authority, Keyring
+from strongbox.roles.tls.pki.authority import CaKeyring, CertificateAuthority, ClusterCas
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.tls.pki.passphrase import Passphrase
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.profiles import CaName
 
 CLUSTER = "payments"
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)
@@ -31,13 +31,13 @@ def canary():
 
 
 def make_authority(name, generation=1, days=3650, now=NOW, key_type=KeyType.EC_P256):
-    key = keys.generate(key_type)
-    certificate = ca_lifecycle.self_signed(CLUSTER, name, generation, key, days, now)
+    key = keys.generate_private_key(key_type)
+    certificate = ca_lifecycle.build_ca_certificate(CLUSTER, name, generation, key, days, now)
     path = Path(f"{name}-g{generation}.key.age")
-    return Authority(name, generation, certificate, path), key
+    return CertificateAuthority(name, generation, certificate, path), key
 
 
-class OpenKeyring(Keyring):
+class OpenKeyring(CaKeyring):
     """A keyring whose keys are open already."""
 
     def __init__(self, opened):
@@ -46,15 +46,15 @@ class OpenKeyring(Keyring):
 
 
 def make_cluster(now=NOW):
-    made = {name: make_authority(name, now=now) for name in AuthorityName}
-    authorities = Authorities(
+    made = {name: make_authority(name, now=now) for name in CaName}
+    authorities = ClusterCas(
         CLUSTER, Path("ca"), {name: (item,) for name, (item, _) in made.items()}
     )
     return authorities, OpenKeyring({item.key_path: key for item, key in made.values()})
 
 
 def pem(*certificates):
-    return keystores.pem_truststore(certificates)
+    return keystores.encode_pem_certificates(certificates)
 
 
 @dataclass(frozen=True)
@@ -69,12 +69,16 @@ class Stores:
 
 def build(store_type, made, trusted):
     if store_type is StoreType.PEM:
-        return Stores(store_type, keystores.pem_keystore(made), keystores.pem_truststore(trusted))
-    password = keystores.new_password()
+        return Stores(
+            store_type,
+            keystores.encode_pem_keystore(made),
+            keystores.encode_pem_certificates(trusted),
+        )
+    password = keystores.generate_store_password()
     return Stores(
         store_type,
-        keystores.pkcs12_keystore(made, password),
-        keystores.pkcs12_truststore(trusted, password),
+        keystores.encode_pkcs12_keystore(made, password),
+        keystores.encode_pkcs12_truststore(trusted, password),
         password,
     )
 

@@ -4,19 +4,19 @@ import json
 from dataclasses import replace
 
 from strongbox.roles.custody.protocol import WrappedKey
-from strongbox.roles.volumes.host.disk import MountPoint, OpenMapping, Seen
-from strongbox.roles.volumes.luks2 import Copy, Header, Luks
+from strongbox.roles.volumes.host.disk import MountPoint, ObservedDisk, OpenMapping
+from strongbox.roles.volumes.luks2 import HeaderCopy, LuksHeader, LuksSummary
 from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.pin import pin_of
 from strongbox.roles.volumes.plan import (
     MOUNT_OPTIONS,
-    Action,
-    Wanted,
-    Why,
-    new_label,
+    DesiredVolume,
+    VolumeAction,
+    VolumeStepReason,
+    make_unfinished_label,
 )
 from strongbox.roles.volumes.settings import Volume
-from strongbox.roles.volumes.token import KeysSeen, Token
+from strongbox.roles.volumes.token import ObservedVolumeKeys, Token
 from tests.unit.simulated_volume import luks2_metadata
 
 DEVICE = "/dev/disk/by-id/virtio-data0"
@@ -29,16 +29,16 @@ FOREIGN_UUID = "0cb1dd2e-06c2-4b5c-b9b3-e3a4a1e41a6b"
 OURS = {UUID: "volume 'main' of kafka1", OTHER_UUID: "volume 'main' of kafka2"}
 EBS = "vol-0123456789abcdef0"
 TOKEN = Token(0, 1, WrappedKey("age", "recipients", "d3JhcHBlZA=="))
-KEYS = KeysSeen(frozenset({0}), (TOKEN,))
+KEYS = ObservedVolumeKeys(frozenset({0}), (TOKEN,))
 METADATA = luks2_metadata([(0, 32768)], {0: json.loads(TOKEN.to_json())})
 MOUNT = "/srv/strongbox"
 
-VOLUME = Wanted(HOST, "main", Volume(device=DEVICE, min_gib=9, max_gib=11), MOUNT, UUID)
+VOLUME = DesiredVolume(HOST, "main", Volume(device=DEVICE, min_gib=9, max_gib=11), MOUNT, UUID)
 EBS_VOLUME = replace(
     VOLUME,
     settings=Volume(device=DEVICE, min_gib=9, max_gib=11, encryption="ebs", ebs_volume=EBS),
 )
-EMPTY = Seen(
+EMPTY = ObservedDisk(
     kernel="vdb",
     kind="disk",
     size=10 << 30,
@@ -60,11 +60,11 @@ def with_luks(**header):
         "label": "strongbox-main",
         "keys": KEYS,
     }
-    luks = Luks(**(values | header))
-    copy = Copy(1, luks.uuid, luks.label, METADATA)
+    luks = LuksSummary(**(values | header))
+    copy = HeaderCopy(1, luks.uuid, luks.label, METADATA)
     return replace(
         EMPTY,
-        header=Header(True, copy, copy, pins={UUID: pin_of(METADATA).to_json()}),
+        header=LuksHeader(True, copy, copy, pins={UUID: pin_of(METADATA).to_json()}),
         blkid=0,
         type="crypto_LUKS",
         uuid=luks.uuid,
@@ -93,38 +93,40 @@ def after(volume, seen, step):
     """What is seen once a step was done."""
     luks, opened = seen.luks, seen.mapping
     match step.action:
-        case Action.REPAIR if luks:
+        case VolumeAction.REPAIR if luks:
             return replace(seen, luks=replace(luks, torn=""))
-        case Action.CLOSE:
+        case VolumeAction.CLOSE:
             return replace(seen, mapping=None, holders=(), exclusive=True)
-        case Action.FORMAT:
+        case VolumeAction.FORMAT:
             assert not seen.mounted and not seen.holders, "formatted while in use"
-            luks = Luks(volume.uuid, new_label(volume.name), KEYS)
+            luks = LuksSummary(volume.uuid, make_unfinished_label(volume.name), KEYS)
             return replace(with_luks(), luks=luks, size=seen.size, kind=seen.kind,
                            kernel=seen.kernel, mount_point=seen.mount_point)  # fmt: skip
-        case Action.OPEN:
-            assert luks and (luks.keys.machine if step.why is Why.CLOSED else True)
-            filesystem = "" if step.why is Why.NEW else volume.settings.filesystem
+        case VolumeAction.OPEN:
+            assert luks and (
+                luks.keys.machine_key_token if step.why is VolumeStepReason.CLOSED else True
+            )
+            filesystem = "" if step.why is VolumeStepReason.NEW else volume.settings.filesystem
             opened = replace(OPENED, on=(seen.kernel,), filesystem=filesystem)
             return replace(seen, mapping=opened, holders=("dm-0",), exclusive=False)
-        case Action.MAKE_FILESYSTEM if opened:
-            assert luks and luks.label == new_label(volume.name)
+        case VolumeAction.MAKE_FILESYSTEM if opened:
+            assert luks and luks.label == make_unfinished_label(volume.name)
             return replace(seen, mapping=replace(opened, filesystem=volume.settings.filesystem))
-        case Action.MAKE_FILESYSTEM:
+        case VolumeAction.MAKE_FILESYSTEM:
             kind = volume.settings.filesystem
             return replace(seen, blkid=0, type=kind, uuid=volume.uuid, signatures=(f"0x0 {kind}",),
                            partition_table="", children=(), luks=None)  # fmt: skip
-        case Action.MOUNT | Action.REMOUNT if opened:
+        case VolumeAction.MOUNT | VolumeAction.REMOUNT if opened:
             assert luks and luks.label == volume.label, "mounted while it may be formatted"
             assert opened.filesystem == volume.settings.filesystem
             point = MountPoint("mounted", opened.kernel, MOUNT_OPTIONS)
             return replace(
                 seen, mount_point=point, mapping=replace(opened, mounted=(volume.mount,))
             )
-        case Action.MOUNT | Action.REMOUNT:
+        case VolumeAction.MOUNT | VolumeAction.REMOUNT:
             point = MountPoint("mounted", seen.kernel, MOUNT_OPTIONS)
             return replace(seen, mount_point=point, mounted=(volume.mount,), exclusive=False)
-        case Action.FINISH if luks and opened:
+        case VolumeAction.FINISH if luks and opened:
             assert opened.filesystem == volume.settings.filesystem
             return replace(seen, luks=replace(luks, label=volume.label))
     raise AssertionError(f"{step} cannot be done with {seen}")

@@ -14,45 +14,45 @@ T = TypeVar("T")
 _ANSWERS_S = 30
 
 
-def lines(path: Path | str, errors: str = "replace") -> list[str]:
+def read_file_lines(path: Path | str, errors: str = "replace") -> list[str]:
     """Return the lines of a file, or an empty list if it does not exist."""
     text = Path(path).read_bytes().decode(errors=errors) if Path(path).exists() else ""
     return text.removesuffix("\n").split("\n") if text else []
 
 
-def listens(port: int) -> bool:
+def is_port_listening(port: int) -> bool:
     """Return whether any process of this host listens on a TCP port."""
     listening = re.compile(rf":{port:04X} 0*:0000 0A ")
     return any(
         listening.search(line)
         for family in ("tcp", "tcp6")
-        for line in lines(f"/proc/net/{family}")
+        for line in read_file_lines(f"/proc/net/{family}")
     )
 
 
-def printed(*command: str) -> str:
+def command_stdout(*command: str) -> str:
     """Run a command and return its output; raise an error if it fails or takes over 30 seconds."""
     done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=_ANSWERS_S)
     return done.stdout
 
 
-class Late(Exception):
+class TimeLimitError(Exception):
     """Interrupts a call that takes too long. It is no OSError, so that handlers of those let it
     pass.
     """
 
 
-def within(seconds: int, act: Callable[[], T]) -> T | None:
+def call_with_timeout(seconds: int, act: Callable[[], T]) -> T | None:
     """Call *act* and return its result, or None if it takes longer than *seconds*."""
 
     def on_alarm(*_: object) -> None:
-        raise Late
+        raise TimeLimitError
 
     signal.signal(signal.SIGALRM, on_alarm)
     signal.alarm(seconds)
     try:
         return act()
-    except Late:
+    except TimeLimitError:
         return None
     finally:
         signal.alarm(0)

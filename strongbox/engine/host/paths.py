@@ -12,37 +12,41 @@ from functools import cache
 from io import BufferedReader
 from typing import Any
 
-from strongbox.engine.plan import Kind, PathState
+from strongbox.engine.plan import PathKind, PathState
 
 _ACLS = ("system.posix_acl_access", "system.posix_acl_default")
 
 
-def path_states(paths: list[str]) -> dict[str, PathState]:
-    return {path: path_state(path) for path in paths}
+def probe_paths(paths: list[str]) -> dict[str, PathState]:
+    return {path: read_path_state(path) for path in paths}
 
 
-def path_state(path: str) -> PathState:
+def read_path_state(path: str) -> PathState:
     try:
         status = os.lstat(path)
         return PathState(
-            kind=kind(status.st_mode),
-            owner=named(pwd.getpwuid, status.st_uid),
-            group=named(grp.getgrgid, status.st_gid),
+            kind=path_kind_from_mode(status.st_mode),
+            owner=lookup_id_name(pwd.getpwuid, status.st_uid),
+            group=lookup_id_name(grp.getgrgid, status.st_gid),
             mode=f"{stat.S_IMODE(status.st_mode):o}",
-            sha256=digest(path) if stat.S_ISREG(status.st_mode) else "",
+            sha256=sha256_of_file(path) if stat.S_ISREG(status.st_mode) else "",
             acl=has_acl(path),
         )
     except (FileNotFoundError, NotADirectoryError):
-        return PathState(Kind.ABSENT)
+        return PathState(PathKind.ABSENT)
 
 
-def kind(mode: int) -> Kind:
-    kinds = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.DIRECTORY, stat.S_IFLNK: Kind.LINK}
-    return kinds.get(stat.S_IFMT(mode), Kind.OTHER)
+def path_kind_from_mode(mode: int) -> PathKind:
+    kinds = {
+        stat.S_IFREG: PathKind.FILE,
+        stat.S_IFDIR: PathKind.DIRECTORY,
+        stat.S_IFLNK: PathKind.LINK,
+    }
+    return kinds.get(stat.S_IFMT(mode), PathKind.OTHER)
 
 
 @cache
-def named(look_up: Callable[[int], Sequence[Any]], number: int) -> str:
+def lookup_id_name(look_up: Callable[[int], Sequence[Any]], number: int) -> str:
     """Return the name of a user or group ID, or the number if it has no name."""
     try:
         return str(look_up(number)[0])
@@ -50,15 +54,15 @@ def named(look_up: Callable[[int], Sequence[Any]], number: int) -> str:
         return str(number)
 
 
-def digest(path: str) -> str:
+def sha256_of_file(path: str) -> str:
     hasher = hashlib.sha256()
-    with regular(path) as file:
+    with open_nofollow(path) as file:
         while block := file.read(1 << 20):
             hasher.update(block)
     return hasher.hexdigest()
 
 
-def regular(path: str) -> BufferedReader:
+def open_nofollow(path: str) -> BufferedReader:
     """Open a file without following a link or blocking on a pipe, as its service could
     swap one in.
     """

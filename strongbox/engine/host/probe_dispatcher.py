@@ -16,18 +16,20 @@ from types import ModuleType
 from typing import Any
 
 
-def plain(value: Any) -> Any:
+def to_json_value(value: Any) -> Any:
     """Convert a dataclass, enum or iterable into a type that JSON can encode, one level deep."""
     if is_dataclass(value):
         return vars(value)
     return value.value if isinstance(value, Enum) else list(value)
 
 
-def answered(function: str, arguments: list[Any]) -> str:
+def call_probe(function: str, arguments: list[Any]) -> str:
     """Call a probe's function, and return its result or its error as a line of JSON."""
     module, _, name = function.rpartition(".")
     try:
-        return json.dumps({"answer": getattr(sys.modules[module], name)(*arguments)}, default=plain)
+        return json.dumps(
+            {"answer": getattr(sys.modules[module], name)(*arguments)}, default=to_json_value
+        )
     except Exception as error:
         # One failed probe must not hide the results of the others.
         return json.dumps({"problem": f"{type(error).__name__}: {error}"})
@@ -40,5 +42,5 @@ if __name__ == "__main__":
     for name, text in sent["modules"].items():
         module = sys.modules[name] = ModuleType(name)
         exec(compile(text, name, "exec"), vars(module))  # noqa: S102
-    for line in map(answered, sys.argv[1:], sent["arguments"]):
+    for line in map(call_probe, sys.argv[1:], sent["arguments"]):
         print(line)

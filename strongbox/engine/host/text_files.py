@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from strongbox.engine.host.commands import lines
-from strongbox.engine.host.paths import regular
-from strongbox.operator_io.mask_secrets import mask
+from strongbox.engine.host.commands import read_file_lines
+from strongbox.engine.host.paths import open_nofollow
+from strongbox.operator_io.mask_secrets import mask_config_secrets
 
 
-def texts(paths: list[str]) -> dict[str, list[str]]:
+def read_masked_files(paths: list[str]) -> dict[str, list[str]]:
     """Return the lines of each file, with secrets masked before they leave the host."""
     contents = {}
     for path in paths:
-        with regular(path) as file:
-            contents[path] = mask(file.read()).decode(errors="replace").splitlines()
+        with open_nofollow(path) as file:
+            contents[path] = mask_config_secrets(file.read()).decode(errors="replace").splitlines()
     return contents
 
 
-def properties(file: str, names: list[str]) -> dict[str, str]:
+def probe_properties(file: str, names: list[str]) -> dict[str, str]:
     """Return the values of the named keys in a properties file; empty if the file does
     not exist.
     """
-    found = dict(line.split("=", 1) for line in lines(file) if "=" in line)
+    found = dict(line.split("=", 1) for line in read_file_lines(file) if "=" in line)
     return {name: value for name, value in found.items() if name in names}

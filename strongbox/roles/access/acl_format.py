@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from ipaddress import ip_address
 
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access.plan import CLUSTER, Changes, Entity, InForce, Topic
+from strongbox.roles.access.plan import CLUSTER, AccessChanges, Entity, ObservedAccess, Topic
 
 # The ACL operations of each resource type. Brokers here issue no delegation tokens.
 OPERATIONS_OF = {
@@ -20,13 +20,13 @@ OPERATIONS_OF = {
     "CLUSTER": "Create ClusterAction DescribeConfigs AlterConfigs IdempotentWrite Alter Describe",
 }
 TOPIC_NAME = re.compile(r"(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}")
-_RIGHT = re.compile(
+_ACL_SYNTAX = re.compile(
     r"([A-Za-z_]+(?: *, *[A-Za-z_]+)*) +([A-Za-z_-]+)(?: +(?!from )(.*?))?(?: +from +(\S+))?"
 )
-Thing = tuple[str, str, str]  # resource type, name and pattern type
+ResourcePattern = tuple[str, str, str]  # resource type, name and pattern type
 
 
-def thing(kind: str, name: str) -> Thing:
+def parse_resource_pattern(kind: str, name: str) -> ResourcePattern:
     """Return the type, name and pattern type of an ACL resource. A trailing ``*`` makes it
     PREFIXED.
 
@@ -53,12 +53,12 @@ def thing(kind: str, name: str) -> Thing:
     return kind, name, "LITERAL"
 
 
-def rights(text: str, principal: str, allows: bool) -> list[Acl]:
+def parse_acls(text: str, principal: str, allows: bool) -> list[Acl]:
     """Parse a text such as ``Read, Describe topic orders-*`` into one ACL per operation.
 
     :raises ValueError: if the text is invalid; the message shows the correct form.
     """
-    match = _RIGHT.fullmatch(text.strip())
+    match = _ACL_SYNTAX.fullmatch(text.strip())
     kind = match[2].upper().replace("-", "_") if match else ""
     name = (match[3] if match else "") or ""
     has_name = name not in ("", CLUSTER) if kind == "CLUSTER" else bool(name)
@@ -77,11 +77,17 @@ def rights(text: str, principal: str, allows: bool) -> list[Acl]:
                 f"{text[:80]!r}: {operation.strip()} is not an ACL operation for a {match[2]}: "
                 f"use {', '.join(valid.values())}"
             )
-    resource, address = thing(kind, name or CLUSTER), _address(match[4] or "*")
-    return [Acl(*resource, principal, address, _listed(valid[item]), allows) for item in operations]
+    resource, address = (
+        parse_resource_pattern(kind, name or CLUSTER),
+        _normalize_acl_host(match[4] or "*"),
+    )
+    return [
+        Acl(*resource, principal, address, _operation_constant(valid[item]), allows)
+        for item in operations
+    ]
 
 
-def _address(text: str) -> str:
+def _normalize_acl_host(text: str) -> str:
     """Validate an ACL's IP address and format it as Java does.
 
     Kafka compares addresses as text, and matches neither host names nor networks.
@@ -105,16 +111,16 @@ def _address(text: str) -> str:
     )
 
 
-def _listed(operation: str) -> str:
+def _operation_constant(operation: str) -> str:
     """Convert an operation such as ``DescribeConfigs`` to Kafka's ``DESCRIBE_CONFIGS``."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", operation).upper()
 
 
-def spoken(acls: Iterable[Acl]) -> dict[str, list[str]]:
+def format_acls(acls: Iterable[Acl]) -> dict[str, list[str]]:
     """Format ACLs as they are declared, by principal without ``User:``. DENY ACLs begin with
     ``not``.
     """
-    grouped: dict[tuple[str, bool, Thing, str], list[str]] = {}
+    grouped: dict[tuple[str, bool, ResourcePattern, str], list[str]] = {}
     for item in sorted(acls):
         key = (item.principal, not item.allows, item[:3], item.host)
         grouped.setdefault(key, []).append(item.operation.title().replace("_", ""))
@@ -127,54 +133,58 @@ def spoken(acls: Iterable[Acl]) -> dict[str, list[str]]:
     return by_principal
 
 
-def entity(name: str) -> Entity:
+def parse_quota_entity(name: str) -> Entity:
     """Parse a quota entity: ``USER``, ``USER/CLIENT_ID``, ``/CLIENT_ID`` or ``ip:ADDRESS``.
 
     A ``*`` in place of a name means the default quota.
     """
     if name.startswith("ip:"):
-        return (("ip", _name(name[3:])),)
+        return (("ip", _parse_entity_name(name[3:])),)
     user, slash, client = name.partition("/")
     return (
-        *([("client-id", _name(client))] if slash else []),
-        *([("user", _name(user))] if user else []),
+        *([("client-id", _parse_entity_name(client))] if slash else []),
+        *([("user", _parse_entity_name(user))] if user else []),
     )
 
 
-def _name(text: str) -> str | None:
+def _parse_entity_name(text: str) -> str | None:
     return None if text.strip() == "*" else text.strip()
 
 
-def entity_name(of: Entity) -> str:
+def format_quota_entity(of: Entity) -> str:
     parts = {kind: "*" if name is None else name for kind, name in of}
     if "ip" in parts:
         return f"ip:{parts['ip']}"
     return parts.get("user", "") + (f"/{parts['client-id']}" if "client-id" in parts else "")
 
 
-def changed(changes: Changes, found: InForce) -> list[str]:
+def format_access_changes(changes: AccessChanges, found: ObservedAccess) -> list[str]:
     """Return a line for each planned change: ``+`` for an addition, ``-`` for a removal."""
-    lines = [f"+ topic {name}{_details(item)}" for name, item in changes.topics.items()]
+    lines = [
+        f"+ topic {name}{_format_topic_details(item)}" for name, item in changes.topics.items()
+    ]
     lines += [
         f"+ topic {name}: partitions={count} in place of {len(found.topics[name].replicas)}"
         for name, count in changes.partitions.items()
     ]
     for name, settings in changes.settings.items():
-        lines += _values(f"topic {name}", settings, found.topics[name].settings)
+        lines += _format_value_changes(f"topic {name}", settings, found.topics[name].settings)
     for sign, acls in (("+", changes.acls), ("-", changes.old_acls)):
         lines += [
             f"{sign} {name}: {text}"
-            for name, descriptions in spoken(acls).items()
+            for name, descriptions in format_acls(acls).items()
             for text in descriptions
         ]
     for quota_entity, quotas in changes.quotas.items():
-        lines += _values(
-            f"quota of {entity_name(quota_entity)}", quotas, found.quotas.get(quota_entity, {})
+        lines += _format_value_changes(
+            f"quota of {format_quota_entity(quota_entity)}",
+            quotas,
+            found.quotas.get(quota_entity, {}),
         )
     return lines + [f"- topic {name}, with all its messages" for name in changes.old_topics]
 
 
-def _details(topic: Topic) -> str:
+def _format_topic_details(topic: Topic) -> str:
     details = [
         *([f"partitions={topic.partitions}"] if topic.partitions else []),
         *([f"replicas={topic.replicas}"] if topic.replicas else []),
@@ -183,14 +193,18 @@ def _details(topic: Topic) -> str:
     return f": {', '.join(details)}" if details else ""
 
 
-def _values(
+def _format_value_changes(
     of: str, changes: Mapping[str, str | float | None], found: Mapping[str, str | float]
 ) -> list[str]:
     return [
-        *(f"- {of}: {name}={_number(found[name])}" for name in changes if name in found),
-        *(f"+ {of}: {name}={_number(new)}" for name, new in changes.items() if new is not None),
+        *(f"- {of}: {name}={_format_value(found[name])}" for name in changes if name in found),
+        *(
+            f"+ {of}: {name}={_format_value(new)}"
+            for name, new in changes.items()
+            if new is not None
+        ),
     ]
 
 
-def _number(value: str | float) -> str:
+def _format_value(value: str | float) -> str:
     return f"{value:.15g}" if isinstance(value, float) else str(value)

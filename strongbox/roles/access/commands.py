@@ -16,20 +16,23 @@ _OPTIONS = {"TOPIC": "--topic", "GROUP": "--group", "TRANSACTIONAL_ID": "--trans
             "CLUSTER": "--cluster"}  # fmt: skip
 
 
-def command(question: str, step: str, holder: str = "", lasts_s: float = 0) -> str:
+def reconcile_command(question: str, step: str, holder: str = "", lasts_s: float = 0) -> str:
     """Return the shell command that runs one step of the reconcile program on a broker, as root.
 
     Except for ``look``, the command reads the desired state from stdin.
 
-    :param question: how to connect to the brokers, from `roles.kafka.commands.question`.
-    :param holder: from `engine.operations.lock_holder`; ``change`` stops when that process
+    :param question: how to connect to the brokers, from
+        `roles.kafka.commands.build_connection_query`.
+    :param holder: from `engine.operations.lock_holder_pid`; ``change`` stops when that process
         ends.
     :param lasts_s: how long Kafka's throttling is expected to take; extends the timeout.
     """
-    return bundler.command(_PROGRAM, _LIMIT_S + math.ceil(2 * lasts_s), question, step, holder)
+    return bundler.bundled_program_command(
+        _PROGRAM, _LIMIT_S + math.ceil(2 * lasts_s), question, step, holder
+    )
 
 
-def hand_over(acls: Iterable[Acl], principal: str, to: str) -> list[Sequence[str]]:
+def copy_acls_arguments(acls: Iterable[Acl], principal: str, to: str) -> list[Sequence[str]]:
     """Return `kafka-cli acls` arguments that give *to* the ALLOW ACLs of *principal*, one list per
     call.
     """

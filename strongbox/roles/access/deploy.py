@@ -6,59 +6,66 @@ from collections.abc import Mapping
 
 from pyinfra import host
 
-from strongbox.engine.operations import in_run, once, refuse
-from strongbox.roles.access.operations import access, allowed, compared
-from strongbox.roles.access.plan import Wanted
-from strongbox.roles.access.revocation_sync import Revocations, revocations_restored
+from strongbox.engine.operations import host_error, is_in_limit, once_per_run
+from strongbox.roles.access.operations import (
+    add_missing_acls,
+    fetch_access_diff,
+    sync_topics_acls_quotas,
+)
+from strongbox.roles.access.plan import DesiredAccess
+from strongbox.roles.access.revocation_sync import RevocationContext, sync_revocations
 
 
-def declare(wanted: Wanted, questions: Mapping[str, str]) -> None:
+def apply_declared_access(wanted: DesiredAccess, questions: Mapping[str, str]) -> None:
     """Apply the declared topics, ACLs and quotas through the first broker in the run. Call on every
     host.
 
     :param questions: by broker name, the connection details with which it reaches all brokers.
     """
-    name = next(filter(in_run, questions), None)
+    name = next(filter(is_in_limit, questions), None)
     if name is None:
-        raise refuse(
+        raise host_error(
             "--limit excludes every broker, but topics, ACLs and quotas are managed through one: "
             "add one to --limit"
         )
     if host.name == name:
-        access(name="Kafka: topics, ACLs and quotas", question=questions[name], wanted=wanted)
+        sync_topics_acls_quotas(
+            name="Kafka: topics, ACLs and quotas", question=questions[name], wanted=wanted
+        )
 
 
-def allow(of: str, wanted: Wanted, questions: Mapping[str, str]) -> None:
+def grant_service_acls(of: str, wanted: DesiredAccess, questions: Mapping[str, str]) -> None:
     """Create the ACLs that a service needs before it starts. Call on every host, once the brokers
     serve.
 
     :param of: the name of the service, for messages.
-    :param questions: as for `declare`.
+    :param questions: as for `apply_declared_access`.
     :raises OperationError: if ACLs are missing and --limit excludes every broker.
     """
-    name = next(filter(in_run, questions), "")
+    name = next(filter(is_in_limit, questions), "")
     if host.name == name:
-        allowed(name=f"Kafka: ACLs of {of}", question=questions[name], wanted=wanted)
+        add_missing_acls(name=f"Kafka: ACLs of {of}", question=questions[name], wanted=wanted)
     first = next(iter(questions))
-    if not name and once(
-        f"missing rights of {of}", lambda: compared(first, questions[first], wanted).changes
+    if not name and once_per_run(
+        f"missing rights of {of}",
+        lambda: fetch_access_diff(first, questions[first], wanted).changes,
     ):
-        raise refuse(
+        raise host_error(
             f"--limit excludes every broker, but one must create the ACLs of {of}: add one to "
             "--limit"
         )
 
 
 def restore_revocations(
-    of: Revocations, questions: Mapping[str, str], in_kafka: bool = True
+    of: RevocationContext, questions: Mapping[str, str], in_kafka: bool = True
 ) -> None:
     """Restore the revocation list and its DENY ACLs from each other. Call on every host, once the
     brokers serve. A run without brokers does nothing.
 
-    :param questions: as for `declare`.
-    :param in_kafka: False if `declare` follows, which adds the ACLs.
+    :param questions: as for `apply_declared_access`.
+    :param in_kafka: False if `apply_declared_access` follows, which adds the ACLs.
     """
-    if host.name == next(filter(in_run, questions), ""):
-        revocations_restored(
+    if host.name == next(filter(is_in_limit, questions), ""):
+        sync_revocations(
             name="Kafka: revocations", question=questions[host.name], of=of, in_kafka=in_kafka
         )

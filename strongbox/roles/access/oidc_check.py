@@ -4,12 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from strongbox.compliance.checks import Check, CouldNotLook, Judgement, Observed, RoleClaim, counted
-from strongbox.engine.fact_cache import question, recall
-from strongbox.engine.host.commands import lines
-from strongbox.engine.host_role import Part
-from strongbox.engine.probes import Untold
-from strongbox.roles.clients.application_tokens import Proof, list_lines
+from strongbox.compliance.checks import (
+    Check,
+    CheckResult,
+    InspectionError,
+    PassEvidence,
+    RoleCheck,
+    count_with_noun,
+)
+from strongbox.engine.fact_cache import get_cached, make_probe
+from strongbox.engine.host.commands import read_file_lines
+from strongbox.engine.host_role import HostRole
+from strongbox.engine.probes import ProbeError
+from strongbox.roles.clients.application_tokens import Proof, render_token_rules
 
 APPLICATIONS = Check(
     "oidc.applications",
@@ -18,7 +25,9 @@ APPLICATIONS = Check(
 )
 
 
-def judge(listed: Sequence[str], proofs: Mapping[str, Proof], unproven: Sequence[str]) -> Judgement:
+def check_application_proofs(
+    listed: Sequence[str], proofs: Mapping[str, Proof], unproven: Sequence[str]
+) -> CheckResult:
     """Check that a broker's list of OIDC principals has the declared ``application_proof`` rules.
 
     :param listed: the lines of the file that TokenNames.java reads on the broker.
@@ -28,7 +37,7 @@ def judge(listed: Sequence[str], proofs: Mapping[str, Proof], unproven: Sequence
     findings = list(unproven)
     for listener, proof in proofs.items():
         proof_lines = [line for line in listed if line.startswith(f"{listener}:proof ")]
-        if proof_lines != list_lines(listener, proof, "").splitlines():
+        if proof_lines != render_token_rules(listener, proof, "").splitlines():
             findings.append(
                 f"{listener}: the broker's application_proof differs from the declared one: run "
                 "deploys/site.py"
@@ -37,41 +46,43 @@ def judge(listed: Sequence[str], proofs: Mapping[str, Proof], unproven: Sequence
     applications = {
         (on, name) for on, name, _ in entries if on in proofs and not name.startswith("@")
     }
-    summary = (
-        f"{counted(len(applications), 'application')} in the broker's list for {', '.join(proofs)}"
-    )
-    return Judgement(findings, Observed(len(applications), summary))
+    summary = f"{count_with_noun(len(applications), 'application')} in the broker's list for {', '.join(proofs)}"
+    return CheckResult(findings, PassEvidence(len(applications), summary))
 
 
-class OidcApplications(Part):
+class OidcApplications(HostRole):
     """Adds the check ``oidc.applications`` to brokers whose OIDC listeners have applications."""
 
     checks = (APPLICATIONS,)
 
     @property
-    def claims(self) -> Iterator[RoleClaim]:
-        if self._proofs:
-            yield RoleClaim(APPLICATIONS, self._judge)
+    def claims(self) -> Iterator[RoleCheck]:
+        if self._proofs_by_listener:
+            yield RoleCheck(APPLICATIONS, self._judge)
 
     @property
-    def _proofs(self) -> dict[str, Proof]:
+    def _proofs_by_listener(self) -> dict[str, Proof]:
         settings = self.here.node.kafka
         return {
-            name: item.provider.proof
+            name: item.provider.effective_proof
             for name, item in (settings.listeners.items() if settings else ())
             if item.provider and item.applications
         }
 
-    def _judge(self) -> Judgement:
+    def _judge(self) -> CheckResult:
         """Read the broker's list of OIDC applications and compare it with the declared proofs."""
         broker = self.here.brokers[self.here.name]
         try:
-            listed = recall(question(lines, broker.applications, blank=list[str]()), self.here.name)
-        except Untold as error:
-            raise CouldNotLook(str(error)) from None
+            listed = get_cached(
+                make_probe(read_file_lines, broker.applications, blank=list[str]()), self.here.name
+            )
+        except ProbeError as error:
+            raise InspectionError(str(error)) from None
         if listed is None:
-            raise CouldNotLook(
+            raise InspectionError(
                 f"{broker.applications} could not be read: run deploys/site.py, which writes this "
                 "list of OIDC applications"
             )
-        return judge(listed, self._proofs, broker.settings.unproven_applications)
+        return check_application_proofs(
+            listed, self._proofs_by_listener, broker.settings.oidc_proof_warnings
+        )

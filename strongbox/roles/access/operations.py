@@ -14,32 +14,33 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 from typing_extensions import override
 
-from strongbox.engine.facts import END, Fact
+from strongbox.engine.facts import END, SentinelFact
 from strongbox.engine.operations import (
     Commands,
-    Unanswered,
-    ask_program,
-    changing,
-    lock_holder,
-    showing_changes,
-    stop_run,
+    NoResponseError,
+    fail_operation,
+    is_reporting_changes,
+    lock_holder_pid,
+    report_change,
+    run_json_program,
 )
-from strongbox.operator_io.text import few
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.access import usage
-from strongbox.roles.access.commands import command
-from strongbox.roles.access.plan import PARTS, Wanted
-from strongbox.roles.access.usage import Noted
+from strongbox.roles.access.commands import reconcile_command
+from strongbox.roles.access.plan import PARTS, DesiredAccess
+from strongbox.roles.access.usage import UsageLog
 
-_SHOWN = 50
+_MAX_CHANGES_SHOWN = 50
 _LABELS = {"rights": "ACLs"}
 _LONG_S = 60
 
 
 @dataclass(frozen=True)
-class Compared:
+class AccessDiff:
     """The differences between the declared topics, ACLs and quotas and those in Kafka.
 
-    :param changes: a line for each pending change, from `roles.access.acl_format.changed`.
+    :param changes: a line for each pending change, from
+        `roles.access.acl_format.format_access_changes`.
     :param refused: a line for each change that Kafka cannot make or would reject.
     :param kept: the number of items that are already as declared, for each of `PARTS`.
     :param others: the undeclared items that are left in place, for each of `PARTS`.
@@ -57,71 +58,73 @@ class Compared:
     lasts_s: float = 0
 
 
-class UsesNoted(Fact[Noted]):
+class ClientUsageFact(SentinelFact[UsageLog]):
     """Reads the file in which a broker or controller records which clients have used it."""
 
     @override
     def command(self, file: str) -> StringCommand:
         return StringCommand(f"cat {file} && echo {END}")
 
-    def read(self, lines: list[str]) -> Noted:
-        return usage.read(lines)
+    def read(self, lines: list[str]) -> UsageLog:
+        return usage.parse_usage_log(lines)
 
 
-def compared(name: str, question: str, wanted: Wanted) -> Compared:
+def fetch_access_diff(name: str, question: str, wanted: DesiredAccess) -> AccessDiff:
     """Have broker *name* compare Kafka's topics, ACLs and quotas with the desired state."""
     try:
-        found = ask_program(inventory.get_host(name), command(question, "compare"), wanted.sent())
-    except Unanswered as error:
+        found = run_json_program(
+            inventory.get_host(name), reconcile_command(question, "compare"), wanted.to_json()
+        )
+    except NoResponseError as error:
         raise OperationError(
             f"{name}: no broker listed the topics, ACLs and quotas, so nothing was changed: "
             f"{error}; check that the brokers are running (systemctl status kafka), then run again"
         ) from None
-    return Compared(**found)
+    return AccessDiff(**found)
 
 
-def asked(of: Any, question: str, step: str, declared: str = "") -> dict[str, Any]:
+def run_reconcile_step(of: Any, question: str, step: str, declared: str = "") -> dict[str, Any]:
     """Run a step of the reconcile program on host *of*; return its output, or ``problem`` on
     failure.
     """
     try:
-        return ask_program(of, command(question, step), declared)
-    except Unanswered as error:
+        return run_json_program(of, reconcile_command(question, step), declared)
+    except NoResponseError as error:
         return {"problem": str(error)}
 
 
-def in_force(of: Any, question: str) -> dict[str, Any]:
-    """Return all ACLs, quotas and SCRAM users, queried from host *of*. See `ask_program` for
+def query_permissions(of: Any, question: str) -> dict[str, Any]:
+    """Return all ACLs, quotas and SCRAM users, queried from host *of*. See `run_json_program` for
     errors.
     """
-    return ask_program(of, command(question, "look"))
+    return run_json_program(of, reconcile_command(question, "look"))
 
 
 @operation()
-def access(question: str, wanted: Wanted) -> Commands:
+def sync_topics_acls_quotas(question: str, wanted: DesiredAccess) -> Commands:
     """Create, change and delete topics, ACLs and quotas until they are as declared."""
-    diff = compared(host.name, question, wanted)
+    diff = fetch_access_diff(host.name, question, wanted)
     if diff.refused:
         raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
-    if showing_changes():
-        _tell(diff)
+    if is_reporting_changes():
+        _log_diff(diff)
     if diff.changes:
-        changing(f"{len(diff.changes)} change{'s' if len(diff.changes) > 1 else ''}")
-        change = command(question, "change", lock_holder(host), diff.lasts_s)
-        yield StringCommand(change, _stdin=wanted.sent())
+        report_change(f"{len(diff.changes)} change{'s' if len(diff.changes) > 1 else ''}")
+        change = reconcile_command(question, "change", lock_holder_pid(host), diff.lasts_s)
+        yield StringCommand(change, _stdin=wanted.to_json())
     if diff.replicas:
         yield FunctionCommand(
-            stop_run, ("everything is as declared except replication factors: see above",), {}
+            fail_operation, ("everything is as declared except replication factors: see above",), {}
         )
     if not diff.changes and not diff.replicas:
         host.noop("topics, ACLs and quotas are as declared")
 
 
 @operation()
-def allowed(question: str, wanted: Wanted) -> Commands:
+def add_missing_acls(question: str, wanted: DesiredAccess) -> Commands:
     """Add the ACLs that a service needs before it starts. Removes none."""
     try:
-        changes = compared(host.name, question, wanted).changes
+        changes = fetch_access_diff(host.name, question, wanted).changes
     except OperationError:
         # During planning, brokers that the run starts earlier may still be down.
         if state.is_executing:
@@ -130,13 +133,15 @@ def allowed(question: str, wanted: Wanted) -> Commands:
     if not changes:
         host.noop("the ACLs already exist")
         return
-    changing("; ".join(changes))
-    yield StringCommand(command(question, "change", lock_holder(host)), _stdin=wanted.sent())
+    report_change("; ".join(changes))
+    yield StringCommand(
+        reconcile_command(question, "change", lock_holder_pid(host)), _stdin=wanted.to_json()
+    )
 
 
-def _tell(found: Compared) -> None:
+def _log_diff(found: AccessDiff) -> None:
     verbose = host.state.print_noop_info
-    changes = found.changes if verbose else found.changes[:_SHOWN]
+    changes = found.changes if verbose else found.changes[:_MAX_CHANGES_SHOWN]
     omitted = len(found.changes) - len(changes)
     rest = [f"and {omitted} more, which -v prints"] if omitted else []
     for line in (*changes, *rest, *found.replicas):
@@ -154,4 +159,4 @@ def _tell(found: Compared) -> None:
     for part, names in found.others.items():
         if names:
             label = _LABELS.get(part, part)
-            logger.info(f"{host.print_prefix}undeclared {label} are kept: {few(names)}")
+            logger.info(f"{host.print_prefix}undeclared {label} are kept: {abbreviate(names)}")

@@ -14,14 +14,17 @@ from itertools import product
 from typing import Any, NamedTuple, TypeVar
 
 from strongbox.protocol.bootstrap import BROKER_PRINCIPAL
-from strongbox.protocol.kafka_api import Acl, client_id
+from strongbox.protocol.kafka_api import Acl, request_client_id
 
 # The values that access_complete can list.
 PARTS = ("topics", "rights", "quotas")
 CLUSTER = "kafka-cluster"
 INTERNAL = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
 # Topic properties that are set only during a partition reassignment.
-PASSING = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
+REASSIGNMENT_PROPERTIES = (
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+)
 # A quota entity: ``user``, ``client-id`` or ``ip`` with its name, which is None for the default.
 Entity = tuple[tuple[str, str | None], ...]
 Settings = Mapping[str, str | None]
@@ -36,7 +39,7 @@ class Topic(NamedTuple):
     settings: Mapping[str, str] = {}
 
 
-class Existing(NamedTuple):
+class ExistingTopic(NamedTuple):
     """A topic in Kafka: the broker IDs of each partition's replicas, and its configuration
     overrides.
     """
@@ -46,20 +49,20 @@ class Existing(NamedTuple):
 
 
 @dataclass(frozen=True)
-class InForce:
+class ObservedAccess:
     """The topics, ACLs and quotas that Kafka has now.
 
     :param controller: ``host:port`` of the broker that accepts changes to topics.
     """
 
-    topics: Mapping[str, Existing] = field(default_factory=dict)
+    topics: Mapping[str, ExistingTopic] = field(default_factory=dict)
     acls: frozenset[Acl] = frozenset()
     quotas: Mapping[Entity, Mapping[str, float]] = field(default_factory=dict)
     controller: str = ""
 
 
 @dataclass(frozen=True)
-class Wanted:
+class DesiredAccess:
     """The topics, ACLs and quotas that Kafka should have.
 
     :param complete: those of `PARTS` for which undeclared items are not allowed.
@@ -77,17 +80,17 @@ class Wanted:
     untouched: frozenset[str] = frozenset()
     lifted: frozenset[Acl] = frozenset()
 
-    def sent(self) -> str:
+    def to_json(self) -> str:
         return json.dumps([
             self.topics, [*self.acls], [*self.quotas.items()],
             *([*item] for item in (self.complete, self.delete, self.untouched, self.lifted)),
         ])  # fmt: skip
 
 
-def received(text: str) -> Wanted:
-    """Parse the JSON that `Wanted.sent` produces."""
+def parse_desired_access(text: str) -> DesiredAccess:
+    """Parse the JSON that `DesiredAccess.to_json` produces."""
     topics, acls, quotas, complete, delete, untouched, lifted = json.loads(text)
-    return Wanted(
+    return DesiredAccess(
         {name: Topic(*item) for name, item in topics.items()},
         frozenset(Acl(*item) for item in acls),
         {tuple(map(tuple, entity)): values for entity, values in quotas},
@@ -99,7 +102,7 @@ def received(text: str) -> Wanted:
 
 
 @dataclass(frozen=True)
-class Changes:
+class AccessChanges:
     """The changes to make to topics, ACLs and quotas; false if there are none.
 
     ``topics`` and ``acls`` are created, ``old_topics`` and ``old_acls`` deleted. ``partitions`` has
@@ -118,25 +121,25 @@ class Changes:
         return any(getattr(self, item.name) for item in fields(self))
 
 
-def plan(found: InForce, wanted: Wanted) -> Changes:
+def plan_access_changes(found: ObservedAccess, wanted: DesiredAccess) -> AccessChanges:
     """Return the changes that turn the observed topics, ACLs and quotas into the desired ones."""
     existing = {name: item for name, item in wanted.topics.items() if name in found.topics}
     complete = wanted.complete
     settings = {
-        name: _differing(found.topics[name].settings, item.settings, "topics" in complete)
+        name: _diff_values(found.topics[name].settings, item.settings, "topics" in complete)
         for name, item in existing.items()
     }
     quotas = {
-        entity: _differing(
+        entity: _diff_values(
             found.quotas.get(entity, {}), wanted.quotas.get(entity, {}), "quotas" in complete
         )
         for entity in sorted({*found.quotas, *wanted.quotas}, key=str)
-        if entity in wanted.quotas or not of_untouched(entity, wanted)
+        if entity in wanted.quotas or not is_super_user_quota(entity, wanted)
     }
     old_acls = found.acls & wanted.lifted
     if "rights" in complete:
-        old_acls |= undeclared(found, wanted) - revoked(found.acls | wanted.acls)
-    return Changes(
+        old_acls |= undeclared_acls(found, wanted) - find_revocation_acls(found.acls | wanted.acls)
+    return AccessChanges(
         topics={name: item for name, item in wanted.topics.items() if name not in existing},
         partitions={
             name: item.partitions
@@ -151,7 +154,9 @@ def plan(found: InForce, wanted: Wanted) -> Changes:
     )
 
 
-def lasts_s(found: InForce, wanted: Wanted, changes: Changes) -> float:
+def estimate_throttling_s(
+    found: ObservedAccess, wanted: DesiredAccess, changes: AccessChanges
+) -> float:
     """Estimate the seconds that Kafka needs to create and delete the partitions in *changes*.
 
     Returns 0 unless a ``controller_mutation_rate`` quota applies to the brokers' principal.
@@ -162,7 +167,7 @@ def lasts_s(found: InForce, wanted: Wanted, changes: Changes) -> float:
         + sum(len(found.topics[name].replicas) for name in changes.old_topics)
     )
     # The first matching quota applies, in Kafka's order of precedence.
-    for user, client in product((BROKER_PRINCIPAL, None, ""), (client_id(), None, "")):
+    for user, client in product((BROKER_PRINCIPAL, None, ""), (request_client_id(), None, "")):
         entity = tuple(part for part in (("client-id", client), ("user", user)) if part[1] != "")
         for quotas in (wanted.quotas, found.quotas):
             if rate := quotas.get(entity, {}).get("controller_mutation_rate"):
@@ -170,7 +175,7 @@ def lasts_s(found: InForce, wanted: Wanted, changes: Changes) -> float:
     return 0
 
 
-def undeclared(found: InForce, wanted: Wanted) -> set[Acl]:
+def undeclared_acls(found: ObservedAccess, wanted: DesiredAccess) -> set[Acl]:
     """Return the ACLs in Kafka that are not declared, except those of brokers and super users."""
     return {
         item
@@ -179,7 +184,7 @@ def undeclared(found: InForce, wanted: Wanted) -> set[Acl]:
     }
 
 
-def denials(principal: str) -> set[Acl]:
+def revocation_acls(principal: str) -> set[Acl]:
     """Return the DENY ACLs with which `strongbox revoke` blocks a principal on every resource."""
     resources = {"TOPIC": "*", "GROUP": "*", "TRANSACTIONAL_ID": "*", "CLUSTER": CLUSTER}
     return {
@@ -187,19 +192,19 @@ def denials(principal: str) -> set[Acl]:
     }
 
 
-def revoked(acls: Iterable[Acl]) -> set[Acl]:
+def find_revocation_acls(acls: Iterable[Acl]) -> set[Acl]:
     """Return the DENY ACLs in *acls* that together make up a complete revocation of a principal."""
     existing = {*acls}
-    per_principal = map(denials, {acl.principal for acl in existing})
+    per_principal = map(revocation_acls, {acl.principal for acl in existing})
     return set().union(*(required for required in per_principal if required <= existing))
 
 
-def of_untouched(entity: Entity, wanted: Wanted) -> bool:
+def is_super_user_quota(entity: Entity, wanted: DesiredAccess) -> bool:
     """Return whether a quota entity names a broker's principal or a super user."""
     return any(kind == "user" and name in wanted.untouched for kind, name in entity)
 
 
-def _differing(
+def _diff_values(
     found: Mapping[str, Value], wanted: Mapping[str, Value], complete: bool
 ) -> dict[str, Any]:
     """Return the values to set. If *complete*, undeclared keys are included with None,
@@ -208,13 +213,13 @@ def _differing(
     changed = {
         name: value
         for name, value in wanted.items()
-        if name not in found or not same(found[name], value)
+        if name not in found or not is_same_value(found[name], value)
     }
-    gone = {*found} - {*wanted, *PASSING} if complete else ()
+    gone = {*found} - {*wanted, *REASSIGNMENT_PROPERTIES} if complete else ()
     return changed | dict.fromkeys(sorted(gone))
 
 
-def same(one: str | float, other: str | float) -> bool:
+def is_same_value(one: str | float, other: str | float) -> bool:
     """Return whether two values are equal as text or as numbers, which Kafka reformats."""
     try:
         return one == other or Decimal(one) == Decimal(other)
@@ -222,7 +227,7 @@ def same(one: str | float, other: str | float) -> bool:
         return False
 
 
-def refusals(found: InForce, wanted: Wanted) -> list[str]:
+def find_partition_decreases(found: ObservedAccess, wanted: DesiredAccess) -> list[str]:
     """Return an error line for each topic that is declared with fewer partitions than it has."""
     lines = []
     for name, item in sorted(wanted.topics.items()):
@@ -235,7 +240,7 @@ def refusals(found: InForce, wanted: Wanted) -> list[str]:
     return lines
 
 
-def other_replicas(found: InForce, wanted: Wanted) -> list[str]:
+def find_replica_mismatches(found: ObservedAccess, wanted: DesiredAccess) -> list[str]:
     """Return a line for each topic whose replication factor differs from the declared one.
 
     During a reassignment Kafka lists the old and the new replicas together.

@@ -14,23 +14,23 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import (
     Commands,
-    Unanswered,
-    changing,
-    lock_holder,
-    showing_changes,
-    stop_run,
+    NoResponseError,
+    fail_operation,
+    is_reporting_changes,
+    lock_holder_pid,
+    report_change,
 )
-from strongbox.operator_io.text import few
+from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocations
-from strongbox.roles.access.commands import command
-from strongbox.roles.access.operations import in_force
-from strongbox.roles.access.plan import Wanted
+from strongbox.roles.access.commands import reconcile_command
+from strongbox.roles.access.operations import query_permissions
+from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocations import RevocationList, RevocationListError
 
 
 @dataclass(frozen=True)
-class Revocations:
+class RevocationContext:
     """The location of a cluster's revocation list, and the settings that affect its enforcement.
 
     :param folder: holds the revocation list.
@@ -57,7 +57,7 @@ class Revocations:
         """The DENY ACLs that Kafka must have."""
         return frozenset() if self.suspended else self.load().acls
 
-    def ineffective(self, listed: RevocationList) -> list[str]:
+    def describe_ineffective(self, listed: RevocationList) -> list[str]:
         """Return a line for each revoked principal that no ACL can stop."""
         if self.suspended:
             return [
@@ -72,7 +72,7 @@ class Revocations:
         ]
 
 
-def deviations(name: str, question: str, of: Revocations) -> list[str]:
+def find_revocation_drift(name: str, question: str, of: RevocationContext) -> list[str]:
     """Compare the revocation list with the ACLs that broker *name* reports; return a line per
     difference.
     """
@@ -83,69 +83,76 @@ def deviations(name: str, question: str, of: Revocations) -> list[str]:
         for number in listed.invalid
     ]
     if not of.suspended:
-        acls = _acls(name, question)
+        acls = _fetch_acls(name, question)
         differences += [
             f"{principal} is revoked, but DENY ACLs are missing in Kafka: run deploys/access.py"
-            for principal in listed.unenforced(acls)
+            for principal in listed.find_unenforced(acls)
         ]
         differences += [
             f"{principal} is revoked in Kafka, but missing from {listed.path}: run "
             "deploys/access.py and commit the file"
-            for principal in listed.unlisted(acls, of.declared)
+            for principal in listed.find_unlisted(acls, of.declared)
         ]
-    return differences + of.ineffective(listed)
+    return differences + of.describe_ineffective(listed)
 
 
 @operation()
-def revocations_restored(question: str, of: Revocations, in_kafka: bool = True) -> Commands:
+def sync_revocations(question: str, of: RevocationContext, in_kafka: bool = True) -> Commands:
     """
     Restores the revocation list from Kafka's ACLs, and the ACLs from the list. Removes no ACL.
 
     + in_kafka: False if another operation adds the missing ACLs
     """
     listed = of.load()
-    if showing_changes():
-        for line in of.ineffective(listed):
+    if is_reporting_changes():
+        for line in of.describe_ineffective(listed):
             logger.warning(f"{host.print_prefix}{line}")
     missing: list[str] = []
     unlisted: list[str] = []
     if not of.suspended:
         try:
-            acls = _acls(host.name, question)
-            missing, unlisted = listed.unenforced(acls), listed.unlisted(acls, of.declared)
+            acls = _fetch_acls(host.name, question)
+            missing, unlisted = (
+                listed.find_unenforced(acls),
+                listed.find_unlisted(acls, of.declared),
+            )
         except OperationError:
             # During planning, brokers that the run will start may still be down.
             if state.is_executing:
                 raise
             missing = sorted(listed.principals)
     if missing and in_kafka:
-        changing(f"restore the DENY ACLs of {few(missing)}")
-        change = command(question, "change", lock_holder(host))
-        yield StringCommand(change, _stdin=Wanted(acls=listed.acls).sent())
+        report_change(f"restore the DENY ACLs of {abbreviate(missing)}")
+        change = reconcile_command(question, "change", lock_holder_pid(host))
+        yield StringCommand(change, _stdin=DesiredAccess(acls=listed.acls).to_json())
     if unlisted:
-        changing(f"add {few(unlisted)} to {listed.path}, as revoked in Kafka: commit the file")
+        report_change(
+            f"add {abbreviate(unlisted)} to {listed.path}, as revoked in Kafka: commit the file"
+        )
     if listed.invalid:
-        numbers = few([str(number) for number in listed.invalid])
-        changing(f"remove what cannot be revoked from {listed.path}: line {numbers}")
+        numbers = abbreviate([str(number) for number in listed.invalid])
+        report_change(f"remove what cannot be revoked from {listed.path}: line {numbers}")
     if unlisted or listed.invalid:
-        yield FunctionCommand(_record, (of.folder, unlisted), {})
+        yield FunctionCommand(_add_to_revocation_list, (of.folder, unlisted), {})
     elif not (missing and in_kafka):
         host.noop("the revocation list is up to date")
 
 
-def _acls(name: str, question: str) -> set[Acl]:
+def _fetch_acls(name: str, question: str) -> set[Acl]:
     try:
-        return {Acl(*item) for item in in_force(inventory.get_host(name), question)["rights"]}
-    except Unanswered as error:
+        return {
+            Acl(*item) for item in query_permissions(inventory.get_host(name), question)["rights"]
+        }
+    except NoResponseError as error:
         raise OperationError(
             f"{name}: no broker listed its ACLs, so revocations could not be checked: {error}; "
             "check that the brokers are running (systemctl status kafka), then run again"
         ) from None
 
 
-def _record(state: Any, host: Any, folder: Path, principals: Sequence[str]) -> bool:
+def _add_to_revocation_list(state: Any, host: Any, folder: Path, principals: Sequence[str]) -> bool:
     try:
         revocations.update(folder, add=principals)
     except RevocationListError as error:
-        return stop_run(state, host, str(error))
+        return fail_operation(state, host, str(error))
     return True

@@ -13,10 +13,10 @@ from pathlib import Path
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 from strongbox.protocol.bootstrap import BROKER_PRINCIPAL
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access.plan import denials, revoked
+from strongbox.roles.access.plan import find_revocation_acls, revocation_acls
 from strongbox.services.kafka_node import CONTROLLER_PRINCIPAL
 
 FILE = "revoked.txt"
@@ -47,18 +47,20 @@ class RevocationList:
     @property
     def acls(self) -> frozenset[Acl]:
         """The DENY ACLs that block the listed principals."""
-        return frozenset(acl for name in self.principals for acl in denials(f"User:{name}"))
+        return frozenset(acl for name in self.principals for acl in revocation_acls(f"User:{name}"))
 
-    def unenforced(self, acls: Collection[Acl]) -> list[str]:
+    def find_unenforced(self, acls: Collection[Acl]) -> list[str]:
         """Return the listed principals that lack any of their DENY ACLs in *acls*."""
-        return sorted(self.principals - denied(acls))
+        return sorted(self.principals - revoked_principals(acls))
 
-    def unlisted(self, acls: Iterable[Acl], declared: Collection[Acl]) -> list[str]:
+    def find_unlisted(self, acls: Iterable[Acl], declared: Collection[Acl]) -> list[str]:
         """Return the principals that are revoked in *acls* and missing from the list.
 
         A principal that ``access_acls`` denies everything is recorded there instead.
         """
-        return sorted(denied({*acls, *declared}) - denied(declared) - self.principals)
+        return sorted(
+            revoked_principals({*acls, *declared}) - revoked_principals(declared) - self.principals
+        )
 
 
 def is_revocable(principal: str) -> bool:
@@ -67,9 +69,11 @@ def is_revocable(principal: str) -> bool:
     return bool(_PRINCIPAL.fullmatch(principal)) and principal not in own
 
 
-def denied(acls: Iterable[Acl]) -> set[str]:
+def revoked_principals(acls: Iterable[Acl]) -> set[str]:
     """Return the revocable principals that have all DENY ACLs of a revocation."""
-    users = {acl.principal for acl in revoked(acls) if acl.principal.startswith("User:")}
+    users = {
+        acl.principal for acl in find_revocation_acls(acls) if acl.principal.startswith("User:")
+    }
     return set(filter(is_revocable, (name.removeprefix("User:") for name in users)))
 
 
@@ -91,7 +95,7 @@ def load(folder: Path) -> RevocationList:
             "principals)"
         ) from None
     try:
-        text = decode(content, "replace")
+        text = decode_text(content, "replace")
     except ValueError:  # binary lines are invalid like any others
         text = content.decode(errors="replace")
     lines = enumerate((line.partition("#")[0].strip() for line in text.splitlines()), 1)
@@ -114,7 +118,7 @@ def update(folder: Path, add: Iterable[str] = (), remove: Iterable[str] = ()) ->
     text = _HEADER + "".join(f"{name}\n" for name in sorted(principals))
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        atomic_write.write(before.path, text.encode(), 0o644)
+        atomic_write.write_atomically(before.path, text.encode(), 0o644)
     except OSError as error:
         raise RevocationListError(
             f"{before.path} cannot be written ({error.strerror}): make its folder writable, then "

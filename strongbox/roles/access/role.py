@@ -6,13 +6,13 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from functools import partial
 
-from strongbox.compliance.checks import Check, RoleClaim
-from strongbox.engine.host_role import Part
-from strongbox.operator_io.text import few
+from strongbox.compliance.checks import Check, RoleCheck
+from strongbox.engine.host_role import HostRole
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.access import acl_format, revocation_sync
-from strongbox.roles.access.operations import compared
-from strongbox.roles.access.plan import Topic, Wanted
-from strongbox.roles.access.revocation_sync import Revocations
+from strongbox.roles.access.operations import fetch_access_diff
+from strongbox.roles.access.plan import DesiredAccess, Topic
+from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.settings import AccessSettings
 
 DECLARED = Check(
@@ -27,25 +27,27 @@ REVOKED = Check(
 )
 
 
-def wanted(settings: AccessSettings, super_users: Collection[str]) -> Wanted:
+def build_desired_access(settings: AccessSettings, super_users: Collection[str]) -> DesiredAccess:
     """Convert the access settings to the desired topics, ACLs and quotas.
 
     :param super_users: the principals that bypass ACLs, including the brokers.
     """
-    return Wanted(
+    return DesiredAccess(
         topics={
             name: Topic(item.partitions or 0, item.replicas or 0, item.settings)
             for name, item in settings.topics.items()
         },
         acls=frozenset(acl for name, item in settings.rights.items() for acl in item.rights(name)),
-        quotas={acl_format.entity(name): values for name, values in settings.quotas.items()},
+        quotas={
+            acl_format.parse_quota_entity(name): values for name, values in settings.quotas.items()
+        },
         complete=frozenset(settings.complete),
         delete=frozenset(settings.delete_topics),
         untouched=frozenset(super_users),
     )
 
 
-class Access(Part):
+class Access(HostRole):
     """Provides the desired topics, ACLs and quotas, and checks them and the revocations against
     Kafka.
     """
@@ -53,46 +55,51 @@ class Access(Part):
     checks = (DECLARED, REVOKED)
 
     @property
-    def revocations(self) -> Revocations:
-        cluster, declared = self.here.cluster, self._declared
+    def revocations(self) -> RevocationContext:
+        cluster, declared = self.here.cluster, self._declared_state
         assert cluster.kafka is not None
-        return Revocations(
-            cluster.authority_folder, declared.acls, declared.untouched, bool(cluster.kafka.plain)
+        return RevocationContext(
+            cluster.ca_folder, declared.acls, declared.untouched, bool(cluster.kafka.plain)
         )
 
     @property
-    def in_force(self) -> Wanted:
+    def desired_state(self) -> DesiredAccess:
         """The declared topics, ACLs and quotas, plus the DENY ACLs of the revocation list."""
-        declared = self._declared
+        declared = self._declared_state
         return replace(declared, acls=declared.acls | self.revocations.acls)
 
     @property
-    def _declared(self) -> Wanted:
+    def _declared_state(self) -> DesiredAccess:
         kafka = self.here.cluster.kafka
         assert kafka is not None
-        return wanted(self.here.cluster.access, kafka.super_user_names)
+        return build_desired_access(self.here.cluster.access, kafka.super_user_names)
 
     @property
-    def claims(self) -> Iterator[RoleClaim]:
+    def claims(self) -> Iterator[RoleCheck]:
         # ACLs are cluster-wide, so one broker checks them.
         if not self.here.is_first_broker:
             return
         settings = self.here.node.access
-        if settings != AccessSettings() or self.here.cluster.run_by_workers:
+        if settings != AccessSettings() or self.here.cluster.all_connectors:
             complete = ", ".join(settings.complete) or "nothing"
             summary = f"topics, ACLs and quotas in Kafka; declared as complete: {complete}"
-            yield RoleClaim(DECLARED, self._deviations, summary)
+            yield RoleCheck(DECLARED, self._find_drift, summary)
         context = self.revocations
-        yield RoleClaim(
+        yield RoleCheck(
             REVOKED,
-            partial(revocation_sync.deviations, self.here.name, self.here.asks_brokers, context),
-            lambda: f"revoked: {few(sorted(context.load().principals)) or 'nobody'}",
+            partial(
+                revocation_sync.find_revocation_drift,
+                self.here.name,
+                self.here.broker_admin_input,
+                context,
+            ),
+            lambda: f"revoked: {abbreviate(sorted(context.load().principals)) or 'nobody'}",
         )
 
-    def _deviations(self) -> list[str]:
-        declared = self.in_force
-        diff = compared(self.here.name, self.here.asks_brokers, declared)
+    def _find_drift(self) -> list[str]:
+        declared = self.desired_state
+        diff = fetch_access_diff(self.here.name, self.here.broker_admin_input, declared)
         others = diff.others["topics"] if "topics" in declared.complete else ()
-        worker_topics = self.here.cluster.topics_of_workers
+        worker_topics = self.here.cluster.connect_topic_prefixes
         undeclared = [f"- topic {topic}" for topic in others if not topic.startswith(worker_topics)]
         return [*diff.changes, *diff.refused, *diff.replicas, *undeclared]

@@ -26,15 +26,15 @@ _CONFIG_REFUSED = (
     (r"message\.format\.version", "Kafka ignores it"),
     (r".*throttled\.replicas", "it is set during partition reassignment"),
 )
-_OF_USERS = ("producer_byte_rate", "consumer_byte_rate", "request_percentage",
+_CLIENT_QUOTAS = ("producer_byte_rate", "consumer_byte_rate", "request_percentage",
              "controller_mutation_rate")  # fmt: skip
-_OF_ADDRESSES = ("connection_creation_rate",)
+_IP_QUOTAS = ("connection_creation_rate",)
 # What Strimzi, Terraform and other tools call `settings`.
 _CONFIG_KEYS = ("config", "configs")
 _ACLS = RenamedValue("rights", to="acls", keep_former=True)
 
 
-def _topic(value: object) -> object:
+def _collect_topic_properties(value: object) -> object:
     """Move a topic's Kafka properties, written beside `partitions` or under `config`, into
     `settings`.
     """
@@ -61,18 +61,20 @@ def _topic(value: object) -> object:
     return own | {"settings": settings}
 
 
-def settings_of_topic(values: dict[str, str]) -> dict[str, str]:
+def validate_topic_properties(values: dict[str, str]) -> dict[str, str]:
     """Validate a topic's Kafka properties, and return them in the form that Kafka reports."""
     for name, value in values.items():
-        kafka_configs.refuse(name, _CONFIG_REFUSED)
-        if found := kafka_configs.problem("topic", name, value, ("partitions", "replicas")):
+        kafka_configs.reject_reserved_config(name, _CONFIG_REFUSED)
+        if found := kafka_configs.find_config_problem(
+            "topic", name, value, ("partitions", "replicas")
+        ):
             raise ValueError(found)
-    return {name: _as_listed(name, value) for name, value in values.items()}
+    return {name: _normalize_property(name, value) for name, value in values.items()}
 
 
-def _as_listed(name: str, value: str) -> str:
+def _normalize_property(name: str, value: str) -> str:
     """Format a topic property's value as Kafka reports it, so that the two compare equal."""
-    kind = kafka_configs.definitions("topic")[name].kind
+    kind = kafka_configs.load_config_definitions("topic")[name].kind
     if kind == "list":
         return ",".join(item.strip() for item in value.split(","))
     return value.lower() if kind == "boolean" else value
@@ -86,7 +88,9 @@ class Topic(Settings):
         default=None, description="Replication factor. Default: kafka_default_replication_factor."
     )
     settings: Annotated[
-        dict[str, str], BeforeValidator(kafka_configs.values), AfterValidator(settings_of_topic)
+        dict[str, str],
+        BeforeValidator(kafka_configs.stringify_config_values),
+        AfterValidator(validate_topic_properties),
     ] = Field(
         default={},
         description="Topic properties by their Kafka names, such as retention.ms. They can also "
@@ -94,7 +98,7 @@ class Topic(Settings):
     )
 
 
-class Application(Settings):
+class PrincipalAcls(Settings):
     """The ACLs that are declared for one principal.
 
     ``produces`` and ``consumes`` grant the same as `kafka-cli acls` with ``--producer`` and
@@ -150,7 +154,7 @@ class Application(Settings):
 
         def allow_acls(kind: str, names: Iterable[str], *operations: str) -> Iterable[Acl]:
             return (
-                Acl(*acl_format.thing(kind, item), principal, "*", operation, True)
+                Acl(*acl_format.parse_resource_pattern(kind, item), principal, "*", operation, True)
                 for item in names
                 for operation in operations
             )
@@ -162,13 +166,17 @@ class Application(Settings):
             *allow_acls("GROUP", groups, "READ"),
             *allow_acls("TRANSACTIONAL_ID", self.transactions, "WRITE", "DESCRIBE"),
             *allow_acls("CLUSTER", [CLUSTER] * self.idempotent, "IDEMPOTENT_WRITE"),
-            *(acl for text in self.may for acl in acl_format.rights(text, principal, True)),
-            *(acl for text in self.may_not for acl in acl_format.rights(text, principal, False)),
+            *(acl for text in self.may for acl in acl_format.parse_acls(text, principal, True)),
+            *(
+                acl
+                for text in self.may_not
+                for acl in acl_format.parse_acls(text, principal, False)
+            ),
         }
 
-    def also(
+    def with_more_acls(
         self, produces: Iterable[str] = (), consumes: Iterable[str] = (), may: Iterable[str] = ()
-    ) -> Application:
+    ) -> PrincipalAcls:
         """Return a copy with additional ``produces``, ``consumes`` and ``may`` entries."""
         return self.model_copy(
             update={
@@ -179,7 +187,7 @@ class Application(Settings):
         )
 
 
-def _topics(topics: dict[str, Topic]) -> dict[str, Topic]:
+def _validate_topic_names(topics: dict[str, Topic]) -> dict[str, Topic]:
     alike: dict[str, str] = {}
     for name in topics:
         if not acl_format.TOPIC_NAME.fullmatch(name):
@@ -198,7 +206,7 @@ def _topics(topics: dict[str, Topic]) -> dict[str, Topic]:
     return topics
 
 
-def _somebody(name: str) -> None:
+def _validate_principal(name: str) -> None:
     """Raise ValueError unless *name* is a valid principal, or ``*`` for everyone."""
     if name != "*" and not _PRINCIPAL.fullmatch(name):
         raise ValueError(
@@ -207,17 +215,17 @@ def _somebody(name: str) -> None:
         )
 
 
-def _principals(applications: dict[str, Application]) -> dict[str, Application]:
+def _validate_acl_principals(applications: dict[str, PrincipalAcls]) -> dict[str, PrincipalAcls]:
     for name, item in applications.items():
         if name == "*" and any(acl.allows for acl in item.rights(name)):
             raise ValueError(
                 "ALLOW ACLs for every principal ('*') are refused: name each principal"
             )
-        _somebody(name)
+        _validate_principal(name)
     return applications
 
 
-def _quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
+def _validate_quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
     for name, values in quotas.items():
         if name in ("", "/", "ip:"):
             raise ValueError(
@@ -229,8 +237,8 @@ def _quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
                 f"{name[:80]!r}: write {name[:80].replace('<default>', '*')!r}, as '*' stands for "
                 "the default quota here"
             )
-        _somebody(dict(acl_format.entity(name)).get("user") or "*")
-        allowed_keys = _OF_ADDRESSES if name.startswith("ip:") else _OF_USERS
+        _validate_principal(dict(acl_format.parse_quota_entity(name)).get("user") or "*")
+        allowed_keys = _IP_QUOTAS if name.startswith("ip:") else _CLIENT_QUOTAS
         for key, value in values.items():
             if key not in allowed_keys:
                 raise ValueError(f"{name} cannot have {key[:60]!r}: use {', '.join(allowed_keys)}")
@@ -242,10 +250,12 @@ def _quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
     return quotas
 
 
-def _parts(names: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_complete(names: tuple[str, ...]) -> tuple[str, ...]:
     for name in names:
         if name not in PARTS:
-            raise ValueError(f"{name[:60]!r} is not one of {', '.join(map(_ACLS.shown, PARTS))}")
+            raise ValueError(
+                f"{name[:60]!r} is not one of {', '.join(map(_ACLS.current_name, PARTS))}"
+            )
     return names
 
 
@@ -253,26 +263,27 @@ class AccessSettings(RoleSettings):
     prefix: ClassVar[str] = "access"
 
     topics: Annotated[
-        dict[str, Annotated[Topic, BeforeValidator(_topic)]], AfterValidator(_topics)
+        dict[str, Annotated[Topic, BeforeValidator(_collect_topic_properties)]],
+        AfterValidator(_validate_topic_names),
     ] = Field(
         default={},
         description='Topics by name, such as `{"orders": {"partitions": 12, "retention.ms": '
         "604800000}}`. Omitted values take the brokers' defaults. See `strongbox help rights`.",
     )
-    rights: Annotated[dict[str, Application], AfterValidator(_principals)] = Field(
+    rights: Annotated[dict[str, PrincipalAcls], AfterValidator(_validate_acl_principals)] = Field(
         default={},
         validation_alias=AliasChoices("acls", "rights"),
         description="ACLs (authorization) by principal, which is an application, a user or an "
         'operator, such as `{"billing": {"consumes": ["orders"]}}`. The writers and readers in '
         "messages_topics get their ACLs automatically.",
     )
-    quotas: Annotated[dict[str, dict[str, float]], AfterValidator(_quotas)] = Field(
+    quotas: Annotated[dict[str, dict[str, float]], AfterValidator(_validate_quotas)] = Field(
         default={},
         description="Client quotas by their Kafka names, for a USER, USER/CLIENT_ID, /CLIENT_ID "
         'or ip:ADDRESS, such as `{"billing": {"consumer_byte_rate": 10_000_000}}`.',
     )
     complete: Annotated[
-        tuple[str, ...], AfterValidator(_parts), _ACLS, BeforeValidator(split_names)
+        tuple[str, ...], AfterValidator(_validate_complete), _ACLS, BeforeValidator(split_names)
     ] = Field(
         default=(),
         description="Which of `topics`, `acls` and `quotas` are declared completely. Undeclared "

@@ -12,7 +12,7 @@ from urllib.parse import unquote_plus
 
 from strongbox.protocol.kafka_api import CLIENT_ID, Acl
 from strongbox.roles.access import acl_format
-from strongbox.roles.access.settings import Application
+from strongbox.roles.access.settings import PrincipalAcls
 
 ANONYMOUS = "ANONYMOUS"
 LONGEST = 250  # servers truncate longer names
@@ -28,7 +28,7 @@ _IMPLIED = {
 }
 
 
-class Use(NamedTuple):
+class UsageRecord(NamedTuple):
     """One operation that a client performed on a resource.
 
     ``last`` is the time of the latest use, in seconds since 1970. The other fields are as Kafka
@@ -51,7 +51,7 @@ class Use(NamedTuple):
         return self.who, self.address, self.client
 
     @property
-    def application(self) -> str:
+    def application_name(self) -> str:
         """The principal, or for an anonymous client a name derived from its client ID or
         address.
         """
@@ -65,37 +65,41 @@ class Use(NamedTuple):
         return re.sub(r"[^A-Za-z0-9._-]", "-", name).lstrip(".-")[:64]
 
 
-def when(seconds: int) -> str:
+def format_utc_minute(seconds: int) -> str:
     return f"{datetime.datetime.fromtimestamp(seconds, datetime.UTC):%Y-%m-%d %H:%M} UTC"
 
 
-class Noted(NamedTuple):
+class UsageLog(NamedTuple):
     """The client operations that one or more servers have recorded.
 
     :param since: when recording began, in seconds since 1970.
     """
 
     since: int
-    uses: Sequence[Use]
+    uses: Sequence[UsageRecord]
 
 
-def read(lines: Sequence[str]) -> Noted:
+def parse_usage_log(lines: Sequence[str]) -> UsageLog:
     """Parse the lines of a server's usage file.
 
     :raises ValueError: if they are malformed.
     """
     since, *rest = lines
     split = (line.split(" ") for line in rest)
-    return Noted(int(since), [Use(int(at), *map(unquote_plus, more)) for at, *more in split])
+    return UsageLog(
+        int(since), [UsageRecord(int(at), *map(unquote_plus, more)) for at, *more in split]
+    )
 
 
-def together(notes: Iterable[Noted]) -> Noted:
+def merge_usage_logs(notes: Iterable[UsageLog]) -> UsageLog:
     """Merge the usage logs of several servers. ``since`` is when the last one began to record."""
     logs = [*notes]
-    return Noted(max(note.since for note in logs), [use for note in logs for use in note.uses])
+    return UsageLog(max(note.since for note in logs), [use for note in logs for use in note.uses])
 
 
-def of_applications(uses: Iterable[Use], others: Collection[str]) -> list[Use]:
+def filter_application_usage(
+    uses: Iterable[UsageRecord], others: Collection[str]
+) -> list[UsageRecord]:
     """Return the usage records without those of brokers and of strongbox itself.
 
     :param others: further principals to leave out.
@@ -107,12 +111,12 @@ def of_applications(uses: Iterable[Use], others: Collection[str]) -> list[Use]:
     return [use for use in found if use.place not in brokers]
 
 
-def needed(name: str, uses: Iterable[Use]) -> dict[str, Any]:
+def suggest_acl_entry(name: str, uses: Iterable[UsageRecord]) -> dict[str, Any]:
     """Return the `access_acls` entry that allows an application exactly its recorded operations."""
     operations = {
-        (use.kind, _lasting(use.name), use.operation)
+        (use.kind, _stable_name_pattern(use.name), use.operation)
         for use in uses
-        if _speakable(use.kind, use.name)
+        if _is_declarable(use.kind, use.name)
     }
 
     def resources_for(kind: str, operation: str) -> list[str]:
@@ -133,27 +137,27 @@ def needed(name: str, uses: Iterable[Use]) -> dict[str, Any]:
         for key, value in shorthands.items()
         if (value != own_group if key == "groups" else value)
     }
-    granted = Application(**declared).rights(name)
+    granted = PrincipalAcls(**declared).rights(name)
     required = {
         acl
-        for acl in _least(name, operations)
+        for acl in _minimal_acls(name, operations)
         if not (acl.operation == "IDEMPOTENT_WRITE" and shorthands["produces"])
     }
-    if remaining := acl_format.spoken(required - granted).get(name):
+    if remaining := acl_format.format_acls(required - granted).get(name):
         declared["may"] = remaining
     return declared
 
 
-def _least(name: str, done: Collection[tuple[str, str, str]]) -> set[Acl]:
+def _minimal_acls(name: str, done: Collection[tuple[str, str, str]]) -> set[Acl]:
     """Return ALLOW ACLs for the operations in *done*, except for those that another one implies."""
     return {
-        Acl(*acl_format.thing(kind, thing), f"User:{name}", "*", operation, True)
+        Acl(*acl_format.parse_resource_pattern(kind, thing), f"User:{name}", "*", operation, True)
         for kind, thing, operation in done
         if not any((kind, thing, more) in done for more in _IMPLIED.get(operation, ()))
     }
 
 
-def _lasting(name: str) -> str:
+def _stable_name_pattern(name: str) -> str:
     """Return the resource name, or a prefix with ``*`` if the full name cannot be relied on.
 
     Clients generate names with a new UUID at each start, and servers truncate long names.
@@ -162,26 +166,30 @@ def _lasting(name: str) -> str:
     return name if beginning in ("", name) else f"{beginning}*"
 
 
-def _speakable(kind: str, name: str) -> bool:
+def _is_declarable(kind: str, name: str) -> bool:
     """Return whether `access_acls` can express this resource name as a literal."""
     try:
-        return acl_format.thing(kind, name)[1:] == (name, "LITERAL")
+        return acl_format.parse_resource_pattern(kind, name)[1:] == (name, "LITERAL")
     except ValueError:
         return False
 
 
-def refused(uses: Iterable[Use], acls: Collection[Acl]) -> dict[str, list[str]]:
+def find_missing_acls(uses: Iterable[UsageRecord], acls: Collection[Acl]) -> dict[str, list[str]]:
     """Return the ACLs that the recorded operations need and *acls* do not grant, as text by
     principal.
     """
     missing: dict[str, set[tuple[str, str, str]]] = {}
     for use in uses:
-        if _speakable(use.kind, use.name) and not _allowed(use, acls):
-            missing.setdefault(use.who, set()).add((use.kind, _lasting(use.name), use.operation))
-    return acl_format.spoken(acl for name, done in missing.items() for acl in _least(name, done))
+        if _is_declarable(use.kind, use.name) and not _is_authorized(use, acls):
+            missing.setdefault(use.who, set()).add(
+                (use.kind, _stable_name_pattern(use.name), use.operation)
+            )
+    return acl_format.format_acls(
+        acl for name, done in missing.items() for acl in _minimal_acls(name, done)
+    )
 
 
-def _allowed(use: Use, acls: Collection[Acl]) -> bool:
+def _is_authorized(use: UsageRecord, acls: Collection[Acl]) -> bool:
     matching = [
         acl
         for acl in acls

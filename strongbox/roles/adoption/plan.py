@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from strongbox.engine.plan import Takeover
-from strongbox.operator_io.text import few
-from strongbox.protocol.kafka_api import MIN_ISR, OF_TOPIC, Setting
+from strongbox.engine.plan import TakeoverPhase
+from strongbox.operator_io.text import abbreviate
+from strongbox.protocol.kafka_api import MIN_ISR, OF_TOPIC, ConfigEntry
 
-Phase = Takeover
+Phase = TakeoverPhase
 
 #: The properties that show which phase a broker is configured for.
 PROPERTIES = (
@@ -23,7 +23,7 @@ PROTOCOLS, BETWEEN_BROKERS, SERVERS, ZOOKEEPER, ZOOKEEPER_TLS = PROPERTIES
 _WEAKER = {MIN_ISR: "1", "unclean.leader.election.enable": "true"}
 
 
-def configured(properties: Mapping[str, str], ours: Collection[str] = ()) -> Phase:
+def broker_adoption_phase(properties: Mapping[str, str], ours: Collection[str] = ()) -> Phase:
     """Return the takeover phase that a broker's properties are written for.
 
     All phases before `SHARED` look the same, and are reported as `JOINED`.
@@ -44,7 +44,7 @@ def configured(properties: Mapping[str, str], ours: Collection[str] = ()) -> Pha
 
 
 @dataclass(frozen=True)
-class Standing:
+class AdoptionStatus:
     """The observed progress of the takeover of an existing cluster.
 
     :param serves: all new brokers have joined the cluster.
@@ -77,7 +77,7 @@ class Standing:
     old_votes: Collection[int] = ()
 
 
-def hidden(there: Iterable[str], shown: Iterable[str]) -> str:
+def explain_hidden_topics(there: Iterable[str], shown: Iterable[str]) -> str:
     """Return a message about topics that are on the brokers' disks but not listed; empty if none.
 
     A takeover would leave such topics behind.
@@ -89,13 +89,13 @@ def hidden(there: Iterable[str], shown: Iterable[str]) -> str:
     if not names:
         return ""
     return (
-        f"{few(names)}: these topics are on the brokers' disks, but ACLs hide them: allow "
+        f"{abbreviate(names)}: these topics are on the brokers' disks, but ACLs hide them: allow "
         "User:ANONYMOUS to Describe, DescribeConfigs and AlterConfigs each or, if they were "
         "deleted, stop Kafka on those brokers, remove the topics' folders, and start it again"
     )
 
 
-def weaker(topics: Mapping[str, Sequence[Setting]]) -> list[str]:
+def find_durability_warnings(topics: Mapping[str, Sequence[ConfigEntry]]) -> list[str]:
     """Return warnings about topics whose own settings allow the loss of acknowledged records."""
     topics_by_setting: dict[str, list[str]] = {}
     for topic, settings in sorted(topics.items()):
@@ -103,13 +103,13 @@ def weaker(topics: Mapping[str, Sequence[Setting]]) -> list[str]:
             if item.source == OF_TOPIC and _WEAKER.get(item.name) == item.value:
                 topics_by_setting.setdefault(f"{item.name}={item.value}", []).append(topic)
     return [
-        f"{few(topics)}: the topic-level {setting} is kept, so the loss of one broker can lose "
-        "messages: after run 3, change it in access_topics"
+        f"{abbreviate(topics)}: the topic-level {setting} is kept, so the loss of one broker can "
+        "lose messages: after run 3, change it in access_topics"
         for setting, topics in topics_by_setting.items()
     ]
 
 
-def present(of: Standing) -> Phase:
+def current_adoption_phase(of: AdoptionStatus) -> Phase:
     """Return the takeover's current phase, from the configuration, replica placement and voters."""
     if of.configured >= Phase.ALONE:
         return of.configured
@@ -124,14 +124,14 @@ def present(of: Standing) -> Phase:
     return Phase.FOLLOW if ours & {*of.have} else Phase.JOINED
 
 
-def goal(of: Standing, back: bool, may_close: bool = False) -> Phase | str:
+def next_adoption_phase(of: AdoptionStatus, back: bool, may_close: bool = False) -> Phase | str:
     """Return the takeover phase that this run should reach, or the reason why it cannot proceed.
 
     A phase that an earlier run did not finish comes first.
 
     :param may_close: the operator has confirmed the steps that cannot be rolled back.
     """
-    ours, current = {*of.ours}, present(of)
+    ours, current = {*of.ours}, current_adoption_phase(of)
     if back:
         if of.configured >= Phase.SHARED:
             is_irreversible = of.configured > Phase.ALONE or (of.quorum[0] and not of.old_votes)
@@ -156,10 +156,10 @@ def goal(of: Standing, back: bool, may_close: bool = False) -> Phase | str:
         return Phase.MOVED
     if of.configured >= Phase.SHARED and not of.serves:
         return of.configured
-    return _alone(of, current, may_close)
+    return _next_phase_after_drain(of, current, may_close)
 
 
-def _alone(of: Standing, now: Phase, may_close: bool) -> Phase | str:
+def _next_phase_after_drain(of: AdoptionStatus, now: Phase, may_close: bool) -> Phase | str:
     """Return the next phase once the old brokers have no partitions, or what must be done first."""
     if now is Phase.CLOSED:
         return (
@@ -182,7 +182,7 @@ def _alone(of: Standing, now: Phase, may_close: bool) -> Phase | str:
         return (
             Phase.KEPT
             if may_close
-            else _confirm(f"removes the old controllers {ids} from the voters")
+            else _format_confirmation_request(f"removes the old controllers {ids} from the voters")
         )
     if of.old:
         names = ", ".join(f"{id_} ({at})" if at else str(id_) for id_, at in sorted(of.old.items()))
@@ -209,10 +209,10 @@ def _alone(of: Standing, now: Phase, may_close: bool) -> Phase | str:
             "= True, and run deploys/access.py and site.py)",
             *of.strange,
         ])  # fmt: skip
-    return Phase.CLOSED if may_close else _confirm("closes the plaintext ports")
+    return Phase.CLOSED if may_close else _format_confirmation_request("closes the plaintext ports")
 
 
-def _confirm(does: str) -> str:
+def _format_confirmation_request(does: str) -> str:
     return (
         f"the next run {does}, which cannot be rolled back: to confirm, add --data "
         "adopt_finalise=CLUSTER, with the value of common_cluster"

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from strongbox.roles.audit.event_format import utc
-from strongbox.roles.audit.host.chain import Server
+from strongbox.roles.audit.event_format import format_utc_ms
+from strongbox.roles.audit.host.chain import ChainSummary
 
 _CHECKPOINT = re.compile(
     r"checkpoint of (\S+ \S+): event (\d+) at (\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC, "
@@ -31,9 +31,9 @@ class Checkpoint(NamedTuple):
     digest: str
 
 
-def format_checkpoint(server: Server) -> str:
+def format_checkpoint(server: ChainSummary) -> str:
     sequence, digest = server.newest
-    at = utc(server.last)
+    at = format_utc_ms(server.last)
     return f"checkpoint of {server.name}: event {sequence} at {at} UTC, SHA-256 {digest}"
 
 
@@ -48,6 +48,6 @@ def parse_checkpoints(text: str) -> list[Checkpoint]:
     ]  # fmt: skip
 
 
-def by_log(checkpoints: Iterable[Checkpoint]) -> dict[str, tuple[int, str]]:
+def checkpoints_by_log(checkpoints: Iterable[Checkpoint]) -> dict[str, tuple[int, str]]:
     """Return the last checkpoint of each log, in the form that the chain checks take."""
     return {item.log: (item.sequence, item.digest) for item in checkpoints}

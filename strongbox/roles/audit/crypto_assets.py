@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from strongbox.compliance.crypto_assets import Asset, KeyKind, Protocol
-from strongbox.engine.host_role import Part
+from strongbox.compliance.crypto_assets import Asset, KeyKind, ProtocolAsset
+from strongbox.engine.host_role import HostRole
 from strongbox.roles.audit import files
 from strongbox.roles.audit.role import Audit
-from strongbox.roles.tls.crypto_assets import certificate_asset
+from strongbox.roles.tls.crypto_assets import make_certificate_asset
 
 
-class SiemAssets(Part):
+class SiemAssets(HostRole):
     @property
     def assets(self) -> Iterator[Asset]:
         settings = self.here.node.audit
         if not settings.siem:
             return
-        yield Protocol(
+        yield ProtocolAsset(
             id=f"tls-siem-{self.here.name}",
             name="TLS",
             purpose="audit events",
@@ -27,10 +27,11 @@ class SiemAssets(Part):
             family="tls",
         )
         if settings.identity:  # otherwise its certificate is in one of the host's keystores
-            host = self.here.part(Audit).host
-            asset = certificate_asset(
-                files.company_certificate(host), "SIEM client certificate", "mTLS to the SIEM",
-                files.company_identity(host), self.here.file_protection,
+            host = self.here.get_role(Audit).host
+            asset = make_certificate_asset(
+                files.load_siem_client_certificate(host), "SIEM client certificate",
+                "mTLS to the SIEM",
+                files.external_identity_path(host), self.here.file_protection,
             )  # fmt: skip
             rotation = (
                 "put a new key and certificate into the file that audit_identity names, then run "

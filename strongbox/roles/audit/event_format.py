@@ -37,16 +37,26 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
-from strongbox.operator_io.text import few
-from strongbox.roles.audit.host.chain import DIFFERS, ENDS_BEFORE, MATCHES, Server
-from strongbox.roles.audit.host.events import Loss, hostname_of, person, principal_of
+from strongbox.operator_io.text import abbreviate
+from strongbox.roles.audit.host.chain import DIFFERS, ENDS_BEFORE, MATCHES, ChainSummary
+from strongbox.roles.audit.host.events import (
+    EventLoss,
+    event_hostname,
+    event_operator,
+    event_principal,
+)
 
 # Other requests are shown under Kafka's names.
-_DONE = {"Produce": "wrote", "Fetch": "read", "ShareFetch": "read", "OffsetCommit": "committed"}
-_LIFE = {3: "started", 4: "ended"}
+_REQUEST_VERBS = {
+    "Produce": "wrote",
+    "Fetch": "read",
+    "ShareFetch": "read",
+    "OffsetCommit": "committed",
+}
+_LIFECYCLE_VERBS = {3: "started", 4: "ended"}
 
 
-class Row(NamedTuple):
+class EventRow(NamedTuple):
     when: str
     who: str
     what: str
@@ -54,18 +64,24 @@ class Row(NamedTuple):
     server: str
 
 
-def rows(lines: Iterable[str]) -> list[Row]:
+def format_event_rows(lines: Iterable[str]) -> list[EventRow]:
     """Return events as the rows of a table, in the order of their time."""
     records = sorted(map(json.loads, lines), key=lambda record: int(record["time"]))
     return [
-        Row(utc(item["time"]), _who(item), _what(item), _from(item), hostname_of(item))
+        EventRow(
+            format_utc_ms(item["time"]),
+            _format_actor(item),
+            _format_action(item),
+            _format_source(item),
+            event_hostname(item),
+        )
         for item in records
     ]
 
 
-def checked(server: Server) -> list[str]:
+def format_chain_summary(server: ChainSummary) -> list[str]:
     """Format the result of verifying one hash chain as lines of text."""
-    heading = f"{server.name}: {server.count:,} events, {utc(server.first)} to {utc(server.last)}"
+    heading = f"{server.name}: {server.count:,} events, {format_utc_ms(server.first)} to {format_utc_ms(server.last)}"
     lost = [f"{server.lost:,} lost"] if server.lost else []
     if server.is_intact:
         end = "end not proven"
@@ -74,14 +90,14 @@ def checked(server: Server) -> list[str]:
         return [", ".join([heading, "hash chain intact", end, *lost])]
     if server.is_reformatted:
         return [", ".join([f"{heading}: could not be checked", *lost])]
-    details = (f"  {line}" for line in breaks(server))
+    details = (f"  {line}" for line in describe_chain_breaks(server))
     return [", ".join([f"{heading}: CHANGED OR MISSING", *lost]), *details]
 
 
-def breaks(server: Server) -> list[str]:
+def describe_chain_breaks(server: ChainSummary) -> list[str]:
     """Return a line for each break in a hash chain, and for a mismatch with its checkpoint."""
     descriptions = [
-        f"{where} event {sequence} at {utc(at)}: {what}"
+        f"{where} event {sequence} at {format_utc_ms(at)}: {what}"
         for events, where, what in (
             (server.broken, "before", "an event was changed or removed"),
             (server.restarted, "from", "a second chain begins"),
@@ -99,40 +115,42 @@ def breaks(server: Server) -> list[str]:
     return descriptions
 
 
-def describe_loss(loss: Loss) -> str:
-    period = f"between {utc(loss.start)} and" if loss.start else "before"
+def describe_loss(loss: EventLoss) -> str:
+    period = f"between {format_utc_ms(loss.start)} and" if loss.start else "before"
     whose = f" of {loss.principal}" if loss.principal else ""
     what = f"events{whose} were lost" if loss.is_gap else f"events{whose} were counted, not listed,"
-    return f"{loss.log}: {loss.count:,} {what} {period} {utc(loss.end)} UTC ({loss.reason})"
+    return (
+        f"{loss.log}: {loss.count:,} {what} {period} {format_utc_ms(loss.end)} UTC ({loss.reason})"
+    )
 
 
-def utc(time: int) -> str:
+def format_utc_ms(time: int) -> str:
     """Format milliseconds since 1970 as a UTC date and time."""
     return f"{datetime.datetime.fromtimestamp(time / 1000, datetime.UTC):%Y-%m-%d %H:%M:%S}"
 
 
-def _who(record: dict[str, Any]) -> str:
-    user, operator = principal_of(record), person(record)
+def _format_actor(record: dict[str, Any]) -> str:
+    user, operator = event_principal(record), event_operator(record)
     return f"{operator} as {user}" if operator and user and operator != user else operator or user
 
 
-def _what(record: dict[str, Any]) -> str:
+def _format_action(record: dict[str, Any]) -> str:
     kind, activity = record["class_uid"], record["activity_id"]
     refused = "refused: " if record["status_id"] == 2 else ""
     if kind == 6002:
         message = str(record.get("message", ""))
         return (
             message
-            if activity not in _LIFE
-            else f"{_LIFE[activity]}{f': {message}' if message else ''}"
+            if activity not in _LIFECYCLE_VERBS
+            else f"{_LIFECYCLE_VERBS[activity]}{f': {message}' if message else ''}"
         )
     if kind == 3002:
         detail = f": {record['status_detail']}" if "status_detail" in record else ""
         action = f"{refused}login{detail}" if refused else "logged in"
     elif kind == 6003 and "api" in record:
         operation = str(record["api"].get("operation", ""))
-        action = f"{refused}{operation if refused else _DONE.get(operation, operation)} "
-        action += _things(record.get("resources", []))
+        action = f"{refused}{operation if refused else _REQUEST_VERBS.get(operation, operation)} "
+        action += _format_resources(record.get("resources", []))
         if deploy := record["unmapped"].get("deploy"):
             action += f" (by {deploy})"
     else:
@@ -141,17 +159,17 @@ def _what(record: dict[str, Any]) -> str:
     return f"{action.strip()} ({count:,} times)" if count > 1 and kind != 1007 else action.strip()
 
 
-def _things(resources: Sequence[dict[str, Any]]) -> str:
+def _format_resources(resources: Sequence[dict[str, Any]]) -> str:
     """Format an event's resources by type, such as ``topic a, b; group c``."""
     kinds: dict[str, list[str]] = {}
     for item in resources:
         kinds.setdefault(str(item.get("type", "")), []).append(str(item.get("name", "")))
     return "; ".join(
-        few(names) if kind in ("ACL", "CLUSTER") else f"{kind.lower()} {few(names)}"
+        abbreviate(names) if kind in ("ACL", "CLUSTER") else f"{kind.lower()} {abbreviate(names)}"
         for kind, names in kinds.items()
     )
 
 
-def _from(record: dict[str, Any]) -> str:
+def _format_source(record: dict[str, Any]) -> str:
     source = record.get("src_endpoint", {})
     return " ".join(str(source[key]) for key in ("ip", "name") if key in source)

@@ -5,17 +5,22 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
-from strongbox.compliance.checks import CouldNotLook, Judgement, Observed, counted
+from strongbox.compliance.checks import CheckResult, InspectionError, PassEvidence, count_with_noun
 from strongbox.engine import fact_cache
-from strongbox.engine.fact_cache import recall
-from strongbox.engine.operations import known
-from strongbox.operator_io.secret_source import SecretError, from_command
+from strongbox.engine.fact_cache import get_cached
+from strongbox.engine.operations import require_fact
+from strongbox.operator_io.secret_source import SecretError, run_secret_command
 from strongbox.roles.audit import event_format
-from strongbox.roles.audit.checkpoints import Checkpoint, by_log, format_checkpoint
+from strongbox.roles.audit.checkpoints import Checkpoint, checkpoints_by_log, format_checkpoint
 from strongbox.roles.audit.files import CONFIG, AuditHost
 from strongbox.roles.audit.host.chain import BEGINS_AFTER, MATCHES
-from strongbox.roles.audit.host.log_status import Trail, arrives, new_mark, trail
-from strongbox.roles.audit.operations import question
+from strongbox.roles.audit.host.log_status import (
+    AuditLogStatus,
+    new_test_mark,
+    probe_audit_logs,
+    probe_test_delivery,
+)
+from strongbox.roles.audit.operations import make_forwarder_probe
 
 LATE_S = 300
 _ARRIVES_S, _FOUND_S, _ASKS_S = 30, 60, 2
@@ -23,24 +28,28 @@ _DAY_S = 86_400
 _MOST_BREAKS = 5
 
 
-def inspect_logs(name: str, checkpoints: Sequence[Checkpoint]) -> Trail:
+def inspect_logs(name: str, checkpoints: Sequence[Checkpoint]) -> AuditLogStatus:
     """Probe a host's audit logs. The result is cached for all checks."""
-    blank = Trail(silent=False, waits_s=0, reason="", kept_s=None)
+    blank = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None)
     oldest = min((item.time for item in checkpoints), default=0)
-    probe = fact_cache.question(trail, CONFIG, by_log(checkpoints), oldest, blank=blank)
-    return known(recall(probe, name), "the audit log")
+    probe = fact_cache.make_probe(
+        probe_audit_logs, CONFIG, checkpoints_by_log(checkpoints), oldest, blank=blank
+    )
+    return require_fact(get_cached(probe, name), "the audit log")
 
 
-def _count_events(seen: Trail) -> int:
+def _count_events(seen: AuditLogStatus) -> int:
     return sum(server.count for log in seen.chains.values() for server in log.servers)
 
 
-def check_written(seen: Trail, name: str, host: AuditHost) -> Judgement:
+def check_log_written(seen: AuditLogStatus, name: str, host: AuditHost) -> CheckResult:
     """Check that the forwarder runs, and that the host and its service log events without
     losses.
     """
     findings, unit = [], host.service
-    if not known(recall(question(host), name), "the audit forwarder's state"):
+    if not require_fact(
+        get_cached(make_forwarder_probe(host), name), "the audit forwarder's state"
+    ):
         findings.append("host-audit.service is not running as declared: run deploys/site.py")
     elif seen.unlogged:
         findings.append(seen.unlogged)
@@ -54,10 +63,12 @@ def check_written(seen: Trail, name: str, host: AuditHost) -> Judgement:
     )
     unknowns = [f"{unit} is not running, so it writes no audit events"] if seen.is_stopped else []
     text = "a test event was logged, and no log reports a loss"
-    return Judgement(findings, Observed(_count_events(seen), text), unknowns)
+    return CheckResult(findings, PassEvidence(_count_events(seen), text), unknowns)
 
 
-def check_chains(seen: Trail, checkpoints: Sequence[Checkpoint], host: AuditHost) -> Judgement:
+def check_hash_chains(
+    seen: AuditLogStatus, checkpoints: Sequence[Checkpoint], host: AuditHost
+) -> CheckResult:
     """Check that the hash chains are unbroken and contain the previous report's checkpoints.
 
     The evidence text of a pass holds the checkpoints for the next report.
@@ -66,27 +77,30 @@ def check_chains(seen: Trail, checkpoints: Sequence[Checkpoint], host: AuditHost
     for unit, log in seen.chains.items():
         if log.strange:
             findings.append(
-                f"{unit}: {counted(log.strange, 'line')} of its log are not audit events"
+                f"{unit}: {count_with_noun(log.strange, 'line')} of its log are not audit events"
             )
         if not log.servers:
             unknowns.append(f"{unit} has no audit events")
         for server in log.servers:
             findings += (
-                f"{server.name}: {line}" for line in event_format.breaks(server)[:_MOST_BREAKS]
+                f"{server.name}: {line}"
+                for line in event_format.describe_chain_breaks(server)[:_MOST_BREAKS]
             )
             end = "contain the" if server.compared == MATCHES else "were not compared with a"
             evidence.append(
-                f"{counted(server.count, 'event')} {end} checkpoint of an earlier report; "
+                f"{count_with_noun(server.count, 'event')} {end} checkpoint of an earlier report; "
                 f"{format_checkpoint(server)}"
             )
     if (
         not unknowns
     ):  # a closed volume shows no events, and its checkpoints stay for the next report
-        findings += _not_contained(seen, checkpoints, host.settings.keep_days)
-    return Judgement(findings, Observed(_count_events(seen), ". ".join(evidence)), unknowns)
+        findings += _find_missing_checkpoints(seen, checkpoints, host.settings.keep_days)
+    return CheckResult(findings, PassEvidence(_count_events(seen), ". ".join(evidence)), unknowns)
 
 
-def _not_contained(seen: Trail, checkpoints: Sequence[Checkpoint], keep_days: int) -> list[str]:
+def _find_missing_checkpoints(
+    seen: AuditLogStatus, checkpoints: Sequence[Checkpoint], keep_days: int
+) -> list[str]:
     """Return a finding for each checkpoint within the retention period that no log contains.
 
     This detects a chain that was rewritten with higher sequence numbers or another name, which is
@@ -97,41 +111,45 @@ def _not_contained(seen: Trail, checkpoints: Sequence[Checkpoint], keep_days: in
     expired_ms = (time.time() - keep_days * _DAY_S) * 1000
     return [
         f"{item.log}: the log no longer contains event {item.sequence} of "
-        f"{event_format.utc(item.time)} UTC, the previous report's checkpoint: it was deleted early "
-        "(see audit.kept), or the log was replaced"
+        f"{event_format.format_utc_ms(item.time)} UTC, the previous report's checkpoint: it was "
+        "deleted early (see audit.kept), or the log was replaced"
         for item in checkpoints
         if item.log not in compared and item.time > expired_ms
     ]
 
 
-def check_sent(seen: Trail, host: AuditHost) -> Judgement:
+def check_delivery_lag(seen: AuditLogStatus, host: AuditHost) -> CheckResult:
     """Check that no event has waited longer than `LATE_S` for delivery to the SIEM."""
     late = (
         f"an audit event from {seen.waits_s / 60:.0f} minutes ago has not been delivered: "
         f"{seen.reason or 'see journalctl -u host-audit'}"
     )
     text = f"no event has waited more than {LATE_S // 60} minutes for {host.settings.siem}"
-    return Judgement([late] if seen.waits_s > LATE_S else [], Observed(_count_events(seen), text))
+    return CheckResult(
+        [late] if seen.waits_s > LATE_S else [], PassEvidence(_count_events(seen), text)
+    )
 
 
-def check_arrival(name: str, host: AuditHost) -> Judgement:
+def check_test_event_arrives(name: str, host: AuditHost) -> CheckResult:
     """Log a test event on the host, and check that it reaches the SIEM."""
-    mark, siem = new_mark(), host.settings.siem
-    probe = fact_cache.question(arrives, CONFIG, mark, _ARRIVES_S, blank="no test event was logged")
-    if problem := known(recall(probe, name), "the delivery status of the test event"):
-        return Judgement([problem], "")
+    mark, siem = new_test_mark(), host.settings.siem
+    probe = fact_cache.make_probe(
+        probe_test_delivery, CONFIG, mark, _ARRIVES_S, blank="no test event was logged"
+    )
+    if problem := require_fact(get_cached(probe, name), "the delivery status of the test event"):
+        return CheckResult([problem], "")
     if host.settings.found:
-        found = Observed(1, f"audit_found finds the test event that was sent to {siem}")
-        return Judgement(_unfound(host.settings.found, mark), found)
+        found = PassEvidence(1, f"audit_found finds the test event that was sent to {siem}")
+        return CheckResult(_search_siem_for_mark(host.settings.found, mark), found)
     if siem.startswith("syslog:"):
-        raise CouldNotLook(
+        raise InspectionError(
             "syslog does not acknowledge delivery: set audit_found to a command that searches the "
             "SIEM for an event"
         )
-    return Judgement([], Observed(1, f"{siem} acknowledged the test event"))
+    return CheckResult([], PassEvidence(1, f"{siem} acknowledged the test event"))
 
 
-def _unfound(command: Sequence[str], mark: str) -> list[str]:
+def _search_siem_for_mark(command: Sequence[str], mark: str) -> list[str]:
     """Poll the ``audit_found`` command until it finds the test event; return a finding on timeout.
 
     A SIEM may take a while to index an event, and the command may fail until then.
@@ -140,18 +158,18 @@ def _unfound(command: Sequence[str], mark: str) -> list[str]:
     deadline, last_error = time.monotonic() + _FOUND_S, ""
     while time.monotonic() < deadline:
         try:
-            if mark.encode() in from_command(argv, "audit_found"):
+            if mark.encode() in run_secret_command(argv, "audit_found"):
                 return []
             last_error = ""
         except SecretError as error:
             last_error = str(error)
         time.sleep(_ASKS_S)
     if last_error:
-        raise CouldNotLook(last_error)
+        raise InspectionError(last_error)
     return [f"the test event {mark} was sent, but audit_found does not find it in the SIEM"]
 
 
-def check_kept(seen: Trail, host: AuditHost) -> Judgement:
+def check_retention(seen: AuditLogStatus, host: AuditHost) -> CheckResult:
     """Check that the audit log has had space for the declared retention period."""
     kept_s, days = seen.kept_s, host.settings.keep_days
     if kept_s is not None and kept_s <= (days - 1) * _DAY_S:
@@ -159,7 +177,7 @@ def check_kept(seen: Trail, host: AuditHost) -> Judgement:
             f"the audit log had space for {kept_s / _DAY_S:.0f} days, not {days}: raise "
             "audit_keep_gib, or enlarge the volume (the log uses at most a tenth of it)"
         )
-        return Judgement([short], "")
+        return CheckResult([short], "")
     reach = "their first event" if kept_s is None else f"{kept_s / _DAY_S:.0f} days ago"
     text = f"the logs go back to {reach}; {days} days are declared"
-    return Judgement([], Observed(seen.files, text))
+    return CheckResult([], PassEvidence(seen.files, text))

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.audit.host.events import Event, Fields, is_event
+from strongbox.roles.audit.host.events import AuditEvent, Fields, is_event
 
 ORIGINAL_FIELDS = "_raw in Splunk, SyslogMessage in Sentinel, event.original in Elastic"
 # Tried before other fields, which may hold text from within an event.
@@ -41,7 +41,7 @@ class ExportError(OperatorError):
     """A file cannot be read, or holds no audit event."""
 
 
-def read_exports(paths: Iterable[Path]) -> Iterator[Event | None]:
+def read_exports(paths: Iterable[Path]) -> Iterator[AuditEvent | None]:
     """Yield the events in these files, and None for each line or row that is not one.
 
     :raises ExportError: for a file that cannot be read or has no event.
@@ -49,7 +49,7 @@ def read_exports(paths: Iterable[Path]) -> Iterator[Event | None]:
     for path in paths:
         has_event = False
         try:
-            for event in _read(path):
+            for event in _read_export_file(path):
                 has_event = has_event or bool(event)
                 yield event
         except (OSError, EOFError, ValueError, RecursionError, csv.Error, zlib.error) as error:
@@ -65,7 +65,7 @@ def read_exports(paths: Iterable[Path]) -> Iterator[Event | None]:
             )
 
 
-def _read(path: Path) -> Iterator[Event | None]:
+def _read_export_file(path: Path) -> Iterator[AuditEvent | None]:
     with ExitStack() as stack:
         file: Any = stack.enter_context(path.open("rb"))
         if file.peek(2).startswith(b"\x1f\x8b"):
@@ -75,31 +75,31 @@ def _read(path: Path) -> Iterator[Event | None]:
         first = next((line for line in text if line.strip()), "")
         lines = chain([first], text)
         if _DOCUMENT.fullmatch(first):
-            yield from _in_documents("".join(lines))
+            yield from _events_in_documents("".join(lines))
         elif _CSV_HEADER.fullmatch(first) and not first.startswith("<"):
             csv.field_size_limit(_LONGEST_CELL)
             for row in csv.DictReader(lines, delimiter=max(",;\t", key=first.count)):
-                yield next(_in_value(row), None)
+                yield next(_events_in_value(row), None)
         else:
             for line in filter(str.strip, lines):
-                yield from _or_none(_in_text(line))
+                yield from _events_or_none(_events_in_text(line))
 
 
-def _or_none(events: Iterable[Event]) -> list[Event | None]:
-    found: list[Event | None] = [*events]
+def _events_or_none(events: Iterable[AuditEvent]) -> list[AuditEvent | None]:
+    found: list[AuditEvent | None] = [*events]
     return found or [None]
 
 
-def _in_documents(text: str) -> Iterator[Event | None]:
+def _events_in_documents(text: str) -> Iterator[AuditEvent | None]:
     """Read indented JSON: one document, or several in a row as jq prints them."""
     decoder, blank, at = json.JSONDecoder(), re.compile(r"\s*"), 0
     while (found := blank.match(text, at)) and found.end() < len(text):
         value, at = decoder.raw_decode(text, found.end())
         for item in value if isinstance(value, list) else [value]:
-            yield from _or_none(_in_value(item))
+            yield from _events_or_none(_events_in_value(item))
 
 
-def _in_text(text: str) -> Iterator[Event]:
+def _events_in_text(text: str) -> Iterator[AuditEvent]:
     """Find the events in JSON that may follow a prefix, such as a syslog header."""
     text = text.strip()
     if "class_uid" not in text:
@@ -115,41 +115,41 @@ def _in_text(text: str) -> Iterator[Event]:
             written = text[start:end].encode(errors="replace")
             # A receiver that parses and prints an event can change spaces, escapes and the order
             # of keys. Java and Python differ only in the case of escapes.
-            again = _reconstruct(value)
-            yield Event(written, value) if written.lower() == again.text.lower() else again
+            again = _reconstruct_event(value)
+            yield AuditEvent(written, value) if written.lower() == again.text.lower() else again
         else:
-            yield from _in_value(value)
+            yield from _events_in_value(value)
         return
 
 
-def _in_value(value: Any) -> Iterator[Event]:
+def _events_in_value(value: Any) -> Iterator[AuditEvent]:
     if isinstance(value, str):
-        yield from _in_text(value)
+        yield from _events_in_text(value)
     elif isinstance(value, list):
         for item in value:
-            yield from _in_value(item)
+            yield from _events_in_value(item)
     elif is_event(value):
         # An event's message can quote a forged event, but that cannot contain the same hash.
-        same = (it for it in _in_fields(value) if it.fields["unmapped"] == value["unmapped"])
-        yield next(same, None) or _reconstruct(value)
+        same = (it for it in _events_in_fields(value) if it.fields["unmapped"] == value["unmapped"])
+        yield next(same, None) or _reconstruct_event(value)
     elif isinstance(value, dict):
-        yield from _in_fields(value)
+        yield from _events_in_fields(value)
 
 
-def _in_fields(fields: Mapping[str, Any]) -> list[Event]:
+def _events_in_fields(fields: Mapping[str, Any]) -> list[AuditEvent]:
     """Return the events in the first field that has any."""
     keys = sorted(fields, key=lambda key: key not in _ORIGINAL)
     if "class_uid" in fields and not is_event(fields):
         # If the event was parsed into columns, skip its own fields: a local user may have written
         # its message.
         keys = [key for key in keys if key not in _WRITTEN]
-    return next(filter(None, ([*_in_value(fields[key])] for key in keys)), [])
+    return next(filter(None, ([*_events_in_value(fields[key])] for key in keys)), [])
 
 
-def _reconstruct(parsed: Fields) -> Event:
+def _reconstruct_event(parsed: Fields) -> AuditEvent:
     """Serialize a parsed event as its writer does, to recover the text that was hashed."""
     fields = {key: value for key, value in parsed.items() if key in _WRITTEN}
     # Earlier releases did not sort the keys of host events.
     is_sorted = "cursor" not in fields["unmapped"] or "log_name" in fields["metadata"]
     text = json.dumps(fields, separators=(",", ":"), ensure_ascii=False, sort_keys=is_sorted)
-    return Event(text.encode(errors="replace"), fields, is_original=False)
+    return AuditEvent(text.encode(errors="replace"), fields, is_original=False)

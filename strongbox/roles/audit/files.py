@@ -13,14 +13,14 @@ from pathlib import Path
 
 from cryptography import x509
 
-from strongbox.engine.bundler import program
+from strongbox.engine.bundler import bundle_program
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import SettingsError
-from strongbox.operator_io.secret_source import SecretError, from_file
+from strongbox.operator_io.secret_source import SecretError, read_secret_file
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.pki.keystores import StoreError
-from strongbox.services.java_service import templates
+from strongbox.services.java_service import load_role_templates
 
 UNIT = "host-audit"
 PROGRAMS = {
@@ -33,7 +33,7 @@ TRUSTED = f"/etc/strongbox/{UNIT}.pem"
 _UNITS = [f"{UNIT}.service", f"{UNIT}-keep.service", f"{UNIT}-keep.timer"]
 PATHS = (*PROGRAMS.values(), CONFIG, *(f"/etc/systemd/system/{name}" for name in _UNITS))
 _HERE = Path(__file__).parent
-_TEMPLATES = templates(_HERE / "templates")
+_TEMPLATES = load_role_templates(_HERE / "templates")
 
 
 @dataclass(frozen=True)
@@ -58,7 +58,7 @@ class AuditHost:
     rules: Sequence[str]
 
     @property
-    def own(self) -> str:
+    def host_log_folder(self) -> str:
         """The folder of the host's own audit log and of the delivery offsets.
 
         It is outside the service's folder, in which no other user may own files.
@@ -71,39 +71,39 @@ class AuditHost:
         return f"{self.root}/{UNIT}-tls"
 
 
-def store(root: str) -> str:
+def forwarder_store_path(root: str) -> str:
     """Return the path, without extension, of the forwarder's keystore in the service's folder
     *root*.
     """
     return f"{root}/{UNIT}-tls/sender"
 
 
-def company_identity(host: AuditHost) -> str:
+def external_identity_path(host: AuditHost) -> str:
     """Return the host's path for the key and certificate from ``audit_identity``."""
     return f"{host.shown}/company.pem"
 
 
-def company_certificate(host: AuditHost) -> x509.Certificate:
+def load_siem_client_certificate(host: AuditHost) -> x509.Certificate:
     """Read the host's certificate from ``audit_identity``."""
-    content = _identity(host.settings.identity.replace("{host}", host.hostname))
+    content = _read_identity_file(host.settings.identity.replace("{host}", host.hostname))
     return x509.load_pem_x509_certificate(content)
 
 
-def unused(host: AuditHost) -> list[str]:
+def unused_tls_paths(host: AuditHost) -> list[str]:
     """Return the paths of keys and CA certificates that the current settings do not use."""
-    store_path, settings = store(host.root), host.settings
+    store_path, settings = forwarder_store_path(host.root), host.settings
     paths = [] if settings.siem_authority else [TRUSTED]
     if not settings.siem:
         return [*paths, host.shown]
     if settings.identity:
         return [*paths, f"{store_path}.pem", f"{store_path}-trust.pem"]
-    return [*paths, company_identity(host)]
+    return [*paths, external_identity_path(host)]
 
 
-def directories(host: AuditHost) -> list[ManagedDirectory]:
+def audit_directories(host: AuditHost) -> list[ManagedDirectory]:
     tls_directory = ManagedDirectory(host.shown, "root", host.service, "750")
     return [
-        ManagedDirectory(host.own, UNIT, UNIT, "750"),
+        ManagedDirectory(host.host_log_folder, UNIT, UNIT, "750"),
         *([tls_directory] if host.settings.siem else []),
     ]
 
@@ -112,8 +112,8 @@ def problems(settings: AuditSettings, hostname: str) -> list[str]:
     """Return a line for each unusable SIEM certificate or CA file on the operator's machine."""
     found = []
     for given, read in (
-        (settings.siem_authority, _authorities),
-        (settings.identity.replace("{host}", hostname), _identity),
+        (settings.siem_authority, _read_ca_file),
+        (settings.identity.replace("{host}", hostname), _read_identity_file),
     ):
         try:
             if given:
@@ -123,31 +123,31 @@ def problems(settings: AuditSettings, hostname: str) -> list[str]:
     return found
 
 
-def wanted(host: AuditHost) -> list[ManagedFile]:
+def render_audit_files(host: AuditHost) -> list[ManagedFile]:
     """Return the programs, certificates, configuration and units of the audit log for a host.
 
     :raises SettingsError: if a file on the operator's machine cannot be used.
     """
     template_vars = {
         **vars(host),
-        "own": host.own,
+        "own": host.host_log_folder,
         "config": CONFIG,
         "receiver": host.settings.siem,
     }
     template_vars |= {"program": PROGRAMS["forward"], "keeper": PROGRAMS["retention"]}
     managed = [
-        ManagedFile(path, program(_HERE / f"host/{name}.py").encode(), "root", "root", "644")
+        ManagedFile(path, bundle_program(_HERE / f"host/{name}.py").encode(), "root", "root", "644")
         for name, path in PROGRAMS.items()
     ]
-    identity = f"{store(host.root)}.pem"
+    identity = f"{forwarder_store_path(host.root)}.pem"
     if host.settings.siem and host.settings.identity:
-        identity = company_identity(host)
-        content = _identity(host.settings.identity.replace("{host}", host.hostname))
+        identity = external_identity_path(host)
+        content = _read_identity_file(host.settings.identity.replace("{host}", host.hostname))
         managed.append(ManagedFile(identity, content, "root", host.service, "640", secret=True))
     if host.settings.siem_authority:
-        content = _authorities(host.settings.siem_authority)
+        content = _read_ca_file(host.settings.siem_authority)
         managed.append(ManagedFile(TRUSTED, content, "root", "root", "644"))
-    managed.append(ManagedFile(CONFIG, _config(host, identity), "root", "root", "644"))
+    managed.append(ManagedFile(CONFIG, _render_config(host, identity), "root", "root", "644"))
     return managed + [
         ManagedFile(
             f"/etc/systemd/system/{name}",
@@ -158,7 +158,7 @@ def wanted(host: AuditHost) -> list[ManagedFile]:
     ]  # fmt: skip
 
 
-def _config(host: AuditHost, identity: str) -> bytes:
+def _render_config(host: AuditHost, identity: str) -> bytes:
     kind, _, address = host.settings.siem.partition("://")
     name, _, port = address.partition(":")
     service_folders = {host.service: host.records} if host.records else {}
@@ -168,8 +168,8 @@ def _config(host: AuditHost, identity: str) -> bytes:
         "receiver": {"kind": kind, "host": name, "port": int(port)} if kind else None,
         "trusted": TRUSTED if host.settings.siem_authority else "",
         "identity": identity,
-        "folders": {**service_folders, "host": host.own},
-        "places": f"{host.own}/places",
+        "folders": {**service_folders, "host": host.host_log_folder},
+        "places": f"{host.host_log_folder}/places",
         "keep": {"days": host.settings.keep_days, "gib": host.settings.keep_gib},
         "period_s": host.settings.period_s,
         "metrics": f"{host.told}/audit.prom" if host.told else "",
@@ -178,10 +178,10 @@ def _config(host: AuditHost, identity: str) -> bytes:
     return (json.dumps(data, indent=2) + "\n").encode()
 
 
-def _identity(file: str) -> bytes:
+def _read_identity_file(file: str) -> bytes:
     path = Path(file).expanduser()
     try:
-        content = from_file(path, "audit_identity: the")
+        content = read_secret_file(path, "audit_identity: the")
         # Checks that key and certificate match. The empty password prevents a prompt for an
         # encrypted key.
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(path, password="")
@@ -195,10 +195,10 @@ def _identity(file: str) -> bytes:
     return content
 
 
-def _authorities(file: str) -> bytes:
+def _read_ca_file(file: str) -> bytes:
     try:
-        return keystores.pem_truststore(
-            keystores.read_delivered(Path(file).expanduser().read_bytes())
+        return keystores.encode_pem_certificates(
+            keystores.parse_certificates_any_format(Path(file).expanduser().read_bytes())
         )
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error

@@ -9,12 +9,12 @@ from collections.abc import Iterable
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from strongbox.roles.tls.pki.profiles import SERVER_AUTH, common_name, sans_among
+from strongbox.roles.tls.pki.profiles import SERVER_AUTH, find_matching_sans, get_common_name
 
 _FOR_SERVERS = {SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
 
 
-def server_names(certificate: x509.Certificate, names: Iterable[str]) -> list[str]:
+def accepted_server_names(certificate: x509.Certificate, names: Iterable[str]) -> list[str]:
     """Return those of *names* for which a TLS client that trusts its CA accepts the certificate."""
     values = [item.value for item in certificate.extensions]
     # Without extended key usages a certificate is valid for every purpose.
@@ -25,9 +25,10 @@ def server_names(certificate: x509.Certificate, names: Iterable[str]) -> list[st
         for item in values
         if isinstance(item, x509.SubjectAlternativeName)
         for name in item.get_values_for_type(x509.DNSName)
-    } or {common_name(certificate.subject).lower()}
+    } or {get_common_name(certificate.subject).lower()}
     return [
         name
         for name in dict.fromkeys(names)
-        if {name, f"*.{name.partition('.')[2]}"} & patterns or sans_among(certificate, [name])
+        if {name, f"*.{name.partition('.')[2]}"} & patterns
+        or find_matching_sans(certificate, [name])
     ]

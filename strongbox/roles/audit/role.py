@@ -8,19 +8,19 @@ from typing import Any
 
 from pyinfra import logger
 
-from strongbox.compliance.checks import Check, RoleClaim, switched_off
-from strongbox.engine.fact_cache import Question
-from strongbox.engine.host_role import Part
+from strongbox.compliance.checks import Check, RoleCheck, disabled_check
+from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.host_role import HostRole
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.operator_io.text import few
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.audit import deploy, evidence, files, identity
 from strongbox.roles.audit.checkpoints import Checkpoint, parse_checkpoints
 from strongbox.roles.audit.files import AuditHost
-from strongbox.roles.audit.host.log_status import Trail
-from strongbox.roles.audit.operations import question
-from strongbox.roles.tls.certificates import Store
+from strongbox.roles.audit.host.log_status import AuditLogStatus
+from strongbox.roles.audit.operations import make_forwarder_probe
+from strongbox.roles.tls.certificates import StoreSpec
 from strongbox.roles.tls.pki import profiles
-from strongbox.system.distros import Need
+from strongbox.system.distros import PackageNeed
 
 WRITTEN = Check(
     "audit.written",
@@ -54,14 +54,14 @@ IDENTITY = Check(
 )
 
 
-class Audit(Part):
+class Audit(HostRole):
     """Installs and starts a host's audit log and forwarder, and declares their checks."""
 
     checks = (WRITTEN, CHAIN, SENT, ARRIVES, KEPT, IDENTITY)
 
     @cached_property
     def host(self) -> AuditHost:
-        node, layout = self.here.node, self.here.running.layout
+        node, layout = self.here.node, self.here.service_host.layout
         guard = self.here.guard(layout.root)
         return AuditHost(
             settings=node.audit,
@@ -78,8 +78,8 @@ class Audit(Part):
         deploy.install(self.host)
 
     def start(self) -> None:
-        if self.here.name not in self.here.idle:
-            deploy.send(self.host)
+        if self.here.name not in self.here.idle_controllers:
+            deploy.start_forwarder(self.host)
         for line in self._impersonates() if self._may_share_ca else ():
             logger.warning(f"{self.here.name}: {line}")
 
@@ -99,13 +99,15 @@ class Audit(Part):
             store.spec
             for name in self.here.brokers
             for store in self.here.of.hosts[name].certificates.stores.values()
-            if store.spec.authority is profiles.AuthorityName.CLIENTS
+            if store.spec.authority is profiles.CaName.CLIENTS
         ]
         sans = (name for spec in specs for name in (*spec.dns_names, *spec.addresses))
-        if names := identity.server_names(files.company_certificate(self.host), sans):
+        if names := identity.accepted_server_names(
+            files.load_siem_client_certificate(self.host), sans
+        ):
             return [
-                f"audit_identity is a valid server certificate for {few(names)}, so applications "
-                "that trust its CA accept the audit forwarder as a broker: replace it with one "
+                f"audit_identity is a valid server certificate for {abbreviate(names)}, so "
+                "applications that trust its CA accept the audit forwarder as a broker: replace it with one "
                 "whose extended key usage is clientAuth alone"
             ]
         return []
@@ -114,7 +116,7 @@ class Audit(Part):
     def packages(self) -> Iterable[str]:
         """The system's CA certificates, if a SIEM is declared without ``audit_siem_ca_file``."""
         settings = self.here.node.audit
-        return (Need.CERTIFICATES,) if settings.siem and not settings.siem_authority else ()
+        return (PackageNeed.CERTIFICATES,) if settings.siem and not settings.siem_authority else ()
 
     @property
     def accounts(self) -> Iterable[str]:
@@ -122,45 +124,49 @@ class Audit(Part):
 
     @property
     def folders(self) -> Iterable[ManagedDirectory]:
-        return files.directories(self.host)
+        return files.audit_directories(self.host)
 
     @property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
-        return [*self.folders, *files.wanted(self.host)]
+        return [*self.folders, *files.render_audit_files(self.host)]
 
     @property
     def looked_at(self) -> Iterable[str]:
-        return files.unused(self.host)
+        return files.unused_tls_paths(self.host)
 
     @property
-    def questions(self) -> Iterable[Question[Any]]:
-        return (question(self.host),)
+    def questions(self) -> Iterable[HostQuery[Any]]:
+        return (make_forwarder_probe(self.host),)
 
     @property
-    def stores(self) -> Mapping[str, Store]:
+    def stores(self) -> Mapping[str, StoreSpec]:
         node = self.here.node
-        if not node.audit.signed_here:
+        if not node.audit.uses_cluster_certificate:
             return {}
-        spec = profiles.sender(node.common.cluster, node.common.hostname)
-        return {files.store(self.here.root): Store(spec, pem=True)}
+        spec = profiles.audit_forwarder_cert_spec(node.common.cluster, node.common.hostname)
+        return {files.forwarder_store_path(self.here.root): StoreSpec(spec, pem=True)}
 
     @cached_property
     def _checkpoints(self) -> list[Checkpoint]:
-        return parse_checkpoints("\n".join(self.here.said_before(CHAIN.id)))
+        return parse_checkpoints("\n".join(self.here.previous_evidence(CHAIN.id)))
 
-    def _logs(self) -> Trail:
+    def _inspect_logs(self) -> AuditLogStatus:
         return evidence.inspect_logs(self.here.name, self._checkpoints)
 
     @property
-    def claims(self) -> Iterator[RoleClaim]:
+    def claims(self) -> Iterator[RoleCheck]:
         name, host = self.here.name, self.host
-        yield RoleClaim(WRITTEN, lambda: evidence.check_written(self._logs(), name, host))
-        yield RoleClaim(CHAIN, lambda: evidence.check_chains(self._logs(), self._checkpoints, host))
-        yield RoleClaim(KEPT, lambda: evidence.check_kept(self._logs(), host))
+        yield RoleCheck(
+            WRITTEN, lambda: evidence.check_log_written(self._inspect_logs(), name, host)
+        )
+        yield RoleCheck(
+            CHAIN, lambda: evidence.check_hash_chains(self._inspect_logs(), self._checkpoints, host)
+        )
+        yield RoleCheck(KEPT, lambda: evidence.check_retention(self._inspect_logs(), host))
         if host.settings.siem:
-            yield RoleClaim(SENT, lambda: evidence.check_sent(self._logs(), host))
-            yield RoleClaim(ARRIVES, partial(evidence.check_arrival, name, host))
+            yield RoleCheck(SENT, lambda: evidence.check_delivery_lag(self._inspect_logs(), host))
+            yield RoleCheck(ARRIVES, partial(evidence.check_test_event_arrives, name, host))
         else:
-            yield from (switched_off(check, "audit_siem is not set") for check in (SENT, ARRIVES))
+            yield from (disabled_check(check, "audit_siem is not set") for check in (SENT, ARRIVES))
         if self._may_share_ca:
-            yield RoleClaim(IDENTITY, self._impersonates, "not a server certificate for any broker")
+            yield RoleCheck(IDENTITY, self._impersonates, "not a server certificate for any broker")

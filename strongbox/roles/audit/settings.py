@@ -8,12 +8,12 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field
 
 from strongbox.engine.settings import HOSTNAME, RoleSettings
-from strongbox.operator_io.secret_source import command_words
+from strongbox.operator_io.secret_source import parse_command_setting
 
 _RECEIVER = re.compile(r"(relp|syslog)://([^:/@]+):([0-9]{1,5})")
 
 
-def _receiver(value: str) -> str:
+def _validate_siem_url(value: str) -> str:
     value = value.lower()  # schemes and host names are case-insensitive
     found = _RECEIVER.fullmatch(value)
     if value and not (found and HOSTNAME.fullmatch(found[2]) and 1 <= int(found[3]) <= 65535):
@@ -23,21 +23,21 @@ def _receiver(value: str) -> str:
     return value
 
 
-def _search(words: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_search_command(words: tuple[str, ...]) -> tuple[str, ...]:
     if words and not any("{id}" in word for word in words[1:]):
         raise ValueError("must have {id} among its arguments, as a placeholder for the event's ID")
     return words
 
 
-def _words(value: object) -> object:
+def _parse_optional_command(value: object) -> object:
     """Split a command into arguments. An empty value is allowed, and means no command."""
-    return () if value in ("", (), []) else command_words(value)
+    return () if value in ("", (), []) else parse_command_setting(value)
 
 
 class AuditSettings(RoleSettings):
     prefix: ClassVar[str] = "audit"
 
-    siem: Annotated[str, AfterValidator(_receiver)] = Field(
+    siem: Annotated[str, AfterValidator(_validate_siem_url)] = Field(
         default="",
         description="SIEM that receives the audit log: relp://HOST:PORT, or syslog://HOST:PORT if "
         "it does not support RELP. Both use TLS. If empty, audit events stay on the hosts. See "
@@ -77,7 +77,11 @@ class AuditSettings(RoleSettings):
         "of the volume. The oldest delivered events are deleted first. If there are none, new "
         "events are dropped and counted as lost. Each principal's budget grows with this limit.",
     )
-    found: Annotated[tuple[str, ...], AfterValidator(_search), BeforeValidator(_words)] = Field(
+    found: Annotated[
+        tuple[str, ...],
+        AfterValidator(_validate_search_command),
+        BeforeValidator(_parse_optional_command),
+    ] = Field(
         default=(),
         description="Command on the operator's machine that searches the SIEM for the event with "
         "the ID `{id}` and prints it, such as `siem-search {id}`. deploys/verify.py uses it to "
@@ -85,6 +89,6 @@ class AuditSettings(RoleSettings):
     )
 
     @property
-    def signed_here(self) -> bool:
+    def uses_cluster_certificate(self) -> bool:
         """Whether the forwarder presents a certificate from the ``cluster`` CA to the SIEM."""
         return bool(self.siem and not self.identity)

@@ -33,7 +33,7 @@ _DOCUMENTED = {
 _PINGONE = re.compile(r"auth\.pingone\.[a-z.]+")
 
 
-def validate(proof: Proof, claim: str) -> None:
+def validate_application_proof(proof: Proof, claim: str) -> None:
     """Raise ValueError for an ``application_proof`` that is malformed, or that a user's token would
     pass.
 
@@ -57,7 +57,7 @@ def validate(proof: Proof, claim: str) -> None:
             )
 
 
-def documented(issuer: str, claim: str) -> Proof:
+def default_proof_for_issuer(issuer: str, claim: str) -> Proof:
     """Return the ``application_proof`` of a provider that is recognized by its issuer URL;
     otherwise empty.
     """
@@ -70,12 +70,12 @@ def documented(issuer: str, claim: str) -> Proof:
     return {}
 
 
-def is_sufficient(proof: Proof, claim: str) -> bool:
+def is_proof_sufficient(proof: Proof, claim: str) -> bool:
     """Whether brokers can tell every user's token from an application's."""
     return bool(proof) or claim in _SUBJECTS
 
 
-def lacks_subject(issuer: str, proof: Proof, of_user: bool = False) -> bool:
+def may_lack_sub_claim(issuer: str, proof: Proof, of_user: bool = False) -> bool:
     """Whether tokens may have no `sub`, which Kafka's clients require by default."""
     url = urlsplit(issuer)
     if "sub" in proof:
@@ -84,7 +84,7 @@ def lacks_subject(issuer: str, proof: Proof, of_user: bool = False) -> bool:
     return (is_pingone and not of_user) or url.path == "/adfs/services/trust"
 
 
-def list_lines(listener: str, proof: Proof, scope: str) -> str:
+def render_token_rules(listener: str, proof: Proof, scope: str) -> str:
     """Return a listener's proof and scope rules as lines for the file that TokenNames.java reads.
 
     Their first word is not a listener's name, so a broker of an earlier release ignores them.
@@ -96,7 +96,7 @@ def list_lines(listener: str, proof: Proof, scope: str) -> str:
     return "".join(f"{line.rstrip()}\n" for line in lines)
 
 
-def warning(listener: str, applications: str) -> str:
+def missing_proof_warning(listener: str, applications: str) -> str:
     """Return the warning for an OIDC listener that may accept a user's token as an
     application's.
     """

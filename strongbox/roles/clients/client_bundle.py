@@ -19,22 +19,30 @@ from typing import ClassVar
 
 from cryptography import x509
 
-from strongbox.engine.bundler import program
-from strongbox.engine.settings import client_name
+from strongbox.engine.bundler import bundle_program
+from strongbox.engine.settings import validate_principal_name
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.secret_source import Secret
-from strongbox.operator_io.text import decode
-from strongbox.roles.clients.oauth_config import LOGIN, PROVIDER, Bearer, quoted
-from strongbox.roles.clients.standalone.client_properties import for_java, settings_in
+from strongbox.operator_io.text import decode_text
+from strongbox.roles.clients.oauth_config import (
+    LOGIN,
+    PROVIDER,
+    OAuthClientConfig,
+    escape_jaas_value,
+)
+from strongbox.roles.clients.standalone.client_properties import (
+    is_java_config,
+    parse_client_properties,
+)
 from strongbox.roles.tls.pki import authority, issued_certificates, manifest, profiles
 from strongbox.roles.tls.pki import keystores as pki_keystores
-from strongbox.roles.tls.pki.authority import Authorities, Authority, Keyring
-from strongbox.roles.tls.pki.issued_certificates import Identity, Told
+from strongbox.roles.tls.pki.authority import CaKeyring, CertificateAuthority, ClusterCas
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity, RecordedBundleOptions
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.keystores import StoreError
-from strongbox.roles.tls.pki.manifest import Entries, Manifest
-from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf, LeafSpec
+from strongbox.roles.tls.pki.manifest import CaManifest, Entries
+from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf, LeafSpec
 from strongbox.roles.tls.settings import LONGEST_LEAF, TlsSettings
 
 KEYSTORE, TRUSTSTORE = "keystore.pem", "truststore.pem"
@@ -64,7 +72,7 @@ SIGNING_KEY, MESSAGES, JAVA_MESSAGES, SPRING_MESSAGES = (
 )
 _MAY_HOLD = FILES | {SIGNING_KEY, MESSAGES, JAVA_MESSAGES, SPRING_MESSAGES, PROVIDER, LOGIN}
 # Files for old Java clients, which do not support OIDC; left out of OIDC bundles.
-_OLD = {JAVA_12, TRUSTSTORE_12, PASSWORD}
+_PKCS12_FILES = {JAVA_12, TRUSTSTORE_12, PASSWORD}
 # Properties that Spring Boot sets itself, so they need Spring's own names.
 _SPRING = {
     "bootstrap.servers": "bootstrap-servers",
@@ -85,7 +93,7 @@ _PLACE = re.compile(rf"^ssl\.ca\.location=((?:[A-Za-z]:)?/.*)/{TRUSTSTORE}$", re
 _BOOTSTRAP = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9.-]+):[0-9]{1,5}")
 
 #: Returns extra files, given the bundle's previous folder, the folder in its paths, and its files.
-More = Callable[[Path, str, Mapping[str, bytes]], Mapping[str, bytes]]
+ExtraBundleFiles = Callable[[Path, str, Mapping[str, bytes]], Mapping[str, bytes]]
 
 
 class BundleError(OperatorError):
@@ -95,7 +103,7 @@ class BundleError(OperatorError):
 
 
 @dataclass(frozen=True)
-class Login:
+class ScramLogin:
     """A user's SASL/SCRAM credentials, used instead of a client certificate or in
     addition to one.
     """
@@ -107,7 +115,7 @@ class Login:
     notes: ClassVar[Sequence[str]] = ["# This file holds the user's password: keep it private."]
 
     def java(self, user: str, place: str) -> dict[str, str]:
-        password = quoted(self.password.reveal())
+        password = escape_jaas_value(self.password.reveal())
         return {
             "security.protocol": "SASL_SSL",
             "sasl.mechanism": self.mechanism,
@@ -125,7 +133,7 @@ class Login:
 
 
 @dataclass(frozen=True)
-class Client:
+class BundleClient:
     """An application, user or operator outside the inventory, for whom a bundle is written.
 
     :param operator: connects to the INTERNAL listener with a certificate from the ``cluster`` CA.
@@ -139,15 +147,15 @@ class Client:
     name: str
     operator: bool = False
     listener: str = ""
-    login: Login | Bearer | None = None
+    login: ScramLogin | OAuthClientConfig | None = None
     outside: bool = False
     compression: str = ""
 
     @property
     def principal(self) -> str:
-        return f"User:{issued_certificates.principal(self.name, self.operator)}"
+        return f"User:{issued_certificates.format_client_principal(self.name, self.operator)}"
 
-    def spec(self, cluster: str) -> LeafSpec:
+    def certificate_spec(self, cluster: str) -> LeafSpec:
         make = (
             profiles.operator if self.operator else profiles.user if self.login else profiles.client
         )
@@ -155,59 +163,59 @@ class Client:
 
 
 @dataclass(frozen=True)
-class Issuer:
+class ClientCertIssuer:
     """Issues certificates to clients outside the inventory, and records who has which.
 
     :param unanchored: the passphrase is not available, so manifests are only checked for
         consistency, and output folders stay unsigned. The command must warn of that.
     """
 
-    authorities: Authorities
-    keyring: Keyring
+    authorities: ClusterCas
+    keyring: CaKeyring
     lifetime: datetime.timedelta
     now: datetime.datetime
     key_type: KeyType = KeyType.EC_P256
     unanchored: bool = False
 
     @classmethod
-    def of(cls, settings: TlsSettings, cluster: str) -> Issuer:
+    def from_settings(cls, settings: TlsSettings, cluster: str) -> ClientCertIssuer:
         return cls(
-            authority.load(settings.authority_dir, cluster),
-            Keyring.of(settings),
+            authority.load_cluster_cas(settings.authority_dir, cluster),
+            CaKeyring.from_settings(settings),
             datetime.timedelta(days=settings.leaf_days),
             datetime.datetime.now(datetime.UTC),
             settings.key_type,
         )
 
-    def authority(self, spec: LeafSpec) -> Authority:
-        return self.authorities.for_clients(spec.authority, self.now)
+    def issuing_ca(self, spec: LeafSpec) -> CertificateAuthority:
+        return self.authorities.get_client_issuer(spec.authority, self.now)
 
-    def issue(self, spec: LeafSpec) -> Leaf:
+    def issue(self, spec: LeafSpec) -> IssuedLeaf:
         spec = replace(spec, key_type=self.key_type)
-        return self.keyring.issue(spec, self.authority(spec), self.lifetime, self.now)
+        return self.keyring.issue_certificate(spec, self.issuing_ca(spec), self.lifetime, self.now)
 
-    def proven(self, name: AuthorityName) -> Manifest:
+    def verified_manifest(self, name: CaName) -> CaManifest:
         """Return a CA's manifest, verified with the passphrase unless the issuer is
         ``unanchored``.
         """
-        found = manifest.load(self.authorities, name, self.now)
-        return found if self.unanchored else found.prove(self.keyring)
+        found = manifest.load_checked_manifest(self.authorities, name, self.now)
+        return found if self.unanchored else found.authenticate(self.keyring)
 
-    def trusted(self, name: AuthorityName) -> tuple[x509.Certificate, ...]:
+    def trusted_certificates(self, name: CaName) -> tuple[x509.Certificate, ...]:
         """Return the verified CA certificates, external roots included, for a bundle's
         truststore.
         """
-        roots = self.proven(name).roots
-        return (*self.authorities.trusted(name, self.now), *roots)
+        roots = self.verified_manifest(name).external_roots
+        return (*self.authorities.trusted_certificates(name, self.now), *roots)
 
-    def sign(self, name: AuthorityName, entries: Entries) -> None:
+    def sign(self, name: CaName, entries: Entries) -> None:
         """Add entries to a CA's manifest."""
-        manifest.add(self.authorities, name, self.keyring, self.now, entries)
+        manifest.add_manifest_entries(self.authorities, name, self.keyring, self.now, entries)
 
-    def require_signed_output(self, identity: Identity) -> None:
+    def require_signed_output(self, identity: ClientIdentity) -> None:
         """Raise BundleError unless the output folder in the identity's record is signed."""
-        entry = manifest.output_entry(identity, identity.told.out)
-        if entry and self.proven(identity.authority).unsigned(entry):
+        entry = manifest.make_output_folder_entry(identity, identity.told.out)
+        if entry and self.verified_manifest(identity.ca_name).describe_unsigned(entry):
             raise BundleError(
                 f"the record of {identity.principal} in {self.authorities.folder} names "
                 f"{identity.told.out!r} as the folder for its private key, but that entry is not "
@@ -215,7 +223,7 @@ class Issuer:
                 "another, with --out"
             )
 
-    def hand_over(self, identity: Identity, write: Callable[[], None]) -> None:
+    def record_and_write(self, identity: ClientIdentity, write: Callable[[], None]) -> None:
         """Record an issued identity and call *write*, in the order that is safe if the second step
         fails.
 
@@ -225,10 +233,12 @@ class Issuer:
         """
         folder, who = self.authorities.folder, (identity.name, identity.operator, identity.listener)
         if not self.unanchored:
-            self.sign(identity.authority, manifest.output_entry(identity, identity.told.out))
-        if renewed := issued_certificates.on_record(folder, *who):
+            self.sign(
+                identity.ca_name, manifest.make_output_folder_entry(identity, identity.told.out)
+            )
+        if renewed := issued_certificates.has_identity_record(folder, *who):
             write()
-        issued_certificates.record(folder, identity)
+        issued_certificates.save_identity_record(folder, identity)
         if not renewed:
             write()
 
@@ -248,27 +258,27 @@ class Bundle:
     certificate: x509.Certificate
     place: str
     in_doubt: bool = False
-    login: Login | Bearer | None = None
+    login: ScramLogin | OAuthClientConfig | None = None
 
 
-def check_name(name: str) -> None:
+def validate_client_name(name: str) -> None:
     """Raise BundleError if *name* is not a valid client name."""
     try:
-        client_name(name)
+        validate_principal_name(name)
     except ValueError as error:
         raise BundleError(str(error)) from None
 
 
-def create(
+def create_bundle(
     parent: Path,
-    client: Client,
-    issuer: Issuer,
+    client: BundleClient,
+    issuer: ClientCertIssuer,
     *,
     bootstrap: Sequence[str] = (),
     location: str = "",
     days: int | None = None,
     renew: bool = False,
-    more: More = lambda *_: {},
+    more: ExtraBundleFiles = lambda *_: {},
 ) -> Bundle:
     """Issue a client's credentials and write its bundle to ``<parent>/<name>/``, atomically.
 
@@ -277,7 +287,7 @@ def create(
     + renew: replace an existing bundle; keeps location and days unless given, and the owner's edits
     + more: returns extra files for the bundle
     """
-    check_name(client.name)
+    validate_client_name(client.name)
     for server in bootstrap:
         if not _BOOTSTRAP.fullmatch(server):
             raise BundleError(
@@ -285,41 +295,45 @@ def create(
                 "or `advertised` of its listener"
             )
     target = (parent / client.name).absolute()
-    used_at, authorities = place_of(target, location), issuer.authorities
-    spec = client.spec(authorities.cluster)
-    certificate = issuer.authority(spec).certificate
+    used_at, authorities = resolve_bundle_location(target, location), issuer.authorities
+    spec = client.certificate_spec(authorities.cluster)
+    certificate = issuer.issuing_ca(spec).certificate
     listener_suffix = f" on {client.listener}" if client.listener else ""
     owner = f"{client.principal} of cluster {authorities.cluster}{listener_suffix}"
     in_doubt = False
     try:
-        with _locked(target.parent):
-            _recover(target)
+        with _lock_output_folder(target.parent):
+            _recover_interrupted_write(target)
             client_key = (client.name, client.operator, client.listener)
-            previous = issued_certificates.last(authorities.folder, *client_key)
-            _check_free(target, renew, previous is not None, owner)
+            previous = issued_certificates.find_identity_record(authorities.folder, *client_key)
+            _check_target_writable(target, renew, previous is not None, owner)
             if renew:
-                options = previous.told if previous else Told()
-                location, in_doubt = place_before(location, options, target / LIBRDKAFKA, _PLACE)
-                used_at, days = place_of(target, location), days or options.days
-                client = _as_before(client, target, options)
+                options = previous.told if previous else RecordedBundleOptions()
+                location, in_doubt = previous_bundle_location(
+                    location, options, target / LIBRDKAFKA, _PLACE
+                )
+                used_at, days = resolve_bundle_location(target, location), days or options.days
+                client = _with_previous_edits(client, target, options)
             if days and days > LONGEST_LEAF:
                 raise BundleError(
                     f"{client.principal}: a lifetime of {days} days exceeds the maximum of "
                     f"{LONGEST_LEAF}: set a shorter one with `strongbox client --days`"
                 )
-            trusted = issuer.trusted(spec.authority)
+            trusted = issuer.trusted_certificates(spec.authority)
             if days:
                 issuer = replace(issuer, lifetime=datetime.timedelta(days=days))
             has_certificate = not client.outside and (not client.login or client.login.certificate)
             leaf = issuer.issue(spec) if has_certificate else None
             certificate = leaf.certificate if leaf else certificate
-            contents = render(client, leaf, trusted, used_at, bootstrap, owner)
+            contents = render_bundle_files(client, leaf, trusted, used_at, bootstrap, owner)
             contents |= more(target, used_at, contents)
-            options = Told(str(parent), location and used_at, days, client.compression)
-            identity = Identity(
+            options = RecordedBundleOptions(
+                str(parent), location and used_at, days, client.compression
+            )
+            identity = ClientIdentity(
                 client.name, client.operator, certificate, trusted, client.listener, options
             )
-            issuer.hand_over(identity, lambda: _write(target, contents))
+            issuer.record_and_write(identity, lambda: _write_atomically(target, contents))
     except OSError as error:
         raise BundleError(
             f"{error.filename or target}: {error.strerror}: the client bundle was not finished; "
@@ -328,7 +342,9 @@ def create(
     return Bundle(target, client.principal, certificate, used_at, in_doubt, client.login)
 
 
-def _as_before(client: Client, folder: Path, told: Told) -> Client:
+def _with_previous_edits(
+    client: BundleClient, folder: Path, told: RecordedBundleOptions
+) -> BundleClient:
     """Return the client with the compression and OIDC settings that its owner edited in the old
     bundle.
     """
@@ -336,36 +352,38 @@ def _as_before(client: Client, folder: Path, told: Told) -> Client:
     for path in (folder / name for name in (JAVA, JAVA_12, SPRING, LIBRDKAFKA)):
         # Skip a file that no client could read: it cannot have been in use.
         with suppress(FileNotFoundError, ValueError):
-            former.append(settings_in(path.read_bytes()))
+            former.append(parse_client_properties(path.read_bytes()))
     chosen = [settings.get(COMPRESSION, "") for settings in former]
     compression = next((it for it in chosen if it != told.compression), told.compression)
     login = client.login
-    if isinstance(login, Bearer):
-        login = next(filter(None, map(login.filled_in, former)), login)
-        login = login.with_subject_claim(next((it for it in former if not for_java(it)), {}))
+    if isinstance(login, OAuthClientConfig):
+        login = next(filter(None, map(login.with_credentials_from, former)), login)
+        login = login.with_subject_claim(next((it for it in former if not is_java_config(it)), {}))
     return replace(client, compression=compression, login=login)
 
 
-def for_prometheus(folder: Path, issuer: Issuer) -> None:
+def write_prometheus_bundle(folder: Path, issuer: ClientCertIssuer) -> None:
     """Issue a client certificate for Prometheus, and write it and the trusted CAs into *folder*."""
     spec = profiles.prometheus(issuer.authorities.cluster)
-    trusted = issuer.trusted(spec.authority)
+    trusted = issuer.trusted_certificates(spec.authority)
     leaf = issuer.issue(spec)
 
     def write() -> None:
-        atomic_write.write(folder / IGNORE, b"*\n")
-        atomic_write.write(folder / TRUSTED, pki_keystores.pem_truststore(trusted))
-        atomic_write.write(folder / IDENTITY, pki_keystores.pem_keystore(leaf))
+        atomic_write.write_atomically(folder / IGNORE, b"*\n")
+        atomic_write.write_atomically(
+            folder / TRUSTED, pki_keystores.encode_pem_certificates(trusted)
+        )
+        atomic_write.write_atomically(folder / IDENTITY, pki_keystores.encode_pem_keystore(leaf))
 
     name = spec.common_name
-    issuer.hand_over(
-        Identity(name, True, leaf.certificate, trusted, issued_certificates.METRICS), write
+    issuer.record_and_write(
+        ClientIdentity(name, True, leaf.certificate, trusted, issued_certificates.METRICS), write
     )
 
 
-def render(
-    client: Client,
-    leaf: Leaf | None,
+def render_bundle_files(
+    client: BundleClient,
+    leaf: IssuedLeaf | None,
     trusted: Sequence[x509.Certificate],
     place: str,
     bootstrap: Sequence[str],
@@ -375,8 +393,8 @@ def render(
     their paths.
     """
     login, user = client.login, client.name
-    oauth = login if isinstance(login, Bearer) else None
-    password = pki_keystores.new_password()
+    oauth = login if isinstance(login, OAuthClientConfig) else None
+    password = pki_keystores.generate_store_password()
     until = f", until {leaf.certificate.not_valid_after_utc:%Y-%m-%d}" if leaf else ""
     title = f"{owner}{until}."
     notes = [f"# The paths must be absolute: change {place} in all of them when the folder moves."]
@@ -398,8 +416,8 @@ def render(
         )
     # Older Java clients require a password for a PEM key, and then reject an unencrypted key.
     java_since = "3.9" if oauth else "3.3" if keys else "2.7"
-    librdkafka_since = f"{oauth.librdkafka_since if oauth else '1.1'} on"
-    if isinstance(login, Login):  # Kafka 4 refuses the SCRAM nonce of older ones
+    librdkafka_since = f"{oauth.min_librdkafka_version if oauth else '1.1'} on"
+    if isinstance(login, ScramLogin):  # Kafka 4 refuses the SCRAM nonce of older ones
         librdkafka_since += ", with Kafka 4 brokers from 2.6.1 on"
     java = f"# Java clients from Kafka {java_since} on"
     java_12 = "# Java clients before that, with Java 8u301, 11.0.12 or any from 12 on"
@@ -417,41 +435,47 @@ def render(
         COMPRESSION: client.compression,
     }
     keystores = {
-        KEYSTORE: pki_keystores.pem_keystore(leaf),
-        KEYSTORE_12: pki_keystores.pkcs12_keystore(leaf, password),
+        KEYSTORE: pki_keystores.encode_pem_keystore(leaf),
+        KEYSTORE_12: pki_keystores.encode_pkcs12_keystore(leaf, password),
     } if leaf else {}  # fmt: skip
     compressed = {COMPRESSION: client.compression}
     extra_settings = compressed | (login.java(user, place) if login else {})
-    settings = _java(servers, place, keys) | extra_settings
+    settings = _java_tls_settings(servers, place, keys) | extra_settings
     contents = {
         IGNORE: b"*\n",
         **keystores,
-        TRUSTSTORE: pki_keystores.pem_truststore(trusted),
-        TRUSTSTORE_12: pki_keystores.pkcs12_truststore(trusted, password),
+        TRUSTSTORE: pki_keystores.encode_pem_certificates(trusted),
+        TRUSTSTORE_12: pki_keystores.encode_pkcs12_truststore(trusted, password),
         PASSWORD: password.encode(),
-        JAVA: java_properties([f"{java}: {title}", *notes], settings),
-        JAVA_12: java_properties(
+        JAVA: render_java_properties([f"{java}: {title}", *notes], settings),
+        JAVA_12: render_java_properties(
             [f"{java_12}: {title}", *notes, *pkcs12_notes],
-            _java(servers, place, keys, password) | extra_settings,
+            _java_tls_settings(servers, place, keys, password) | extra_settings,
         ),
-        SPRING: java_properties([f"{spring}: {title}", *notes], for_spring(settings)),
-        LIBRDKAFKA: _properties(
+        SPRING: render_java_properties(
+            [f"{spring}: {title}", *notes], to_spring_properties(settings)
+        ),
+        LIBRDKAFKA: _render_properties(
             [f"# librdkafka from {librdkafka_since} (Python, Go, .NET, C): {title}", *notes],
             librdkafka,
         ),
-        CHECK: program(Path(__file__).parent / "standalone/check_connection.py").encode(),
+        CHECK: bundle_program(Path(__file__).parent / "standalone/check_connection.py").encode(),
     }
     if not oauth:
         return contents
-    return {name: data for name, data in contents.items() if name not in _OLD} | oauth.files()
+    return {
+        name: data for name, data in contents.items() if name not in _PKCS12_FILES
+    } | oauth.extra_files()
 
 
-def _properties(comments: Iterable[str], values: Mapping[str, str]) -> bytes:
+def _render_properties(comments: Iterable[str], values: Mapping[str, str]) -> bytes:
     settings = (f"{key}={value}" for key, value in values.items() if value)
     return "".join(f"{line}\n" for line in (*comments, *settings)).encode()
 
 
-def _java(servers: str, place: str, keys: Sequence[str], password: str = "") -> dict[str, str]:
+def _java_tls_settings(
+    servers: str, place: str, keys: Sequence[str], password: str = ""
+) -> dict[str, str]:
     """Return a Java client's bootstrap and TLS properties.
 
     :param keys: the file names of the PEM and PKCS#12 keystores, if there are any.
@@ -475,7 +499,7 @@ def _java(servers: str, place: str, keys: Sequence[str], password: str = "") -> 
     }
 
 
-def for_spring(settings: Mapping[str, str]) -> dict[str, str]:
+def to_spring_properties(settings: Mapping[str, str]) -> dict[str, str]:
     """Convert a Java client's properties to Spring Boot's ``spring.kafka.*`` names."""
     # Spring expands ${NAME}, so a literal '$' before '{' is written as a placeholder with the
     # default '$'.
@@ -485,24 +509,24 @@ def for_spring(settings: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def uncompressed(properties: bytes) -> bytes:
+def remove_compression_property(properties: bytes) -> bytes:
     """Remove compression.type from a properties file, as encrypted messages do not compress."""
     return re.sub(rb"(?m)^(# |spring\.kafka\.properties\.)?compression\.type.*\n", b"", properties)
 
 
-def java_properties(comments: Iterable[str], values: Mapping[str, str]) -> bytes:
+def render_java_properties(comments: Iterable[str], values: Mapping[str, str]) -> bytes:
     # java.util.Properties reads Latin-1, takes '\' as an escape and drops leading blanks.
-    escaped = {key: _ascii(value.replace("\\", r"\\")) for key, value in values.items()}
-    return _properties(map(_ascii, comments), escaped)
+    escaped = {key: _escape_non_ascii(value.replace("\\", r"\\")) for key, value in values.items()}
+    return _render_properties(map(_escape_non_ascii, comments), escaped)
 
 
-def _ascii(text: str) -> str:
+def _escape_non_ascii(text: str) -> str:
     units = text.encode("utf-16-be")
     codes = (int.from_bytes(units[at : at + 2]) for at in range(0, len(units), 2))
     return "".join(chr(code) if 32 <= code < 127 else f"\\u{code:04x}" for code in codes)
 
 
-def place_of(folder: Path, location: str) -> str:
+def resolve_bundle_location(folder: Path, location: str) -> str:
     """Return the validated absolute folder that the paths in a bundle's files refer to.
 
     :param location: the folder in which the bundle will be used; empty for *folder* itself.
@@ -524,7 +548,9 @@ def place_of(folder: Path, location: str) -> str:
     return location.rstrip("/") or "/"
 
 
-def place_before(location: str, told: Told, file: Path, place: re.Pattern[str]) -> tuple[str, bool]:
+def previous_bundle_location(
+    location: str, told: RecordedBundleOptions, file: Path, place: re.Pattern[str]
+) -> tuple[str, bool]:
     """Return the location for a renewed bundle ("" for its own folder), and whether it is
     uncertain.
 
@@ -536,13 +562,13 @@ def place_before(location: str, told: Told, file: Path, place: re.Pattern[str]) 
     """
     if location or told.out:
         return location or told.location, False
-    found = place.search(decode(file.read_bytes(), "replace") if file.exists() else "")
+    found = place.search(decode_text(file.read_bytes(), "replace") if file.exists() else "")
     if not found or found[1] == str(file.parent.absolute()):
         return "", False
     return found[1], True
 
 
-def doubt(folder: Path) -> str:
+def uncertain_location_hint(folder: Path) -> str:
     """Return the warning for a location that was taken from the previous bundle's files."""
     here = shlex.quote(str(folder.absolute()))
     return (
@@ -551,19 +577,19 @@ def doubt(folder: Path) -> str:
     )
 
 
-def _scratch(target: Path, what: str) -> Path:
+def _scratch_path(target: Path, what: str) -> Path:
     return target.with_name(f".{target.name}.{what}")
 
 
 @contextmanager
-def _locked(parent: Path) -> Iterator[None]:
+def _lock_output_folder(parent: Path) -> Iterator[None]:
     try:
         parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
         raise BundleError(
             f"{error.filename}: {error.strerror}: choose another folder with --out"
         ) from None
-    with atomic_write.locked(
+    with atomic_write.lock_folder(
         parent,
         BundleError(
             f"another `strongbox client` is writing to {parent}: run this again when it has "
@@ -573,11 +599,11 @@ def _locked(parent: Path) -> Iterator[None]:
         yield
 
 
-def _recover(target: Path) -> None:
+def _recover_interrupted_write(target: Path) -> None:
     """Clean up after a killed run: delete a partial new bundle, and restore the old one if it was
     moved.
     """
-    new, old = _scratch(target, "new"), _scratch(target, "old")
+    new, old = _scratch_path(target, "new"), _scratch_path(target, "old")
     if new.exists():
         shutil.rmtree(new)
     if old.exists():
@@ -587,7 +613,7 @@ def _recover(target: Path) -> None:
             old.rename(target)
 
 
-def _check_free(target: Path, renew: bool, known: bool, owner: str) -> None:
+def _check_target_writable(target: Path, renew: bool, known: bool, owner: str) -> None:
     """Raise BundleError unless *target* is absent, or is this client's bundle and *renew* is set.
 
     :param known: the client is on record, so the error can suggest --renew.
@@ -607,34 +633,34 @@ def _check_free(target: Path, renew: bool, known: bool, owner: str) -> None:
         )
     if not renew:
         remedy = "--renew replaces it" if known else "choose another folder with --out"
-        raise BundleError(f"{target} already exists{_until(target)}: {remedy}")
+        raise BundleError(f"{target} already exists{_expiry_suffix(target)}: {remedy}")
     properties = target / LIBRDKAFKA
-    text = decode(properties.read_bytes(), "replace") if properties.exists() else ""
+    text = decode_text(properties.read_bytes(), "replace") if properties.exists() else ""
     found = _OWNER.search(text)
     if found and found[0] != owner:
         raise BundleError(f"{target} is the bundle of {found[0]}: choose another folder with --out")
 
 
-def _until(target: Path) -> str:
+def _expiry_suffix(target: Path) -> str:
     try:
-        certificate = pki_keystores.read_pem((target / KEYSTORE).read_bytes())[0]
+        certificate = pki_keystores.parse_pem_certificates((target / KEYSTORE).read_bytes())[0]
     except (OSError, StoreError):
         return ""
     return f", valid until {certificate.not_valid_after_utc:%Y-%m-%d}"
 
 
-def _write(target: Path, contents: Mapping[str, bytes]) -> None:
-    new, old = _scratch(target, "new"), _scratch(target, "old")
+def _write_atomically(target: Path, contents: Mapping[str, bytes]) -> None:
+    new, old = _scratch_path(target, "new"), _scratch_path(target, "old")
     try:
         new.mkdir(mode=0o700)
         new.chmod(0o700)
         for name, data in contents.items():
-            atomic_write.write(new / name, data)
+            atomic_write.write_atomically(new / name, data)
         if target.exists():
             target.rename(old)
         new.rename(target)
         atomic_write.sync_folder(target.parent)
     except BaseException:
-        _recover(target)
+        _recover_interrupted_write(target)
         raise
     shutil.rmtree(old, ignore_errors=True)

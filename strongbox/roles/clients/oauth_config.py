@@ -13,10 +13,10 @@ from typing import ClassVar
 
 from cryptography import x509
 
-from strongbox.engine.bundler import program
+from strongbox.engine.bundler import bundle_program
 from strongbox.operator_io.secret_source import Secret
-from strongbox.roles.clients.application_tokens import Proof, lacks_subject
-from strongbox.roles.clients.standalone.oauth import MECHANISM, NO_AUDIENCE, TOLD
+from strongbox.roles.clients.application_tokens import Proof, may_lack_sub_claim
+from strongbox.roles.clients.standalone.oauth import MECHANISM, NO_AUDIENCE, TOKEN_NOTE
 from strongbox.roles.clients.standalone.token_claims import PROOF_NOTE, SCOPE_NOTE, SUBJECT_CLAIM
 from strongbox.roles.tls.pki import keystores
 
@@ -30,13 +30,13 @@ _IDS = {"azp", "appid", "cid", "client_id"}
 _OWN = ("id", "secret")
 
 
-def quoted(text: str) -> str:
+def escape_jaas_value(text: str) -> str:
     """Escape a value for use between double quotes in `sasl.jaas.config`."""
     return text.replace("\\", r"\\").replace('"', r"\"")
 
 
 @dataclass(frozen=True)
-class Bearer:
+class OAuthClientConfig:
     """The OIDC settings for the bundle of one application, or of all users in an e-mail domain.
 
     :param endpoint: the provider's token endpoint.
@@ -67,15 +67,15 @@ class Bearer:
     certificate: ClassVar[bool] = False
 
     @property
-    def _client(self) -> str:
+    def _client_id(self) -> str:
         own = self.values[0] if self.claim in _IDS else CLIENT
         return self.person_client or self.client or own
 
     @property
-    def _secret(self) -> str:
+    def _client_secret(self) -> str:
         return self.secret.reveal() if self.secret else SECRET
 
-    def filled_in(self, settings: Mapping[str, str]) -> Bearer | None:
+    def with_credentials_from(self, settings: Mapping[str, str]) -> OAuthClientConfig | None:
         """Return a copy with the client ID and secret that the owner put into a previous bundle's
         *settings*.
 
@@ -90,14 +90,14 @@ class Bearer:
             return None
         return replace(self, client=client, secret=Secret(secret))
 
-    def with_subject_claim(self, librdkafka: Mapping[str, str]) -> Bearer:
+    def with_subject_claim(self, librdkafka: Mapping[str, str]) -> OAuthClientConfig:
         """Return a config that keeps librdkafka's subject claim property if the previous settings
         had it.
         """
         return replace(self, subject_claim=self.claim) if SUBJECT_CLAIM in librdkafka else self
 
     @property
-    def librdkafka_since(self) -> str:
+    def min_librdkafka_version(self) -> str:
         """The oldest librdkafka that knows all of the bundle's properties."""
         return "2.14" if self._librdkafka_subject else "2.11"
 
@@ -106,11 +106,11 @@ class Bearer:
         """The subject claim for librdkafka; empty unless it is needed, as older releases reject the
         property.
         """
-        needed = lacks_subject(self.issuer, self.proof, of_user=bool(self.person_client))
+        needed = may_lack_sub_claim(self.issuer, self.proof, of_user=bool(self.person_client))
         return self.claim if needed else self.subject_claim
 
     @property
-    def to_do(self) -> str:
+    def next_step_hint(self) -> str:
         """A line that tells the bundle's recipient what to do next."""
         if self.person_client:
             return f"for all users at {self.values[0]}, who log in with its {LOGIN}"
@@ -126,7 +126,7 @@ class Bearer:
         instructions.
         """
         display = {"values": " or ".join(self.values), "audience": self.audience or NO_AUDIENCE}
-        requirements = [TOLD.format(**vars(self) | display)]
+        requirements = [TOKEN_NOTE.format(**vars(self) | display)]
         if self.required_scope:
             requirements.append(SCOPE_NOTE + self.required_scope)
         if self.proof and not self.person_client:
@@ -134,7 +134,7 @@ class Bearer:
         option = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={self.endpoint}"
         if self.person_client:
             return [*requirements, f"# Run {LOGIN}: clients can use this while you are logged in."]
-        empty = SECRET if self._client != CLIENT else f"{CLIENT} and {SECRET}"
+        empty = SECRET if self._client_id != CLIENT else f"{CLIENT} and {SECRET}"
         put = f"Replace {empty} with your OIDC client's credentials, and keep this file private."
         return [
             *requirements,
@@ -145,11 +145,15 @@ class Bearer:
         ]
 
     def java(self, user: str, place: str) -> dict[str, str]:
-        options = {"clientId": self._client, "clientSecret": self._secret, "scope": self.scope}
+        options = {
+            "clientId": self._client_id,
+            "clientSecret": self._client_secret,
+            "scope": self.scope,
+        }
         if self.authorities:
             options["ssl.truststore.type"] = "PEM"
             options["ssl.truststore.location"] = f"{place}/{PROVIDER}"
-        pairs = (f'{name}="{quoted(value)}"' for name, value in options.items() if value)
+        pairs = (f'{name}="{escape_jaas_value(value)}"' for name, value in options.items() if value)
         return {
             "security.protocol": "SASL_SSL",
             "sasl.mechanism": MECHANISM,
@@ -168,21 +172,23 @@ class Bearer:
             "security.protocol": "sasl_ssl",
             "sasl.mechanism": MECHANISM,
             "sasl.oauthbearer.method": "oidc",
-            "sasl.oauthbearer.client.id": self._client,
-            "sasl.oauthbearer.client.secret": self._secret,
+            "sasl.oauthbearer.client.id": self._client_id,
+            "sasl.oauthbearer.client.secret": self._client_secret,
             "sasl.oauthbearer.scope": self.scope,
             "sasl.oauthbearer.token.endpoint.url": self.endpoint,
             SUBJECT_CLAIM: self._librdkafka_subject,
             "https.ca.location": f"{place}/{PROVIDER}" if self.authorities else system_cas,
         }
 
-    def files(self) -> dict[str, bytes]:
+    def extra_files(self) -> dict[str, bytes]:
         """Return the files that only OIDC bundles have: the provider's CAs and the login script, if
         needed.
         """
         found = {}
         if self.authorities:
-            found[PROVIDER] = keystores.pem_truststore(self.authorities)
+            found[PROVIDER] = keystores.encode_pem_certificates(self.authorities)
         if self.person_client:
-            found[LOGIN] = program(Path(__file__).parent / "standalone/oidc_login.py").encode()
+            found[LOGIN] = bundle_program(
+                Path(__file__).parent / "standalone/oidc_login.py"
+            ).encode()
         return found

@@ -9,13 +9,17 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from strongbox.roles.clients.standalone.oauth import NO_AUDIENCE, Problem, ask_provider
+from strongbox.roles.clients.standalone.oauth import (
+    NO_AUDIENCE,
+    ClientSetupError,
+    call_oidc_provider,
+)
 
 # Entra ID and AD FS publish their discovery document above this part of the token endpoint.
 _MICROSOFT = re.compile(r"/oauth2(/v2\.0)?/token/?$")
 
 
-def discover(issuer: str, tokens: str, ca_file: str) -> dict[str, Any]:
+def fetch_discovery_document(issuer: str, tokens: str, ca_file: str) -> dict[str, Any]:
     """Return the discovery document, if possible the one that names the declared token endpoint.
 
     The issuer of access tokens does not always lead to it: AD FS's is a name that is not served,
@@ -28,9 +32,9 @@ def discover(issuer: str, tokens: str, ca_file: str) -> dict[str, Any]:
     for base_url in base_urls:
         url = f"{base_url.rstrip('/')}/.well-known/openid-configuration"
         try:
-            document = ask_provider(url, ca_file)
-        except Problem as problem:
-            problems.append(Problem(f"{url}: {problem.args[0]}", problem.args[1]))
+            document = call_oidc_provider(url, ca_file)
+        except ClientSetupError as problem:
+            problems.append(ClientSetupError(f"{url}: {problem.args[0]}", problem.args[1]))
             continue
         if str(document.get("token_endpoint")).rstrip("/") == tokens.rstrip("/"):
             return document
@@ -39,26 +43,26 @@ def discover(issuer: str, tokens: str, ca_file: str) -> dict[str, Any]:
         return documents[0]
     if problems:
         raise problems[0]
-    raise Problem(
+    raise ClientSetupError(
         f"cannot locate the OIDC discovery document: the issuer {issuer} is not an https:// URL, "
         f"and the token endpoint {tokens} is not one of Entra ID or AD FS",
         "ask the cluster's operator to check `issuer` and `tokens` of the listener's provider",
     )
 
 
-def required(answer: Mapping[str, Any], name: str, what: str) -> str:
+def require_response_field(answer: Mapping[str, Any], name: str, what: str) -> str:
     """Return a field of the provider's answer, or raise Problem.
 
     :param what: the kind of answer, for the message.
     """
     if not answer.get(name):
-        raise Problem(
+        raise ClientSetupError(
             f"the provider's {what} has no {name}", "ask the identity provider's administrator"
         )
     return str(answer[name])
 
 
-def login_request(
+def build_login_parameters(
     document: Mapping[str, Any], issuer: str, audience: str, scope: str
 ) -> dict[str, str]:
     """Return the OAuth parameters that request an access token for the brokers, and a refresh

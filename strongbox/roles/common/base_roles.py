@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.compliance.checks import Check, Observed, RoleClaim
-from strongbox.engine.fact_cache import Question
-from strongbox.engine.host_role import Part
-from strongbox.engine.operations import system
+from strongbox.compliance.checks import Check, PassEvidence, RoleCheck
+from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.host_role import HostRole
+from strongbox.engine.operations import host_distro
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.system import archive
 
@@ -20,14 +20,14 @@ SPACE = Check(
 )
 
 
-class Software(Part):
+class BaseSoftwareRole(HostRole):
     """Adds the common packages, and the folders of Kafka's archive and the log redactor,
     to a host.
     """
 
     @property
     def packages(self) -> Iterable[str]:
-        return *self.here.node.common.packages, *system(self.here.name).programs
+        return *self.here.node.common.packages, *host_distro(self.here.name).programs
 
     @property
     def software(self) -> Iterable[str]:
@@ -36,10 +36,15 @@ class Software(Part):
     @property
     def looked_at(self) -> Iterable[str]:
         kafka = self.here.archive
-        return kafka.libs, kafka.old_jar, *self.software, *map(archive.record, self.here.software)
+        return (
+            kafka.libs,
+            kafka.old_zookeeper_jar,
+            *self.software,
+            *map(archive.checksum_list_path, self.here.software),
+        )
 
 
-class RunningService(Part):
+class ServiceRole(HostRole):
     """Adds the account, files, keystores and probe of the host's service, and checks its disk
     space.
     """
@@ -56,22 +61,24 @@ class RunningService(Part):
 
     @cached_property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
-        return self.here.service.life.wanted(self.here.running)
+        return self.here.service.life.wanted(self.here.service_host)
 
     @property
-    def questions(self) -> Iterable[Question[Any]]:
-        return (self.here.service.life.question(self.here.running),)
+    def questions(self) -> Iterable[HostQuery[Any]]:
+        return (self.here.service.life.question(self.here.service_host),)
 
     @property
     def stores(self) -> Mapping[str, Any]:
         return self.here.service.stores(self.here.cluster, self.here.node)
 
     @property
-    def claims(self) -> Iterable[RoleClaim]:
-        space = partial(self.here.service.life.nearly_full, self.here.name, self.here.peers)
-        return (RoleClaim(SPACE, space, self._data_seen),)
+    def claims(self) -> Iterable[RoleCheck]:
+        space = partial(
+            self.here.service.life.list_nearly_full_volumes, self.here.name, self.here.peers
+        )
+        return (RoleCheck(SPACE, space, self._disk_space_evidence),)
 
-    def _data_seen(self) -> Observed:
+    def _disk_space_evidence(self) -> PassEvidence:
         """Return the evidence for the disk space check.
 
         A missing data folder, as on a locked volume, is never reported as full, so it must not
@@ -79,5 +86,5 @@ class RunningService(Part):
         """
         status = self.here.service.life.observe(self.here.name, self.here.peers)
         if status.running or status.has_data:
-            return Observed(1, "the file systems of its data directories")
-        return Observed(0, "the service is stopped and its data directory is empty or missing")
+            return PassEvidence(1, "the file systems of its data directories")
+        return PassEvidence(0, "the service is stopped and its data directory is empty or missing")

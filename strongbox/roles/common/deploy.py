@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from strongbox.engine.operations import host_base, installed_archive, managed_paths
+from strongbox.engine.operations import ensure_archive_installed, ensure_paths, ensure_prerequisites
 from strongbox.engine.plan import ManagedDirectory
 from strongbox.system.archive import Archive
 
 
 @dataclass(frozen=True)
-class HostBase:
+class HostPrerequisites:
     """The packages, service accounts and folders that a host needs before its services
     are set up.
     """
@@ -22,24 +22,24 @@ class HostBase:
     paths: Sequence[str]  # all paths that later operations of the run inspect
 
 
-def prepare_host(base: HostBase) -> None:
+def prepare_host(base: HostPrerequisites) -> None:
     """Install the packages and create the service accounts that volumes and their folders depend
     on.
     """
-    host_base(
+    ensure_prerequisites(
         name="Host: packages and service accounts",
         packages=base.packages,
         accounts=base.accounts,
     )
 
 
-def make_folders(base: HostBase) -> None:
+def create_host_folders(base: HostPrerequisites) -> None:
     """Create the services' folders. The volumes must be mounted by now."""
-    managed_paths(name="Host: folders", wanted=base.directories)
+    ensure_paths(name="Host: folders", wanted=base.directories)
 
 
 def install_software(archive: Archive) -> None:
     """Unpack an archive beside the installed ones. Running processes keep the software they started
     with.
     """
-    installed_archive(name="Host: software", archive=archive)
+    ensure_archive_installed(name="Host: software", archive=archive)

@@ -9,10 +9,10 @@ from typing import Any
 
 from pyinfra import logger
 
-from strongbox.engine.fact_cache import Question, question, recall
-from strongbox.engine.host_role import Part
-from strongbox.engine.operations import known, refuse
-from strongbox.roles.common.host.policy import Rules, rules
+from strongbox.engine.fact_cache import HostQuery, get_cached, make_probe
+from strongbox.engine.host_role import HostRole
+from strongbox.engine.operations import host_error, require_fact
+from strongbox.roles.common.host.policy import HostRestrictions, probe_host_restrictions
 from strongbox.system.archive import SOFTWARE
 
 #: A folder with programs that services read, in addition to the declared ones.
@@ -23,7 +23,9 @@ _ALLOW_USER_NAMESPACES = (
 )
 
 
-def refusals(seen: Rules, with_pkcs12: bool, is_worker: bool = False) -> list[str]:
+def explain_restrictions(
+    seen: HostRestrictions, with_pkcs12: bool, is_worker: bool = False
+) -> list[str]:
     """Return a message, with the fix, for each restriction that blocks the host's service.
 
     :param with_pkcs12: whether ``tls_store_type`` asks for PKCS#12 stores.
@@ -65,29 +67,31 @@ def refusals(seen: Rules, with_pkcs12: bool, is_worker: bool = False) -> list[st
     return messages
 
 
-class OwnRules(Part):
+class HostPolicyRole(HostRole):
     """Prechecks that firewalld, fapolicyd, SELinux, FIPS mode and the kernel let the
     service work.
     """
 
     @property
-    def _question(self) -> Question[Rules]:
+    def _question(self) -> HostQuery[HostRestrictions]:
         """The query for the host's restrictions on its service."""
         ports = sorted({item.port for item in self.here.listeners})
         folders = [SOFTWARE, self.here.node.common.base_dir, _PROGRAMS]
-        return question(rules, ports, folders, self.here.node.unit, blank=Rules())
+        return make_probe(
+            probe_host_restrictions, ports, folders, self.here.node.unit, blank=HostRestrictions()
+        )
 
     @property
-    def questions(self) -> Iterable[Question[Any]]:
+    def questions(self) -> Iterable[HostQuery[Any]]:
         return (self._question,)
 
     @property
     def obstacles(self) -> Iterable[Callable[[], object]]:
-        return (self._refuse,)
+        return (self._refuse_if_blocked,)
 
-    def _refuse(self) -> None:
-        restrictions = known(
-            recall(self._question), "the host's firewalld, fapolicyd, SELinux and FIPS settings"
+    def _refuse_if_blocked(self) -> None:
+        restrictions = require_fact(
+            get_cached(self._question), "the host's firewalld, fapolicyd, SELinux and FIPS settings"
         )
         if restrictions.no_user_namespaces and restrictions.running:
             logger.warning(
@@ -95,5 +99,7 @@ class OwnRules(Part):
                 f"not start again once it stops: {_ALLOW_USER_NAMESPACES}"
             )
         is_worker = any(store.pkcs12 for store in self.here.certificates.stores.values())
-        if messages := refusals(restrictions, self.here.node.tls.store_type == "pkcs12", is_worker):
-            raise refuse(f"\n    {self.here.name}: ".join(messages))
+        if messages := explain_restrictions(
+            restrictions, self.here.node.tls.store_type == "pkcs12", is_worker
+        ):
+            raise host_error(f"\n    {self.here.name}: ".join(messages))

@@ -5,16 +5,16 @@ from __future__ import annotations
 from strongbox.roles.connect.operations import CONNECT, Workers
 from strongbox.services.lifecycle import OfHost
 
-configure, use_stores = CONNECT.configure, CONNECT.use_stores
-restart_all, take_over = CONNECT.restart_all, CONNECT.take_over
+configure, use_stores = CONNECT.configure, CONNECT.reload_on_current_host
+restart_all, take_over = CONNECT.restart_all, CONNECT.reload_certificates
 
 
-def roll(workers: Workers, stores_due: OfHost) -> None:
+def roll_workers(workers: Workers, stores_due: OfHost) -> None:
     """Start stopped Connect workers, then restart outdated ones. Call on every host."""
-    start_down(workers, lambda _: False)
-    CONNECT.roll(workers, stores_due)
+    start_stopped(workers, lambda _: False)
+    CONNECT.rolling_restart(workers, stores_due)
 
 
-def start_down(workers: Workers, closed: OfHost) -> None:
+def start_stopped(workers: Workers, closed: OfHost) -> None:
     """Start the stopped Connect workers, in any order, as they keep no data. Call on every host."""
-    CONNECT.start_down(workers, (), closed)
+    CONNECT.start_stopped(workers, (), closed)

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 
 from pyinfra import inventory
 
-from strongbox.compliance.checks import CouldNotLook, Judgement, Observed
-from strongbox.engine.probes import Untold
-from strongbox.roles.connect.facts import operators_question, refused_question
+from strongbox.compliance.checks import CheckResult, InspectionError, PassEvidence
+from strongbox.engine.probes import ProbeError
+from strongbox.roles.connect.facts import make_operator_list_probe, make_rest_rejection_probe
 from strongbox.roles.connect.files import ConnectHost
 
 
-def let_in(server: str, asks: str, identity: Sequence[str]) -> list[str]:
+def check_rest_rejects_host(server: str, asks: str, identity: Sequence[str]) -> list[str]:
     """Return a finding if a worker's REST API accepts a host that is neither operator nor worker.
 
     :param server: ``host:port`` of the REST API.
@@ -21,11 +21,11 @@ def let_in(server: str, asks: str, identity: Sequence[str]) -> list[str]:
         CA that the REST API trusts.
     """
     try:
-        refused = refused_question(server, identity).of(inventory.get_host(asks))
-    except Untold as error:
-        raise CouldNotLook(str(error)) from None
+        refused = make_rest_rejection_probe(server, identity).run_on(inventory.get_host(asks))
+    except ProbeError as error:
+        raise InspectionError(str(error)) from None
     if refused is None:
-        raise CouldNotLook(
+        raise InspectionError(
             f"{asks} could not probe the REST API of the Kafka Connect worker {server}: check "
             f"that {asks} is reachable over SSH, then run again"
         )
@@ -37,13 +37,13 @@ def let_in(server: str, asks: str, identity: Sequence[str]) -> list[str]:
     ]
 
 
-def judge_rest_api(node: ConnectHost, asks: str, identity: Sequence[str]) -> Judgement:
+def evaluate_rest_api_access(node: ConnectHost, asks: str, identity: Sequence[str]) -> CheckResult:
     """Check that the REST API rejects a broker's certificate and lists only declared operators."""
-    findings = let_in(node.server, asks, identity)
+    findings = check_rest_rejects_host(node.server, asks, identity)
     try:
-        entries = operators_question().of(inventory.get_host(node.worker.name))
-    except Untold as error:
-        return Judgement(findings, Observed(0, ""), unclear=[str(error)])
+        entries = make_operator_list_probe().run_on(inventory.get_host(node.worker.name))
+    except ProbeError as error:
+        return CheckResult(findings, PassEvidence(0, ""), unclear=[str(error)])
     if entries is None:
         findings.append(f"{node.server} enforces no list of operators: run deploys/site.py")
     findings += [
@@ -52,6 +52,6 @@ def judge_rest_api(node: ConnectHost, asks: str, identity: Sequence[str]) -> Jud
         if entry not in node.operators.entries
     ]
     listed = ", ".join(entries or ()) or "nobody"
-    return Judgement(
-        findings, Observed(1, f"tried with the certificate of {asks}; listed: {listed}")
+    return CheckResult(
+        findings, PassEvidence(1, f"tried with the certificate of {asks}; listed: {listed}")
     )

@@ -4,38 +4,43 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from strongbox.engine.fact_cache import Question, question
+from strongbox.engine.fact_cache import HostQuery, make_probe
 from strongbox.roles.connect.files import ConnectHost
-from strongbox.roles.connect.host.worker import SeenWorker as SeenWorker
-from strongbox.roles.connect.host.worker import enforced_list, refuses, unwell, worker
+from strongbox.roles.connect.host.worker import ObservedWorker as ObservedWorker
+from strongbox.roles.connect.host.worker import (
+    find_unhealthy_workers,
+    is_rejected_by_rest_api,
+    probe_worker,
+    read_enforced_operators,
+)
 from strongbox.roles.connect.rest_access import ENFORCED, LIST
 
 
-def worker_question(node: ConnectHost) -> Question[SeenWorker]:
-    return question(
-        worker,
+def make_worker_probe(node: ConnectHost) -> HostQuery[ObservedWorker]:
+    return make_probe(
+        probe_worker,
         node.layout.service,
         [*node.store_files],
         node.layout.data,
         node.server,
-        [*node.identity],
-        blank=SeenWorker(askable=False),
+        [*node.rest_credentials],
+        blank=ObservedWorker(askable=False),
     )
 
 
-def others_question(node: ConnectHost) -> Question[dict[str, str]]:
+def make_peer_health_probe(node: ConnectHost) -> HostQuery[dict[str, str]]:
     """Return the probe that lists the other workers that are unhealthy, each with the reason."""
-    return question(unwell, [*node.others], [*node.identity], blank={})
+    return make_probe(find_unhealthy_workers, [*node.others], [*node.rest_credentials], blank={})
 
 
-def refused_question(server: str, identity: Sequence[str]) -> Question[bool | None]:
+def make_rest_rejection_probe(server: str, identity: Sequence[str]) -> HostQuery[bool | None]:
     """Return the probe for whether a worker's REST API rejects a certificate.
 
     :param identity: the keystore, truststore and password file of a host that should have no
         access.
     """
-    return question(refuses, server, [*identity], blank=None)
+    return make_probe(is_rejected_by_rest_api, server, [*identity], blank=None)
 
 
-def operators_question() -> Question[list[str] | None]:
-    return question(enforced_list, ENFORCED, LIST, blank=None)
+def make_operator_list_probe() -> HostQuery[list[str] | None]:
+    return make_probe(read_enforced_operators, ENFORCED, LIST, blank=None)

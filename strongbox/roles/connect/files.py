@@ -7,15 +7,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.connect.rest_access import LIST, Operators
+from strongbox.roles.connect.rest_access import LIST, RestAccessList
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.services.java_service import (
-    Folders,
-    JavaHost,
-    Rendered,
-    Store,
+    JavaServiceHost,
+    ServiceFileRenderer,
+    ServiceFolders,
+    StoreFilePaths,
+    load_role_templates,
     store_type,
-    templates,
 )
 from strongbox.services.kafka_node import PROVIDER, TLS13
 from strongbox.system.archive import SOFTWARE
@@ -28,23 +28,23 @@ REST, KAFKA = "rest", "kafka"  # the names of the worker's keystores
 PLUGINS = f"{SOFTWARE}/plugins"
 CONFIG = "worker.properties"
 
-_TEMPLATES = templates(Path(__file__).parent / "templates")
+_TEMPLATES = load_role_templates(Path(__file__).parent / "templates")
 
 
-class Layout(Folders):
+class WorkerLayout(ServiceFolders):
     """The directories of the Connect service."""
 
     service = USER
 
 
-def group(cluster: str) -> str:
+def worker_group_id(cluster: str) -> str:
     """Return the workers' group.id, which differs from that of a connector named as the cluster."""
     return f"workers-{cluster}"
 
 
-def rights(cluster: str) -> list[str]:
+def worker_acls(cluster: str) -> list[str]:
     """Return the ACLs that the workers need, in the syntax of `access_acls`."""
-    name = group(cluster)
+    name = worker_group_id(cluster)
     return [
         f"Read group {name}",
         f"Read, Write, Create, DescribeConfigs topic {name}-*",
@@ -53,7 +53,7 @@ def rights(cluster: str) -> list[str]:
 
 
 @dataclass(frozen=True)
-class Worker:
+class ConnectWorker:
     """A Connect worker's address, paths and internal topics, for the code that manages connectors.
 
     :param name: the host's name in the inventory.
@@ -75,8 +75,8 @@ class Worker:
         return f"{self.hostname}:{self.port}"
 
     @property
-    def layout(self) -> Layout:
-        return Layout(self.base_dir)
+    def layout(self) -> WorkerLayout:
+        return WorkerLayout(self.base_dir)
 
     @property
     def secrets(self) -> str:
@@ -87,8 +87,9 @@ class Worker:
         """
         return f"{self.layout.root}/secrets"
 
-    def store(self, name: str) -> str:
-        """Return a keystore's path without extension, which `HostCertificates.paths` completes.
+    def keystore_base_path(self, name: str) -> str:
+        """Return a keystore's path without extension, which `HostCertificates.get_store_paths`
+        completes.
 
         :param name: ``rest`` for the REST API and other workers, ``kafka`` for brokers, or
             ``connector-NAME`` for the certificate that this connector presents to brokers.
@@ -98,7 +99,7 @@ class Worker:
     @property
     def group(self) -> str:
         """The group.id of the cluster's workers."""
-        return group(self.cluster)
+        return worker_group_id(self.cluster)
 
     @property
     def configs(self) -> str:
@@ -117,7 +118,7 @@ class Worker:
 
 
 @dataclass(frozen=True, kw_only=True)
-class ConnectHost(JavaHost):
+class ConnectHost(JavaServiceHost):
     """Everything that is needed to configure one Connect worker.
 
     :param brokers: ``host:port`` of the broker listeners that workers connect to.
@@ -128,15 +129,15 @@ class ConnectHost(JavaHost):
     :param operators: the principals that may call the REST API.
     """
 
-    folders = Layout
+    folders = WorkerLayout
     settings: ConnectSettings
-    worker: Worker
+    worker: ConnectWorker
     brokers: Sequence[str]
     copies: int
-    rest: Store
-    kafka: Store
+    rest: StoreFilePaths
+    kafka: StoreFilePaths
     others: Sequence[str] = ()
-    operators: Operators = field(default_factory=Operators)
+    operators: RestAccessList = field(default_factory=RestAccessList)
 
     @property
     def properties(self) -> str:
@@ -149,7 +150,7 @@ class ConnectHost(JavaHost):
         return self.worker.server
 
     @property
-    def identity(self) -> Sequence[str]:
+    def rest_credentials(self) -> Sequence[str]:
         """The keystore, truststore and password file with which this host calls REST APIs."""
         return self.rest.keystore, self.rest.truststore, self.rest.password
 
@@ -159,20 +160,20 @@ class ConnectHost(JavaHost):
         return sorted(path for store in stores for path in (store.keystore, store.truststore))
 
 
-def wanted(host: ConnectHost) -> list[ManagedDirectory | ManagedFile]:
+def render_worker_files(host: ConnectHost) -> list[ManagedDirectory | ManagedFile]:
     """Return a worker's directories and files, in the order in which they must be written."""
-    folders = host.layout.directories(host.layout.records)
-    return [*folders, *host.operators.files(), *_service(host)[0]]
+    folders = host.layout.directories(host.layout.audit_directory)
+    return [*folders, *host.operators.files(), *_render_service_files(host)[0]]
 
 
-def started_with(host: ConnectHost) -> dict[str, str]:
+def expected_start_digests(host: ConnectHost) -> dict[str, str]:
     """Return the digests that an up-to-date worker recorded at its start; see
-    `Rendered.service`.
+    `ServiceFileRenderer.render_with_unit`.
     """
-    return _service(host)[1]
+    return _render_service_files(host)[1]
 
 
-def _service(host: ConnectHost) -> tuple[list[ManagedFile], dict[str, str]]:
+def _render_service_files(host: ConnectHost) -> tuple[list[ManagedFile], dict[str, str]]:
     """Return the files whose change needs a restart, and the digests to be recorded at a start."""
     template_vars = {
         "title": "worker",
@@ -183,5 +184,5 @@ def _service(host: ConnectHost) -> tuple[list[ManagedFile], dict[str, str]]:
         "credentials": f"/run/strongbox-{USER}/credentials",
         "operators_file": LIST,
     }
-    rendered = Rendered(host, _TEMPLATES, template_vars)
-    return rendered.service(*rendered.of_config("log4j.properties", CONFIG))
+    rendered = ServiceFileRenderer(host, _TEMPLATES, template_vars)
+    return rendered.render_with_unit(*rendered.render_config_files("log4j.properties", CONFIG))

@@ -8,13 +8,13 @@ from pathlib import Path
 from pyinfra import inventory
 
 from strongbox.engine import bundler
-from strongbox.engine.operations import known
-from strongbox.engine.plan import Refusal
+from strongbox.engine.operations import require_fact
+from strongbox.engine.plan import NodeRefusal
 from strongbox.roles.connect import plan
-from strongbox.roles.connect.facts import SeenWorker, others_question, worker_question
-from strongbox.roles.connect.files import ConnectHost, started_with, wanted
-from strongbox.services.jvm import listens_command
-from strongbox.services.lifecycle import Lifecycle
+from strongbox.roles.connect.facts import ObservedWorker, make_peer_health_probe, make_worker_probe
+from strongbox.roles.connect.files import ConnectHost, expected_start_digests, render_worker_files
+from strongbox.services.jvm import port_listening_command
+from strongbox.services.lifecycle import ServiceLifecycle
 
 Workers = Mapping[str, ConnectHost]
 _READY = Path(__file__).parent / "host/ready.py"
@@ -23,21 +23,25 @@ _READY_S = 30
 
 def ready_command(node: ConnectHost) -> str:
     """Return a root shell command that succeeds once the worker is healthy."""
-    health_check = bundler.command(_READY, _READY_S, node.server, *node.identity)
-    return f"{listens_command(node.worker.port)} && {health_check} 2>/dev/null"
+    health_check = bundler.bundled_program_command(
+        _READY, _READY_S, node.server, *node.rest_credentials
+    )
+    return f"{port_listening_command(node.worker.port)} && {health_check} 2>/dev/null"
 
 
-def _refused(name: str, workers: Workers) -> Refusal | None:
-    unhealthy = others_question(workers[name]).of(inventory.get_host(name))
-    return plan.gate(name, known(unhealthy, "whether the other workers are healthy"))
+def _find_restart_refusal(name: str, workers: Workers) -> NodeRefusal | None:
+    unhealthy = make_peer_health_probe(workers[name]).run_on(inventory.get_host(name))
+    return plan.find_worker_restart_refusal(
+        name, require_fact(unhealthy, "whether the other workers are healthy")
+    )
 
 
-CONNECT: Lifecycle[ConnectHost, SeenWorker] = Lifecycle(
+CONNECT: ServiceLifecycle[ConnectHost, ObservedWorker] = ServiceLifecycle(
     "Kafka Connect",
-    wanted=wanted,
-    started_with=started_with,
-    question=worker_question,
+    wanted=render_worker_files,
+    started_with=expected_start_digests,
+    question=make_worker_probe,
     ready=ready_command,
-    refuses=_refused,
+    refuses=_find_restart_refusal,
     leader=lambda _: None,  # which worker leads is of no consequence for a restart
 )

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import Enum
 
-from strongbox.engine.plan import Refusal
+from strongbox.engine.plan import NodeRefusal
 
 
-class Reason(Enum):
+class WorkerRefusalReason(Enum):
     """Why a worker may not be restarted now."""
 
     OTHERS_ILL = "another worker, which would take over its tasks, is not healthy"
 
 
-def gate(target: str, ill: Mapping[str, str]) -> Refusal | None:
+def find_worker_restart_refusal(target: str, ill: Mapping[str, str]) -> NodeRefusal | None:
     """Refuse the restart of the worker *target* if another worker is unhealthy; else return None.
 
     :param ill: the error message of each unhealthy other worker.
@@ -23,4 +23,6 @@ def gate(target: str, ill: Mapping[str, str]) -> Refusal | None:
         return None
     details = "; ".join(f"{server}: {reason}" for server, reason in sorted(ill.items()))
     remedy = "fix that worker (sudo systemctl status kafka-connect), or remove it"
-    return Refusal(target, Reason.OTHERS_ILL, f"{details}: {remedy} from the group connect")
+    return NodeRefusal(
+        target, WorkerRefusalReason.OTHERS_ILL, f"{details}: {remedy} from the group connect"
+    )

@@ -20,13 +20,13 @@ _CONFIG, _RUN = f"/etc/strongbox/{_USER}", f"/run/strongbox-{_USER}"
 LIST = f"{_CONFIG}/operators"
 #: Written by a running worker that enforces the list and the revocations.
 ENFORCED = f"{_RUN}/checks-operators"
-#: What `revoke_command` prints on a worker that does not honour revocations yet.
+#: What `revoke_operator_command` prints on a worker that does not honour revocations yet.
 OUTDATED = "outdated"
 _REVOKED = "# Lifted only by: strongbox revoke --lift"
 
 
 @dataclass(frozen=True)
-class Operators:
+class RestAccessList:
     """The principals with full, read-only or revoked access to the REST API.
 
     Principals other than NAME@operators are ignored.
@@ -40,8 +40,8 @@ class Operators:
     def entries(self) -> list[str]:
         """The lines of the access list file: ``operator NAME`` or ``viewer NAME``."""
         return [
-            *(f"operator {name}" for name in _operators(self.full)),
-            *(f"viewer {name}" for name in _operators(self.viewers)),
+            *(f"operator {name}" for name in _filter_operator_principals(self.full)),
+            *(f"viewer {name}" for name in _filter_operator_principals(self.viewers)),
         ]
 
     def files(self) -> list[ManagedFile]:
@@ -52,27 +52,27 @@ class Operators:
         ]
         return [
             *(
-                ManagedFile(_revocation(name), f"{_REVOKED}\n".encode(), "root", _USER)
-                for name in _operators(self.revoked)
+                ManagedFile(_revocation_path(name), f"{_REVOKED}\n".encode(), "root", _USER)
+                for name in _filter_operator_principals(self.revoked)
             ),
             ManagedFile(LIST, "".join(f"{line}\n" for line in lines).encode(), "root", _USER),
         ]
 
 
-def _operators(principals: Iterable[str]) -> list[str]:
+def _filter_operator_principals(principals: Iterable[str]) -> list[str]:
     return sorted({name for name in principals if name.endswith(SUFFIX)})
 
 
-def _revocation(principal: str) -> str:
+def _revocation_path(principal: str) -> str:
     return f"{_CONFIG}/revoked-{principal}"
 
 
-def revoke_command(principal: str, dry: bool = False) -> str:
+def revoke_operator_command(principal: str, dry: bool = False) -> str:
     """Return the root shell command that blocks an operator from a worker's REST API.
 
     A host without a worker yet gets the revocation from its first run.
     """
-    path = shlex.quote(_revocation(principal))
+    path = shlex.quote(_revocation_path(principal))
     write = (
         f"echo '{_REVOKED}' | install -m 640 -g {_USER} /dev/stdin {path} && sync {path} {_CONFIG}"
     )
@@ -84,7 +84,7 @@ def revoke_command(principal: str, dry: bool = False) -> str:
     return f"test -e {_CONFIG}/worker.properties || exit 0; {block}{honours} || echo {OUTDATED}"
 
 
-def lift_command(principal: str, dry: bool = False) -> str:
+def lift_revocation_command(principal: str, dry: bool = False) -> str:
     """Return the command that lifts a revocation, and prints something if there was one."""
-    path = shlex.quote(_revocation(principal))
+    path = shlex.quote(_revocation_path(principal))
     return f"test ! -e {path} || {'echo' if dry else 'rm -v'} {path}"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from strongbox.compliance.checks import Check, RoleClaim
-from strongbox.engine.host_role import Part
+from strongbox.compliance.checks import Check, RoleCheck
+from strongbox.engine.host_role import HostRole
 from strongbox.roles.connect import evidence
 
 REST = Check(
@@ -16,13 +16,13 @@ REST = Check(
 )
 
 
-class RestPort(Part):
+class RestPort(HostRole):
     """Adds the REST API access check to each Connect worker."""
 
     checks = (REST,)
 
     @property
-    def claims(self) -> Iterable[RoleClaim]:
+    def claims(self) -> Iterable[RoleCheck]:
         worker = self.here.worker
         if worker is None:
             return ()
@@ -30,5 +30,7 @@ class RestPort(Part):
         store = broker.stores.internal
         credentials = store.keystore, store.truststore, store.password
         return (
-            RoleClaim(REST, partial(evidence.judge_rest_api, worker, broker_name, credentials)),
+            RoleCheck(
+                REST, partial(evidence.evaluate_rest_api_access, worker, broker_name, credentials)
+            ),
         )

@@ -9,7 +9,7 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, BeforeValidator, Field
 from typing_extensions import override
 
-from strongbox.engine.settings import Names, Port, disagreements
+from strongbox.engine.settings import Names, Port, find_differing_settings
 from strongbox.services import jvm, kafka_configs
 from strongbox.services.java_service import ServiceSettings
 
@@ -35,19 +35,19 @@ _REFUSED = (
 )  # fmt: skip
 
 
-def _checked(values: dict[str, str]) -> dict[str, str]:
+def _validate_worker_config(values: dict[str, str]) -> dict[str, str]:
     for key, value in values.items():
         if not re.fullmatch(r"[a-z][A-Za-z0-9._-]*", key):
             raise ValueError(
                 f"{key[:60]!r} is not a valid worker property name: write it as Kafka documents "
                 "it, such as offset.flush.interval.ms"
             )
-        kafka_configs.refuse(key, _REFUSED)
-        kafka_configs.check_text(key, value)
+        kafka_configs.reject_reserved_config(key, _REFUSED)
+        kafka_configs.validate_property_value(key, value)
     return values
 
 
-def _operators(names: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_operator_names(names: tuple[str, ...]) -> tuple[str, ...]:
     for name in names:
         if not re.fullmatch(r"[A-Za-z0-9._-]+@operators", name):
             raise ValueError(
@@ -66,17 +66,17 @@ class ConnectSettings(ServiceSettings):
         default=8083,
         description="Port of the REST API, for operators and the other workers; mTLS 1.3.",
     )
-    operators: Annotated[Names, AfterValidator(_operators)] = Field(
+    operators: Annotated[Names, AfterValidator(_validate_operator_names)] = Field(
         default=(),
         description="Operators, as NAME@operators, who have full access to the REST API in "
         "addition to Kafka's super users.",
     )
-    viewers: Annotated[Names, AfterValidator(_operators)] = Field(
+    viewers: Annotated[Names, AfterValidator(_validate_operator_names)] = Field(
         default=(),
         description="Operators, as NAME@operators, who may only read from the REST API. A failed "
         "task's error, which they can read, can quote a message.",
     )
-    heap: Annotated[str, AfterValidator(jvm.heap(_LEAST_HEAP_MIB))] = Field(
+    heap: Annotated[str, AfterValidator(jvm.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
         default="1g",
         description="JVM heap size, such as 512m or 2g. All connectors on a worker share it.",
     )
@@ -91,7 +91,9 @@ class ConnectSettings(ServiceSettings):
         "(scheduled.rebalance.max.delay.ms). With 0, the other workers take them over immediately.",
     )
     config: Annotated[
-        dict[str, str], BeforeValidator(kafka_configs.values), AfterValidator(_checked)
+        dict[str, str],
+        BeforeValidator(kafka_configs.stringify_config_values),
+        AfterValidator(_validate_worker_config),
     ] = Field(
         default={},
         description="Additional worker properties by their Kafka names, such as "
@@ -110,5 +112,5 @@ def problems(hosts: Mapping[str, ConnectSettings]) -> list[str]:
     shared = ["port", "operators", "viewers", "rebalance_delay_s", "config"]
     return [
         f"connect_{field} differs between {who}: set it once for the group connect"
-        for field, who in disagreements(hosts, shared).items()
+        for field, who in find_differing_settings(hosts, shared).items()
     ]

@@ -7,19 +7,21 @@ from collections.abc import Callable, Mapping
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import barrier, in_run, once, refuse
-from strongbox.roles.connectors.host.rest import Question
+from strongbox.engine.operations import barrier, host_error, is_in_limit, once_per_run
+from strongbox.roles.connectors.host.rest import WorkerConnection
 from strongbox.roles.connectors.operations import (
-    Declared,
-    compared,
-    connectors,
-    old_secrets,
-    recorded_keys,
-    secrets,
+    DeclaredConnectors,
+    fetch_connector_diff,
+    record_signing_keys,
+    remove_unused_secrets,
+    sync_connectors,
+    write_connector_secrets,
 )
 
 
-def declare(workers: Mapping[str, Question], group: str, read: Callable[[], Declared]) -> None:
+def apply_declared_connectors(
+    workers: Mapping[str, WorkerConnection], group: str, read: Callable[[], DeclaredConnectors]
+) -> None:
     """Distribute the connectors' secrets, apply their configurations, and remove old secrets.
 
     Call on every host.
@@ -29,26 +31,30 @@ def declare(workers: Mapping[str, Question], group: str, read: Callable[[], Decl
     :param read: returns the declared connectors, with the secrets from the operator's machine.
     """
     if not workers:
-        raise refuse("the inventory has no Kafka Connect workers: add hosts to the group connect")
-    if excluded := [name for name in workers if not in_run(name)]:
-        raise refuse(
+        raise host_error(
+            "the inventory has no Kafka Connect workers: add hosts to the group connect"
+        )
+    if excluded := [name for name in workers if not is_in_limit(name)]:
+        raise host_error(
             f"--limit leaves out {', '.join(excluded)}, but every worker needs all secrets: run "
             "without --limit"
         )
-    declared = once("declared connectors", read)
+    declared = once_per_run("declared connectors", read)
     first = next(iter(workers))
-    diff = once("connectors", lambda: compared(first, workers[first], declared))
+    diff = once_per_run("connectors", lambda: fetch_connector_diff(first, workers[first], declared))
     if diff["refused"]:
         raise OperationError("\n".join([*diff["refused"], "    Nothing was changed."]))
     if host.name in workers:
         folder = workers[host.name].secrets
-        secrets(name="Connectors: secrets", folder=folder, group=group, declared=declared)
+        write_connector_secrets(
+            name="Connectors: secrets", folder=folder, group=group, declared=declared
+        )
     barrier(name="wait for all hosts: secrets are in place", label="secrets are in place")
     if host.name == first:
         # Record the keys only once the workers have them: a refused or killed run would lose a
         # recorded key.
-        recorded_keys(name="Connectors: signing keys", declared=declared)
-        connectors(
+        record_signing_keys(name="Connectors: signing keys", declared=declared)
+        sync_connectors(
             name="Connectors: configuration",
             question=workers[first],
             declared=declared,
@@ -56,7 +62,7 @@ def declare(workers: Mapping[str, Question], group: str, read: Callable[[], Decl
         )
     barrier(name="wait for all hosts: connectors run", label="connectors run")
     if host.name in workers:
-        old_secrets(
+        remove_unused_secrets(
             name="Connectors: remove old secrets", folder=folder, group=group,
             numbers=declared.numbers, stay=diff["others"],
         )  # fmt: skip

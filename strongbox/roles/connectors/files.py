@@ -18,7 +18,7 @@ _JSON = "org.apache.kafka.connect.json.JsonConverter"
 
 
 @dataclass(frozen=True)
-class Workers:
+class WorkerContext:
     """The properties of a Connect cluster that its connectors' configurations depend on.
 
     :param group: the workers' group.id.
@@ -46,7 +46,7 @@ class Workers:
             "ssl.truststore.location": trusted,
         }
 
-    def _own_clients(self, name: str, item: Connector) -> dict[str, str]:
+    def _embedded_client_properties(self, name: str, item: Connector) -> dict[str, str]:
         """Return the TLS properties for the Kafka clients that the connector creates itself.
 
         Skips a client that declares its own security.protocol or connects to another cluster.
@@ -58,7 +58,7 @@ class Workers:
             **self.store_properties(name),
         }
         properties: dict[str, str] = {}
-        for prefix, bootstrap in implied_access.clients(item).items():
+        for prefix, bootstrap in implied_access.embedded_kafka_clients(item).items():
             servers = item.settings.get(bootstrap, ",".join(self.brokers))
             is_this_cluster = bootstrap not in item.secrets and broker_hosts & {
                 *map(_host_of, servers.split(","))
@@ -70,11 +70,11 @@ class Workers:
                 properties |= {bootstrap: servers} | {prefix + key: it for key, it in tls.items()}
         return properties
 
-    def folder(self, name: str, number: int) -> str:
+    def secrets_folder(self, name: str, number: int) -> str:
         """Return the folder on a worker that holds version *number* of a connector's secrets."""
         return f"{self.secrets}/{name}/{number}"
 
-    def config(
+    def render_config(
         self, name: str, item: Connector, number: int, messages: Mapping[str, str]
     ) -> dict[str, str]:
         """Return a connector's configuration for the Connect REST API.
@@ -94,52 +94,52 @@ class Workers:
             properties |= {
                 # A topic for each source: write access to a shared one would let it change other
                 # connectors' offsets.
-                "offsets.storage.topic": offsets(self.group, name),
+                "offsets.storage.topic": offsets_topic_name(self.group, name),
                 # Use the brokers' defaults.
                 "topic.creation.default.partitions": "-1",
                 "topic.creation.default.replication.factor": "-1",
             }
         elif not item.settings.keys() & {"topics", "topics.regex"}:
-            properties |= _topics(item.consumes)
+            properties |= _sink_topic_properties(item.consumes)
         if item.encrypted:
             properties["value.converter"] = _CONVERTER
             converter_settings = {"strongbox.converter": _JSON, **messages}
             properties |= {
                 f"value.converter.{key}": value for key, value in converter_settings.items()
             }
-        folder = self.folder(name, number)
+        folder = self.secrets_folder(name, number)
         secrets = {
             key: f"{folder}/{key}" if source.as_file else f"${{dir:{folder}:{key}}}"
             for key, source in item.secrets.items()
         }
-        return properties | self._own_clients(name, item) | item.settings | secrets
+        return properties | self._embedded_client_properties(name, item) | item.settings | secrets
 
 
 def _host_of(server: str) -> str:
     return server.strip().rpartition("://")[2].rpartition(":")[0].strip("[]").lower()
 
 
-def offsets(group: str, name: str) -> str:
+def offsets_topic_name(group: str, name: str) -> str:
     """Return the name of a source connector's offsets topic, which the workers' own ACLs cover."""
     return f"{group}-offsets-{name}"
 
 
-def _topics(names: Collection[str]) -> dict[str, str]:
+def _sink_topic_properties(names: Collection[str]) -> dict[str, str]:
     if not any(name.endswith("*") for name in names):
         return {"topics": ",".join(names)}
     each = (re.escape(name.removesuffix("*")) + ".*" * name.endswith("*") for name in names)
     return {"topics.regex": "|".join(each)}
 
 
-def rights(name: str, item: Connector, group: str) -> list[str]:
+def connector_acls(name: str, item: Connector, group: str) -> list[str]:
     """Return the ACLs that a connector needs beyond ``produces`` and ``consumes``, in `access_acls`
     syntax.
     """
     if item.is_sink:
-        return [f"Read group connect-{name}", *implied_access.acls(item), *item.may]
+        return [f"Read group connect-{name}", *implied_access.implied_acls(item), *item.may]
     return [
         *(f"Write, Describe transactional-id {group}-{name}-{task}" for task in range(item.tasks)),
-        f"Read, Write, Create, Describe, DescribeConfigs topic {offsets(group, name)}",
-        *implied_access.acls(item),
+        f"Read, Write, Create, Describe, DescribeConfigs topic {offsets_topic_name(group, name)}",
+        *implied_access.implied_acls(item),
         *item.may,
     ]

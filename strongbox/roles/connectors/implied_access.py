@@ -16,13 +16,13 @@ _WRITE = "Write, Describe, Create topic"
 _HISTORIES = ("schema.history.internal", "database.history")
 
 
-def acls(item: Connector) -> list[str]:
+def implied_acls(item: Connector) -> list[str]:
     """Return the ACLs for a connector's dead letter queue and Debezium topics, in `access_acls`
     syntax.
 
     Every name is literal, never a prefix pattern.
     """
-    found = _debezium(item.settings) if _is_debezium_source(item) else ()
+    found = _debezium_acls(item.settings) if _is_debezium_source(item) else ()
     dead_letters = item.settings.get("errors.deadletterqueue.topic.name", "")
     named = [*found, (_WRITE, dead_letters if item.is_sink else "")]
     return [
@@ -32,7 +32,7 @@ def acls(item: Connector) -> list[str]:
     ]
 
 
-def clients(item: Connector) -> dict[str, str]:
+def embedded_kafka_clients(item: Connector) -> dict[str, str]:
     """Return the Kafka clients that a connector creates itself.
 
     The result maps each client's property prefix to the property that holds its bootstrap servers.
@@ -54,7 +54,7 @@ def _is_debezium_source(item: Connector) -> bool:
     return item.class_name.startswith("io.debezium.") and not item.is_sink
 
 
-def _debezium(settings: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+def _debezium_acls(settings: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     """Yield the operations and resource name of each ACL that a Debezium source's properties
     require.
     """

@@ -8,15 +8,22 @@ from pyinfra import host, logger
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import question
-from strongbox.engine.operations import Commands, changing, known, observed, once, refuse
-from strongbox.engine.plan import Kind
-from strongbox.operator_io.text import few
+from strongbox.engine.fact_cache import make_probe
+from strongbox.engine.operations import (
+    Commands,
+    host_error,
+    observe_paths,
+    once_per_run,
+    report_change,
+    require_fact,
+)
+from strongbox.engine.plan import PathKind
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.connect.files import USER
-from strongbox.roles.connectors.host.libs import classes_in, configured_libs
-from strongbox.roles.connectors.host.unpack import layout
+from strongbox.roles.connectors.host.libs import find_classes_in_jars, probe_kafka_libs_folder
+from strongbox.roles.connectors.host.unpack import detect_archive_layout
 from strongbox.roles.connectors.linkage import missing_classes
-from strongbox.roles.connectors.plugins import Converter, PluginArchive
+from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
 from strongbox.system.archive import Archive
 
 _UNIT = f"/etc/systemd/system/{USER}.service"
@@ -28,56 +35,58 @@ def check_plugin(plugin: PluginArchive, kafka: Archive) -> None:
 
     Classes that the worker lacks already cause only a warning: the plugin may never load them.
     """
-    current_libs = known(
-        question(configured_libs, _UNIT, blank="").of(host), "the worker's Kafka release"
+    current_libs = require_fact(
+        make_probe(probe_kafka_libs_folder, _UNIT, blank="").run_on(host),
+        "the worker's Kafka release",
     )
-    is_new, upgrades = not _exists(plugin.held), current_libs not in ("", kafka.libs)
+    is_new, upgrades = not _exists_on_host(plugin.held), current_libs not in ("", kafka.libs)
     if not (is_new or upgrades):
         return
     name = f"connect_plugins: {plugin.plugin}"
     try:
         if not plugin.is_url:
-            layout(plugin.source, plugin.is_jar)
+            detect_archive_layout(plugin.source, plugin.is_jar)
         if plugin.is_url or kafka.is_url:
-            _warn(
+            _warn_once(
                 f"{name}: it was not checked against {kafka.source}, as only archives on this "
                 "machine can be: make sure that it supports that Kafka release"
             )
             return
         missing = missing_classes(plugin.source, plugin.is_jar, kafka.source)
     except ValueError as error:
-        raise refuse(f"{name}: {plugin.source} {error}") from None
+        raise host_error(f"{name}: {plugin.source} {error}") from None
     if not missing:
         return
     lost: list[str] = []
     if upgrades and not plugin.allow_missing_classes:
-        lost = known(
-            question(classes_in, current_libs, missing, blank=lost).of(host), "the worker's jars"
+        lost = require_fact(
+            make_probe(find_classes_in_jars, current_libs, missing, blank=lost).run_on(host),
+            "the worker's jars",
         )
     problem = (
-        f"{name} refers to {few([it.replace('/', '.') for it in lost or missing], 3)}, which "
-        f"{kafka.source} does not have, so its tasks can fail with NoClassDefFoundError: use a "
+        f"{name} refers to {abbreviate([it.replace('/', '.') for it in lost or missing], 3)}, "
+        f"which {kafka.source} does not have, so its tasks can fail with NoClassDefFoundError: use a "
         "release of the plugin that supports this Kafka release"
     )
     if lost:
-        raise refuse(f"{problem}, or set its 'allow_missing_classes' if you have tested it")
-    _warn(problem)
+        raise host_error(f"{problem}, or set its 'allow_missing_classes' if you have tested it")
+    _warn_once(problem)
 
 
-def _warn(text: str) -> None:
+def _warn_once(text: str) -> None:
     """Log a warning once per run, not once per worker."""
-    once(text, lambda: logger.warning(text))
+    once_per_run(text, lambda: logger.warning(text))
 
 
-def _exists(path: str) -> bool:
-    return observed([path])[path].kind is not Kind.ABSENT
+def _exists_on_host(path: str) -> bool:
+    return observe_paths([path])[path].kind is not PathKind.ABSENT
 
 
 @operation()
-def built_converter(converter: Converter) -> Commands:
+def build_converter(converter: EncryptionConverter) -> Commands:
     """Compile the message encryption converter on the worker, unless this version is installed."""
-    if _exists(converter.directory):
+    if _exists_on_host(converter.directory):
         host.noop(f"{converter.directory} is installed")
         return
-    changing(f"compile the converter for message encryption into {converter.directory}")
+    report_change(f"compile the converter for message encryption into {converter.directory}")
     yield StringCommand(converter.build_command, _stdin=converter.sources)

@@ -16,7 +16,7 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from strongbox.roles.connectors.host.unpack import JAR, ZIP, layout
+from strongbox.roles.connectors.host.unpack import JAR, ZIP, detect_archive_layout
 
 # What plugins are compiled against. Other packages occur in code that a worker never runs.
 _KAFKA = tuple(f"org/apache/kafka/{name}/" for name in ("common", "clients", "connect"))
@@ -36,13 +36,13 @@ def missing_classes(plugin: str, is_jar: bool, kafka: str) -> list[str]:
     referenced: set[str] = set()
     bundled: set[str] = set()
     try:
-        for jar in _jars(plugin, layout(plugin, is_jar)):
+        for jar in _open_jars(plugin, detect_archive_layout(plugin, is_jar)):
             names = _class_files(jar)
             bundled.update(name.removesuffix(".class") for name in names)
             # A copy of Kafka's own jars is not what the worker loads.
             for name in (name for name in names if not name.startswith("org/apache/kafka/")):
-                referenced.update(_references(jar.read(name)))
-        return sorted(referenced - bundled - _classes(kafka))
+                referenced.update(_referenced_kafka_classes(jar.read(name)))
+        return sorted(referenced - bundled - _kafka_class_names(kafka))
     except (OSError, EOFError, tarfile.TarError, zipfile.BadZipFile, zlib.error) as error:
         raise ValueError(
             f"cannot be read ({error}): download the plugin's archive and Kafka's again, as one "
@@ -51,9 +51,9 @@ def missing_classes(plugin: str, is_jar: bool, kafka: str) -> list[str]:
 
 
 @cache
-def _classes(kafka: str) -> frozenset[str]:
+def _kafka_class_names(kafka: str) -> frozenset[str]:
     return frozenset(
-        name.removesuffix(".class") for jar in _jars(kafka, "") for name in _class_files(jar)
+        name.removesuffix(".class") for jar in _open_jars(kafka, "") for name in _class_files(jar)
     )
 
 
@@ -61,7 +61,7 @@ def _class_files(jar: zipfile.ZipFile) -> list[str]:
     return [name for name in jar.namelist() if name.endswith(".class")]
 
 
-def _jars(archive: str, kind: str) -> Iterator[zipfile.ZipFile]:
+def _open_jars(archive: str, kind: str) -> Iterator[zipfile.ZipFile]:
     for content in _jar_contents(archive, kind):
         try:
             jar = zipfile.ZipFile(io.BytesIO(content))
@@ -86,7 +86,7 @@ def _jar_contents(archive: str, kind: str) -> Iterator[bytes]:
                     yield file.read()
 
 
-def _references(code: bytes) -> list[str]:
+def _referenced_kafka_classes(code: bytes) -> list[str]:
     """Return Kafka's classes in the constant pool of a class file."""
     if b"org/apache/kafka/" not in code:
         return []

@@ -9,17 +9,17 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from strongbox.engine.settings import SettingsError
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 from strongbox.roles.connectors.settings import (
     Connector,
+    ConnectorSecretSource,
     ConnectorsSettings,
     Mirror,
-    SecretFrom,
-    names_of_mirror,
+    mirror_connector_names,
 )
 
 #: MirrorMaker's properties that are the same for every mirror.
-COPIES = {
+REPLICATION_PROPERTIES = {
     # Topics keep their names, which applications and message encryption keys depend on.
     "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
     "groups": ".*",
@@ -61,30 +61,30 @@ _BYTES = "org.apache.kafka.connect.converters.ByteArrayConverter"
 _KEYS, _TRUSTED, _CLIENT = "keystore.pem", "truststore.pem", "client.properties"
 
 
-def connectors(settings: ConnectorsSettings) -> dict[str, Connector]:
+def all_connectors(settings: ConnectorsSettings) -> dict[str, Connector]:
     """Return the declared connectors, plus the two MirrorMaker connectors of each mirror."""
     result = dict(settings.connectors)
     for name, item in settings.mirrors.items():
-        pair = _messages(name, item), _groups(name, item)
-        result |= zip(names_of_mirror(name), pair, strict=True)
+        pair = _source_connector(name, item), _checkpoint_connector(name, item)
+        result |= zip(mirror_connector_names(name), pair, strict=True)
     return result
 
 
-def _messages(name: str, item: Mirror) -> Connector:
+def _source_connector(name: str, item: Mirror) -> Connector:
     return Connector(
         class_name=f"{_HERE}.MirrorSourceConnector",
         tasks=TASKS,
         produces=item.topics,
         # MirrorMaker syncs the partition counts and properties of the mirrored topics.
         may=tuple(f"Alter, DescribeConfigs, AlterConfigs topic {topic}" for topic in item.topics),
-        secrets=_identity(item),
-        settings=_copying(name, item)
+        secrets=_source_keystore_secret(item),
+        settings=_mirror_properties(name, item)
         | {f"source.consumer.{key}": value for key, value in CONSUMER.items()}
         | {f"producer.override.{key}": value for key, value in PRODUCER.items()},
     )
 
 
-def _groups(name: str, item: Mirror) -> Connector:
+def _checkpoint_connector(name: str, item: Mirror) -> Connector:
     """Return the connector that mirrors consumer group offsets, so that groups can resume after a
     failover.
     """
@@ -96,40 +96,40 @@ def _groups(name: str, item: Mirror) -> Connector:
             *(f"Read, Describe topic {topic}" for topic in item.topics),
             f"Read, DescribeConfigs topic {name}.checkpoints.internal",
         ),
-        secrets=_identity(item),
-        settings=_copying(name, item),
+        secrets=_source_keystore_secret(item),
+        settings=_mirror_properties(name, item),
     )
 
 
-def _identity(item: Mirror) -> dict[str, SecretFrom]:
-    keys = SecretFrom(file=f"{item.bundle}/{_KEYS}", as_file=True)
+def _source_keystore_secret(item: Mirror) -> dict[str, ConnectorSecretSource]:
+    keys = ConnectorSecretSource(file=f"{item.bundle}/{_KEYS}", as_file=True)
     return {"source.cluster.ssl.keystore.location": keys}
 
 
-def _copying(name: str, item: Mirror) -> dict[str, str]:
+def _mirror_properties(name: str, item: Mirror) -> dict[str, str]:
     # Without these, the workers' converters would serialize the raw bytes a second time.
     raw_converters = {f"{part}.converter": _BYTES for part in ("key", "value", "header")}
     return {
-        **COPIES,
+        **REPLICATION_PROPERTIES,
         **raw_converters,
         "source.cluster.alias": name,
-        "topics": pattern(item.topics),
+        "topics": mirror_topics_regex(item.topics),
     }
 
 
-def pattern(topics: Sequence[str]) -> str:
+def mirror_topics_regex(topics: Sequence[str]) -> str:
     return ",".join(topics).replace(".", "[.]").replace("*", ".*")
 
 
-def source(item: Mirror) -> dict[str, str]:
+def source_cluster_properties(item: Mirror) -> dict[str, str]:
     """Return the properties with which MirrorMaker connects to the source cluster, from its client
     bundle.
 
     :raises SettingsError: if the bundle is missing or is not for mTLS.
     """
     try:
-        client = decode((Path(item.bundle) / _CLIENT).read_bytes())
-        trusted = decode((Path(item.bundle) / _TRUSTED).read_bytes())
+        client = decode_text((Path(item.bundle) / _CLIENT).read_bytes())
+        trusted = decode_text((Path(item.bundle) / _TRUSTED).read_bytes())
     except (OSError, ValueError) as error:
         raise SettingsError(
             f"connect_mirrors: {item.bundle} is not a client bundle ({error}): create one with "
@@ -141,26 +141,28 @@ def source(item: Mirror) -> dict[str, str]:
             f"connect_mirrors: {item.bundle} is not an mTLS client bundle: create one with "
             "`strongbox mirror`"
         )
-    return _reached("source", properties["bootstrap.servers"]) | {
+    return _connection_properties("source", properties["bootstrap.servers"]) | {
         "source.cluster.ssl.keystore.type": "PEM",
         "source.cluster.ssl.truststore.type": "PEM",
         "source.cluster.ssl.truststore.certificates": trusted,
     }
 
 
-def target(cluster: str, servers: Sequence[str], stores: Mapping[str, str]) -> dict[str, str]:
+def target_cluster_properties(
+    cluster: str, servers: Sequence[str], stores: Mapping[str, str]
+) -> dict[str, str]:
     """Return the properties with which MirrorMaker connects to this cluster, the target.
 
     :param stores: the Kafka client properties for the connector's own keystore and truststore.
     """
-    return _reached("target", ",".join(servers)) | {
+    return _connection_properties("target", ",".join(servers)) | {
         "target.cluster.alias": cluster,
         "target.cluster.ssl.engine.factory.class": "strongbox.RenewedTls",
         **{f"target.cluster.{key}": value for key, value in stores.items()},
     }
 
 
-def _reached(side: str, servers: str) -> dict[str, str]:
+def _connection_properties(side: str, servers: str) -> dict[str, str]:
     return {
         f"{side}.cluster.bootstrap.servers": servers,
         f"{side}.cluster.security.protocol": "SSL",

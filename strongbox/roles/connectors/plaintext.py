@@ -46,14 +46,14 @@ def embeds_secret(value: str) -> bool:
     return any(pattern.search(text) for pattern in (_USER_INFO, *_EMBEDDED))
 
 
-def is_secret(key: str, value: str) -> bool:
+def is_plaintext_secret(key: str, value: str) -> bool:
     """Whether the property has a secret in plain text, by its name or by its value."""
     text = _PLACEHOLDER.sub("", value).strip()
     named = bool(_SECRET_NAME.search(key)) and not _NOT_A_SECRET.fullmatch(text)
     return named or embeds_secret(value)
 
 
-def without_embedded(text: str) -> str:
+def mask_embedded_secrets(text: str) -> str:
     """Mask the secrets that `embeds_secret` finds in a text, such as an error that quotes a JDBC
     URL.
     """

@@ -11,17 +11,17 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from strongbox.roles.connectors.plaintext import MASK, is_secret, without_embedded
+from strongbox.roles.connectors.plaintext import MASK, is_plaintext_secret, mask_embedded_secrets
 
 RUNS, FAILED, STOPPED = "RUNNING", "FAILED", "STOPPED"
 #: States that an operator has put a connector into on purpose.
-AT_REST = ("PAUSED", STOPPED)
+PAUSED_OR_STOPPED = ("PAUSED", STOPPED)
 Config = Mapping[str, str]
 _SECRET = re.compile(r"(?i)passw|secret|credential|token|jaas|[._]key$")
 _NUMBER = re.compile(r"(/secrets/[^/:]+)/\d+(?=[/:])")
 
 
-class Part(NamedTuple):
+class TaskStatus(NamedTuple):
     """The status of one task, or of the connector instance itself if ``number`` is None.
 
     :param why: the full stack trace, if it has failed.
@@ -37,29 +37,29 @@ class Part(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Seen:
+class ObservedConnector:
     """A connector as Connect reports it: its configuration, and the status of itself and
     its tasks.
     """
 
     config: Config
-    parts: Sequence[Part] = ()
+    parts: Sequence[TaskStatus] = ()
 
     @property
     def state(self) -> str:
         return self.parts[0].state if self.parts else "UNASSIGNED"
 
     @property
-    def failed(self) -> list[Part]:
+    def failed_parts(self) -> list[TaskStatus]:
         return [part for part in self.parts if part.state == FAILED]
 
-    def runs(self, workers: Collection[str]) -> bool:
+    def is_healthy(self, workers: Collection[str]) -> bool:
         """Return whether the connector is paused or stopped, or runs with all its tasks on live
         *workers*.
 
         The workers matter because Connect may still report RUNNING for one that has died.
         """
-        if self.state in AT_REST:
+        if self.state in PAUSED_OR_STOPPED:
             return True
         return bool(self.parts) and all(
             part.state == RUNS and part.worker in workers for part in self.parts
@@ -67,7 +67,7 @@ class Seen:
 
 
 @dataclass(frozen=True)
-class Wanted:
+class DesiredConnectors:
     """The connector configurations that Connect should have.
 
     :param complete: undeclared connectors are to be deleted.
@@ -79,7 +79,7 @@ class Wanted:
     places: Mapping[str, Any] = field(default_factory=dict)
 
 
-class Step(NamedTuple):
+class ConnectorStep(NamedTuple):
     """One action on the connector ``name``.
 
     :param does: ``set``, ``restart`` or ``delete``. A connector with imported offsets gets
@@ -91,45 +91,53 @@ class Step(NamedTuple):
     name: str
 
 
-def seen(answer: Mapping[str, Any]) -> dict[str, Seen]:
+def parse_connectors(answer: Mapping[str, Any]) -> dict[str, ObservedConnector]:
     """Parse Connect's response to ``/connectors?expand=info&expand=status``."""
     return {
-        name: Seen(item["info"]["config"], _parts(item.get("status") or {}))
+        name: ObservedConnector(
+            item["info"]["config"], _parse_task_statuses(item.get("status") or {})
+        )
         for name, item in answer.items()
         if "info" in item
     }
 
 
-def _parts(status: Mapping[str, Any]) -> list[Part]:
+def _parse_task_statuses(status: Mapping[str, Any]) -> list[TaskStatus]:
     return [
-        Part(item.get("id"), item["state"], item["worker_id"], item.get("trace") or "")
+        TaskStatus(item.get("id"), item["state"], item["worker_id"], item.get("trace") or "")
         for item in (status.get("connector"), *status.get("tasks", ()))
         if item
     ]
 
 
-def plan(found: Mapping[str, Seen], wanted: Wanted) -> list[Step]:
+def plan_connector_steps(
+    found: Mapping[str, ObservedConnector], wanted: DesiredConnectors
+) -> list[ConnectorStep]:
     """Return the next step for each connector that differs from the declaration or has failed."""
     steps = []
     for name, config in sorted(wanted.connectors.items()):
         if name in wanted.places and name not in found:
-            steps.append(Step("create", name))
+            steps.append(ConnectorStep("create", name))
         elif name not in found or found[name].config != config:
-            steps.append(Step("set", name))
+            steps.append(ConnectorStep("set", name))
         elif name in wanted.places and found[name].state == STOPPED:
-            steps.append(Step("place", name))
-        elif found[name].failed:
-            steps.append(Step("restart", name))
+            steps.append(ConnectorStep("place", name))
+        elif found[name].failed_parts:
+            steps.append(ConnectorStep("restart", name))
     if wanted.complete:
-        steps += [Step("delete", name) for name in undeclared(found, wanted)]
+        steps += [ConnectorStep("delete", name) for name in undeclared_connectors(found, wanted)]
     return steps
 
 
-def undeclared(found: Iterable[str], wanted: Wanted) -> list[str]:
+def undeclared_connectors(found: Iterable[str], wanted: DesiredConnectors) -> list[str]:
     return sorted({*found} - wanted.connectors.keys())
 
 
-def told(steps: Iterable[Step], found: Mapping[str, Seen], wanted: Wanted) -> list[str]:
+def format_connector_steps(
+    steps: Iterable[ConnectorStep],
+    found: Mapping[str, ObservedConnector],
+    wanted: DesiredConnectors,
+) -> list[str]:
     """Return lines that describe the steps: ``+`` for an addition, ``-`` for a removal."""
     lines: list[str] = []
     for does, name in steps:
@@ -137,7 +145,8 @@ def told(steps: Iterable[Step], found: Mapping[str, Seen], wanted: Wanted) -> li
             lines.append(f"- connector {name}")
         elif does == "restart":
             lines += [
-                f"restart {name}: {part} failed: {reason(part.why)}" for part in found[name].failed
+                f"restart {name}: {part} failed: {summarize_stack_trace(part.why)}"
+                for part in found[name].failed_parts
             ]
         elif does == "place":
             lines.append(f"{name}: resumes from the imported offsets")
@@ -147,11 +156,11 @@ def told(steps: Iterable[Step], found: Mapping[str, Seen], wanted: Wanted) -> li
                 f"+ connector {name}: {wanted.connectors[name]['connector.class']}{suffix}"
             )
         else:
-            lines += differences(name, found[name].config, wanted.connectors[name])
+            lines += format_config_diff(name, found[name].config, wanted.connectors[name])
     return lines
 
 
-def differences(name: str, there: Config, new: Config) -> list[str]:
+def format_config_diff(name: str, there: Config, new: Config) -> list[str]:
     """Return a ``-`` and a ``+`` line for each changed property of a connector, with secrets
     masked.
     """
@@ -161,24 +170,26 @@ def differences(name: str, there: Config, new: Config) -> list[str]:
             # A value that moves to 'secrets' was a secret all along, so mask the old one.
             moves = new.get(key, "").startswith("${dir:") and "${dir:" not in there.get(key, "")
             if key in there:
-                lines.append(f"- {name}: {key}={MASK if moves else shown(key, there[key])}")
-            lines += [f"+ {name}: {key}={shown(key, new[key])}"] if key in new else []
+                lines.append(
+                    f"- {name}: {key}={MASK if moves else mask_property_value(key, there[key])}"
+                )
+            lines += [f"+ {name}: {key}={mask_property_value(key, new[key])}"] if key in new else []
     return lines
 
 
-def shown(key: str, value: str) -> str:
+def mask_property_value(key: str, value: str) -> str:
     """Return a property's value for display, with anything that may be a secret masked.
 
     A connector that was created by other means may have secrets in plain text.
     """
     if re.fullmatch(r"\$\{[^}]*\}", value):
         return value
-    rest = re.sub(r"(?<=://)[^/@\s]+@", f"{MASK}@", without_embedded(value))
-    is_whole = _SECRET.search(key) or (rest == value and is_secret(key, value))
+    rest = re.sub(r"(?<=://)[^/@\s]+@", f"{MASK}@", mask_embedded_secrets(value))
+    is_whole = _SECRET.search(key) or (rest == value and is_plaintext_secret(key, value))
     return MASK if is_whole else rest
 
 
-def changed_keys(name: str, there: Config, new: Config) -> list[str]:
+def describe_changed_keys(name: str, there: Config, new: Config) -> list[str]:
     """Return a line for each property that differs. For reports: no value is quoted, as any may be
     secret.
     """
@@ -189,14 +200,14 @@ def changed_keys(name: str, there: Config, new: Config) -> list[str]:
     ]
 
 
-def names_secret_file(value: str) -> bool:
+def is_secret_reference(value: str) -> bool:
     """Return whether a property's value is a config provider reference to a stored secret, or its
     path.
     """
     return value.startswith(("${", "/")) and bool(_NUMBER.search(value))
 
 
-def without_numbers(config: Config) -> dict[str, str]:
+def strip_secret_versions(config: Config) -> dict[str, str]:
     """Replace the version number in each secret's path with ``N``.
 
     This allows comparing configurations without reading the secrets, which determine the number.
@@ -204,7 +215,7 @@ def without_numbers(config: Config) -> dict[str, str]:
     return {key: _NUMBER.sub(r"\1/N", value) for key, value in config.items()}
 
 
-def reason(trace: str) -> str:
+def summarize_stack_trace(trace: str) -> str:
     """Return a Java stack trace's first message and, if it has further ones, the last as the root
     cause.
     """
@@ -212,11 +223,11 @@ def reason(trace: str) -> str:
     messages = [re.sub(r"^(Caused by: )?([\w$]+\.)+(?=[\w$]+)", "", line) for line in lines]
     if not messages:
         return "no reason given"
-    first, last = without_embedded(messages[0]), without_embedded(messages[-1])
+    first, last = mask_embedded_secrets(messages[0]), mask_embedded_secrets(messages[-1])
     return first if len(messages) == 1 else f"{first} ({last})"
 
 
-def number(kept: Iterable[Mapping[str, Collection[int]]]) -> int:
+def choose_secret_version(kept: Iterable[Mapping[str, Collection[int]]]) -> int:
     """Return the version number for a connector's secrets: the latest if they are unchanged, else
     the next.
 

@@ -67,19 +67,19 @@ class PluginArchive(Archive):
     @property
     @override
     def unpack_command(self) -> str:
-        unpack = bundler.command(_HERE / "host/unpack.py", _UNPACKS_S)
+        unpack = bundler.bundled_program_command(_HERE / "host/unpack.py", _UNPACKS_S)
         return f'{unpack} "$work/archive" "$work/dist"{" jar" * self.is_jar}'
 
     @property
     def has_converter(self) -> bool:
         """Whether this plugin is a build of the message encryption library."""
         return self.plugin == MESSAGES or any(
-            "kafka-strongbox-messages" in name for name in _names(self.source)
+            "kafka-strongbox-messages" in name for name in _archive_entry_names(self.source)
         )
 
 
 @cache
-def _names(source: str) -> list[str]:
+def _archive_entry_names(source: str) -> list[str]:
     """Return the entry names in a local archive; empty for a URL or an unreadable file."""
     try:
         if zipfile.is_zipfile(source):
@@ -92,7 +92,7 @@ def _names(source: str) -> list[str]:
 
 
 @dataclass(frozen=True)
-class Converter:
+class EncryptionConverter:
     """The Connect converter plugin for ``"encrypted": True``, which supports age and Vault keys.
 
     Each worker compiles it from the sources in this package.
@@ -103,7 +103,7 @@ class Converter:
 
     @property
     def base(self) -> str:
-        return f"{PLUGINS}/{hashlib.sha256(_sources()).hexdigest()[:16]}"
+        return f"{PLUGINS}/{hashlib.sha256(_source_tarball()).hexdigest()[:16]}"
 
     @property
     def directory(self) -> str:
@@ -120,11 +120,11 @@ class Converter:
 
     @property
     def sources(self) -> str:
-        return base64.b64encode(gzip.compress(_sources())).decode()
+        return base64.b64encode(gzip.compress(_source_tarball())).decode()
 
 
 @cache
-def _sources() -> bytes:
+def _source_tarball() -> bytes:
     """Return a reproducible tar file of the converter's sources, resources and jars."""
     files = {f"dist/{jar.name}": jar.read_bytes() for jar in (_HERE / "jars").glob("*.jar")}
     for module in ("messages", "age"):

@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.compliance.checks import Check, Judgement, Observed, RoleClaim, counted
-from strongbox.engine.host_role import Part
-from strongbox.engine.operations import installed_archive
+from strongbox.compliance.checks import Check, CheckResult, PassEvidence, RoleCheck, count_with_noun
+from strongbox.engine.host_role import HostRole
+from strongbox.engine.operations import ensure_archive_installed
 from strongbox.engine.plan import ManagedDirectory
-from strongbox.roles.connect.files import USER, Worker
-from strongbox.roles.connectors.host.rest import Question
-from strongbox.roles.connectors.installation import built_converter, check_plugin
-from strongbox.roles.connectors.operations import verified
+from strongbox.roles.connect.files import USER, ConnectWorker
+from strongbox.roles.connectors.host.rest import WorkerConnection
+from strongbox.roles.connectors.installation import build_converter, check_plugin
+from strongbox.roles.connectors.operations import fetch_connector_findings
 from strongbox.roles.connectors.plan import Config
-from strongbox.roles.connectors.plugins import Converter, PluginArchive
-from strongbox.roles.tls.certificates import Store
+from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
+from strongbox.roles.tls.certificates import StoreSpec
 from strongbox.roles.tls.pki import profiles
 
 DECLARED = Check(
@@ -43,15 +43,15 @@ class ConnectorsHost:
     :param converter: returns the message encryption converter, if strongbox has to provide it.
     """
 
-    worker: Worker
+    worker: ConnectWorker
     names: Sequence[str]
     plugins: Callable[[], Sequence[PluginArchive]]
-    question: Question | None
+    question: WorkerConnection | None
     configs: Callable[[], Mapping[str, Config]]
-    converter: Callable[[], Converter | None] = lambda: None
+    converter: Callable[[], EncryptionConverter | None] = lambda: None
 
 
-class Connectors(Part):
+class Connectors(HostRole):
     """Installs a worker's plugins, and declares its connectors' keystores and checks."""
 
     checks = (DECLARED, SECRETS)
@@ -66,15 +66,15 @@ class Connectors(Part):
         return self.host.plugins() if self.host else ()
 
     @cached_property
-    def _converters(self) -> Sequence[Converter]:
+    def _converters(self) -> Sequence[EncryptionConverter]:
         converter = self.host.converter() if self.host else None
         return [converter] if converter else []
 
     def install(self) -> None:
         for item in self._plugins:
-            installed_archive(name=f"Connectors: {item.source}", archive=item)
+            ensure_archive_installed(name=f"Connectors: {item.source}", archive=item)
         for converter in self._converters:
-            built_converter(name="Connectors: message encryption", converter=converter)
+            build_converter(name="Connectors: message encryption", converter=converter)
 
     @property
     def obstacles(self) -> Iterable[Callable[[], object]]:
@@ -97,36 +97,36 @@ class Connectors(Part):
         return [*(it.held for it in self._plugins), *(it.directory for it in self._converters)]
 
     @property
-    def stores(self) -> Mapping[str, Store]:
+    def stores(self) -> Mapping[str, StoreSpec]:
         if self.host is None:
             return {}
         return {
-            self.host.worker.store(f"connector-{name}"): Store(
+            self.host.worker.keystore_base_path(f"connector-{name}"): StoreSpec(
                 profiles.client(self.host.worker.cluster, name=name), kafka_client=True
             )
             for name in self.host.names
         }
 
     @property
-    def claims(self) -> Iterable[RoleClaim]:
+    def claims(self) -> Iterable[RoleCheck]:
         if self.host is None or self.host.question is None:
             return ()
         return (
-            RoleClaim(DECLARED, lambda: self._judge("deviations", "the tasks")),
-            RoleClaim(
-                SECRETS, lambda: self._judge("clear", f"{self._seen['properties']} properties")
+            RoleCheck(DECLARED, lambda: self._judge("deviations", "the tasks")),
+            RoleCheck(
+                SECRETS, lambda: self._judge("clear", f"{self._findings['properties']} properties")
             ),
         )
 
-    def _judge(self, findings: str, what: str) -> Judgement:
+    def _judge(self, findings: str, what: str) -> CheckResult:
         """Return a check's result from the worker's findings under the key *findings*."""
-        count = self._seen["connectors"]
-        summary = f"{what} of {counted(count, 'connector')}"
+        count = self._findings["connectors"]
+        summary = f"{what} of {count_with_noun(count, 'connector')}"
         text = summary if count else "the REST API lists no connector"
-        return Judgement(self._seen[findings], Observed(max(count, 1), text))
+        return CheckResult(self._findings[findings], PassEvidence(max(count, 1), text))
 
     @cached_property
-    def _seen(self) -> dict[str, Any]:
+    def _findings(self) -> dict[str, Any]:
         assert self.host is not None
         assert self.host.question is not None
-        return verified(self.here.name, self.host.question, self.host.configs())
+        return fetch_connector_findings(self.here.name, self.host.question, self.host.configs())

@@ -11,16 +11,16 @@ from typing import Annotated, ClassVar, Self
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 from typing_extensions import override
 
-from strongbox.engine.settings import RoleSettings, Settings, client_name
+from strongbox.engine.settings import RoleSettings, Settings, validate_principal_name
 from strongbox.operator_io import secret_source
-from strongbox.operator_io.secret_source import Secret, SecretError, command_words
-from strongbox.operator_io.text import decode, trim
-from strongbox.roles.connectors.plaintext import embeds_secret, is_secret
+from strongbox.operator_io.secret_source import Secret, SecretError, parse_command_setting
+from strongbox.operator_io.text import decode_text, strip_invisible
+from strongbox.roles.connectors.plaintext import embeds_secret, is_plaintext_secret
 from strongbox.services import kafka_configs
-from strongbox.system.archive import check_digest, check_source
+from strongbox.system.archive import validate_archive_source, validate_digest_setting
 
 # The client properties that a connector may override; the same list as in OwnIdentity.java.
-OF_CLIENTS = (
+CLIENT_OVERRIDES = (
     "auto.offset.reset", "batch.size", "buffer.memory", "compression.gzip.level",
     "compression.type", "delivery.timeout.ms", "fetch.max.bytes", "fetch.max.wait.ms",
     "fetch.min.bytes", "isolation.level", "linger.ms", "max.partition.fetch.bytes",
@@ -44,24 +44,24 @@ _PASSWORD = re.compile(r"(.*[._])?(password|passwd|secret|credentials?|token)")
 _FILES = re.compile(r"org\.apache\.kafka\.connect\.file\..*")
 
 
-def _check_name(name: str) -> None:
+def _validate_property_name(name: str) -> None:
     """Refuse a property that no connector may set, whether in 'settings' or in 'secrets'."""
     if not _SETTING.fullmatch(name):
         raise ValueError(
             f"{name[:60]!r} is not a valid connector property name: write it as the connector "
             "documents it, such as topic.prefix"
         )
-    kafka_configs.refuse(name, _REFUSED)
-    if (found := _OVERRIDE.fullmatch(name)) and found[2] not in OF_CLIENTS:
+    kafka_configs.reject_reserved_config(name, _REFUSED)
+    if (found := _OVERRIDE.fullmatch(name)) and found[2] not in CLIENT_OVERRIDES:
         raise ValueError(
             f"{name} is refused: a connector may override only these client properties: "
-            f"{', '.join(OF_CLIENTS)}; remove it"
+            f"{', '.join(CLIENT_OVERRIDES)}; remove it"
         )
 
 
-def _settings(values: dict[str, str]) -> dict[str, str]:
+def _validate_properties(values: dict[str, str]) -> dict[str, str]:
     for name, value in values.items():
-        _check_name(name)
+        _validate_property_name(name)
         if _REFERENCE.search(value):
             raise ValueError(
                 f"{name} has a config provider reference (${{…:…}}), which is not allowed in "
@@ -73,7 +73,7 @@ def _settings(values: dict[str, str]) -> dict[str, str]:
                 f"{name} contains a secret, which is not allowed in 'settings': put the whole "
                 "value into a file, and name its file or command in 'secrets'"
             )
-        if _PASSWORD.fullmatch(name) or is_secret(name, value):
+        if _PASSWORD.fullmatch(name) or is_plaintext_secret(name, value):
             raise ValueError(
                 f"{name} is refused: secrets are not allowed in 'settings': name its file or "
                 "command in 'secrets'"
@@ -81,14 +81,14 @@ def _settings(values: dict[str, str]) -> dict[str, str]:
     return values
 
 
-class SecretFrom(Settings):
+class ConnectorSecretSource(Settings):
     """The file or command on the operator's machine that provides a connector's secret."""
 
     file: str = Field(
         default="",
         description="File on the operator's machine with the secret. Set either this or `command`.",
     )
-    command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = Field(
+    command: Annotated[tuple[str, ...], BeforeValidator(parse_command_setting)] = Field(
         default=(), description="Command on the operator's machine that prints the secret."
     )
     as_file: bool = Field(
@@ -98,7 +98,7 @@ class SecretFrom(Settings):
     )
 
     @model_validator(mode="after")
-    def _one(self) -> Self:
+    def _require_one_source(self) -> Self:
         if bool(self.file) is bool(self.command):
             raise ValueError("a secret needs exactly one of 'file' and 'command'")
         return self
@@ -109,41 +109,43 @@ class SecretFrom(Settings):
         :raises SecretError: if it cannot be read. The message never contains the secret.
         """
         if not self.as_file:
-            return Secret(secret_source.text(what, self.file, self.command))
+            return Secret(secret_source.read_secret_text(what, self.file, self.command))
         data = (
-            secret_source.from_command(self.command, what)
+            secret_source.run_secret_command(self.command, what)
             if self.command
-            else secret_source.from_file(Path(self.file), what)
+            else secret_source.read_secret_file(Path(self.file), what)
         )
         if not data.strip():
             raise SecretError(
                 f"{what} command {self.command[0]!r} printed nothing: run it by hand, and check "
                 "that it prints the secret to standard output"
             )
-        return Secret(_as_saved_text(data) or data.decode(errors="surrogateescape"))
+        return Secret(_strip_editor_artifacts(data) or data.decode(errors="surrogateescape"))
 
 
-def _as_saved_text(data: bytes) -> str:
+def _strip_editor_artifacts(data: bytes) -> str:
     """Return an ASCII secret without the line break or byte-order mark that an editor may have
     added.
 
     Returns "" for any other file, such as a binary one, which must be used unchanged.
     """
     try:
-        text = trim(decode(data))
+        text = strip_invisible(decode_text(data))
     except ValueError:
         return ""
     has_mark = data.startswith((codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     return text if text.isascii() and (text.isprintable() or has_mark) else ""
 
 
-def _secrets(values: dict[str, SecretFrom]) -> dict[str, SecretFrom]:
+def _validate_secret_names(
+    values: dict[str, ConnectorSecretSource],
+) -> dict[str, ConnectorSecretSource]:
     for name in values:
-        _check_name(name)
+        _validate_property_name(name)
     return values
 
 
-def _class(value: str) -> str:
+def _validate_class_name(value: str) -> str:
     if not re.fullmatch(r"[A-Za-z_$][\w$]*(\.[A-Za-z_$][\w$]*)*", value):
         raise ValueError(
             f"{value[:80]!r} is not a Java class name: use the fully qualified name from the "
@@ -152,7 +154,7 @@ def _class(value: str) -> str:
     return value
 
 
-def _with_class(value: object) -> object:
+def _rename_class_key(value: object) -> object:
     """Rename the required key ``class`` to ``class_name``, as ``class`` is a Python keyword."""
     if not isinstance(value, dict):
         return value
@@ -166,7 +168,7 @@ def _with_class(value: object) -> object:
 class Connector(Settings):
     """One declared connector. ``produces``, ``consumes`` and ``may`` are as in `access_acls`."""
 
-    class_name: Annotated[str, AfterValidator(_class)] = Field(
+    class_name: Annotated[str, AfterValidator(_validate_class_name)] = Field(
         title="class", description="Full name of the connector's Java class (connector.class)."
     )
     plugin: str = Field(
@@ -187,10 +189,12 @@ class Connector(Settings):
     may: tuple[str, ...] = Field(
         default=(), strict=False, description="Other ACLs of the connector, as in access_acls."
     )
-    secrets: Annotated[dict[str, SecretFrom], AfterValidator(_secrets)] = Field(
-        default={},
-        description="Connector properties whose values are secret, each with its source, such as "
-        '`{"database.password": {"command": "pass show shop-db"}}`.',
+    secrets: Annotated[dict[str, ConnectorSecretSource], AfterValidator(_validate_secret_names)] = (
+        Field(
+            default={},
+            description="Connector properties whose values are secret, each with its source, such as "
+            '`{"database.password": {"command": "pass show shop-db"}}`.',
+        )
     )
     encrypted: bool = Field(
         default=False,
@@ -202,7 +206,9 @@ class Connector(Settings):
         "meant to be one principal, with the same ACLs.",
     )
     settings: Annotated[
-        dict[str, str], BeforeValidator(kafka_configs.values), AfterValidator(_settings)
+        dict[str, str],
+        BeforeValidator(kafka_configs.stringify_config_values),
+        AfterValidator(_validate_properties),
     ] = Field(
         default={},
         description="Other connector properties, by the names in the connector's documentation.",
@@ -246,7 +252,7 @@ class Connector(Settings):
         }
 
 
-def _copied(topics: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_mirror_topics(topics: tuple[str, ...]) -> tuple[str, ...]:
     for topic in topics:
         if not re.fullmatch(r"[A-Za-z0-9._-]{1,249}\*?", topic):
             raise ValueError(
@@ -264,12 +270,12 @@ class Mirror(Settings):
         description="Directory with a client bundle for the source cluster, as `strongbox mirror` "
         "writes it.",
     )
-    topics: Annotated[tuple[str, ...], AfterValidator(_copied)] = Field(
+    topics: Annotated[tuple[str, ...], AfterValidator(_validate_mirror_topics)] = Field(
         strict=False, min_length=1, description="Topics to mirror. A trailing `*` matches a prefix."
     )
 
 
-def names_of_mirror(cluster: str) -> tuple[str, str]:
+def mirror_connector_names(cluster: str) -> tuple[str, str]:
     """Return the names of a mirror's two connectors: for records, and for consumer group
     offsets.
     """
@@ -277,11 +283,11 @@ def names_of_mirror(cluster: str) -> tuple[str, str]:
 
 
 class Plugin(Settings):
-    archive: Annotated[str, AfterValidator(check_source)] = Field(
+    archive: Annotated[str, AfterValidator(validate_archive_source)] = Field(
         description="A jar, or a zip or gzipped tar file of jars: a path on the operator's "
         "machine, or an https URL."
     )
-    archive_sha512: Annotated[str, AfterValidator(check_digest)] | None = Field(
+    archive_sha512: Annotated[str, AfterValidator(validate_digest_setting)] | None = Field(
         default=None,
         description="SHA-512 checksum of the archive. Default: the checksum file next to the "
         "archive.",
@@ -293,15 +299,15 @@ class Plugin(Settings):
     )
 
 
-def _connectors(values: dict[str, Connector]) -> dict[str, Connector]:
+def _validate_connector_names(values: dict[str, Connector]) -> dict[str, Connector]:
     for name in values:
-        client_name(name)
+        validate_principal_name(name)
         if name == "connect":
             raise ValueError("the name connect is reserved for the workers: choose another")
     return values
 
 
-def _plugins(values: dict[str, Plugin]) -> dict[str, Plugin]:
+def _validate_plugin_names(values: dict[str, Plugin]) -> dict[str, Plugin]:
     for name in values:
         if not re.fullmatch(r"[a-z0-9][a-z0-9-]{0,39}", name):
             raise ValueError(
@@ -314,7 +320,8 @@ class ConnectorsSettings(RoleSettings):
     prefix: ClassVar[str] = "connectors"
 
     connectors: Annotated[
-        dict[str, Annotated[Connector, BeforeValidator(_with_class)]], AfterValidator(_connectors)
+        dict[str, Annotated[Connector, BeforeValidator(_rename_class_key)]],
+        AfterValidator(_validate_connector_names),
     ] = Field(
         default={}, description="Kafka Connect connectors by name. See `strongbox help connect`."
     )
@@ -328,7 +335,7 @@ class ConnectorsSettings(RoleSettings):
         "from other workers. For one run of deploys/connectors.py: --data "
         "connectors_offsets=DIRECTORY. See `strongbox help connect`.",
     )
-    plugins: Annotated[dict[str, Plugin], AfterValidator(_plugins)] = Field(
+    plugins: Annotated[dict[str, Plugin], AfterValidator(_validate_plugin_names)] = Field(
         default={},
         description="Plugins to install on the workers, by names that you choose, such as "
         '`{"debezium": {"archive": "dist/debezium-postgres.tar.gz"}}`.',
@@ -355,7 +362,7 @@ class ConnectorsSettings(RoleSettings):
                     f"connectors: {name}: connect_plugins has no {item.plugin[:60]!r}: declare "
                     "that plugin there, or correct the connector's 'plugin'"
                 )
-        names = [*self.connectors, *chain(*map(names_of_mirror, self.mirrors))]
+        names = [*self.connectors, *chain(*map(mirror_connector_names, self.mirrors))]
         for name in names:
             if names.count(name) > 1:
                 raise ValueError(

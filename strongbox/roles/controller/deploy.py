@@ -8,34 +8,34 @@ from functools import partial
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.compat.arguments import formerly
-from strongbox.engine.operations import Commands, barrier, in_run
-from strongbox.engine.plan import Refusal
+from strongbox.compat.arguments import accepts_former_args
+from strongbox.engine.operations import Commands, barrier, is_in_limit
+from strongbox.engine.plan import NodeRefusal
 from strongbox.roles.controller import plan
-from strongbox.roles.controller.facts import SeenController
+from strongbox.roles.controller.facts import ObservedController
 from strongbox.roles.controller.operations import (
     CONTROLLER,
     Controllers,
-    active,
-    completed,
-    is_there,
-    known,
-    not_configured,
+    enable_dynamic_quorum,
+    find_active_controller,
+    first_quorum_status,
+    is_controller_present,
+    remove_controller_config,
+    remove_voters,
+    require_quorum_status,
     set_min_isr,
-    stopped_and_empty,
-    voters_may_change,
-    votes,
-    votes_taken,
+    stop_and_wipe_controller,
+    unregister_old_controllers,
 )
-from strongbox.services.kafka_node import Quorum
+from strongbox.services.kafka_node import QuorumAccess
 from strongbox.services.lifecycle import OfHost
 
-configure, use_stores = CONTROLLER.configure, CONTROLLER.use_stores
-restart_all, take_over = CONTROLLER.restart_all, CONTROLLER.take_over
+configure, use_stores = CONTROLLER.configure, CONTROLLER.reload_on_current_host
+restart_all, take_over = CONTROLLER.restart_all, CONTROLLER.reload_certificates
 
 
-def let_vote(
-    quorum: Quorum | None, ours: Collection[int], taken: Collection[int], first: bool = False
+def prepare_quorum_for_joining(
+    quorum: QuorumAccess | None, ours: Collection[int], taken: Collection[int], first: bool = False
 ) -> None:
     """Make an adopted cluster's quorum dynamic, so that new controllers can join as voters.
 
@@ -47,7 +47,7 @@ def let_vote(
     :param first: no new controller has run yet, so every present voter is an old one.
     """
     if first and quorum:
-        taken = {*taken, *(item.id for item in votes(host.name, quorum).voters)}
+        taken = {*taken, *(item.id for item in require_quorum_status(host.name, quorum).voters)}
     if both := sorted({*ours} & {*taken}):
         raise OperationError(
             f"controller_id: {', '.join(map(str, both))} is already a node ID in the old cluster, "
@@ -55,24 +55,24 @@ def let_vote(
             f"{max(taken) // 1000 * 1000 + 1001}. Nothing was changed"
         )
     if quorum:
-        voters_may_change(name="Kafka controller: enable the dynamic quorum", quorum=quorum)
+        enable_dynamic_quorum(name="Kafka controller: enable the dynamic quorum", quorum=quorum)
     barrier(
         name="wait for all hosts: the quorum accepts new voters",
         label="the quorum accepts new voters",
     )
 
 
-def take_votes(
-    quorum: Quorum | None, ours: Collection[int], old: Collection[int], of_ours: bool = False
+def remove_quorum_voters(
+    quorum: QuorumAccess | None, ours: Collection[int], old: Collection[int], of_ours: bool = False
 ) -> None:
     """Remove the old controllers from the voters or, with *of_ours*, the new ones.
 
-    Call on every host; see `votes_taken`.
+    Call on every host; see `remove_voters`.
 
     :param quorum: set only on the host that sends the requests.
     """
     if quorum:
-        votes_taken(
+        remove_voters(
             name="Kafka controller: remove voters",
             quorum=quorum,
             ours=ours,
@@ -82,32 +82,36 @@ def take_votes(
     barrier(name="wait for all hosts: voters are removed", label="voters are removed")
 
 
-@formerly("controllers", "brokers_have_data", "stores_due", "differs")
-def roll(
+@accepts_former_args("controllers", "brokers_have_data", "stores_due", "differs")
+def roll_controllers(
     controllers: Controllers, brokers_have_data: Callable[[], bool], stores_due: OfHost
 ) -> None:
     """Start stopped controllers, then restart outdated ones, the active one last.
 
     Call on every host.
     """
-    if problems := _changes_refused(CONTROLLER.look(controllers), controllers):
+    if problems := _find_unsafe_changes(CONTROLLER.observe_all(controllers), controllers):
         raise OperationError("\n    ".join([*problems, "Nothing was changed."]))
-    start_down(controllers, brokers_have_data, lambda _: False)
-    CONTROLLER.roll(controllers, stores_due)
+    start_stopped(controllers, brokers_have_data, lambda _: False)
+    CONTROLLER.rolling_restart(controllers, stores_due)
 
 
-def settle_min_isr(controllers: Controllers) -> None:
+def finish_quorum_changes(controllers: Controllers) -> None:
     """Apply the cluster's min.insync.replicas, and unregister removed controllers.
 
     Also warns of an upgrade that is not finalised. Call on every host once the brokers are in sync:
     a higher value would block writes to partitions with fewer in-sync replicas.
     """
-    if host.name == next(filter(in_run, controllers), None):
+    if host.name == next(filter(is_in_limit, controllers), None):
         set_min_isr(name="Kafka controller: min.insync.replicas", controllers=controllers)
-        completed(name="Kafka controller: unregister removed controllers", controllers=controllers)
+        unregister_old_controllers(
+            name="Kafka controller: unregister removed controllers", controllers=controllers
+        )
 
 
-def dismiss(controllers: Controllers, brokers_tell: Callable[[], bool] = lambda: True) -> None:
+def stop_and_wipe_controllers(
+    controllers: Controllers, brokers_tell: Callable[[], bool] = lambda: True
+) -> None:
     """Stop all controllers and delete their configuration and data, to roll back to ZooKeeper.
 
     Call on every host. The configurations are removed first, on all hosts, so that any later full
@@ -117,7 +121,7 @@ def dismiss(controllers: Controllers, brokers_tell: Callable[[], bool] = lambda:
     :param brokers_tell: whether any broker has a configuration, which shows that the cluster has
         not left ZooKeeper; called only if a controller has data.
     """
-    observed = CONTROLLER.look(controllers)
+    observed = CONTROLLER.observe_all(controllers)
     kept = [name for name, item in observed.items() if item.has_data]
     if kept and not brokers_tell():
         raise OperationError(
@@ -127,46 +131,50 @@ def dismiss(controllers: Controllers, brokers_tell: Callable[[], bool] = lambda:
             "you are sure that it was not, empty the controllers' data folders: after a finalised "
             "migration, that would destroy the cluster's metadata. Nothing was changed"
         )
-    if excluded := [name for name, item in observed.items() if is_there(item) and not in_run(name)]:
+    if excluded := [
+        name
+        for name, item in observed.items()
+        if is_controller_present(item) and not is_in_limit(name)
+    ]:
         raise OperationError(
             f"{', '.join(excluded)}: these controllers remain from an unfinished rollback to "
             "ZooKeeper: run without --limit and --exclude. Nothing was changed"
         )
     for name, step, done in (
-        ("remove the configuration", not_configured, "controllers are not configured"),
-        ("stop and delete the data", stopped_and_empty, "no controller is running"),
+        ("remove the configuration", remove_controller_config, "controllers are not configured"),
+        ("stop and delete the data", stop_and_wipe_controller, "no controller is running"),
     ):
         if node := controllers.get(host.name):
             step(name=f"Kafka controller: {name}", node=node)
         barrier(name=f"wait for all hosts: {done}", label=done)
 
 
-def restart_of_active(controllers: Controllers) -> Callable[[], Commands] | None:
+def make_active_restart_step(controllers: Controllers) -> Callable[[], Commands] | None:
     """Return a function that restarts this host's controller, if it is active and configured.
 
     Return None on all other hosts.
     """
-    seen = CONTROLLER.look(controllers)
-    if host.name != active(controllers) or seen[host.name].port is None:
+    seen = CONTROLLER.observe_all(controllers)
+    if host.name != find_active_controller(controllers) or seen[host.name].port is None:
         return None
-    return partial(CONTROLLER.come_up, controllers[host.name], "restart")
+    return partial(CONTROLLER.start_and_wait, controllers[host.name], "restart")
 
 
 def has_leader(controllers: Controllers) -> bool:
     """Return whether the KRaft quorum has an active controller."""
-    return known(CONTROLLER.look(controllers).values()) is not None
+    return first_quorum_status(CONTROLLER.observe_all(controllers).values()) is not None
 
 
-def start_down(
+def start_stopped(
     controllers: Controllers, brokers_have_data: Callable[[], bool], closed: OfHost
 ) -> None:
     """Start the stopped controllers, those with data first. Call on every host.
 
     :param brokers_have_data: called only if a controller has no data and the quorum has no leader.
     """
-    observed = CONTROLLER.look(controllers, closed)
+    observed = CONTROLLER.observe_all(controllers, closed)
     with_others = any(node.quorum.with_others for node in controllers.values())
-    quorum_serves = known(observed.values()) is not None or with_others
+    quorum_serves = first_quorum_status(observed.values()) is not None or with_others
     # A running controller that cannot be queried until its keystores are written may well be
     # serving.
     complete = (
@@ -174,7 +182,7 @@ def start_down(
         or any(item.running and not item.askable for item in observed.values())
         or all(item.has_data for item in observed.values())
     )
-    start_last = plan.later(
+    start_last = plan.select_late_controllers(
         observed,
         quorum_serves,
         # During a migration, ZooKeeper's state decides whether the controllers may start empty.
@@ -183,20 +191,24 @@ def start_down(
         and brokers_have_data(),
         size=len(next(iter(controllers.values())).declared),
     )
-    if isinstance(start_last, Refusal):
+    if isinstance(start_last, NodeRefusal):
         raise OperationError(str(start_last))
-    CONTROLLER.start_down(controllers, start_last, closed)
+    CONTROLLER.start_stopped(controllers, start_last, closed)
 
 
-def _changes_refused(seen: Mapping[str, SeenController], controllers: Controllers) -> list[str]:
+def _find_unsafe_changes(
+    seen: Mapping[str, ObservedController], controllers: Controllers
+) -> list[str]:
     """Return one message per declared change that the controllers' present state does not allow."""
     problems = []
     node = next(iter(controllers.values()))
-    quorum = None if node.quorum.with_others else known(seen.values())
-    if quorum and (remedy := plan.removed(quorum, node.declared, node.quorum.votes)):
-        problems.append(f"{plan.Reason.STRANGER.value}: {remedy}")
+    quorum = None if node.quorum.with_others else first_quorum_status(seen.values())
+    if quorum and (
+        remedy := plan.advise_on_undeclared_voters(quorum, node.declared, node.quorum.votes)
+    ):
+        problems.append(f"{plan.QuorumRefusalReason.STRANGER.value}: {remedy}")
     port_changes: dict[tuple[int, int], list[str]] = {}
-    for name in filter(in_run, sorted(seen)):
+    for name in filter(is_in_limit, sorted(seen)):
         observed, settings = seen[name], controllers[name].settings
         if observed.node_id not in (None, settings.id):
             problems.append(

@@ -2,30 +2,30 @@
 
 from __future__ import annotations
 
-from strongbox.engine.fact_cache import Question, question
-from strongbox.protocol.kafka_api import SeenQuorum
+from strongbox.engine.fact_cache import HostQuery, make_probe
+from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.controller.files import ControllerHost
-from strongbox.roles.controller.host.controller import SeenController as SeenController
-from strongbox.roles.controller.host.controller import active_quorum, controller
-from strongbox.services.kafka_node import Quorum
+from strongbox.roles.controller.host.controller import ObservedController as ObservedController
+from strongbox.roles.controller.host.controller import probe_controller, probe_quorum
+from strongbox.services.kafka_node import QuorumAccess
 
 
-def controller_question(node: ControllerHost) -> Question[SeenController]:
+def make_controller_probe(node: ControllerHost) -> HostQuery[ObservedController]:
     """Return the probe for a controller's unit state, files on disk and quorum status."""
-    return question(
-        controller,
+    return make_probe(
+        probe_controller,
         node.layout.service,
         [*node.store_files],
         node.properties,
         node.layout.data,
-        node.quorum.question,
-        blank=SeenController(askable=False),
+        node.quorum.admin_arguments,
+        blank=ObservedController(askable=False),
     )
 
 
-def quorum_question(controllers: Quorum) -> Question[SeenQuorum | None]:
+def make_quorum_probe(controllers: QuorumAccess) -> HostQuery[ObservedQuorum | None]:
     """Return the probe for the active controller's view of the quorum; None if none answers.
 
     :param controllers: the addresses and credentials with which the probed host reaches them.
     """
-    return question(active_quorum, controllers.question, blank=None)
+    return make_probe(probe_quorum, controllers.admin_arguments, blank=None)

@@ -8,15 +8,21 @@ from pathlib import Path
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.controller.settings import ControllerSettings
-from strongbox.services.java_service import Folders, JavaHost, Rendered, store_type, templates
+from strongbox.services.java_service import (
+    JavaServiceHost,
+    ServiceFileRenderer,
+    ServiceFolders,
+    load_role_templates,
+    store_type,
+)
 from strongbox.services.kafka_node import (
     BROKER_PRINCIPAL,
     CONTROLLER_PRINCIPAL,
     PROVIDER,
     TLS13,
-    Ensemble,
-    Quorum,
-    rule,
+    QuorumAccess,
+    ZookeeperAccess,
+    principal_mapping_rule,
 )
 
 USER = ControllerSettings.unit
@@ -24,17 +30,17 @@ USER = ControllerSettings.unit
 STORE = "controller"
 CONFIG = "controller.properties"
 
-_TEMPLATES = templates(Path(__file__).parent / "templates")
+_TEMPLATES = load_role_templates(Path(__file__).parent / "templates")
 
 
-class Layout(Folders):
+class ControllerLayout(ServiceFolders):
     """The directories of the controller service."""
 
     service = USER
 
 
 @dataclass(frozen=True, kw_only=True)
-class ControllerHost(JavaHost):
+class ControllerHost(JavaServiceHost):
     """Everything that is needed to configure one KRaft controller.
 
     :param quorum: all controllers, this one included.
@@ -44,13 +50,13 @@ class ControllerHost(JavaHost):
     :param ensemble: the ZooKeeper ensemble, during a migration to KRaft.
     """
 
-    folders = Layout
+    folders = ControllerLayout
     settings: ControllerSettings
-    quorum: Quorum
+    quorum: QuorumAccess
     declared: Sequence[int]
     super_users: Sequence[str]
     of_cluster: Mapping[str, str]
-    ensemble: Ensemble | None = None
+    ensemble: ZookeeperAccess | None = None
 
     @property
     def properties(self) -> str:
@@ -62,20 +68,20 @@ class ControllerHost(JavaHost):
         return sorted([self.quorum.store.keystore, self.quorum.store.truststore])
 
 
-def wanted(host: ControllerHost) -> list[ManagedDirectory | ManagedFile]:
+def render_controller_files(host: ControllerHost) -> list[ManagedDirectory | ManagedFile]:
     """Return a controller's directories and files, in the order in which they must be written."""
-    return [*host.layout.directories(host.layout.records), *_service(host)[0]]
+    return [*host.layout.directories(host.layout.audit_directory), *_render_service_files(host)[0]]
 
 
-def started_with(host: ControllerHost) -> dict[str, str]:
+def expected_start_digests(host: ControllerHost) -> dict[str, str]:
     """Return the digests that an up-to-date controller recorded at its start.
 
-    See `Rendered.service`.
+    See `ServiceFileRenderer.render_with_unit`.
     """
-    return _service(host)[1]
+    return _render_service_files(host)[1]
 
 
-def _service(host: ControllerHost) -> tuple[list[ManagedFile], dict[str, str]]:
+def _render_service_files(host: ControllerHost) -> tuple[list[ManagedFile], dict[str, str]]:
     """Return the files whose change needs a restart, and the digests to be recorded at a start."""
     cluster = host.common.cluster
     template_vars = {
@@ -85,12 +91,12 @@ def _service(host: ControllerHost) -> tuple[list[ManagedFile], dict[str, str]]:
         "tls13": TLS13,
         "controller_principal": CONTROLLER_PRINCIPAL,
         "rules": (
-            rule("controllers", cluster, CONTROLLER_PRINCIPAL),
-            rule("brokers", cluster, BROKER_PRINCIPAL),
-            rule("operators", cluster, "$1@operators"),
+            principal_mapping_rule("controllers", cluster, CONTROLLER_PRINCIPAL),
+            principal_mapping_rule("brokers", cluster, BROKER_PRINCIPAL),
+            principal_mapping_rule("operators", cluster, "$1@operators"),
         ),
         "providers": PROVIDER,
         "everybody_may": bool(host.quorum.plain),
     }
-    rendered = Rendered(host, _TEMPLATES, template_vars)
-    return rendered.service(*rendered.of_config("log4j.properties", CONFIG))
+    rendered = ServiceFileRenderer(host, _TEMPLATES, template_vars)
+    return rendered.render_with_unit(*rendered.render_config_files("log4j.properties", CONFIG))

@@ -10,44 +10,52 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.operations import Commands, changing
-from strongbox.engine.plan import Refusal
-from strongbox.protocol.kafka_api import MIN_ISR, SeenQuorum
+from strongbox.engine.operations import Commands, report_change
+from strongbox.engine.plan import NodeRefusal
+from strongbox.protocol.kafka_api import MIN_ISR, ObservedQuorum
 from strongbox.roles.controller import plan
-from strongbox.roles.controller.facts import SeenController, controller_question, quorum_question
-from strongbox.roles.controller.files import ControllerHost, started_with, wanted
-from strongbox.services.jvm import listens_command
-from strongbox.services.kafka_node import Quorum
-from strongbox.services.lifecycle import Lifecycle, patiently
+from strongbox.roles.controller.facts import (
+    ObservedController,
+    make_controller_probe,
+    make_quorum_probe,
+)
+from strongbox.roles.controller.files import (
+    ControllerHost,
+    expected_start_digests,
+    render_controller_files,
+)
+from strongbox.services.jvm import port_listening_command
+from strongbox.services.kafka_node import QuorumAccess
+from strongbox.services.lifecycle import ServiceLifecycle, poll_until_clear
 
 Controllers = Mapping[str, ControllerHost]
 
 
 def ready_command(node: ControllerHost) -> str:
     """Return a root shell command that succeeds once the controller is a caught-up voter."""
-    return f"{listens_command(node.settings.port)} && {node.quorum.ask_command('in')} 2>/dev/null"
+    return f"{port_listening_command(node.settings.port)} && {node.quorum.admin_command('in')} 2>/dev/null"
 
 
-def known(seen: Iterable[SeenController]) -> SeenQuorum | None:
+def first_quorum_status(seen: Iterable[ObservedController]) -> ObservedQuorum | None:
     """Return the first quorum status among the observed controllers; None if none has one."""
     return next((item.quorum for item in seen if item.quorum), None)
 
 
-def active(controllers: Controllers) -> str | None:
+def find_active_controller(controllers: Controllers) -> str | None:
     """Return the host of the active controller; None if it is unknown."""
-    quorum = known(CONTROLLER.observe(name, controllers) for name in controllers)
+    quorum = first_quorum_status(CONTROLLER.observe(name, controllers) for name in controllers)
     names = {node.settings.id: name for name, node in controllers.items()}
     return names.get(quorum.leader) if quorum else None
 
 
-def told(name: str, quorum: Quorum) -> SeenQuorum | None:
+def fetch_quorum_status(name: str, quorum: QuorumAccess) -> ObservedQuorum | None:
     """Query the quorum's current status from the named host; None if no active controller
     answers.
     """
-    return quorum_question(quorum).of(inventory.get_host(name))
+    return make_quorum_probe(quorum).run_on(inventory.get_host(name))
 
 
-def deviations(name: str, unit: str, quorum: Quorum) -> list[str]:
+def check_metadata_lag(name: str, unit: str, quorum: QuorumAccess) -> list[str]:
     """Return a finding if a broker or controller lags behind the metadata log; else an empty list.
 
     :param name: the node's host.
@@ -57,10 +65,10 @@ def deviations(name: str, unit: str, quorum: Quorum) -> list[str]:
     unknown = "no active controller was found"
 
     def find_problem() -> str:
-        status = told(name, quorum)
+        status = fetch_quorum_status(name, quorum)
         if status is None:
             return unknown
-        follows = status.follows(quorum.node, bool(quorum.own))
+        follows = status.is_node_caught_up(quorum.node, bool(quorum.own))
         return (
             ""
             if follows
@@ -68,13 +76,15 @@ def deviations(name: str, unit: str, quorum: Quorum) -> list[str]:
         )
 
     # A busy node may lag for a moment, as may all after an election.
-    finding = patiently(find_problem, condition=f"{unit} to catch up with the metadata log")
+    finding = poll_until_clear(find_problem, condition=f"{unit} to catch up with the metadata log")
     if finding == unknown:
         raise OperationError(finding)
     return [finding] if finding else []
 
 
-def _refused(name: str, controllers: Controllers, restarts: bool = True) -> Refusal | None:
+def _find_stop_refusal(
+    name: str, controllers: Controllers, restarts: bool = True
+) -> NodeRefusal | None:
     """Return why the quorum cannot do without this controller now; None if it can.
 
     :param restarts: True for a restart, which also needs all brokers to have caught up; False
@@ -87,23 +97,28 @@ def _refused(name: str, controllers: Controllers, restarts: bool = True) -> Refu
     # hosts are tried too.
     query_hosts = (name, *sorted(controllers.keys() - {name}))
     status = next(
-        filter(None, (told(item, controllers[item].quorum) for item in query_hosts)), None
+        filter(None, (fetch_quorum_status(item, controllers[item].quorum) for item in query_hosts)),
+        None,
     )
     others = status.voters if status and node.quorum.with_others else ()
     declared = {*node.declared, *(item.id for item in others)}
-    refusal = plan.gate(status, name, node.settings.id, declared, node.quorum.votes)
+    refusal = plan.find_quorum_refusal(status, name, node.settings.id, declared, node.quorum.votes)
     ids = [item.settings.id for item in controllers.values()]
-    return refusal or (plan.behind(status, name, ids) if status and restarts else None)
+    return refusal or (
+        plan.find_lagging_broker_refusal(status, name, ids) if status and restarts else None
+    )
 
 
-def _prepare(controllers: Controllers, after_others: bool) -> Commands:
+def _format_empty_controller(controllers: Controllers, after_others: bool) -> Commands:
     """Format the storage of a controller that has no data.
 
     Only the first controller of a new cluster is formatted as a voter: a second one would form
     another cluster.
     """
     # The other controllers must be able to remove this one from the voters and add it again.
-    if after_others and (refusal := patiently(lambda: _refused(host.name, controllers, False))):
+    if after_others and (
+        refusal := poll_until_clear(lambda: _find_stop_refusal(host.name, controllers, False))
+    ):
         raise OperationError(str(refusal))
     observed = {name: CONTROLLER.observe(name, controllers, now=True) for name in controllers}
     node = controllers[host.name]
@@ -113,50 +128,52 @@ def _prepare(controllers: Controllers, after_others: bool) -> Commands:
             f"{host.name}: not started, as the first controller, which bootstraps the cluster, has "
             "no data yet: run again with all controllers, without --limit and --exclude"
         )
-    yield StringCommand(node.quorum.format_command(node, node.properties, is_new, node.ensemble))
+    yield StringCommand(
+        node.quorum.format_storage_command(node, node.properties, is_new, node.ensemble)
+    )
 
 
-def is_there(seen: SeenController) -> bool:
+def is_controller_present(seen: ObservedController) -> bool:
     """Return whether a controller is running, is enabled or has data."""
     return seen.running or seen.enabled or seen.has_data
 
 
 @operation()
-def not_configured(node: ControllerHost) -> Commands:
+def remove_controller_config(node: ControllerHost) -> Commands:
     """Delete the controller's configuration file, without stopping its process."""
-    if CONTROLLER.settled(node, lambda seen: seen.port is not None).port is None:
+    if CONTROLLER.observe_confirmed(node, lambda seen: seen.port is not None).port is None:
         host.noop("it has no configuration")
         return
-    changing("remove the controller's configuration")
+    report_change("remove the controller's configuration")
     yield StringCommand(f"rm -f {node.properties}")
 
 
 @operation()
-def stopped_and_empty(node: ControllerHost) -> Commands:
+def stop_and_wipe_controller(node: ControllerHost) -> Commands:
     """Stop and disable the controller, and empty its data directory."""
-    observed = CONTROLLER.settled(node, is_there)
-    if not is_there(observed):
+    observed = CONTROLLER.observe_confirmed(node, is_controller_present)
+    if not is_controller_present(observed):
         host.noop("the controller is stopped and has no data")
         return
-    changing("stop the controller and empty its data folder")
+    report_change("stop the controller and empty its data folder")
     if observed.running or observed.enabled:  # a reinstalled host has data, but no unit
         yield StringCommand(f"systemctl disable --quiet --now {node.layout.service}")
     yield StringCommand(f"find {node.layout.data} -mindepth 1 -delete")
 
 
 @operation()
-def voters_may_change(quorum: Quorum) -> Commands:
+def enable_dynamic_quorum(quorum: QuorumAccess) -> Commands:
     """Upgrade kraft.version of a static quorum, so that voters can be added."""
-    if any(item.directory.strip("0") for item in votes(host.name, quorum).voters):
+    if any(item.directory.strip("0") for item in require_quorum_status(host.name, quorum).voters):
         host.noop("the quorum is already dynamic")
         return
-    changing("upgrade kraft.version, so that voters can be added")
-    yield StringCommand(quorum.ask_command("open"))
+    report_change("upgrade kraft.version, so that voters can be added")
+    yield StringCommand(quorum.admin_command("open"))
 
 
 @operation()
-def votes_taken(
-    quorum: Quorum, ours: Collection[int], old: Collection[int], of_ours: bool
+def remove_voters(
+    quorum: QuorumAccess, ours: Collection[int], old: Collection[int], of_ours: bool
 ) -> Commands:
     """Remove the adopted cluster's old controllers from the KRaft voters, or else the new ones.
 
@@ -164,10 +181,14 @@ def votes_taken(
     + old: the IDs of the old controllers, as far as they are known
     + of_ours: remove the new controllers instead of the old ones
     """
-    status = votes(host.name, quorum)
+    status = require_quorum_status(host.name, quorum)
     voters = {item.id for item in status.voters}
     to_remove = sorted(voters & {*ours} if of_ours else voters - {*ours})
-    if behind := [] if of_ours else [id_ for id_ in sorted(ours) if not status.follows(id_, True)]:
+    if (
+        behind := []
+        if of_ours
+        else [id_ for id_ in sorted(ours) if not status.is_node_caught_up(id_, True)]
+    ):
         raise OperationError(
             f"controllers {', '.join(map(str, behind))} are not voters yet, or lag behind the "
             "metadata log: run deploys/site.py first. Nothing was changed"
@@ -181,15 +202,15 @@ def votes_taken(
     if not to_remove:
         host.noop("there are no voters to remove")
         return
-    changing(f"remove {', '.join(map(str, to_remove))} from the voters")
+    report_change(f"remove {', '.join(map(str, to_remove))} from the voters")
     if not of_ours:
-        yield StringCommand(quorum.ask_command(f"upgraded {json.dumps(to_remove)}"))
-    yield StringCommand(quorum.ask_command(json.dumps(to_remove)))
+        yield StringCommand(quorum.admin_command(f"upgraded {json.dumps(to_remove)}"))
+    yield StringCommand(quorum.admin_command(json.dumps(to_remove)))
 
 
-def votes(name: str, quorum: Quorum) -> SeenQuorum:
+def require_quorum_status(name: str, quorum: QuorumAccess) -> ObservedQuorum:
     """Query the quorum's status from the named host; raise OperationError if none is reported."""
-    if status := told(name, quorum):
+    if status := fetch_quorum_status(name, quorum):
         return status
     raise OperationError(
         f"{name}: no controller ({', '.join(quorum.servers)}) reports the quorum's voters: check "
@@ -207,33 +228,39 @@ def set_min_isr(controllers: Controllers) -> Commands:
     node = controllers[host.name]
     desired = int(node.of_cluster[MIN_ISR])
 
-    def differs(seen: SeenController) -> bool:
+    def differs(seen: ObservedController) -> bool:
         return bool(seen.quorum and seen.quorum.min_isr not in (None, desired))
 
-    seen = CONTROLLER.settled(node, differs)
+    seen = CONTROLLER.observe_confirmed(node, differs)
     if not differs(seen):
         host.noop(f"{MIN_ISR} is as declared")
         return
-    changing(f"set {MIN_ISR} of all brokers to {desired}")
-    yield StringCommand(node.quorum.ask_command(str(desired)))
+    report_change(f"set {MIN_ISR} of all brokers to {desired}")
+    yield StringCommand(node.quorum.admin_command(str(desired)))
 
 
 @operation()
-def completed(controllers: Controllers) -> Commands:
+def unregister_old_controllers(controllers: Controllers) -> Commands:
     """Unregister controllers that have left, and warn if metadata.version is not finalised.
 
     Finalising an upgrade cannot be undone, so it is left to the operator.
     """
     node = controllers[host.name]
 
-    def find_departed(seen: SeenController) -> list[int]:
-        return plan.left(seen.quorum, node.declared, node.settings.old)
+    def find_departed(seen: ObservedController) -> list[int]:
+        return plan.find_departed_controllers(
+            seen.quorum, node.declared, node.settings.old_controller_ids
+        )
 
-    seen = CONTROLLER.settled(node, lambda seen: bool(find_departed(seen)))
+    seen = CONTROLLER.observe_confirmed(node, lambda seen: bool(find_departed(seen)))
     if departed := find_departed(seen):
-        changing(f"unregister controller {', '.join(map(str, departed))}")
-        yield StringCommand(node.quorum.ask_command(f"forget {json.dumps(departed)}"))
-    if state.is_executing and seen.quorum and (command := plan.upgrade(seen.quorum)):
+        report_change(f"unregister controller {', '.join(map(str, departed))}")
+        yield StringCommand(node.quorum.admin_command(f"forget {json.dumps(departed)}"))
+    if (
+        state.is_executing
+        and seen.quorum
+        and (command := plan.finalise_upgrade_command(seen.quorum))
+    ):
         host.log(
             "metadata.version is not finalised, so the cluster still works as with an older Kafka. "
             f"When you no longer need a rollback, finalise the upgrade on a broker: {command}. "
@@ -245,13 +272,13 @@ def completed(controllers: Controllers) -> Commands:
         host.noop("there is no controller to unregister")
 
 
-CONTROLLER: Lifecycle[ControllerHost, SeenController] = Lifecycle(
+CONTROLLER: ServiceLifecycle[ControllerHost, ObservedController] = ServiceLifecycle(
     "Kafka controller",
-    wanted=wanted,
-    started_with=started_with,
-    question=controller_question,
+    wanted=render_controller_files,
+    started_with=expected_start_digests,
+    question=make_controller_probe,
     ready=ready_command,
-    refuses=_refused,
-    leader=active,
-    prepare=_prepare,
+    refuses=_find_stop_refusal,
+    leader=find_active_controller,
+    prepare=_format_empty_controller,
 )

@@ -6,13 +6,13 @@ from base64 import urlsafe_b64encode
 from collections.abc import Collection, Mapping
 from enum import Enum
 
-from strongbox.engine.plan import Refusal, majority
-from strongbox.protocol.kafka_api import FORGETS, SeenQuorum
+from strongbox.engine.plan import NodeRefusal, majority_size
+from strongbox.protocol.kafka_api import UNREGISTER_MIN_LEVEL, ObservedQuorum
 from strongbox.services.kafka_configs import RELEASES
-from strongbox.services.systemd import Service
+from strongbox.services.systemd import ServiceState
 
 
-class Reason(Enum):
+class QuorumRefusalReason(Enum):
     """Why a controller may not be restarted or started now."""
 
     NO_LEADER = "no active controller was found"
@@ -26,12 +26,12 @@ class Reason(Enum):
     ALL_EMPTY = "no controller has any data, but the brokers do"
 
 
-def later(
-    states: Mapping[str, Service],
+def select_late_controllers(
+    states: Mapping[str, ServiceState],
     has_leader: bool,
     brokers_have_data: bool = False,
     size: int | None = None,
-) -> list[str] | Refusal:
+) -> list[str] | NodeRefusal:
     """Return the controllers that start only once the others serve, or a refusal to start.
 
     These are the controllers without data, except for the one that bootstraps a new cluster. Kafka
@@ -49,9 +49,9 @@ def later(
         return empty
     refused = ", ".join(empty)
     if not with_data and brokers_have_data:
-        return Refusal(
+        return NodeRefusal(
             refused,
-            Reason.ALL_EMPTY,
+            QuorumRefusalReason.ALL_EMPTY,
             "a new cluster would know none of their topics, and the brokers would delete them. If "
             "the brokers use ZooKeeper, put the group zookeepers back into the inventory "
             "(strongbox help migration). If not, restore the controllers' data folders from a "
@@ -60,14 +60,16 @@ def later(
             "started",
         )
     if not with_data and size is not None and size > len(states):
-        return Refusal(refused, Reason.LEFT_OUT, "run again with all controllers", "started")
+        return NodeRefusal(
+            refused, QuorumRefusalReason.LEFT_OUT, "run again with all controllers", "started"
+        )
     # An enabled unit shows that the controller once had data. A rebuilt host has no unit, but data
     # on brokers shows it too: brokers start only after all controllers are voters.
     lost = [name for name in empty if states[name].enabled or brokers_have_data]
-    if with_data and lost and len(with_data) < majority(len(with_data) + len(lost)):
-        return Refusal(
+    if with_data and lost and len(with_data) < majority_size(len(with_data) + len(lost)):
+        return NodeRefusal(
             ", ".join(lost),
-            Reason.DATA_MISSING,
+            QuorumRefusalReason.DATA_MISSING,
             f"only {', '.join(with_data)} still has data, which is not a quorum; restore the data "
             "folders from a backup or mount their volumes. If these controllers are new and never "
             f"had data, first start {', '.join(with_data)}: sudo systemctl start kafka-controller",
@@ -76,45 +78,47 @@ def later(
     return empty if with_data else empty[1:]
 
 
-def gate(
-    known: SeenQuorum | None,
+def find_quorum_refusal(
+    known: ObservedQuorum | None,
     target: str,
     node: int,
     declared: Collection[int],
     forgets: bool = True,
-) -> Refusal | None:
+) -> NodeRefusal | None:
     """Return why the quorum cannot do without the vote of host *target* now; None if it can.
 
     :param known: the quorum's status; None if there is no active controller.
     :param node: the controller ID of *target*.
     :param declared: the IDs of all declared controllers.
-    :param forgets: see `removed`.
+    :param forgets: see `advise_on_undeclared_voters`.
     """
     if known is None:
-        return Refusal(
+        return NodeRefusal(
             target,
-            Reason.NO_LEADER,
+            QuorumRefusalReason.NO_LEADER,
             "check that a majority of the controllers is running, and that they can reach each "
             "other",
         )
     voters = known.voters
-    if remedy := removed(known, declared, forgets):
-        return Refusal(target, Reason.STRANGER, remedy)
+    if remedy := advise_on_undeclared_voters(known, declared, forgets):
+        return NodeRefusal(target, QuorumRefusalReason.STRANGER, remedy)
     # A controller with a new disk is listed twice until its old entry is removed from the voters.
     if node not in {item.id for item in voters} or len(voters) == 1:
         return None
-    left = [item for item in voters if item.id != node and known.in_step(item)]
-    if len(left) < majority(len(voters)):
-        return Refusal(
+    left = [item for item in voters if item.id != node and known.is_caught_up(item)]
+    if len(left) < majority_size(len(voters)):
+        return NodeRefusal(
             target,
-            Reason.TOO_FEW_IN_STEP,
-            f"{len(left)} would be left, {majority(len(voters))} of {len(voters)} are needed; run "
-            "again when the others have caught up",
+            QuorumRefusalReason.TOO_FEW_IN_STEP,
+            f"{len(left)} would be left, {majority_size(len(voters))} of {len(voters)} are needed; "
+            "run again when the others have caught up",
         )
     return None
 
 
-def removed(known: SeenQuorum, declared: Collection[int], forgets: bool = True) -> str:
+def advise_on_undeclared_voters(
+    known: ObservedQuorum, declared: Collection[int], forgets: bool = True
+) -> str:
     """Return instructions for restoring or removing undeclared voters, one at a time; empty if
     none.
 
@@ -132,7 +136,7 @@ def removed(known: SeenQuorum, declared: Collection[int], forgets: bool = True) 
             "Kafka 4. Remove them after that upgrade is finalised (strongbox help migration)"
         )
     # A controller must be down when it is removed from the voters, or it would rejoin.
-    if len({item.id for item in known.voters} & {*declared}) < majority(len(known.voters)):
+    if len({item.id for item in known.voters} & {*declared}) < majority_size(len(known.voters)):
         return (
             f"put {names} back into the inventory, as the remaining voters are not a majority: "
             "only a minority can be removed at a time, so three controllers is the fewest that a "
@@ -149,39 +153,41 @@ def removed(known: SeenQuorum, declared: Collection[int], forgets: bool = True) 
     )
 
 
-def left(
-    known: SeenQuorum | None, declared: Collection[int], old: Collection[int] = ()
+def find_departed_controllers(
+    known: ObservedQuorum | None, declared: Collection[int], old: Collection[int] = ()
 ) -> list[int]:
     """Return the IDs of controllers that have left the cluster and can be unregistered.
 
     :param old: the controllers of an adopted cluster. Kafka lists only those whose listener has the
         same name as that of the new controllers.
     """
-    if known is None or known.level < FORGETS:
+    if known is None or known.level < UNREGISTER_MIN_LEVEL:
         return []
     return sorted({*known.gone, *old} - {*declared})
 
 
-def upgrade(known: SeenQuorum) -> str:
+def finalise_upgrade_command(known: ObservedQuorum) -> str:
     """Return the command that finalises metadata.version; empty if it is already the newest."""
     if not 0 < known.level < known.newest:
         return ""
     return f"sudo kafka-cli features upgrade --release-version {RELEASES[-1]}"
 
 
-def behind(known: SeenQuorum, target: str, controllers: Collection[int]) -> Refusal | None:
+def find_lagging_broker_refusal(
+    known: ObservedQuorum, target: str, controllers: Collection[int]
+) -> NodeRefusal | None:
     """Refuse a controller's restart if a broker lags behind the metadata log; else return None.
 
     Such a broker may have lost contact with the controllers, and each restart could cut off more.
 
     :param controllers: the IDs of controllers, which may still be observers and are not counted.
     """
-    caught_up = {item.id for item in known.observers if known.in_step(item)}
+    caught_up = {item.id for item in known.observers if known.is_caught_up(item)}
     stale = sorted({item.id for item in known.observers} - caught_up - set(controllers))
     if not stale:
         return None
-    return Refusal(
+    return NodeRefusal(
         target,
-        Reason.BROKERS_BEHIND,
+        QuorumRefusalReason.BROKERS_BEHIND,
         f"restart broker {', '.join(map(str, stale))}, one at a time: sudo systemctl restart kafka",
     )

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from strongbox.compliance.checks import Check, RoleClaim
-from strongbox.engine.host_role import Part
-from strongbox.roles.controller.operations import deviations
+from strongbox.compliance.checks import Check, RoleCheck
+from strongbox.engine.host_role import HostRole
+from strongbox.roles.controller.operations import check_metadata_lag
 
 METADATA = Check(
     "kafka.metadata",
@@ -16,19 +16,21 @@ METADATA = Check(
 )
 
 
-class Metadata(Part):
+class Metadata(HostRole):
     """Adds the metadata lag check to each broker and controller that uses KRaft."""
 
     checks = (METADATA,)
 
     @property
-    def claims(self) -> Iterable[RoleClaim]:
+    def claims(self) -> Iterable[RoleCheck]:
         kafka = self.here.controller or self.here.broker
         if kafka is None or kafka.quorum is None:
             return ()
-        run_check = partial(deviations, self.here.name, self.here.service.unit, kafka.quorum)
+        run_check = partial(
+            check_metadata_lag, self.here.name, self.here.service.unit, kafka.quorum
+        )
         return (
-            RoleClaim(
+            RoleCheck(
                 METADATA,
                 run_check,
                 f"node {kafka.quorum.node}, as reported by the active controller",

@@ -9,7 +9,7 @@ from typing import Annotated, ClassVar, Self
 from pydantic import AfterValidator, Field, PrivateAttr
 from typing_extensions import override
 
-from strongbox.engine.settings import Port, disagreements, duplicates
+from strongbox.engine.settings import Port, find_differing_settings, find_duplicate_values
 from strongbox.services import jvm
 from strongbox.services.java_service import ServiceSettings
 from strongbox.services.kafka_node import CONTROLLER
@@ -20,7 +20,7 @@ _ARCHIVE = ("archive", "archive_sha512")
 # The broker properties that controllers apply to the whole cluster, as read by Kafka 4.4's
 # ControllerServer, ControllerApis and ControllerConfigurationValidator. Threads, buffers and
 # connections are configured per process.
-_DECIDES_BY = re.compile(
+_CONTROLLER_PROPERTIES = re.compile(
     r"(alter\.config|create\.topic)\.policy\.class\.name|delete\.topic\.enable|num\.partitions"
     r"|auto\.leader\.rebalance\.enable|leader\.imbalance\..*|unclean\.leader\.election\..*"
     r"|broker\.(heartbeat\.interval|session\.timeout)\.ms|metadata\..*|unstable\..*"
@@ -34,9 +34,11 @@ _DECIDES_BY = re.compile(
 )
 
 
-def decided_by(config: Mapping[str, str]) -> dict[str, str]:
+def select_controller_properties(config: Mapping[str, str]) -> dict[str, str]:
     """Return the broker properties that the controllers need too."""
-    return {key: value for key, value in sorted(config.items()) if _DECIDES_BY.fullmatch(key)}
+    return {
+        key: value for key, value in sorted(config.items()) if _CONTROLLER_PROPERTIES.fullmatch(key)
+    }
 
 
 class ControllerSettings(ServiceSettings):
@@ -61,7 +63,7 @@ class ControllerSettings(ServiceSettings):
         description="Key exchange of the controller listener: `hybrid` accepts only hybrid ML-KEM "
         "groups. See `strongbox help key-exchange`.",
     )
-    heap: Annotated[str, AfterValidator(jvm.heap(_LEAST_HEAP_MIB))] = Field(
+    heap: Annotated[str, AfterValidator(jvm.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
         default="512m", description="JVM heap size, such as 512m or 2g."
     )
     start_timeout_s: Annotated[int, Field(ge=10, le=3600)] = Field(
@@ -76,11 +78,11 @@ class ControllerSettings(ServiceSettings):
         return self.key_exchange == "hybrid"
 
     @property
-    def old(self) -> Collection[int]:
+    def old_controller_ids(self) -> Collection[int]:
         """The IDs of an adopted cluster's controllers, which the declared ones have replaced."""
         return self._old
 
-    def after(self, old: Collection[int]) -> Self:
+    def copy_with_old_ids(self, old: Collection[int]) -> Self:
         copy = self.model_copy()
         copy._old = old
         return copy
@@ -97,7 +99,7 @@ def problems(hosts: Mapping[str, ControllerSettings]) -> list[str]:
 
     A single controller is accepted, but suits only a test: losing its host loses all metadata.
     """
-    messages = duplicates(hosts, "id")
+    messages = find_duplicate_values(hosts, "id")
     if len(hosts) % 2 == 0:
         messages.append(
             f"there is an even number of controllers ({len(hosts)}): they tolerate no more "
@@ -106,6 +108,8 @@ def problems(hosts: Mapping[str, ControllerSettings]) -> list[str]:
         )
     messages += [
         f"controller_{field} differs between {who}: set it once for the group controllers"
-        for field, who in disagreements(hosts, ["port", "listener", "key_exchange"]).items()
+        for field, who in find_differing_settings(
+            hosts, ["port", "listener", "key_exchange"]
+        ).items()
     ]
     return messages

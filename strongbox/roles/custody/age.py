@@ -19,10 +19,10 @@ from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 from pyrage import x25519
 
 from strongbox.engine.settings import Names
-from strongbox.operator_io.secret_source import Source, command_words
+from strongbox.operator_io.secret_source import SecretSource, parse_command_setting
 from strongbox.roles.custody import age_identity, checks
-from strongbox.roles.custody.age_identity import Identities
-from strongbox.roles.custody.backend import Custodian
+from strongbox.roles.custody.age_identity import AgeIdentities
+from strongbox.roles.custody.backend import CustodyBackendSettings
 from strongbox.roles.custody.protocol import (
     Custody,
     CustodyError,
@@ -35,7 +35,7 @@ SCHEME = "age"
 _RECIPIENT = re.compile(r"age1[02-9ac-hj-np-z]{58}")
 
 
-def _recipients(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_recipients(values: tuple[str, ...]) -> tuple[str, ...]:
     """Return the age recipients sorted and deduplicated; raise ValueError for an invalid one."""
     for number, value in enumerate(values, 1):
         if value.startswith("AGE-SECRET-KEY"):
@@ -46,21 +46,21 @@ def _recipients(values: tuple[str, ...]) -> tuple[str, ...]:
         if value.startswith("age1pq1"):
             raise ValueError(
                 "contains a post-quantum recipient, which is not supported: create another "
-                f"identity with `{age_identity.MAKE}` or `age-keygen -pq=false`"
+                f"identity with `{age_identity.CREATE_IDENTITY_COMMAND}` or `age-keygen -pq=false`"
             )
         if not _RECIPIENT.fullmatch(value):
             raise ValueError(
                 f"must be age recipients (age1 and 58 more characters), but entry {number} is not: "
                 "copy it from the `# public key:` line of its identity file, or create one with "
-                f"`{age_identity.MAKE}`"
+                f"`{age_identity.CREATE_IDENTITY_COMMAND}`"
             )
     return tuple(sorted(set(values)))
 
 
-Recipients = Annotated[Names, AfterValidator(_recipients)]
+Recipients = Annotated[Names, AfterValidator(_validate_recipients)]
 
 
-class Age(Custodian):
+class AgeSettings(CustodyBackendSettings):
     """Settings of custody ``local``: the age recipients and the source of the operator's
     identity.
     """
@@ -70,7 +70,7 @@ class Age(Custodian):
     NEEDS: ClassVar[Mapping[str, str]] = {
         "recipients": (
             "is empty, so nobody could unlock the volumes: list the age recipients "
-            f"(`{age_identity.MAKE}` creates one)"
+            f"(`{age_identity.CREATE_IDENTITY_COMMAND}` creates one)"
         )
     }
     KEEP: ClassVar[tuple[str, ...]] = ("identity_file", "identity_command")
@@ -87,7 +87,7 @@ class Age(Custodian):
         description="File on the operator's machine with the age identity (private key) that "
         "unwraps keys, mode 0600. Start the path with ~/ to give each operator their own.",
     )
-    identity_command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = Field(
+    identity_command: Annotated[tuple[str, ...], BeforeValidator(parse_command_setting)] = Field(
         default=(),
         description="Command that prints the age identity, as a list of words or a string, such "
         "as `pass show kafka/age`. It runs without a shell, and only when a key has to be "
@@ -95,7 +95,7 @@ class Age(Custodian):
     )
 
     @model_validator(mode="after")
-    def _one_identity(self) -> Self:
+    def _check_one_identity_source(self) -> Self:
         if self.identity_file and self.identity_command:
             raise ValueError(
                 "custody_identity_file and custody_identity_command: set only one of them"
@@ -103,7 +103,7 @@ class Age(Custodian):
         return self
 
     def custody(self) -> Custody:
-        return AgeCustody(self.recipients, Source(self.identity_file, self.identity_command))
+        return AgeCustody(self.recipients, SecretSource(self.identity_file, self.identity_command))
 
 
 class AgeCustody(Custody):
@@ -114,11 +114,11 @@ class AgeCustody(Custody):
         unwrap.
     """
 
-    def __init__(self, recipients: Sequence[str], source: Source) -> None:
+    def __init__(self, recipients: Sequence[str], source: SecretSource) -> None:
         self._recipients = tuple(sorted(set(recipients)))
         self._source = source
         self._lock = RLock()
-        self._identities: Identities | CustodyError | None = None
+        self._identities: AgeIdentities | CustodyError | None = None
 
     def __repr__(self) -> str:
         return f"AgeCustody({self.describe()})"
@@ -130,11 +130,11 @@ class AgeCustody(Custody):
         return f"sha256:{digest[:32]}"
 
     def wrap(self, key: bytes, context: KeyContext) -> WrappedKey:
-        checks.key(key, context)
+        checks.check_key_length(key, context)
         if not self._recipients:
             raise CustodyError(
                 "custody_recipients is empty, so nobody could unwrap the keys: list the age "
-                f"recipients (`{age_identity.MAKE}` creates one)"
+                f"recipients (`{age_identity.CREATE_IDENTITY_COMMAND}` creates one)"
             )
         content = {"context": context.as_dict(), "key": base64.b64encode(key).decode()}
         recipients = []
@@ -150,17 +150,17 @@ class AgeCustody(Custody):
         return WrappedKey(SCHEME, self.key_id, base64.b64encode(ciphertext).decode())
 
     def unwrap(self, wrapped: WrappedKey, context: KeyContext) -> bytes:
-        checks.scheme(wrapped, SCHEME, context)
-        ciphertext = checks.ciphertext(wrapped, context)
-        identities = self._open_identities()
+        checks.check_wrapping_scheme(wrapped, SCHEME, context)
+        ciphertext = checks.decode_ciphertext(wrapped, context)
+        identities = self._load_identities()
         try:
             content = pyrage.decrypt(ciphertext, identities.opened)
         except pyrage.DecryptError as error:
             # Only this text distinguishes a wrong identity from a damaged ciphertext.
             if str(error) == "No matching keys found":
-                raise self._not_for(identities, wrapped, context) from None
-            raise checks.damaged(context) from None
-        return _opened(content, context)
+                raise self._wrong_identity_error(identities, wrapped, context) from None
+            raise checks.damaged_key_error(context) from None
+        return _parse_payload(content, context)
 
     def is_current(self, wrapped: WrappedKey) -> bool:
         return (wrapped.scheme, wrapped.key_id) == (SCHEME, self.key_id)
@@ -177,15 +177,15 @@ class AgeCustody(Custody):
         return self._recipients
 
     def opened_as(self) -> tuple[str, ...]:
-        own_recipients = self._open_identities().recipients
+        own_recipients = self._load_identities().recipients
         return tuple(item for item in self._recipients if item in own_recipients)
 
-    def _open_identities(self) -> Identities:
+    def _load_identities(self) -> AgeIdentities:
         # Cache a failure too, or the source would prompt again for every volume of every host.
         with self._lock:
             if self._identities is None:
                 try:
-                    self._identities = age_identity.read(self._source)
+                    self._identities = age_identity.load_age_identities(self._source)
                 except CustodyError as error:
                     self._identities = error
             if isinstance(self._identities, CustodyError):
@@ -193,8 +193,8 @@ class AgeCustody(Custody):
                 raise (WrappedForOthers if only_wraps else CustodyError)(str(self._identities))
             return self._identities
 
-    def _not_for(
-        self, identities: Identities, wrapped: WrappedKey, context: KeyContext
+    def _wrong_identity_error(
+        self, identities: AgeIdentities, wrapped: WrappedKey, context: KeyContext
     ) -> CustodyError:
         """Return the error that explains why none of the age identities decrypts a wrapped key."""
         own_recipients = ", ".join(identities.recipients)
@@ -210,10 +210,10 @@ class AgeCustody(Custody):
                 "existing operator must run `strongbox custody rewrap -i INVENTORY` for the key "
                 "backups, and `pyinfra INVENTORY deploys/rotate_volume_keys.py` for the volumes"
             )
-        return checks.damaged(context)
+        return checks.damaged_key_error(context)
 
 
-def _opened(content: bytes, context: KeyContext) -> bytes:
+def _parse_payload(content: bytes, context: KeyContext) -> bytes:
     """Return the key in a decrypted age payload, after checking that it has the expected
     context.
     """
@@ -231,4 +231,4 @@ def _opened(content: bytes, context: KeyContext) -> bytes:
             f"expected the {context}, but the wrapped key is the {actual}: restore the key backup "
             "or the LUKS header (strongbox help volume-keys)"
         )
-    return checks.key(key, context)
+    return checks.check_key_length(key, context)

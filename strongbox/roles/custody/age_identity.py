@@ -13,16 +13,16 @@ from pathlib import Path
 from pyrage import IdentityError, x25519
 
 from strongbox.operator_io import atomic_write
-from strongbox.operator_io.secret_source import Source
-from strongbox.operator_io.text import trim
-from strongbox.roles.custody.backend import secret
+from strongbox.operator_io.secret_source import SecretSource
+from strongbox.operator_io.text import strip_invisible
+from strongbox.roles.custody.backend import read_custody_secret
 from strongbox.roles.custody.protocol import CustodyError
 
-MAKE = "strongbox custody init --identity FILE"
+CREATE_IDENTITY_COMMAND = "strongbox custody init --identity FILE"
 _IDENTITY = re.compile(r"AGE-SECRET-KEY-1[02-9AC-HJ-NP-Z]{58}")
 
 
-class Identities:
+class AgeIdentities:
     """Loaded age identities (private keys). The repr shows only their public keys."""
 
     def __init__(self, opened: Sequence[x25519.Identity]) -> None:
@@ -37,10 +37,10 @@ class Identities:
         return f"Identities({', '.join(self.recipients)})"
 
 
-IdentitySource = Source  # former name, kept for compatibility
+IdentitySource = SecretSource  # former name, kept for compatibility
 
 
-def read(source: Source) -> Identities:
+def load_age_identities(source: SecretSource) -> AgeIdentities:
     """Load the age identities from the configured file or command.
 
     :raises CustodyError: if none is configured, other users can read the file, or the content is
@@ -51,8 +51,8 @@ def read(source: Source) -> Identities:
             "no age identity to unwrap keys with: set custody_identity_file or "
             "custody_identity_command"
         )
-    text = secret("age identity", source.file, source.command, errors="replace")
-    lines = [trim(line) for line in text.splitlines()]
+    text = read_custody_secret("age identity", source.file, source.command, errors="replace")
+    lines = [strip_invisible(line) for line in text.splitlines()]
     key_lines = [line for line in lines if line and not line.startswith("#")]
     if not key_lines:
         raise CustodyError(
@@ -62,15 +62,15 @@ def read(source: Source) -> Identities:
     if any(line.startswith("AGE-SECRET-KEY-PQ-") for line in key_lines):
         raise CustodyError(
             f"age identity from {source} is post-quantum, which is not supported: create another "
-            f"with `{MAKE}` or `age-keygen -pq=false`"
+            f"with `{CREATE_IDENTITY_COMMAND}` or `age-keygen -pq=false`"
         )
     if not all(_IDENTITY.fullmatch(line) for line in key_lines):
         raise CustodyError(
             f"age identity from {source} is not valid: it must contain only AGE-SECRET-KEY-1… "
-            f"lines and comments (#) (`{MAKE}` creates one)"
+            f"lines and comments (#) (`{CREATE_IDENTITY_COMMAND}` creates one)"
         )
     try:
-        return Identities([x25519.Identity.from_str(line) for line in key_lines])
+        return AgeIdentities([x25519.Identity.from_str(line) for line in key_lines])
     except IdentityError:
         raise CustodyError(
             f"age identity from {source} is damaged: its checksum is wrong; restore it from a "
@@ -78,7 +78,7 @@ def read(source: Source) -> Identities:
         ) from None
 
 
-def create(path: Path) -> str:
+def create_age_identity(path: Path) -> str:
     """Write a new age identity to a file with mode 0600, and return its recipient (public key)."""
     identity = x25519.Identity.generate()
     recipient = str(identity.to_public())
@@ -86,7 +86,7 @@ def create(path: Path) -> str:
     try:
         if not path.parent.exists():
             path.parent.mkdir(mode=0o700, parents=True)
-        atomic_write.write_new(path, text.encode())
+        atomic_write.create_atomically(path, text.encode())
     except FileExistsError:
         raise CustodyError(
             f"{path} exists: an identity is never overwritten, because the keys wrapped for it "

@@ -15,12 +15,16 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from pydantic import Field, model_validator
 
-from strongbox.roles.custody.aws_regions import kms_endpoint
-from strongbox.roles.custody.backend import AtBoot, Custodian, modules
+from strongbox.roles.custody.aws_regions import regional_kms_endpoint
+from strongbox.roles.custody.backend import (
+    BootUnwrapConfig,
+    CustodyBackendSettings,
+    list_boot_modules,
+)
 from strongbox.roles.custody.kms import EXPIRED as EXPIRED  # re-exported
-from strongbox.roles.custody.kms import SCHEME, Kms, refusal
+from strongbox.roles.custody.kms import SCHEME, KmsCustodyBase, translate_kms_error
 from strongbox.roles.custody.kms import UNKNOWN_CREDENTIALS as UNKNOWN_CREDENTIALS
-from strongbox.roles.custody.mute_aws_logs import quiet
+from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError, KeyContext
 
 if TYPE_CHECKING:
@@ -32,10 +36,10 @@ ARN = re.compile(r"arn:aws[a-z-]*:kms:[a-z0-9-]+:[0-9]{12}:key/[A-Za-z0-9-]+")
 _ENDPOINT = re.compile(r"https://[a-z0-9.:-]+/?|http://(127\.0\.0\.1|localhost):[0-9]+/?")
 
 # A credential helper may prompt the operator, and hosts are handled concurrently.
-_one_by_one = RLock()
+_client_lock = RLock()
 
 
-class AwsKms(Custodian):
+class AwsKmsSettings(CustodyBackendSettings):
     """Settings of custody ``aws-kms``: the KMS keys and endpoint."""
 
     KIND: ClassVar[str] = "aws-kms"
@@ -61,39 +65,39 @@ class AwsKms(Custodian):
     )
 
     @model_validator(mode="after")
-    def _kms_fits(self) -> Self:
-        self.demand("kms_key", ARN, "a key's ARN, arn:aws:kms:REGION:ACCOUNT:key/ID")
-        self.demand("kms_old_keys", ARN, "keys' ARNs, arn:aws:kms:REGION:ACCOUNT:key/ID")
-        self.demand("kms_endpoint", _ENDPOINT, "an https URL without path or credentials")
+    def _validate_kms_settings(self) -> Self:
+        self.check_format("kms_key", ARN, "a key's ARN, arn:aws:kms:REGION:ACCOUNT:key/ID")
+        self.check_format("kms_old_keys", ARN, "keys' ARNs, arn:aws:kms:REGION:ACCOUNT:key/ID")
+        self.check_format("kms_endpoint", _ENDPOINT, "an https URL without path or credentials")
         return self
 
     def custody(self) -> Custody:
         return AwsKmsCustody(self.kms_key, self.kms_endpoint, self.kms_old_keys)
 
-    def at_boot(self, cluster: str, host: str, imds: str) -> AtBoot | None:
+    def at_boot(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         keys = [self.kms_key, *self.kms_old_keys]
-        return AtBoot(
+        return BootUnwrapConfig(
             scheme=SCHEME,
-            modules=modules("kms_host", "kms", "https"),
+            modules=list_boot_modules("kms_host", "kms", "https"),
             settings={
                 "kms_keys": keys,
-                "kms_endpoints": {key: self._endpoints(key, imds) for key in keys},
+                "kms_endpoints": {key: self._host_endpoints(key, imds) for key in keys},
                 "imds_endpoint": imds.rstrip("/"),
             },
             by_identity=False,
         )
 
-    def _endpoints(self, key: str, imds: str) -> list[str]:
+    def _host_endpoints(self, key: str, imds: str) -> list[str]:
         """Return the KMS endpoint URLs that a host tries for a key, in order."""
-        region = region_of(key)
-        if self.kms_endpoint and region == region_of(self.kms_key):
+        region = region_from_arn(key)
+        if self.kms_endpoint and region == region_from_arn(self.kms_key):
             return [self.kms_endpoint.rstrip("/")]
         # The regional endpoint has no IPv6 address, unless a VPC gives it one.
-        dual = [kms_endpoint(region, dual_stack=True)] if "[" in imds else []
-        return [kms_endpoint(region), *dual]
+        dual = [regional_kms_endpoint(region, dual_stack=True)] if "[" in imds else []
+        return [regional_kms_endpoint(region), *dual]
 
 
-class AwsKmsCustody(Kms):
+class AwsKmsCustody(KmsCustodyBase):
     """Wraps and unwraps keys with AWS KMS from the operator's machine, using boto3.
 
     :param key_arn: the full ARN of the KMS key, never an alias.
@@ -111,26 +115,26 @@ class AwsKmsCustody(Kms):
     def _send(
         self, action: str, key: str, context: KeyContext, request: Mapping[str, Any]
     ) -> Mapping[str, Any]:
-        with quiet():
+        with mute_aws_logging():
             try:
-                call = getattr(self._client(region_of(key)), action.lower())
+                call = getattr(self._client(region_from_arn(key)), action.lower())
                 response: Mapping[str, Any] = call(**request)
                 return response
             # botocore passes on any error from a credentials file or helper program.
             except Exception as error:
-                raise meaning(error, f"kms:{action}", key, context) from None
+                raise translate_boto_error(error, f"kms:{action}", key, context) from None
 
     def _client(self, region: str) -> KMSClient:
         """Return the boto3 KMS client for a region. The custom endpoint applies only to the key's
         region.
         """
-        own_region = not self._key or region == region_of(self._key)
-        with _one_by_one:
-            return client(region, self._endpoint if own_region else "")
+        own_region = not self._key or region == region_from_arn(self._key)
+        with _client_lock:
+            return get_kms_client(region, self._endpoint if own_region else "")
 
 
 @cache  # creating a client is as slow as importing boto3
-def client(region: str, endpoint: str) -> KMSClient:
+def get_kms_client(region: str, endpoint: str) -> KMSClient:
     """Return a cached boto3 KMS client for a region.
 
     :param endpoint: a URL, or empty for the regional endpoint.
@@ -151,7 +155,9 @@ def client(region: str, endpoint: str) -> KMSClient:
     )
 
 
-def meaning(error: Exception, action: str, key: str, context: KeyContext) -> CustodyError:
+def translate_boto_error(
+    error: Exception, action: str, key: str, context: KeyContext
+) -> CustodyError:
     """Convert an exception from a boto3 KMS call into a `CustodyError` that names the fix.
 
     :param action: the IAM action, such as ``kms:Decrypt``.
@@ -165,7 +171,7 @@ def meaning(error: Exception, action: str, key: str, context: KeyContext) -> Cus
         details = error.response.get("Error", {})
         code, text = str(details.get("Code", "")), str(details.get("Message", ""))
         status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
-        return refusal(code, text, status, action, key, context)
+        return translate_kms_error(code, text, status, action, key, context)
     subject = f"{action} with KMS key {key} for the {context}"
     if isinstance(error, failures.SSLError):
         return CustodyError(
@@ -183,5 +189,5 @@ def meaning(error: Exception, action: str, key: str, context: KeyContext) -> Cus
     )
 
 
-def region_of(arn: str) -> str:
+def region_from_arn(arn: str) -> str:
     return arn.split(":")[3]

@@ -18,7 +18,7 @@ _PARTITIONS: list[dict[str, Any]] = json.loads(
 REGION = re.compile("|".join(partition["regionRegex"] for partition in _PARTITIONS))
 
 
-def kms_endpoint(region: str, *, dual_stack: bool = False) -> str:
+def regional_kms_endpoint(region: str, *, dual_stack: bool = False) -> str:
     """Return the URL of KMS in a region.
 
     :param dual_stack: return the endpoint that also has an IPv6 address.

@@ -23,11 +23,11 @@ from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.custody import checks
 from strongbox.roles.custody.protocol import Custody, CustodyError, KeyContext, WrappedKey
 
-_AUTHORITIES = "the key service's CA certificates"
+_CA_FILE_CONTENTS = "the key service's CA certificates"
 
 
 @dataclass(frozen=True)
-class AtBoot:
+class BootUnwrapConfig:
     """The modules, settings and packages that a host needs to unwrap its own keys at boot.
 
     :param scheme: the scheme of the keys that the host unwraps.
@@ -45,7 +45,7 @@ class AtBoot:
     packages: tuple[str, ...] = ()
     by_identity: bool = True
 
-    def check(self, identity: str) -> None:
+    def check_credential_file(self, identity: str) -> None:
         """Validate a host's credential file without contacting the key service.
 
         :param identity: the path of the file.
@@ -54,13 +54,13 @@ class AtBoot:
         importlib.import_module(self.modules[0]).at_boot(self.settings, identity)
 
 
-def modules(*own: str) -> tuple[str, ...]:
+def list_boot_modules(*own: str) -> tuple[str, ...]:
     """Return the full names of the given custody modules and of those that every host needs."""
     names = (*own, "checks", "protocol")
     return (*(f"strongbox.roles.custody.{name}" for name in names), "strongbox.operator_io.text")
 
 
-def certificates(file: str, setting: str, wanted: str = _AUTHORITIES) -> str:
+def read_pem_setting(file: str, setting: str, wanted: str = _CA_FILE_CONTENTS) -> str:
     """Return the certificates in a configured file as PEM text, or "" if *file* is empty.
 
     :param setting: the name of the setting that supplies *file*, for error messages.
@@ -86,20 +86,23 @@ def certificates(file: str, setting: str, wanted: str = _AUTHORITIES) -> str:
     )
 
 
-def secret(
+def read_custody_secret(
     what: str, file: str, command: tuple[str, ...] = (), errors: str = "strict", word: bool = False
 ) -> str:
-    """Return a secret from the operator's private file or a command, using `secret_source.text`.
+    """Return a secret from the operator's private file or a command, using
+    `secret_source.read_secret_text`.
 
     :raises CustodyError: if the secret cannot be read.
     """
     try:
-        return secret_source.text(what, file, command, regular=True, errors=errors, word=word)
+        return secret_source.read_secret_text(
+            what, file, command, regular=True, errors=errors, word=word
+        )
     except SecretError as error:
         raise CustodyError(str(error)) from None
 
 
-class Custodian(RoleSettings):
+class CustodyBackendSettings(RoleSettings):
     """Base class for the settings of one kind of custody; creates the matching `Custody`.
 
     :cvar KIND: the value of `custody_kind` that selects this kind.
@@ -139,7 +142,7 @@ class Custodian(RoleSettings):
         "key holder. deploys/verify.py reports a holder who is overdue. 0 turns the check off.",
     )
 
-    def demand(self, field: str, form: re.Pattern[str], wanted: str) -> None:
+    def check_format(self, field: str, form: re.Pattern[str], wanted: str) -> None:
         """Raise ValueError if a setting, or any entry of a list setting, does not match a
         pattern.
         """
@@ -147,11 +150,11 @@ class Custodian(RoleSettings):
         if value and not all(map(form.fullmatch, (value,) if isinstance(value, str) else value)):
             raise ValueError(f"{self.key(field)}: must be {wanted}")
 
-    def certificates(self, field: str, wanted: str = _AUTHORITIES) -> str:
+    def read_certificate_setting(self, field: str, wanted: str = _CA_FILE_CONTENTS) -> str:
         """Return the certificates in the file that a setting names as PEM text, or "" if it is
         unset.
         """
-        return certificates(getattr(self, field), self.key(field), wanted)
+        return read_pem_setting(getattr(self, field), self.key(field), wanted)
 
     def custody(self) -> Custody:
         """Create the `Custody` for these settings.
@@ -167,7 +170,7 @@ class Custodian(RoleSettings):
         """
         return ""
 
-    def at_boot(self, cluster: str, host: str, imds: str) -> AtBoot | None:
+    def at_boot(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         """Return what a host needs to unwrap its keys at boot, or None if this kind cannot do that.
 
         :param imds: the URL of the EC2 instance metadata service, or empty for the default.
@@ -176,7 +179,7 @@ class Custodian(RoleSettings):
 
 
 @dataclass(frozen=True)
-class Succession(Custody):
+class MigratingCustody(Custody):
     """Wraps with the current kind of custody, and still unwraps keys wrapped by a previous kind."""
 
     present: Custody

@@ -6,7 +6,7 @@ import base64
 import ssl
 from pathlib import Path
 
-from strongbox.operator_io.text import decode, trim
+from strongbox.operator_io.text import decode_text, strip_invisible
 from strongbox.roles.custody.protocol import CustodyError, KeyContext, WrappedKey
 
 SHORTEST_KEY, LONGEST_KEY = 16, 512  # bytes
@@ -15,13 +15,13 @@ _LONGEST_CIPHERTEXT = 64 * 1024  # base64 characters: a thousand age recipients 
 KINDS: dict[str, tuple[str, str]] = {}
 
 
-def text(path: str, what: str) -> str:
+def read_credential_file(path: str, what: str) -> str:
     """Return a credential file's text, without the byte order mark or whitespace that editors add.
 
     :raises CustodyError: if the file cannot be read.
     """
     try:
-        return trim(decode(Path(path).expanduser().read_bytes(), "replace"))
+        return strip_invisible(decode_text(Path(path).expanduser().read_bytes(), "replace"))
     except OSError as error:
         raise CustodyError(
             f"{what} {path}: {error.strerror}: the host's credential for the key service cannot be "
@@ -31,7 +31,7 @@ def text(path: str, what: str) -> str:
         raise CustodyError(f"{what} {path} {error}") from None
 
 
-def trusting(ca: str, setting: str) -> ssl.SSLContext:
+def make_key_service_tls(ca: str, setting: str) -> ssl.SSLContext:
     """Return a TLS client context that verifies a key service the same way on every Python version.
 
     By default Python 3.13 rejects CA certificates without key usage, which ``openssl req -x509``
@@ -53,7 +53,7 @@ def trusting(ca: str, setting: str) -> ssl.SSLContext:
     return context
 
 
-def key(value: bytes, context: KeyContext) -> bytes:
+def check_key_length(value: bytes, context: KeyContext) -> bytes:
     """Return the key unchanged if its length is acceptable.
 
     :raises CustodyError: if it is too short to be secure or too long to be a key.
@@ -67,7 +67,7 @@ def key(value: bytes, context: KeyContext) -> bytes:
     return value
 
 
-def ciphertext(wrapped: WrappedKey, context: KeyContext) -> bytes:
+def decode_ciphertext(wrapped: WrappedKey, context: KeyContext) -> bytes:
     """Return the ciphertext of a wrapped key as bytes.
 
     :raises CustodyError: if it is not base64 or is far too long.
@@ -77,17 +77,19 @@ def ciphertext(wrapped: WrappedKey, context: KeyContext) -> bytes:
             raise ValueError
         return base64.b64decode(wrapped.ciphertext, validate=True)
     except ValueError:
-        raise damaged(context) from None
+        raise damaged_key_error(context) from None
 
 
-def damaged(context: KeyContext) -> CustodyError:
+def damaged_key_error(context: KeyContext) -> CustodyError:
     return CustodyError(
         f"the wrapped {context} is damaged: restore the key backup or the LUKS header (strongbox "
         "help volume-keys)"
     )
 
 
-def other_key(context: KeyContext, under: str, setting: str, ours: str) -> CustodyError:
+def unknown_wrapping_key_error(
+    context: KeyContext, under: str, setting: str, ours: str
+) -> CustodyError:
     """Return the error for a key that was wrapped under a key that the settings do not list.
 
     A wrapped key may come from a disk that an attacker can write to, so it must not choose the key
@@ -102,7 +104,7 @@ def other_key(context: KeyContext, under: str, setting: str, ours: str) -> Custo
     )
 
 
-def scheme(wrapped: WrappedKey, ours: str, context: KeyContext) -> None:
+def check_wrapping_scheme(wrapped: WrappedKey, ours: str, context: KeyContext) -> None:
     """Raise `CustodyError` if the key was wrapped by another kind of custody."""
     if wrapped.scheme != ours:
         kind, keep = KINDS.get(wrapped.scheme, (wrapped.scheme, "its settings"))

@@ -15,47 +15,49 @@ from pathlib import Path
 from pydantic import TypeAdapter, ValidationError
 
 from strongbox.operator_io import atomic_write
-from strongbox.roles.custody.key_backup_file import RecordError, reported
+from strongbox.roles.custody.key_backup_file import KeyBackupError, translate_backup_os_errors
 
 _DAYS: TypeAdapter[dict[str, datetime.date]] = TypeAdapter(dict[str, datetime.date])
 
 
-def _path(folder: str | Path, holder: str) -> Path:
+def _drill_log_path(folder: str | Path, holder: str) -> Path:
     return Path(folder) / "tried" / f"{hashlib.sha256(holder.encode()).hexdigest()[:16]}.json"
 
 
-def days(folder: str | Path, holder: str) -> Mapping[str, datetime.date]:
+def read_drill_dates(folder: str | Path, holder: str) -> Mapping[str, datetime.date]:
     """Return the date on which a holder last unwrapped each volume's keys, by ``HOST/VOLUME``.
 
     :param folder: custody_records_dir.
     :raises RecordError: if the holder's file cannot be read.
     """
-    path = _path(folder, holder)
-    with reported(path):
+    path = _drill_log_path(folder, holder)
+    with translate_backup_os_errors(path):
         if not path.exists():
             return {}
         data = path.read_bytes()
     try:
         return _DAYS.validate_python(json.loads(data)["volumes"])
     except (ValueError, KeyError, TypeError, ValidationError):
-        raise RecordError(
+        raise KeyBackupError(
             f"{path} is damaged: restore it (the record of an operator's key tests) from version "
             "control, or remove it and run deploys/try_keys.py again"
         ) from None
 
 
-def note(folder: str | Path, holders: Iterable[str], volume: str, day: datetime.date) -> None:
+def record_drill_date(
+    folder: str | Path, holders: Iterable[str], volume: str, day: datetime.date
+) -> None:
     """Record that the holders unwrapped a volume's keys on the given day.
 
     :param volume: ``HOST/VOLUME``
     :raises RecordError: if a file cannot be written.
     """
     for holder in holders:
-        path = _path(folder, holder)
-        with reported(path):
+        path = _drill_log_path(folder, holder)
+        with translate_backup_os_errors(path):
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with atomic_write.locked(path.parent):
-                dates = {**days(folder, holder), volume: day}
+            with atomic_write.lock_folder(path.parent):
+                dates = {**read_drill_dates(folder, holder), volume: day}
                 volumes = {name: str(dates[name]) for name in sorted(dates)}
                 text = json.dumps({"holder": holder, "volumes": volumes}, indent=1)
-                atomic_write.write(path, f"{text}\n".encode())
+                atomic_write.write_atomically(path, f"{text}\n".encode())

@@ -17,7 +17,7 @@ _STEP_S, _ANSWER_S = 10, 30
 _ANSWER_BYTES = 256 * 1024
 
 
-def exchange(
+def send_http_request(
     service: str,
     settings: str,
     method: str,
@@ -44,7 +44,7 @@ def exchange(
     try:
         connection.request(method, parts.path or "/", body, dict(headers))
         response = connection.getresponse()
-        return response.status, _read(response)
+        return response.status, _read_response_body(response)
     except ssl.SSLCertVerificationError as error:
         raise CustodyError(
             f"the certificate of {service} at {address} is not trusted ({error.verify_message}): "
@@ -60,7 +60,7 @@ def exchange(
         connection.close()
 
 
-def _read(response: HTTPResponse) -> bytes:
+def _read_response_body(response: HTTPResponse) -> bytes:
     """Read a response body, stopping at a size and time limit that no key service should reach."""
     deadline, content = time.monotonic() + _ANSWER_S, b""
     while len(content) <= _ANSWER_BYTES and (chunk := response.read1(_ANSWER_BYTES)):

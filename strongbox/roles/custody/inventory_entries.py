@@ -1,8 +1,8 @@
 """Builds key inventory entries, with dates, for age recipients and for keys in key services.
 
-A key service is contacted only if `Use.ask` is set, because verification otherwise needs no
-credentials. The date of a service's key is that of its newest version, which is the one that
-encrypts.
+A key service is contacted only if `InventoryKeyUse.ask` is set, because verification otherwise
+needs no credentials. The date of a service's key is that of its newest version, which is the one
+that encrypts.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cache
 
-from strongbox.compliance.crypto_assets import AES_256, AES_256_GCM, Algorithm, Key, KeyKind
+from strongbox.compliance.crypto_assets import AES_256, AES_256_GCM, Algorithm, KeyAsset, KeyKind
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.kms import as_option
-from strongbox.roles.custody.mute_aws_logs import quiet
+from strongbox.roles.custody.kms import format_kms_cli_options
+from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.custody.vault.client import VaultClient, VaultError
 
@@ -23,7 +23,7 @@ _NOT_ASKED = "its key service is asked only if the key has a cryptoperiod"
 
 
 @dataclass(frozen=True)
-class Use:
+class InventoryKeyUse:
     """What a key is used for, as the key inventory reports it.
 
     :param name: the key's label in this use, such as ``wrapping key``.
@@ -37,12 +37,14 @@ class Use:
     ask: bool = False
 
 
-def age_key(use: Use, recipient: str, setting: str, rotation: str) -> Key:
+def make_age_key_entry(
+    use: InventoryKeyUse, recipient: str, setting: str, rotation: str
+) -> KeyAsset:
     """Return the key inventory entry for an age recipient.
 
     :param setting: the name of the setting that lists the recipient.
     """
-    return Key(
+    return KeyAsset(
         id=recipient,
         name=f"{use.name} {recipient}",
         purpose=use.purpose,
@@ -57,14 +59,18 @@ def age_key(use: Use, recipient: str, setting: str, rotation: str) -> Key:
     )
 
 
-def service_key(
-    use: Use, key: str, service: str, rotation: str, read: Callable[[Key], Key] | None = None
-) -> Key:
+def make_service_key_entry(
+    use: InventoryKeyUse,
+    key: str,
+    service: str,
+    rotation: str,
+    read: Callable[[KeyAsset], KeyAsset] | None = None,
+) -> KeyAsset:
     """Return the key inventory entry for a key in a key service, with its date if `use.ask` is set.
 
     :param read: queries the service and returns the entry with its date, or raises `CustodyError`.
     """
-    declared = Key(
+    declared = KeyAsset(
         id=key,
         name=f"{use.name} {key}",
         purpose=use.purpose,
@@ -85,25 +91,25 @@ def service_key(
         return replace(declared, date_error=str(error))
 
 
-def kms_key(use: Use, arn: str, endpoint: str = "") -> Key:
-    def fetch_key_date(key: Key) -> Key:
-        return replace(key, created=_kms_date(arn, endpoint))
+def make_kms_key_entry(use: InventoryKeyUse, arn: str, endpoint: str = "") -> KeyAsset:
+    def fetch_key_date(key: KeyAsset) -> KeyAsset:
+        return replace(key, created=_fetch_kms_key_date(arn, endpoint))
 
-    rotation = f"aws kms rotate-key-on-demand {as_option(arn)}"
+    rotation = f"aws kms rotate-key-on-demand {format_kms_cli_options(arn)}"
     return replace(
-        service_key(use, arn, "AWS KMS", rotation, fetch_key_date), algorithm=AES_256_GCM
+        make_service_key_entry(use, arn, "AWS KMS", rotation, fetch_key_date), algorithm=AES_256_GCM
     )
 
 
-def _kms_date(arn: str, endpoint: str) -> datetime.date:
+def _fetch_kms_key_date(arn: str, endpoint: str) -> datetime.date:
     """Return the date of a KMS key's latest rotation, or of its creation if it was never
     rotated.
     """
     from botocore.exceptions import ClientError
 
     try:
-        with quiet():
-            kms = aws_kms.client(aws_kms.region_of(arn), endpoint)
+        with mute_aws_logging():
+            kms = aws_kms.get_kms_client(aws_kms.region_from_arn(arn), endpoint)
             metadata = kms.describe_key(KeyId=arn)["KeyMetadata"]
             pages = kms.get_paginator("list_key_rotations").paginate(KeyId=arn)
             rotations = [
@@ -128,7 +134,9 @@ def _kms_date(arn: str, endpoint: str) -> datetime.date:
     return metadata["CreationDate"].astimezone(datetime.UTC).date()
 
 
-def vault_key(use: Use, key: str, address: str, client: Callable[[], VaultClient]) -> Key:
+def make_vault_key_entry(
+    use: InventoryKeyUse, key: str, address: str, client: Callable[[], VaultClient]
+) -> KeyAsset:
     """Return the key inventory entry for a Vault transit key.
 
     :param key: NAMESPACE/MOUNT/NAME, or MOUNT/NAME without namespaces.
@@ -136,9 +144,9 @@ def vault_key(use: Use, key: str, address: str, client: Callable[[], VaultClient
     mount, _, name = key.rpartition("/")
     path = f"{mount}/keys/{name}"
 
-    def fetch_key_details(found: Key) -> Key:
+    def fetch_key_details(found: KeyAsset) -> KeyAsset:
         try:
-            data = client().ask(path)
+            data = client().send_request(path)
             created = datetime.datetime.fromtimestamp(
                 data["keys"][str(data["latest_version"])], datetime.UTC
             )
@@ -160,8 +168,8 @@ def vault_key(use: Use, key: str, address: str, client: Callable[[], VaultClient
         )
 
     rotation = f"vault write -address={address} -f {path}/rotate"
-    return service_key(use, key, f"Vault at {address}", rotation, fetch_key_details)
+    return make_service_key_entry(use, key, f"Vault at {address}", rotation, fetch_key_details)
 
 
-#: A cached `kms_key`, so that a key that all hosts use is queried once per run.
-shared_kms_key = cache(kms_key)
+#: A cached `make_kms_key_entry`, so that a key that all hosts use is queried once per run.
+shared_kms_key = cache(make_kms_key_entry)

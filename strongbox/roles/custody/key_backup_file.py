@@ -38,24 +38,24 @@ _AES_KEY = 32
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-class RecordError(OperatorError):
+class KeyBackupError(OperatorError):
     """A key backup cannot be read or written. The one-line message names the file and the fix."""
 
 
 @contextmanager
-def reported(path: Path) -> Iterator[None]:
-    """Re-raise an OSError as a `RecordError` that names the key backup or its folder."""
+def translate_backup_os_errors(path: Path) -> Iterator[None]:
+    """Re-raise an OSError as a `KeyBackupError` that names the key backup or its folder."""
     try:
         yield
     except OSError as error:
-        raise RecordError(
+        raise KeyBackupError(
             f"key backup {path}: {error.strerror}: check that path, its permissions and the free "
             "space in custody_records_dir"
         ) from None
 
 
 @dataclass(frozen=True)
-class Head:
+class KeyBackupMetadata:
     """The first line of a key backup file: its context, LUKS UUID, epoch and wrapped key.
 
     :param uuid: the UUID of the volume's LUKS header.
@@ -76,14 +76,14 @@ class Head:
         kind = self.context.purpose
         return f"{kind}-{self.epoch}.{'json' if kind == RECOVERY else 'sealed'}"
 
-    def line(self) -> bytes:
-        return json.dumps(self._authenticated() | self.wrapped.as_dict()).encode() + b"\n"
+    def to_json_line(self) -> bytes:
+        return json.dumps(self._authenticated_fields() | self.wrapped.as_dict()).encode() + b"\n"
 
-    def authenticated(self) -> bytes:
+    def associated_data(self) -> bytes:
         """Return the metadata that AES-GCM authenticates along with the encrypted LUKS header."""
-        return json.dumps(self._authenticated(), sort_keys=True).encode()
+        return json.dumps(self._authenticated_fields(), sort_keys=True).encode()
 
-    def _authenticated(self) -> dict[str, Any]:
+    def _authenticated_fields(self) -> dict[str, Any]:
         head = {
             "format": FORMAT,
             "context": self.context.as_dict(),
@@ -95,81 +95,87 @@ class Head:
         return head
 
 
-def check(head: Head) -> None:
-    """Raise `RecordError` if a key backup's epoch or LUKS UUID is invalid."""
+def check_backup_metadata(head: KeyBackupMetadata) -> None:
+    """Raise `KeyBackupError` if a key backup's epoch or LUKS UUID is invalid."""
     if head.epoch < 1:
-        raise RecordError(
+        raise KeyBackupError(
             f"epoch {head.epoch} of the {head.context}: epochs count from 1 (the epoch is the "
             "key's generation number), so its key backup was not written; this is a bug in "
             "strongbox: report it"
         )
     if not _UUID.fullmatch(head.uuid):
-        raise RecordError(
+        raise KeyBackupError(
             f"{head.uuid!r} is not the UUID of a LUKS header ({head.context}), so its key backup "
             "was not written; this is a bug in strongbox: report it"
         )
 
 
-def seal(header: bytes, key: bytes, head: Head) -> tuple[Head, bytes]:
+def encrypt_header_backup(
+    header: bytes, key: bytes, head: KeyBackupMetadata
+) -> tuple[KeyBackupMetadata, bytes]:
     """Compress and encrypt a LUKS header; return the completed metadata and the file's content.
 
     :param key: a new key for this backup only. Its first 32 bytes are used.
     """
     if not 0 < len(header) <= LONGEST_HEADER:
-        raise RecordError(
+        raise KeyBackupError(
             f"the header backup has {len(header)} bytes ({head.context}): it must not be empty or "
             f"larger than {LONGEST_HEADER >> 20} MiB. It was not saved: check the size of the "
             "header with `cryptsetup luksDump` on the host"
         )
     head = replace(head, nonce=os.urandom(12), sha256=hashlib.sha256(header).hexdigest())
     cipher = AESGCM(key[:_AES_KEY])
-    body = cipher.encrypt(head.nonce, zlib.compress(header, 6), head.authenticated())
-    return head, head.line() + body
+    body = cipher.encrypt(head.nonce, zlib.compress(header, 6), head.associated_data())
+    return head, head.to_json_line() + body
 
 
-def unseal(head: Head, body: bytes, key: bytes) -> bytes:
-    """Return the LUKS header in a header backup; raise `RecordError` if the backup was modified."""
+def decrypt_header_backup(head: KeyBackupMetadata, body: bytes, key: bytes) -> bytes:
+    """Return the LUKS header in a header backup; raise `KeyBackupError` if the backup was
+    modified.
+    """
     try:
-        data = AESGCM(key[:_AES_KEY]).decrypt(head.nonce, body, head.authenticated())
+        data = AESGCM(key[:_AES_KEY]).decrypt(head.nonce, body, head.associated_data())
         decompressor = zlib.decompressobj()
         header = decompressor.decompress(data, LONGEST_HEADER)
     except (InvalidTag, ValueError, zlib.error):
-        raise damaged(head.path) from None
+        raise damaged_backup_error(head.path) from None
     if not decompressor.eof or hashlib.sha256(header).hexdigest() != head.sha256:
-        raise damaged(head.path)
+        raise damaged_backup_error(head.path)
     return header
 
 
-def read(path: Path, body_limit: int = _LONGEST_FILE) -> tuple[Head, bytes]:
+def read_key_backup(path: Path, body_limit: int = _LONGEST_FILE) -> tuple[KeyBackupMetadata, bytes]:
     """Return a key backup file's validated metadata and the bytes that follow it.
 
     :param body_limit: the maximum number of bytes to read after the metadata.
     """
-    with reported(path):
+    with translate_backup_os_errors(path):
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK)
         with os.fdopen(descriptor, "rb") as file:
             line = file.readline(_LONGEST_HEAD)
             body = file.read(body_limit)
     try:
-        head = replace(_head(json.loads(line)), path=path)
-        check(head)
+        head = replace(_parse_metadata(json.loads(line)), path=path)
+        check_backup_metadata(head)
         if path.name != head.file_name or bool(body) != (head.context.purpose == HEADER):
             raise ValueError
-    except (ValueError, TypeError, KeyError, RecordError, CustodyError, RecursionError):
-        raise damaged(path) from None
+    except (ValueError, TypeError, KeyError, KeyBackupError, CustodyError, RecursionError):
+        raise damaged_backup_error(path) from None
     return head, body
 
 
-def read_head(path: Path) -> Head:
-    """Return a key backup file's metadata; raise `RecordError` if it is unreadable or damaged."""
-    return read(path, 1)[0]
+def read_backup_metadata(path: Path) -> KeyBackupMetadata:
+    """Return a key backup file's metadata; raise `KeyBackupError` if it is unreadable or
+    damaged.
+    """
+    return read_key_backup(path, 1)[0]
 
 
-def _head(data: Any) -> Head:
+def _parse_metadata(data: Any) -> KeyBackupMetadata:
     context, epoch, uuid = KeyContext.from_dict(data["context"]), data["epoch"], data["uuid"]
     if data["format"] != FORMAT or type(epoch) is not int or not isinstance(uuid, str):
         raise ValueError
-    head = Head(context, uuid, epoch, WrappedKey.from_dict(data))
+    head = KeyBackupMetadata(context, uuid, epoch, WrappedKey.from_dict(data))
     if context.purpose == RECOVERY:
         return head
     if context.purpose != HEADER:
@@ -178,8 +184,8 @@ def _head(data: Any) -> Head:
     return replace(head, nonce=nonce, sha256=str(data["sha256"]))
 
 
-def damaged(path: Path) -> RecordError:
-    return RecordError(
+def damaged_backup_error(path: Path) -> KeyBackupError:
+    return KeyBackupError(
         f"key backup {path} is damaged or was not written by strongbox: restore it from version "
         "control or a backup, or move it away"
     )

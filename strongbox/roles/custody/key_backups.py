@@ -16,7 +16,13 @@ from pathlib import Path
 
 from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import key_backup_file
-from strongbox.roles.custody.key_backup_file import HEADER, RECOVERY, Head, RecordError, reported
+from strongbox.roles.custody.key_backup_file import (
+    HEADER,
+    RECOVERY,
+    KeyBackupError,
+    KeyBackupMetadata,
+    translate_backup_os_errors,
+)
 from strongbox.roles.custody.protocol import (
     Custody,
     CustodyError,
@@ -25,22 +31,22 @@ from strongbox.roles.custody.protocol import (
     WrappedKey,
 )
 
-__all__ = ["Header", "RecordError", "Records", "Recovery"]
+__all__ = ["Header", "KeyBackupError", "KeyBackupStore", "Recovery"]
 
 _SAFE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 
 
-#: Aliases of `Head` that inventories and deploys of an earlier release use.
-Recovery = Header = Head
-#: A callback that receives a new backup and its `Records.digest` before the file is written.
-Announce = Callable[[Head, str], None]
+#: Aliases of `KeyBackupMetadata` that inventories and deploys of an earlier release use.
+Recovery = Header = KeyBackupMetadata
+#: A callback that receives a new backup and its `KeyBackupStore.digest` before the file is written.
+Announce = Callable[[KeyBackupMetadata, str], None]
 
 
-class Records:
+class KeyBackupStore:
     """The folder of wrapped recovery keys and encrypted LUKS header backups.
 
-    Every method raises `RecordError` if a file is damaged, belongs to another volume or cannot be
-    written. The `purpose` of a context argument is ignored: each kind of backup has its own.
+    Every method raises `KeyBackupError` if a file is damaged, belongs to another volume or cannot
+    be written. The `purpose` of a context argument is ignored: each kind of backup has its own.
 
     :param folder: custody_records_dir. It is created with the first backup.
     """
@@ -49,69 +55,73 @@ class Records:
         self._folder = Path(folder)
         self._custody = custody
 
-    def put_recovery(
+    def save_recovery_key(
         self,
         context: KeyContext,
         uuid: str,
         epoch: int,
         key: bytes,
         announce: Announce | None = None,
-    ) -> Head:
+    ) -> KeyBackupMetadata:
         """Wrap a recovery key and save it. The file is synced to disk when this returns.
 
         :param key: the exact LUKS passphrase (`RecoveryKey.passphrase`).
         """
         context = replace(context, purpose=RECOVERY)
-        self._refuse_older(context, epoch)
-        head = Head(context, uuid, epoch, self._custody.wrap(key, context))
-        return self._put(head, head.line(), announce)
+        self._check_epoch_not_older(context, epoch)
+        head = KeyBackupMetadata(context, uuid, epoch, self._custody.wrap(key, context))
+        return self._write_backup(head, head.to_json_line(), announce)
 
-    def recoveries(self, context: KeyContext) -> list[Head]:
+    def list_recovery_keys(self, context: KeyContext) -> list[KeyBackupMetadata]:
         """Return the metadata of a volume's recovery key backups, newest first."""
-        return self._heads(replace(context, purpose=RECOVERY))
+        return self._list_backups(replace(context, purpose=RECOVERY))
 
-    def put_header(
+    def save_header_backup(
         self,
         context: KeyContext,
         uuid: str,
         epoch: int,
         header: bytes,
         announce: Announce | None = None,
-    ) -> Head:
+    ) -> KeyBackupMetadata:
         """Encrypt a LUKS header and save it. The file is synced to disk when this returns.
 
         :param header: the output of ``cryptsetup luksHeaderBackup``.
         """
         context = replace(context, purpose=HEADER)
-        self._refuse_older(context, epoch)
+        self._check_epoch_not_older(context, epoch)
         key, wrapped = self._custody.new_key(context)
-        head, content = key_backup_file.seal(header, key, Head(context, uuid, epoch, wrapped))
-        return self._put(head, content, announce)
+        head, content = key_backup_file.encrypt_header_backup(
+            header, key, KeyBackupMetadata(context, uuid, epoch, wrapped)
+        )
+        return self._write_backup(head, content, announce)
 
-    def headers(self, context: KeyContext) -> list[Head]:
+    def list_header_backups(self, context: KeyContext) -> list[KeyBackupMetadata]:
         """Return the metadata of a volume's LUKS header backups, newest first."""
-        return self._heads(replace(context, purpose=HEADER))
+        return self._list_backups(replace(context, purpose=HEADER))
 
-    def open_header(self, context: KeyContext, path: Path) -> bytes:
+    def decrypt_header(self, context: KeyContext, path: Path) -> bytes:
         """Return the decrypted LUKS header of a backup, for ``cryptsetup luksHeaderRestore``."""
-        head, body = key_backup_file.read(path)
-        _same(head, replace(context, purpose=HEADER))
-        return key_backup_file.unseal(head, body, self._custody.unwrap(head.wrapped, head.context))
+        head, body = key_backup_file.read_key_backup(path)
+        _check_context_matches(head, replace(context, purpose=HEADER))
+        return key_backup_file.decrypt_header_backup(
+            head, body, self._custody.unwrap(head.wrapped, head.context)
+        )
 
-    def digest(self, head: Head) -> str:
+    def digest(self, head: KeyBackupMetadata) -> str:
         """Return the SHA-256 of a key backup, regardless of the line ending of its first line."""
-        stored, body = key_backup_file.read(head.path)
-        return hashlib.sha256(stored.line() + body).hexdigest()
+        stored, body = key_backup_file.read_key_backup(head.path)
+        return hashlib.sha256(stored.to_json_line() + body).hexdigest()
 
-    def set_aside(self, head: Head) -> Path:
+    def mark_unused(self, head: KeyBackupMetadata) -> Path:
         """Rename a key backup to a hidden name that no command reads, and return the new path."""
         path = head.path.with_name(f".unused-{self.digest(head)[:8]}-{head.path.name}")
-        with reported(head.path):
+        with translate_backup_os_errors(head.path):
             head.path.rename(path)
             atomic_write.sync_folder(path.parent)
         return path
 
-    def forget_before(self, context: KeyContext, epoch: int, only: str = "") -> None:
+    def delete_before_epoch(self, context: KeyContext, epoch: int, only: str = "") -> None:
         """Delete key backups older than *epoch*, since an old header and an old key undo a
         rotation.
 
@@ -122,35 +132,35 @@ class Records:
             epochs.
         """
         for purpose in (only,) if only else (RECOVERY, HEADER):
-            backups = self._heads(replace(context, purpose=str(purpose)))
+            backups = self._list_backups(replace(context, purpose=str(purpose)))
             if backups and backups[0].epoch >= epoch:
                 for head in backups:
                     if head.epoch < epoch:
-                        _remove(head.path)
+                        _delete_and_sync(head.path)
 
-    def forget(self, context: KeyContext) -> None:
+    def delete_volume_backups(self, context: KeyContext) -> None:
         """Delete all key backups of a volume, if it has any, as part of its crypto-erase."""
-        for head in self._all(context):
-            _remove(head.path)
+        for head in self._iter_backups(context):
+            _delete_and_sync(head.path)
         folder = self._volume_folder(context)
         if folder.exists():
-            with self._locked(context):
-                _sweep(folder)
+            with self._lock_volume_folder(context):
+                _delete_partial_files(folder)
             for path in folder.glob(".unused-*"):
-                _remove(path)
+                _delete_and_sync(path)
             with suppress(OSError):
                 folder.rmdir()
 
-    def contexts(self, cluster: str) -> list[KeyContext]:
+    def list_volume_contexts(self, cluster: str) -> list[KeyContext]:
         """Return a `KeyContext`, with an empty purpose, for each volume of the cluster with a
         backup.
         """
         volume_contexts = set()
         for path in sorted(self._folder.glob("[!.]*/[!.]*/[!.]*")):
-            context = key_backup_file.read_head(path).context
+            context = key_backup_file.read_backup_metadata(path).context
             folder = self._volume_folder(context)
             if path.parent != folder:
-                raise RecordError(
+                raise KeyBackupError(
                     f"key backup {path} belongs to the {context}: move it to {folder}"
                 )
             if context.cluster == cluster:
@@ -164,23 +174,25 @@ class Records:
         Each file is replaced atomically, so an interrupted call can be repeated.
         """
         changed = 0
-        for head in self._all(context):
+        for head in self._iter_backups(context):
             if self._custody.is_current(head.wrapped):
                 continue
             wrapped = self._custody.rotate(head.wrapped, head.context)
-            self._prove(wrapped, head)
-            with self._locked(context), reported(head.path):
-                stored, body = key_backup_file.read(head.path)
+            self._verify_rewrapped_key(wrapped, head)
+            with self._lock_volume_folder(context), translate_backup_os_errors(head.path):
+                stored, body = key_backup_file.read_key_backup(head.path)
                 if stored != head:
-                    raise RecordError(
+                    raise KeyBackupError(
                         f"key backup {head.path} changed during the rewrap: run it again when no "
                         "other run is changing keys"
                     )
-                atomic_write.write(head.path, replace(head, wrapped=wrapped).line() + body)
+                atomic_write.write_atomically(
+                    head.path, replace(head, wrapped=wrapped).to_json_line() + body
+                )
             changed += 1
         return changed
 
-    def _prove(self, wrapped: WrappedKey, head: Head) -> None:
+    def _verify_rewrapped_key(self, wrapped: WrappedKey, head: KeyBackupMetadata) -> None:
         """Raise `CustodyError` unless the rewrapped key unwraps to the same key as the backup's."""
         # An operator who rewraps to other recipients only cannot unwrap the result.
         with suppress(WrappedForOthers):
@@ -196,95 +208,97 @@ class Records:
         """Return whether all of a volume's backups use the current wrapping key. Contacts no
         service.
         """
-        return all(self._custody.is_current(head.wrapped) for head in self._all(context))
+        return all(self._custody.is_current(head.wrapped) for head in self._iter_backups(context))
 
-    def _all(self, context: KeyContext) -> Iterator[Head]:
+    def _iter_backups(self, context: KeyContext) -> Iterator[KeyBackupMetadata]:
         """Yield a volume's recovery key backups, and only then read and yield its header
         backups.
         """
-        yield from self.recoveries(context)
-        yield from self.headers(context)
+        yield from self.list_recovery_keys(context)
+        yield from self.list_header_backups(context)
 
     def _volume_folder(self, context: KeyContext) -> Path:
         for part in (context.host, context.volume):
             if not _SAFE.fullmatch(part):
-                raise RecordError(
+                raise KeyBackupError(
                     f"{part!r} is not a valid name for a folder of key backups: use the host's "
                     "common_hostname and the volume's name in volumes_layout"
                 )
         return self._folder / context.host / context.volume
 
-    def _heads(self, context: KeyContext) -> list[Head]:
+    def _list_backups(self, context: KeyContext) -> list[KeyBackupMetadata]:
         """Return the metadata of a volume's backups of one kind (the context's purpose), newest
         first.
         """
         folder = self._volume_folder(context)
         paths: list[Path] = []
-        with reported(folder), suppress(FileNotFoundError):
+        with translate_backup_os_errors(folder), suppress(FileNotFoundError):
             paths = [path for path in folder.iterdir() if not path.name.startswith(".")]
         backups = []
         for path in paths:
             match = key_backup_file.NAME.fullmatch(path.name)
             if not match:
-                raise key_backup_file.damaged(path)
+                raise key_backup_file.damaged_backup_error(path)
             if match[1] == context.purpose:
-                head = key_backup_file.read_head(path)
-                _same(head, context)
+                head = key_backup_file.read_backup_metadata(path)
+                _check_context_matches(head, context)
                 backups.append(head)
         return sorted(backups, key=lambda head: head.epoch, reverse=True)
 
-    def _refuse_older(self, context: KeyContext, epoch: int) -> None:
-        found = self._heads(context)
+    def _check_epoch_not_older(self, context: KeyContext, epoch: int) -> None:
+        found = self._list_backups(context)
         if found and epoch < found[0].epoch:
-            raise RecordError(
+            raise KeyBackupError(
                 f"epoch {epoch} of the {context} is older than {found[0].path}: the key backups or "
                 "the LUKS header were restored from an older copy; get the newest key backups from "
                 "version control, then run deploys/rotate_volume_keys.py (strongbox help "
                 "volume-keys)"
             )
 
-    def _put(self, head: Head, content: bytes, announce: Announce | None) -> Head:
-        key_backup_file.check(head)
+    def _write_backup(
+        self, head: KeyBackupMetadata, content: bytes, announce: Announce | None
+    ) -> KeyBackupMetadata:
+        key_backup_file.check_backup_metadata(head)
         if announce:
             announce(head, hashlib.sha256(content).hexdigest())
         path = self._volume_folder(head.context) / head.file_name
-        with reported(path):
+        with translate_backup_os_errors(path):
             _make_folders(path.parent)
-        with self._locked(head.context), reported(path):
-            self._refuse_older(head.context, head.epoch)
-            _sweep(path.parent)
-            atomic_write.write(path, content)
+        with self._lock_volume_folder(head.context), translate_backup_os_errors(path):
+            self._check_epoch_not_older(head.context, head.epoch)
+            _delete_partial_files(path.parent)
+            atomic_write.write_atomically(path, content)
         return replace(head, path=path)
 
     @contextmanager
-    def _locked(self, context: KeyContext) -> Iterator[None]:
+    def _lock_volume_folder(self, context: KeyContext) -> Iterator[None]:
         """Lock a volume's backup folder against other processes.
 
         Code that holds the lock must not wait for a prompt or a key service.
         """
         folder = self._volume_folder(context)
         with ExitStack() as stack:
-            with reported(folder):
-                stack.enter_context(atomic_write.locked(folder))
+            with translate_backup_os_errors(folder):
+                stack.enter_context(atomic_write.lock_folder(folder))
             yield
 
 
-def _remove(path: Path) -> None:
-    with reported(path):
+def _delete_and_sync(path: Path) -> None:
+    with translate_backup_os_errors(path):
         path.unlink(missing_ok=True)
         atomic_write.sync_folder(path.parent)
 
 
-def _sweep(folder: Path) -> None:
+def _delete_partial_files(folder: Path) -> None:
     """Delete temporary files that a killed run left behind. The folder must be locked."""
     for pattern in (f".{RECOVERY}-*", f".{HEADER}-*"):
         for path in folder.glob(pattern):
             path.unlink(missing_ok=True)
 
 
-def _same(head: Head, context: KeyContext) -> None:
+def _check_context_matches(head: KeyBackupMetadata, context: KeyContext) -> None:
     if head.context != context:
-        raise RecordError(
+        raise KeyBackupError(
             f"key backup {head.path} belongs to the {head.context}, not to the {context}: move it "
             "away and restore the right one from version control or a backup"
         )

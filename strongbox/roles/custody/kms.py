@@ -20,7 +20,7 @@ from strongbox.roles.custody.protocol import (
 
 SCHEME = "aws-kms"
 
-_AWAY = {
+_TEMPORARY_ERROR_CODES = {
     "DependencyTimeoutException",
     "InternalFailure",
     "KMSInternalException",
@@ -44,14 +44,14 @@ UNKNOWN_CREDENTIALS = {
 }
 
 
-def as_option(key: str) -> str:
+def format_kms_cli_options(key: str) -> str:
     """Return the ``--region`` and ``--key-id`` options that select a key in an `aws kms`
     command.
     """
     return f"--region {key.split(':')[3]} --key-id {key}"
 
 
-def refusal(
+def translate_kms_error(
     code: str, text: str, status: int, action: str, key: str, context: KeyContext
 ) -> CustodyError:
     """Convert an error response from KMS into a `CustodyError` that names the fix.
@@ -62,8 +62,8 @@ def refusal(
     :param key: the ARN of the KMS key.
     """
     what = f"{action} with KMS key {key} for the {context}"
-    cli_options = as_option(key)
-    if code in _AWAY or status == 429 or status >= 500:
+    cli_options = format_kms_cli_options(key)
+    if code in _TEMPORARY_ERROR_CODES or status == 429 or status >= 500:
         return CustodyAway(f"{what}: KMS is temporarily unavailable ({code}): run it again later")
     is_deleted = "pendingdeletion" in text.lower().replace(" ", "")
     if code == "KMSInvalidStateException" and not is_deleted:
@@ -108,7 +108,7 @@ def refusal(
     return CustodyError(f"{what}: {remedies.get(code, fallback)}")
 
 
-class Kms(Custody):
+class KmsCustodyBase(Custody):
     """Base class that wraps and unwraps keys with AWS KMS. Subclasses send the requests.
 
     :param keys: ARNs of the KMS keys that may unwrap. The first one also wraps.
@@ -118,18 +118,18 @@ class Kms(Custody):
         self._key, self._keys = keys[0], keys
 
     def wrap(self, key: bytes, context: KeyContext) -> WrappedKey:
-        checks.key(key, context)
+        checks.check_key_length(key, context)
         sealed = self._ask("Encrypt", self._key, context, "CiphertextBlob", Plaintext=key)
         return WrappedKey(SCHEME, self._key, base64.b64encode(sealed).decode())
 
     def unwrap(self, wrapped: WrappedKey, context: KeyContext) -> bytes:
-        checks.scheme(wrapped, SCHEME, context)
+        checks.check_wrapping_scheme(wrapped, SCHEME, context)
         if wrapped.key_id not in self._keys:
             under = f"KMS key {wrapped.key_id}"
-            raise checks.other_key(context, under, "custody_kms_key", self._key)
-        blob = checks.ciphertext(wrapped, context)
+            raise checks.unknown_wrapping_key_error(context, under, "custody_kms_key", self._key)
+        blob = checks.decode_ciphertext(wrapped, context)
         key = self._ask("Decrypt", wrapped.key_id, context, "Plaintext", CiphertextBlob=blob)
-        return checks.key(key, context)
+        return checks.check_key_length(key, context)
 
     def is_current(self, wrapped: WrappedKey) -> bool:
         return (wrapped.scheme, wrapped.key_id) == (SCHEME, self._key)

@@ -18,8 +18,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from strongbox.roles.custody import checks
-from strongbox.roles.custody.https import exchange
-from strongbox.roles.custody.kms import Kms, refusal
+from strongbox.roles.custody.https import send_http_request
+from strongbox.roles.custody.kms import KmsCustodyBase, translate_kms_error
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError, KeyContext
 
 _IMDS = "http://169.254.169.254"
@@ -32,19 +32,19 @@ _NO_ROLE = (
 
 
 @dataclass(frozen=True)
-class Credentials:
+class AwsCredentials:
     access_key: str
     secret_key: str = field(repr=False)
     session_token: str = field(repr=False)
 
 
-def instance_role(endpoint: str) -> Credentials:
+def fetch_instance_credentials(endpoint: str) -> AwsCredentials:
     """Return the credentials of this EC2 instance's IAM role, from the metadata service
     (IMDSv2).
     """
 
     def query_imds(method: str, path: str, headers: Mapping[str, str]) -> str:
-        status, body = exchange(
+        status, body = send_http_request(
             "the instance metadata service", "volumes_unlock_imds", method, endpoint + path, headers
         )
         if status == 404:
@@ -65,7 +65,9 @@ def instance_role(endpoint: str) -> Credentials:
         raise CustodyError(_NO_ROLE)
     try:
         data = json.loads(query_imds("GET", _ROLES + role, headers))
-        return Credentials(*(str(data[key]) for key in ("AccessKeyId", "SecretAccessKey", "Token")))
+        return AwsCredentials(
+            *(str(data[key]) for key in ("AccessKeyId", "SecretAccessKey", "Token"))
+        )
     except (KeyError, TypeError, ValueError):
         raise CustodyAway(
             f"the instance metadata service gives no credentials for role {role}: check that the "
@@ -73,8 +75,8 @@ def instance_role(endpoint: str) -> Credentials:
         ) from None
 
 
-def signature_headers(
-    credentials: Credentials,
+def sign_kms_request(
+    credentials: AwsCredentials,
     region: str,
     url: str,
     headers: Mapping[str, str],
@@ -107,7 +109,7 @@ def signature_headers(
     return signed
 
 
-class HostKms(Kms):
+class HostKmsCustody(KmsCustodyBase):
     """Unwraps keys with AWS KMS on a host, using its instance role. It cannot wrap.
 
     :param endpoints: the KMS URLs for each key, tried in order.
@@ -124,7 +126,7 @@ class HostKms(Kms):
         self, action: str, key: str, context: KeyContext, request: Mapping[str, Any]
     ) -> Mapping[str, Any]:
         body = json.dumps(request, default=lambda data: base64.b64encode(data).decode()).encode()
-        status, content = self._exchange(action, key, body)
+        status, content = self._post_signed_request(action, key, body)
         response: Any = None
         with suppress(ValueError):
             response = json.loads(content)
@@ -137,27 +139,32 @@ class HostKms(Kms):
         if status != 200:
             code = re.sub(r"[^A-Za-z]", "", str(response.get("__type", "")).rpartition("#")[2])
             message = str(response.get("message", response.get("Message", "")))
-            raise refusal(code, message, status, f"kms:{action}", key, context)
+            raise translate_kms_error(code, message, status, f"kms:{action}", key, context)
         return response | {"Plaintext": base64.b64decode(str(response.get("Plaintext", "")))}
 
-    def _exchange(self, action: str, key: str, body: bytes) -> tuple[int, bytes]:
-        credentials, tls = instance_role(self._imds), checks.trusting("", "the system")
+    def _post_signed_request(self, action: str, key: str, body: bytes) -> tuple[int, bytes]:
+        credentials, tls = (
+            fetch_instance_credentials(self._imds),
+            checks.make_key_service_tls("", "the system"),
+        )
         headers = {
             "content-type": "application/x-amz-json-1.1", "x-amz-target": f"TrentService.{action}"
         }  # fmt: skip
         last_error = None
         for url in self._endpoints[key]:
             now = datetime.datetime.now(datetime.timezone.utc)
-            signed = signature_headers(credentials, key.split(":")[3], url, headers, body, now)
+            signed = sign_kms_request(credentials, key.split(":")[3], url, headers, body, now)
             try:
-                return exchange("KMS", "custody_kms_endpoint", "POST", url, signed, body, tls)
+                return send_http_request(
+                    "KMS", "custody_kms_endpoint", "POST", url, signed, body, tls
+                )
             except CustodyAway as error:
                 last_error = error
         assert last_error is not None
         raise last_error
 
 
-def _former(settings: Mapping[str, Any], key: str) -> str:
+def _legacy_endpoint(settings: Mapping[str, Any], key: str) -> str:
     """Return the KMS endpoint for a key, from settings that an earlier release wrote.
 
     Those settings have an endpoint only for the first key's region, or none.
@@ -168,13 +175,15 @@ def _former(settings: Mapping[str, Any], key: str) -> str:
     return f"https://kms.{region}.amazonaws.com{'.cn' if partition == 'aws-cn' else ''}"
 
 
-def at_boot(settings: Mapping[str, Any], _identity: str) -> HostKms:
+def at_boot(settings: Mapping[str, Any], _identity: str) -> HostKmsCustody:
     """Create the KMS custody with which a host unwraps its own keys at boot.
 
     It needs no credential file: AWS authenticates the host by its instance role.
     """
     keys = settings["kms_keys"]
-    endpoints = settings.get("kms_endpoints") or {key: [_former(settings, key)] for key in keys}
+    endpoints = settings.get("kms_endpoints") or {
+        key: [_legacy_endpoint(settings, key)] for key in keys
+    }
     for url in (url for urls in endpoints.values() for url in urls):
         parts = urlsplit(url)
         if parts.scheme != "https" and parts.hostname not in ("127.0.0.1", "localhost"):
@@ -182,4 +191,4 @@ def at_boot(settings: Mapping[str, Any], _identity: str) -> HostKms:
                 f"the KMS endpoint {url} does not use HTTPS, so the key would be sent "
                 "unencrypted: set custody_kms_endpoint to an https:// URL and run deploys/site.py"
             )
-    return HostKms(keys, endpoints, settings.get("imds_endpoint") or _IMDS)
+    return HostKmsCustody(keys, endpoints, settings.get("imds_endpoint") or _IMDS)

@@ -42,7 +42,7 @@ CONTROLLER = (
     "kms:Encrypt",
 )
 HOST = ("kms:Decrypt",)
-_LOOK = ("kms:DescribeKey", "kms:ListKeyRotations")
+_READ_ACTIONS = ("kms:DescribeKey", "kms:ListKeyRotations")
 _DENIED = {"Effect": "Deny"}
 _ALL_USE = ("kms:Decrypt", "kms:Encrypt", "kms:GenerateDataKey*", "kms:ReEncrypt*")
 _ROLE = re.compile(r"arn:aws[a-z-]*:iam::[0-9]{12}:role/[A-Za-z0-9+=,.@_/-]+")
@@ -55,7 +55,7 @@ class PolicyError(OperatorError, ValueError):
     """A policy would be invalid or unsafe. The message is one line that names the fix."""
 
 
-def check_role(role: str) -> None:
+def check_role_arn(role: str) -> None:
     """Raise `PolicyError` unless *role* is a valid IAM role ARN."""
     if not _ROLE.fullmatch(role):
         raise PolicyError(
@@ -69,7 +69,7 @@ def check_role(role: str) -> None:
         )
 
 
-def in_account_of(key_arn: str, role: str) -> str:
+def fill_role_account(key_arn: str, role: str) -> str:
     """Return a role ARN with its ACCOUNT placeholder and its partition taken from a KMS
     key's ARN.
     """
@@ -78,7 +78,7 @@ def in_account_of(key_arn: str, role: str) -> str:
 
 
 @dataclass(frozen=True)
-class Principals:
+class KmsKeyPrincipals:
     """The IAM role ARNs in a key policy: administrator, operator (``controller``) and hosts.
 
     :param hosts: host name (common_hostname) -> the role of its instance profile. Empty unless
@@ -91,7 +91,7 @@ class Principals:
 
     def __post_init__(self) -> None:
         for role in (self.admin, self.controller, *self.hosts.values()):
-            check_role(role)
+            check_role_arn(role)
         if len(set(self.hosts.values())) < len(self.hosts):
             raise PolicyError(
                 "two hosts have the same role, so each could unwrap the other's keys: put {host} "
@@ -105,30 +105,34 @@ class Principals:
             )
 
 
-def key_policy(key_arn: str, cluster: str, principals: Principals) -> Policy:
+def build_wrapping_key_policy(key_arn: str, cluster: str, principals: KmsKeyPrincipals) -> Policy:
     """Return the policy of the KMS wrapping key, for ``aws kms put-key-policy``."""
     partition, account = key_arn.split(":")[1], key_arn.split(":")[4]
     root = f"arn:{partition}:iam::{account}:root"
     statements = [
         # Not the default kms:*, which would let any IAM policy in the account allow Decrypt.
-        key_statement("AccountCanRecoverAdministration", root, ADMINISTRATION),
-        key_statement("Administration", principals.admin, ADMINISTRATION),
-        key_statement("ControllerLooks", principals.controller, _LOOK),
-        key_statement("ControllerUses", principals.controller, CONTROLLER, _only(cluster=cluster)),
+        build_key_policy_statement("AccountCanRecoverAdministration", root, ADMINISTRATION),
+        build_key_policy_statement("Administration", principals.admin, ADMINISTRATION),
+        build_key_policy_statement("ControllerLooks", principals.controller, _READ_ACTIONS),
+        build_key_policy_statement(
+            "ControllerUses", principals.controller, CONTROLLER, _context_condition(cluster=cluster)
+        ),
         *(
-            key_statement(f"HostUnlocks{number}", role, HOST, _of_host(cluster, host))
+            build_key_policy_statement(
+                f"HostUnlocks{number}", role, HOST, _host_key_condition(cluster, host)
+            )
             for number, (host, role) in enumerate(sorted(principals.hosts.items()), 1)
         ),
-        key_statement(
+        build_key_policy_statement(
             "NothingWithoutContext", "*", _ALL_USE, {"Null": {f"{CONTEXT}:cluster": "true"}}
         )
         | _DENIED,
-        key_statement("NoGrants", "*", ("kms:CreateGrant",)) | _DENIED,
+        build_key_policy_statement("NoGrants", "*", ("kms:CreateGrant",)) | _DENIED,
     ]
     return {"Version": "2012-10-17", "Id": f"strongbox-{cluster}", "Statement": statements}
 
 
-def printed(policy: Policy | Sequence[Policy], remedy: str, most: int = LIMIT) -> str:
+def format_policy_json(policy: Policy | Sequence[Policy], remedy: str, most: int = LIMIT) -> str:
     """Return a policy as indented JSON, or as compact JSON if that would exceed *most* bytes.
 
     :raises PolicyError: if even the compact form is too long for AWS.
@@ -143,25 +147,28 @@ def printed(policy: Policy | Sequence[Policy], remedy: str, most: int = LIMIT) -
     return text
 
 
-def controller_policy(key_arn: str, cluster: str) -> Policy:
+def build_operator_kms_policy(key_arn: str, cluster: str) -> Policy:
     """Return the IAM policy for the operator's role, needed only if the key is in another
     account.
     """
-    return _role_policy(
-        _statement(_LOOK, key_arn), _statement(CONTROLLER, key_arn, _only(cluster=cluster))
+    return _build_role_policy(
+        _build_allow_statement(_READ_ACTIONS, key_arn),
+        _build_allow_statement(CONTROLLER, key_arn, _context_condition(cluster=cluster)),
     )
 
 
-def host_policy(key_arn: str, cluster: str, host: str) -> Policy:
+def build_host_kms_policy(key_arn: str, cluster: str, host: str) -> Policy:
     """Return the IAM policy that lets one host's instance role unwrap its own machine keys."""
-    return _role_policy(_statement(HOST, key_arn, _of_host(cluster, host)))
+    return _build_role_policy(
+        _build_allow_statement(HOST, key_arn, _host_key_condition(cluster, host))
+    )
 
 
-def _role_policy(*statements: Policy) -> Policy:
+def _build_role_policy(*statements: Policy) -> Policy:
     return {"Version": "2012-10-17", "Statement": list(statements)}
 
 
-def key_statement(
+def build_key_policy_statement(
     sid: str,
     principal: str | Sequence[str],
     actions: Sequence[str],
@@ -170,19 +177,21 @@ def key_statement(
     """Return an Allow statement for a KMS key policy."""
     principals = principal if isinstance(principal, str) else list(principal)
     head = {"Sid": sid, "Effect": "Allow", "Principal": {"AWS": principals}}
-    return head | _statement(actions, "*", condition)
+    return head | _build_allow_statement(actions, "*", condition)
 
 
-def _statement(actions: Sequence[str], resource: str, condition: Policy | None = None) -> Policy:
+def _build_allow_statement(
+    actions: Sequence[str], resource: str, condition: Policy | None = None
+) -> Policy:
     statement: Policy = {"Effect": "Allow", "Action": list(actions), "Resource": resource}
     return statement | ({"Condition": condition} if condition else {})
 
 
-def _of_host(cluster: str, host: str) -> Policy:
+def _host_key_condition(cluster: str, host: str) -> Policy:
     """Return a policy condition that matches only one host's machine keys."""
-    return _only(cluster=cluster, host=host, purpose="volume")
+    return _context_condition(cluster=cluster, host=host, purpose="volume")
 
 
-def _only(**context: str) -> Policy:
+def _context_condition(**context: str) -> Policy:
     """Return a policy condition that matches keys wrapped with the given `KeyContext` fields."""
     return {"StringEquals": {f"{CONTEXT}:{field}": value for field, value in context.items()}}

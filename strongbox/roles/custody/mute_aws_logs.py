@@ -16,7 +16,7 @@ _saved: dict[logging.Logger, int] = {}
 
 
 @contextmanager
-def quiet() -> Iterator[None]:
+def mute_aws_logging() -> Iterator[None]:
     """Disable all loggers of the AWS libraries inside the block, whatever their levels are.
 
     Safe for threads and greenlets: the levels are restored when the last one leaves the block.

@@ -38,22 +38,22 @@ class RecoveryKey(Secret):
         return self.reveal().encode("ascii")
 
 
-def generate() -> RecoveryKey:
-    return from_bytes(secrets.token_bytes(RANDOM_BYTES))
+def generate_recovery_key() -> RecoveryKey:
+    return encode_recovery_key(secrets.token_bytes(RANDOM_BYTES))
 
 
-def from_bytes(data: bytes) -> RecoveryKey:
+def encode_recovery_key(data: bytes) -> RecoveryKey:
     """Return the recovery key for 32 random bytes; raise `RecoveryKeyError` for another length."""
     if len(data) != RANDOM_BYTES:
         raise RecoveryKeyError(
             f"a recovery key has {RANDOM_BYTES} bytes, not {len(data)}; this is a bug in "
             "strongbox: report it"
         )
-    text = base64.b32encode(data + _checksum(data)).decode()
+    text = base64.b32encode(data + _crc24(data)).decode()
     return RecoveryKey("-".join(re.findall("." * _GROUP, text)))
 
 
-def parse(text: str) -> RecoveryKey:
+def parse_recovery_key(text: str) -> RecoveryKey:
     """Parse a typed recovery key and verify its checksum, ignoring case, whitespace and dashes."""
     plain = re.sub(r"[\s-]+", "", text).upper()
     if len(plain) != _LENGTH:
@@ -67,12 +67,12 @@ def parse(text: str) -> RecoveryKey:
         raise RecoveryKeyError(
             "a recovery key has only the letters A to Z and the digits 2 to 7"
         ) from None
-    if _checksum(data[:RANDOM_BYTES]) != data[RANDOM_BYTES:]:
+    if _crc24(data[:RANDOM_BYTES]) != data[RANDOM_BYTES:]:
         raise RecoveryKeyError("its checksum is wrong")
-    return from_bytes(data[:RANDOM_BYTES])
+    return encode_recovery_key(data[:RANDOM_BYTES])
 
 
-def _checksum(data: bytes) -> bytes:
+def _crc24(data: bytes) -> bytes:
     crc = 0xB704CE
     for byte in data:
         crc ^= byte << 16

@@ -7,18 +7,22 @@ from typing import TYPE_CHECKING, Self
 
 from pydantic import model_validator
 
-from strongbox.roles.custody.age import Age
-from strongbox.roles.custody.aws_kms import AwsKms
-from strongbox.roles.custody.backend import AtBoot, Custodian, Succession
-from strongbox.roles.custody.kmip.settings import Kmip
+from strongbox.roles.custody.age import AgeSettings
+from strongbox.roles.custody.aws_kms import AwsKmsSettings
+from strongbox.roles.custody.backend import (
+    BootUnwrapConfig,
+    CustodyBackendSettings,
+    MigratingCustody,
+)
+from strongbox.roles.custody.kmip.settings import KmipSettings
 from strongbox.roles.custody.protocol import Custody
-from strongbox.roles.custody.vault.settings import Vault
+from strongbox.roles.custody.vault.settings import VaultSettings
 
 if TYPE_CHECKING:
     from strongbox.roles.custody.vault.client import VaultClient
 
 
-class CustodySettings(Vault, Kmip, AwsKms, Age):
+class CustodySettings(VaultSettings, KmipSettings, AwsKmsSettings, AgeSettings):
     """The settings of all kinds of custody. Methods delegate to the kind that `custody_kind`
     selects.
 
@@ -26,11 +30,11 @@ class CustodySettings(Vault, Kmip, AwsKms, Age):
     """
 
     @model_validator(mode="after")
-    def _kind_is_known(self) -> Self:
+    def _validate_kind(self) -> Self:
         if self.kind not in CUSTODIANS:
             raise ValueError(f"custody_kind: must be {' or '.join(map(repr, CUSTODIANS))}")
         # The default kind needs no settings here: clusters without encrypted volumes have it too.
-        if self.kind != Age.KIND and (missing := self.missing()):
+        if self.kind != AgeSettings.KIND and (missing := self.describe_missing_setting()):
             raise ValueError(missing)
         return self
 
@@ -38,10 +42,10 @@ class CustodySettings(Vault, Kmip, AwsKms, Age):
         combined = CUSTODIANS[self.kind].custody(self)
         for kind, custodian in CUSTODIANS.items():
             if kind != self.kind and any(getattr(self, field) for field in custodian.KEEP):
-                combined = Succession(combined, custodian.custody(self), custodian.SCHEME)
+                combined = MigratingCustody(combined, custodian.custody(self), custodian.SCHEME)
         return combined
 
-    def missing(self) -> str:
+    def describe_missing_setting(self) -> str:
         """Return an error message for the first unset setting that wrapping requires, or ""."""
         needs = CUSTODIANS[self.kind].NEEDS.items()
         missing = (f"{self.key(name)}: {why}" for name, why in needs if not getattr(self, name))
@@ -50,23 +54,25 @@ class CustodySettings(Vault, Kmip, AwsKms, Age):
     @property
     def vault_key_path(self) -> str:
         """``custody_vault_key``, prefixed with the Vault namespace."""
-        return self._path(self.vault_key)
+        return self._namespaced_path(self.vault_key)
 
     def vault_client(self) -> VaultClient:
         """Return a Vault client that logs in as the operator when it is first used."""
         from strongbox.roles.custody.vault.client import VaultClient
 
-        ca = self.certificates("vault_ca_file")
-        return VaultClient(self.vault_address.rstrip("/"), self._login, ca)
+        ca = self.read_certificate_setting("vault_ca_file")
+        return VaultClient(self.vault_address.rstrip("/"), self._read_credentials, ca)
 
     def permissions(self, cluster: str, hosts: Sequence[str]) -> str:
         return CUSTODIANS[self.kind].permissions(self, cluster, hosts)
 
-    def at_boot(self, cluster: str, host: str, imds: str = "") -> AtBoot | None:
+    def at_boot(self, cluster: str, host: str, imds: str = "") -> BootUnwrapConfig | None:
         return CUSTODIANS[self.kind].at_boot(self, cluster, host, imds)
 
 
-CUSTODIANS: dict[str, type[Custodian]] = {
-    kind.KIND: kind for kind in reversed(CustodySettings.__bases__) if issubclass(kind, Custodian)
+CUSTODIANS: dict[str, type[CustodyBackendSettings]] = {
+    kind.KIND: kind
+    for kind in reversed(CustodySettings.__bases__)
+    if issubclass(kind, CustodyBackendSettings)
 }
 custody = CustodySettings.custody  # re-exported for deploys

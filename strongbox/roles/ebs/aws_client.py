@@ -22,7 +22,14 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from strongbox.roles.ebs.errors import DENIED, AwsError, DryRunError, code_of, error_of, may_pass
+from strongbox.roles.ebs.errors import (
+    DENIED,
+    AwsError,
+    DryRunError,
+    aws_error_code,
+    is_temporary_aws_error,
+    make_aws_error,
+)
 from strongbox.roles.ebs.model import (
     CLUSTER,
     COPY_OF,
@@ -30,15 +37,15 @@ from strongbox.roles.ebs.model import (
     STATE,
     VOLUME,
     EbsDisk,
-    Instance,
-    Key,
-    Place,
-    Snapshot,
-    Stage,
-    client_token,
+    EbsSnapshot,
+    Ec2Instance,
+    KmsKeyState,
+    ReencryptionStage,
+    VolumeRef,
+    make_idempotency_token,
 )
 from strongbox.roles.ebs.plan import DEFAULT_ROTATION_DAYS
-from strongbox.roles.ebs.policy import to_json
+from strongbox.roles.ebs.policy import policy_to_json
 from strongbox.roles.ebs.settings import EbsSettings
 
 T = TypeVar("T")
@@ -50,7 +57,7 @@ _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1.0, 15.0
 # not respond.
 _SETTLE_S = 60.0
 # Never retried: CreateKey has no idempotency token.
-_ONCE = ("create_key",)
+_NEVER_RETRIED = ("create_key",)
 # JMESPath to the resources in each of EC2's Describe responses.
 _PATHS = {
     "volumes": "Volumes[]",
@@ -60,7 +67,7 @@ _PATHS = {
 
 
 @cache
-def _session(region: str) -> Any:
+def _get_boto_session(region: str) -> Any:
     """Return the one boto3 session that the inventory, the deploy and all AWS services share.
 
     Each new session would prompt for another MFA code, and AWS accepts a code only once.
@@ -68,7 +75,7 @@ def _session(region: str) -> Any:
     return boto3.session.Session(region_name=region)
 
 
-def _guard(model: Any, **_more: Any) -> None:
+def _block_dry_run_write(model: Any, **_more: Any) -> None:
     if not model.name.startswith(_READING):
         raise DryRunError(
             f"AWS: {model.name} was requested in a dry run, which is a bug in strongbox: the "
@@ -76,7 +83,7 @@ def _guard(model: Any, **_more: Any) -> None:
         )
 
 
-class Aws:
+class EbsAwsClient:
     """Sends EC2 and KMS requests for one region, with retries and waits for eventual consistency.
 
     :param dry: block every request that could change something.
@@ -106,7 +113,7 @@ class Aws:
         self._made: dict[str, str] = {}
         self._devices: dict[str, dict[str, bool]] = defaultdict(dict)
 
-    def _client(self, service: str, *, once: bool = False) -> Any:
+    def _get_boto_client(self, service: str, *, once: bool = False) -> Any:
         """Return the cached boto3 client for an AWS service.
 
         :param once: return a client that never retries a request.
@@ -114,13 +121,17 @@ class Aws:
         if (service, once) not in self._clients:
             retries: Any = {"mode": "standard", "total_max_attempts": 1 if once else _ATTEMPTS}
             config = Config(retries=retries, connect_timeout=10, read_timeout=60)
-            self._clients[service, once] = _session(self.region).client(service, config=config)
+            self._clients[service, once] = _get_boto_session(self.region).client(
+                service, config=config
+            )
         client = self._clients[service, once]
         if self.dry:
-            client.meta.events.register_first("before-call", _guard, unique_id="dry run")
+            client.meta.events.register_first(
+                "before-call", _block_dry_run_write, unique_id="dry run"
+            )
         return client
 
-    def call(
+    def send_request(
         self, service: str, operation: str, *, done: Collection[str] = (), **arguments: Any
     ) -> Any:
         """Send one AWS request and return its response, retrying a change on temporary errors.
@@ -128,22 +139,22 @@ class Aws:
         :param done: error codes that mean the change is already made, for example by a killed run
             or a request whose response was lost. For these, None is returned.
         """
-        once = operation in _ONCE
+        once = operation in _NEVER_RETRIED
 
         def send() -> Any:
             try:
-                return getattr(self._client(service, once=once), operation)(**arguments)
+                return getattr(self._get_boto_client(service, once=once), operation)(**arguments)
             except (ClientError, BotoCoreError) as error:
                 if isinstance(error, ClientError) and error.response["Error"]["Code"] in done:
                     return None
-                raise error_of(f"{service} {operation}", error) from error
+                raise make_aws_error(f"{service} {operation}", error) from error
 
         if once or operation.title().startswith(_READING):
             return send()
         # Retry: the resource was just listed or created, so parts of AWS may not know it yet.
-        return self.until(send, lambda _answer: True)
+        return self.poll_until(send, lambda _answer: True)
 
-    def until(
+    def poll_until(
         self,
         look: Callable[[], T],
         is_settled: Callable[[T], bool],
@@ -166,66 +177,70 @@ class Aws:
                     return result
                 last_response = time.monotonic()
             except AwsError as error:
-                if not may_pass(error):
+                if not is_temporary_aws_error(error):
                     raise
                 now = time.monotonic()
-                last_response = now if code_of(error) else last_response
+                last_response = now if aws_error_code(error) else last_response
                 if now >= min(deadline, last_response + _SETTLE_S):
                     # Drop the cause if AWS did not respond, so that an enclosing poll does not
                     # retry in vain.
-                    raise AwsError(str(error)) from (error.__cause__ if code_of(error) else None)
+                    raise AwsError(str(error)) from (
+                        error.__cause__ if aws_error_code(error) else None
+                    )
             time.sleep(max(0, min(pause, deadline - time.monotonic())))
             pause = min(pause * 2, _LONGEST_PAUSE_S)
 
     def find(self, look: Callable[[], T | None]) -> T | None:
         """Poll until *look* finds a resource; return None if it stays absent for up to a minute."""
-        return self.until(look, lambda found: found is not None, min(_SETTLE_S, self.wait_s))
+        return self.poll_until(look, lambda found: found is not None, min(_SETTLE_S, self.wait_s))
 
-    def _all(self, service: str, operation: str, path: str, **arguments: Any) -> Iterator[Any]:
+    def _paginate(self, service: str, operation: str, path: str, **arguments: Any) -> Iterator[Any]:
         """Yield the items at the JMESPath *path* from all pages of a response."""
         try:
-            pages = self._client(service).get_paginator(operation).paginate(**arguments)
+            pages = self._get_boto_client(service).get_paginator(operation).paginate(**arguments)
             yield from pages.search(path)
         except (ClientError, BotoCoreError) as error:
-            raise error_of(f"{service} {operation}", error) from error
+            raise make_aws_error(f"{service} {operation}", error) from error
 
-    def _described(
+    def _describe_resources(
         self, kind: str, where: Mapping[str, Sequence[str]], **arguments: Any
     ) -> Iterator[Any]:
         """Yield the EC2 volumes, snapshots or instances that match the filters in *where*."""
         filters = [{"Name": name, "Values": list(values)} for name, values in where.items()]
-        return self._all("ec2", f"describe_{kind}", _PATHS[kind], Filters=filters, **arguments)
+        return self._paginate("ec2", f"describe_{kind}", _PATHS[kind], Filters=filters, **arguments)
 
     # Queries
 
-    def identity(self) -> tuple[str, str]:
+    def get_caller_account(self) -> tuple[str, str]:
         """Return the AWS account number and partition of the credentials."""
         if self._identity is None:
-            response = self.call("sts", "get_caller_identity")
+            response = self.send_request("sts", "get_caller_identity")
             self._identity = str(response["Account"]), str(response["Arn"]).split(":")[1]
         return self._identity
 
-    def key(self, name: str, cluster: str) -> Key | None:
+    def describe_key(self, name: str, cluster: str) -> KmsKeyState | None:
         """Return a KMS key with its rotation period and policy, or None if it does not exist.
 
         :param name: an ARN or ``alias/…``.
         """
         try:
-            metadata = self.call("kms", "describe_key", KeyId=name)["KeyMetadata"]
+            metadata = self.send_request("kms", "describe_key", KeyId=name)["KeyMetadata"]
         except AwsError as error:
-            if code_of(error) == "NotFoundException":
+            if aws_error_code(error) == "NotFoundException":
                 return None
             raise
         arn = metadata["Arn"]
         is_customer_managed = metadata["KeyManager"] == "CUSTOMER"
-        ours = is_customer_managed and self._is_ours(arn, cluster)
+        ours = is_customer_managed and self._has_cluster_tag(arn, cluster)
         days, policy = None, "{}"
         if is_customer_managed and metadata["KeyState"] == "Enabled":
-            days = self._rotation_days(arn, ours)
+            days = self._get_rotation_days(arn, ours)
             if ours:
-                response = self.call("kms", "get_key_policy", KeyId=arn, PolicyName="default")
+                response = self.send_request(
+                    "kms", "get_key_policy", KeyId=arn, PolicyName="default"
+                )
                 policy = response["Policy"]
-        return Key(
+        return KmsKeyState(
             arn=arn,
             state=metadata["KeyState"],
             manager=metadata["KeyManager"],
@@ -236,126 +251,134 @@ class Aws:
             policy=json.loads(policy),
         )
 
-    def _is_ours(self, arn: str, cluster: str) -> bool:
+    def _has_cluster_tag(self, arn: str, cluster: str) -> bool:
         """Return whether a KMS key has the cluster's tag. Tags in another account cannot
         be read.
         """
         if arn in self._made:
             return self._made[arn] == cluster
-        if arn.split(":")[4] != self.identity()[0]:
+        if arn.split(":")[4] != self.get_caller_account()[0]:
             return False
-        tags = self._all("kms", "list_resource_tags", "Tags[]", KeyId=arn)
+        tags = self._paginate("kms", "list_resource_tags", "Tags[]", KeyId=arn)
         return {tag["TagKey"]: tag["TagValue"] for tag in tags}.get(CLUSTER) == cluster
 
-    def _rotation_days(self, arn: str, ours: bool) -> int | None:
+    def _get_rotation_days(self, arn: str, ours: bool) -> int | None:
         """Return a key's rotation period, or None if it is off or unreadable on someone
         else's key.
         """
         try:
-            status = self.call("kms", "get_key_rotation_status", KeyId=arn)
+            status = self.send_request("kms", "get_key_rotation_status", KeyId=arn)
         except AwsError as error:
-            if not ours and code_of(error) in {*DENIED, "UnsupportedOperationException"}:
+            if not ours and aws_error_code(error) in {*DENIED, "UnsupportedOperationException"}:
                 return None
             raise
         days = status.get("RotationPeriodInDays", DEFAULT_ROTATION_DAYS)
         return int(days) if status["KeyRotationEnabled"] else None
 
-    def keys_of(self, cluster: str) -> tuple[Key, ...]:
+    def list_cluster_keys(self, cluster: str) -> tuple[KmsKeyState, ...]:
         """Return the KMS keys that have the cluster's tag and are not pending deletion.
 
         This queries every key in the region, unless this run has created one. A key whose tags are
         unreadable is skipped: strongbox's key policy lets a key's managers read them.
         """
         keys = []
-        for arn in self._made or self._all("kms", "list_keys", "Keys[].KeyArn"):
+        for arn in self._made or self._paginate("kms", "list_keys", "Keys[].KeyArn"):
             try:
-                ours = self._is_ours(arn, cluster)
+                ours = self._has_cluster_tag(arn, cluster)
             except AwsError as error:
-                if code_of(error) in DENIED:
+                if aws_error_code(error) in DENIED:
                     continue
                 raise
             if ours:
-                keys.append(self.key(arn, cluster))
+                keys.append(self.describe_key(arn, cluster))
         return tuple(key for key in keys if key is not None and key.state != "PendingDeletion")
 
-    def account_default(self) -> tuple[bool, str]:
+    def get_default_encryption(self) -> tuple[bool, str]:
         """Return whether EBS encryption by default is on in this region, and the default
         KMS key.
         """
-        on = self.call("ec2", "get_ebs_encryption_by_default")["EbsEncryptionByDefault"]
-        return bool(on), str(self.call("ec2", "get_ebs_default_kms_key_id")["KmsKeyId"])
+        on = self.send_request("ec2", "get_ebs_encryption_by_default")["EbsEncryptionByDefault"]
+        return bool(on), str(self.send_request("ec2", "get_ebs_default_kms_key_id")["KmsKeyId"])
 
-    def volumes(self, cluster: str) -> dict[Place, list[EbsDisk]]:
+    def list_volumes(self, cluster: str) -> dict[VolumeRef, list[EbsDisk]]:
         """Return all EBS volumes with the cluster's tag, grouped by their host and volume tags."""
         where = {f"tag:{CLUSTER}": [cluster]}
-        return self._shown(
-            "vol-", lambda: _by_place(cluster, self._described("volumes", where), _disk)
+        return self._list_when_consistent(
+            "vol-",
+            lambda: _group_by_volume_ref(
+                cluster, self._describe_resources("volumes", where), _parse_volume
+            ),
         )
 
-    def snapshots(self, cluster: str) -> dict[Place, list[Snapshot]]:
+    def list_snapshots(self, cluster: str) -> dict[VolumeRef, list[EbsSnapshot]]:
         """Return this account's snapshots with the cluster's tag, by host and volume,
         oldest first.
         """
 
-        def fetch() -> dict[Place, list[Snapshot]]:
-            described = self._described(
+        def fetch() -> dict[VolumeRef, list[EbsSnapshot]]:
+            described = self._describe_resources(
                 "snapshots", {f"tag:{CLUSTER}": [cluster]}, OwnerIds=["self"]
             )
             oldest_first = sorted(
                 described, key=lambda item: (item["StartTime"], item["SnapshotId"])
             )
-            return _by_place(cluster, oldest_first, _snapshot)
+            return _group_by_volume_ref(cluster, oldest_first, _parse_snapshot)
 
-        return self._shown("snap-", fetch)
+        return self._list_when_consistent("snap-", fetch)
 
-    def _shown(self, kind: str, look: Callable[[], dict[Place, list[T]]]) -> dict[Place, list[T]]:
+    def _list_when_consistent(
+        self, kind: str, look: Callable[[], dict[VolumeRef, list[T]]]
+    ) -> dict[VolumeRef, list[T]]:
         """Poll a listing until it reflects this run's changes; after `wait_s`, return it as it is.
 
         :param kind: the prefix of the resource IDs, ``vol-`` or ``snap-``.
         """
 
-        def stale_ids(found: Mapping[Place, list[Any]]) -> list[str]:
+        def stale_ids(found: Mapping[VolumeRef, list[Any]]) -> list[str]:
             by_id = {item.id: item for items in found.values() for item in items}
             return [
                 name
                 for name, fields in self._changed.items()
-                if name.startswith(kind) and not (name in by_id and _shows(by_id[name], fields))
+                if name.startswith(kind)
+                and not (name in by_id and _has_field_values(by_id[name], fields))
             ]
 
-        found = self.until(look, lambda found: not stale_ids(found)) if self._changed else look()
+        found = (
+            self.poll_until(look, lambda found: not stale_ids(found)) if self._changed else look()
+        )
         for name in stale_ids(found):
             del self._changed[name]
         return found
 
-    def instances(self, names: Sequence[str]) -> dict[str, Instance]:
+    def describe_instances(self, names: Sequence[str]) -> dict[str, Ec2Instance]:
         """Return the EC2 instances with the given IDs that exist, including terminated
         ones, by ID.
         """
-        return {item.id: item for item in self._instances({"instance-id": names})}
+        return {item.id: item for item in self._query_instances({"instance-id": names})}
 
-    def tagged_instances(self, cluster: str) -> list[Instance]:
+    def list_cluster_instances(self, cluster: str) -> list[Ec2Instance]:
         """Return the EC2 instances with the cluster's tag, except terminated ones.
 
         A stopped instance is a host that is down, but still a member of the cluster.
         """
         states = ["pending", "running", "stopping", "stopped"]
-        return self._instances({f"tag:{CLUSTER}": [cluster], "instance-state-name": states})
+        return self._query_instances({f"tag:{CLUSTER}": [cluster], "instance-state-name": states})
 
-    def _instances(self, where: Mapping[str, Sequence[str]]) -> list[Instance]:
+    def _query_instances(self, where: Mapping[str, Sequence[str]]) -> list[Ec2Instance]:
         return [
-            Instance(
+            Ec2Instance(
                 id=item["InstanceId"],
                 state=item["State"]["Name"],
                 zone=item["Placement"]["AvailabilityZone"],
-                devices=self._taken(item),
-                tags=_tags(item),
+                devices=self._used_device_names(item),
+                tags=_parse_tags(item),
                 address=item.get("PrivateIpAddress", ""),
                 dns=item.get("PrivateDnsName", ""),
             )
-            for item in self._described("instances", where)
+            for item in self._describe_resources("instances", where)
         ]
 
-    def _taken(self, item: Mapping[str, Any]) -> tuple[str, ...]:
+    def _used_device_names(self, item: Mapping[str, Any]) -> tuple[str, ...]:
         """Return an instance's attachment device names, adjusted for this run's changes."""
         reported = {mapping["DeviceName"]: True for mapping in item.get("BlockDeviceMappings", [])}
         adjusted = {**reported, **self._devices[item["InstanceId"]]}
@@ -370,13 +393,13 @@ class Aws:
         it.
         """
         tags = {**more_tags, CLUSTER: cluster}
-        response = self.call(
+        response = self.send_request(
             "kms",
             "create_key",
             Description=f"EBS volumes of the Kafka cluster {cluster}",
             KeyUsage="ENCRYPT_DECRYPT",
             KeySpec="SYMMETRIC_DEFAULT",
-            Policy=to_json(policy),
+            Policy=policy_to_json(policy),
             Tags=[{"TagKey": name, "TagValue": value} for name, value in tags.items()],
         )
         arn = str(response["KeyMetadata"]["Arn"])
@@ -385,7 +408,7 @@ class Aws:
 
     def create_volume(
         self,
-        place: Place,
+        place: VolumeRef,
         settings: EbsSettings,
         key: str,
         zone: str,
@@ -394,14 +417,17 @@ class Aws:
     ) -> str:
         """Request an encrypted EBS volume and return its ID.
 
-        Success is not certain until `wait_volume` returns: AWS accepts a key that it later cannot
-        use.
+        Success is not certain until `wait_for_volume` returns: AWS accepts a key that it later
+        cannot use.
         """
-        desired, stage = settings.volumes[place.volume], Stage.COPY if copy_of else Stage.CURRENT
+        desired, stage = (
+            settings.volumes[place.volume],
+            ReencryptionStage.COPY if copy_of else ReencryptionStage.CURRENT,
+        )
         tags = {**settings.tags, "Name": f"{place.cluster} {place.host} {place.volume}"}
         tags |= {**place.tags(), STATE: stage.value, **({COPY_OF: copy_of} if copy_of else {})}
         now = datetime.datetime.now(datetime.UTC)
-        token = client_token(place, f"{snapshot}/{zone}/{key}", desired, now)
+        token = make_idempotency_token(place, f"{snapshot}/{zone}/{key}", desired, now)
         arguments: dict[str, Any] = {
             "AvailabilityZone": zone,
             "Size": desired.size_gib,
@@ -410,59 +436,61 @@ class Aws:
             "Encrypted": True,
             "KmsKeyId": key,
             "ClientToken": token,
-            "TagSpecifications": _specifications("volume", tags),
+            "TagSpecifications": _tag_specifications("volume", tags),
         }
         if desired.type == "gp3":
             arguments["Throughput"] = desired.throughput_mib
         if snapshot:
             arguments["SnapshotId"] = snapshot
-        return str(self.call("ec2", "create_volume", **arguments)["VolumeId"])
+        return str(self.send_request("ec2", "create_volume", **arguments)["VolumeId"])
 
-    def create_snapshot(self, place: Place, volume: str) -> str:
-        return self._snapshot("create", place, volume, "to be encrypted", VolumeId=volume)
+    def create_snapshot(self, place: VolumeRef, volume: str) -> str:
+        return self._request_snapshot("create", place, volume, "to be encrypted", VolumeId=volume)
 
-    def copy_snapshot(self, place: Place, snapshot: str, of_volume: str, key: str) -> str:
+    def copy_snapshot(self, place: VolumeRef, snapshot: str, of_volume: str, key: str) -> str:
         source = {"SourceRegion": self.region, "SourceSnapshotId": snapshot}
         encrypted = {"Encrypted": True, "KmsKeyId": key}
-        return self._snapshot("copy", place, of_volume, "encrypted", **source, **encrypted)
+        return self._request_snapshot("copy", place, of_volume, "encrypted", **source, **encrypted)
 
-    def _snapshot(self, act: str, place: Place, volume: str, what: str, **arguments: Any) -> str:
+    def _request_snapshot(
+        self, act: str, place: VolumeRef, volume: str, what: str, **arguments: Any
+    ) -> str:
         """Create or copy a snapshot, tagged with its source volume, and return its ID."""
-        response = self.call(
+        response = self.send_request(
             "ec2",
             f"{act}_snapshot",
             Description=f"{volume} of {place.host}, {what}",
-            TagSpecifications=_specifications("snapshot", {**place.tags(), COPY_OF: volume}),
+            TagSpecifications=_tag_specifications("snapshot", {**place.tags(), COPY_OF: volume}),
             **arguments,
         )
         return str(response["SnapshotId"])
 
-    def mark(self, volume: str, stage: Stage) -> None:
-        self.call(
+    def set_stage_tag(self, volume: str, stage: ReencryptionStage) -> None:
+        self.send_request(
             "ec2", "create_tags", Resources=[volume], Tags=[{"Key": STATE, "Value": stage.value}]
         )
         self._changed.setdefault(volume, {})["stage"] = stage
 
-    def attach(self, volume: str, instance: str, device: str) -> None:
+    def attach_volume(self, volume: str, instance: str, device: str) -> None:
         """Attach a volume unless it is already attached, and wait for the attachment."""
         self._changed.pop(volume, None)
         where = {"VolumeId": volume, "InstanceId": instance, "Device": device}
-        if self.call("ec2", "attach_volume", done=("VolumeInUse",), **where) is not None:
+        if self.send_request("ec2", "attach_volume", done=("VolumeInUse",), **where) is not None:
             self._devices[instance][device] = True
-        self.wait_volume(volume, "in-use")
+        self.wait_for_volume(volume, "in-use")
 
-    def detach(self, volume: str, instance: str, device: str) -> None:
+    def detach_volume(self, volume: str, instance: str, device: str) -> None:
         """Detach a volume if it is attached, and wait until it is available."""
         self._changed.pop(volume, None)
         done = ("IncorrectState", "InvalidAttachment.NotFound")
         where = {"VolumeId": volume, "InstanceId": instance, "Device": device}
-        self.call("ec2", "detach_volume", done=done, **where)
-        self.wait_volume(volume, "available")
+        self.send_request("ec2", "detach_volume", done=done, **where)
+        self.wait_for_volume(volume, "available")
         self._devices[instance][device] = False
 
     # Waiting
 
-    def _wait(
+    def _wait_for_resource(
         self,
         kind: str,
         name: str,
@@ -475,18 +503,21 @@ class Aws:
         """
 
         def find() -> T | None:
-            found = self._described(f"{kind}s", {f"{kind}-id": [name]})
+            found = self._describe_resources(f"{kind}s", {f"{kind}-id": [name]})
             return next(map(made, found), None)
 
-        return self.until(
+        return self.poll_until(
             lambda: self.find(find), lambda found: found is None or is_settled(found), patience_s
         )
 
-    def wait_volume(self, volume: str, state: str) -> None:
+    def wait_for_volume(self, volume: str, state: str) -> None:
         """Poll until a volume is in the given state; ``in-use`` means fully attached."""
         expected = {"state": state, **({"attachment": "attached"} if state == "in-use" else {})}
-        disk = self._wait(
-            "volume", volume, _disk, lambda disk: disk.state == "error" or _shows(disk, expected)
+        disk = self._wait_for_resource(
+            "volume",
+            volume,
+            _parse_volume,
+            lambda disk: disk.state == "error" or _has_field_values(disk, expected),
         )
         if disk is None:
             raise AwsError(
@@ -499,18 +530,18 @@ class Aws:
                 f"AWS: {volume} went to state error: EC2 could not use the KMS key, or lost the "
                 "volume: check CloudTrail for the cause, delete the volume, then run again"
             )
-        if not _shows(disk, expected):
+        if not _has_field_values(disk, expected):
             raise AwsError(
                 f"AWS: {volume} did not become {state} within {self.wait_s:g} s, it is "
                 f"{disk.state}: run again to wait for longer"
             )
         self._changed.setdefault(volume, {}).update(expected)
 
-    def wait_snapshot(self, snapshot: str, patience_s: float) -> None:
-        latest = self._wait(
+    def wait_for_snapshot(self, snapshot: str, patience_s: float) -> None:
+        latest = self._wait_for_resource(
             "snapshot",
             snapshot,
-            _snapshot,
+            _parse_snapshot,
             lambda item: item.state in ("completed", "error"),
             patience_s,
         )
@@ -527,33 +558,33 @@ class Aws:
         self._changed[snapshot] = {"state": latest.state}
 
 
-def _shows(item: object, fields: Mapping[str, object]) -> bool:
+def _has_field_values(item: object, fields: Mapping[str, object]) -> bool:
     return all(getattr(item, name) == value for name, value in fields.items())
 
 
-def _tags(item: Mapping[str, Any]) -> dict[str, str]:
+def _parse_tags(item: Mapping[str, Any]) -> dict[str, str]:
     return {tag["Key"]: tag["Value"] for tag in item.get("Tags", [])}
 
 
-def _by_place(
+def _group_by_volume_ref(
     cluster: str, items: Iterable[Mapping[str, Any]], made: Callable[[Mapping[str, Any]], T]
-) -> dict[Place, list[T]]:
+) -> dict[VolumeRef, list[T]]:
     """Convert AWS resources with *made*, and group them by their host and volume tags."""
-    groups: dict[Place, list[T]] = defaultdict(list)
+    groups: dict[VolumeRef, list[T]] = defaultdict(list)
     for item in items:
-        tags = _tags(item)
-        groups[Place(cluster, tags.get(HOST, ""), tags.get(VOLUME, ""))].append(made(item))
+        tags = _parse_tags(item)
+        groups[VolumeRef(cluster, tags.get(HOST, ""), tags.get(VOLUME, ""))].append(made(item))
     return groups
 
 
-def _specifications(kind: str, tags: Mapping[str, str]) -> list[dict[str, Any]]:
+def _tag_specifications(kind: str, tags: Mapping[str, str]) -> list[dict[str, Any]]:
     listed = [{"Key": name, "Value": value} for name, value in tags.items()]
     return [{"ResourceType": kind, "Tags": listed}]
 
 
-def _disk(item: Mapping[str, Any]) -> EbsDisk:
-    tags, attachments = _tags(item), item.get("Attachments", [])
-    stage = tags.get(STATE, Stage.CURRENT.value)
+def _parse_volume(item: Mapping[str, Any]) -> EbsDisk:
+    tags, attachments = _parse_tags(item), item.get("Attachments", [])
+    stage = tags.get(STATE, ReencryptionStage.CURRENT.value)
     return EbsDisk(
         id=str(item["VolumeId"]),
         state=str(item["State"]),
@@ -567,16 +598,18 @@ def _disk(item: Mapping[str, Any]) -> EbsDisk:
         attached_to=tuple(str(part.get("InstanceId", "")) for part in attachments),
         attachment=str(attachments[0]["State"]) if attachments else "",
         device=str(attachments[0].get("Device", "")) if attachments else "",
-        stage=Stage(stage) if stage in {known.value for known in Stage} else None,
+        stage=ReencryptionStage(stage)
+        if stage in {known.value for known in ReencryptionStage}
+        else None,
         copy_of=tags.get(COPY_OF, ""),
     )
 
 
-def _snapshot(item: Mapping[str, Any]) -> Snapshot:
-    return Snapshot(
+def _parse_snapshot(item: Mapping[str, Any]) -> EbsSnapshot:
+    return EbsSnapshot(
         id=str(item["SnapshotId"]),
         state=str(item["State"]),
-        copy_of=_tags(item).get(COPY_OF, ""),
+        copy_of=_parse_tags(item).get(COPY_OF, ""),
         encrypted=bool(item.get("Encrypted")),
         key=str(item.get("KmsKeyId") or ""),
         progress=str(item.get("Progress", "")),

@@ -7,43 +7,48 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import barrier, in_run, once
+from strongbox.engine.operations import barrier, is_in_limit, once_per_run
 from strongbox.roles.ebs import reconcile
 from strongbox.roles.ebs.operations import (
+    BrokerControl,
     Hosts,
-    Service,
-    asked,
-    client,
-    key_of,
-    old_deleted,
-    recorded,
-    reencrypted,
-    settled_key,
-    settled_volumes,
-    swap_of,
+    delete_replaced_volume,
+    ensure_ebs_kms_key,
+    ensure_volumes_attached,
+    get_ebs_key_arn,
+    get_shared_aws_client,
+    observe_reencryption,
+    query_or_abort,
+    record_verified_volumes,
+    reencrypt_volume,
 )
-from strongbox.roles.ebs.plan import EbsRefusal, declared_device_problem, each, plan_volume
-from strongbox.roles.ebs.reencryption_plan import Step, next_step
-from strongbox.services.lifecycle import turn_by_turn
-from strongbox.services.restart_order import Server, foretold
+from strongbox.roles.ebs.plan import (
+    EbsRefusedError,
+    declared_device_problem,
+    find_usable_volume,
+    plan_all_or_refuse,
+)
+from strongbox.roles.ebs.reencryption_plan import ReencryptionStep, next_reencryption_step
+from strongbox.services.lifecycle import loop_with_barriers
+from strongbox.services.restart_order import TurnCandidate, predict_turns
 
 
-def provision(hosts: Hosts) -> None:
+def provision_ebs_volumes(hosts: Hosts) -> None:
     """Create the KMS key, then create and attach the missing EBS volumes. Call on every host.
 
     An unusable key or volume is refused before anything is changed.
     """
-    _require(hosts)
-    once("EBS refusals", lambda: asked(lambda: _refuse(hosts)))
-    _settle_key(hosts)
+    _require_ebs_hosts(hosts)
+    once_per_run("EBS refusals", lambda: query_or_abort(lambda: _check_key_and_volumes(hosts)))
+    _ensure_key_then_wait(hosts)
     if host.name in hosts:
-        settled_volumes(name="EBS: volumes", hosts=hosts)
-        recorded(name="EBS: record verified volumes", hosts=hosts)
+        ensure_volumes_attached(name="EBS: volumes", hosts=hosts)
+        record_verified_volumes(name="EBS: record verified volumes", hosts=hosts)
 
 
-def reencrypt(
+def reencrypt_ebs_volumes(
     hosts: Hosts,
-    services: Mapping[str, Service],
+    services: Mapping[str, BrokerControl],
     delete_old: str,
     leader: Callable[[], str | None] = lambda: None,
 ) -> None:
@@ -54,16 +59,21 @@ def reencrypt(
     :param services: by host, the service that uses its volumes. A host without one is refused.
     :param leader: returns the host that leads the cluster, if there is one.
     """
-    _require(hosts)
+    _require_ebs_hosts(hosts)
     if delete_old:
-        if host.name == _first(hosts):
-            old_deleted(name="EBS: delete the old volume", hosts=hosts, volume=delete_old)
+        if host.name == _first_host_in_run(hosts):
+            delete_replaced_volume(
+                name="EBS: delete the old volume", hosts=hosts, volume=delete_old
+            )
         return
-    turns = once("EBS order", lambda: asked(lambda: _order(hosts, services, leader)))
-    _settle_key(hosts)
-    for name, volume in turn_by_turn(turns, lambda turn: f"{turn[0]} is in sync ({turn[1]})"):
+    turns = once_per_run(
+        "EBS order",
+        lambda: query_or_abort(lambda: _plan_reencryption_order(hosts, services, leader)),
+    )
+    _ensure_key_then_wait(hosts)
+    for name, volume in loop_with_barriers(turns, lambda turn: f"{turn[0]} is in sync ({turn[1]})"):
         if host.name == name:
-            reencrypted(
+            reencrypt_volume(
                 name=f"EBS: encrypt volume {volume} of {name}",
                 hosts=hosts,
                 volume=volume,
@@ -71,65 +81,65 @@ def reencrypt(
             )
 
 
-def _require(hosts: Hosts) -> None:
+def _require_ebs_hosts(hosts: Hosts) -> None:
     if not hosts:
         raise OperationError(
             "no host has ebs_instance set: this deploy is for hosts on AWS (strongbox help aws)"
         )
 
 
-def _settle_key(hosts: Hosts) -> None:
+def _ensure_key_then_wait(hosts: Hosts) -> None:
     """Reconcile the KMS key on the first host, while all other hosts wait."""
-    if host.name == _first(hosts):
-        settled_key(name="EBS: KMS key", hosts=hosts)
+    if host.name == _first_host_in_run(hosts):
+        ensure_ebs_kms_key(name="EBS: KMS key", hosts=hosts)
     barrier(name="wait for all hosts: the KMS key is there", label="the KMS key is there")
 
 
-def _first(hosts: Hosts) -> str:
-    return next((name for name in sorted(hosts) if in_run(name)), "")
+def _first_host_in_run(hosts: Hosts) -> str:
+    return next((name for name in sorted(hosts) if is_in_limit(name)), "")
 
 
-def _volumes(hosts: Hosts) -> list[tuple[str, str]]:
+def _volumes_in_run(hosts: Hosts) -> list[tuple[str, str]]:
     """Return (host, volume) for each declared EBS volume of the hosts in this run."""
     return [
         (name, volume)
         for name, node in sorted(hosts.items())
-        if in_run(name)
+        if is_in_limit(name)
         for volume in node.settings.volumes
     ]
 
 
-def _refuse(hosts: Hosts) -> None:
-    """Raise `EbsRefusal` if the existing KMS key or any existing volume must not be used."""
-    aws, any_node = client(hosts), next(iter(hosts.values()))
-    key = reconcile.look_at_key(aws, any_node).arn
-    volumes = aws.volumes(any_node.cluster)
-    instances = aws.instances([node.settings.instance for node in hosts.values()])
+def _check_key_and_volumes(hosts: Hosts) -> None:
+    """Raise `EbsRefusedError` if the existing KMS key or any existing volume must not be used."""
+    aws, any_node = get_shared_aws_client(hosts), next(iter(hosts.values()))
+    key = reconcile.inspect_kms_key(aws, any_node).arn
+    volumes = aws.list_volumes(any_node.cluster)
+    instances = aws.describe_instances([node.settings.instance for node in hosts.values()])
 
     def check(at: tuple[str, str]) -> None:
         node, volume = hosts[at[0]], at[1]
-        place, mount = node.place(volume), node.mounts.get(volume)
-        disk = plan_volume(place, node.settings, key, instances, volumes)
+        place, mount = node.volume_ref(volume), node.mounts.get(volume)
+        disk = find_usable_volume(place, node.settings, key, instances, volumes)
         if disk and mount and (problem := declared_device_problem(place, disk.id, mount.device)):
-            raise EbsRefusal(problem)
+            raise EbsRefusedError(problem)
 
-    each(_volumes(hosts), check)
+    plan_all_or_refuse(_volumes_in_run(hosts), check)
 
 
-def _order(
+def _plan_reencryption_order(
     hosts: Hosts, services: Collection[str], leader: Callable[[], str | None] = lambda: None
 ) -> Sequence[tuple[str, str]]:
     """Return the (host, volume) pairs that need re-encryption, in the order to process them."""
-    aws = client(hosts)
-    key = key_of(aws, next(iter(hosts.values())))
+    aws = get_shared_aws_client(hosts)
+    key = get_ebs_key_arn(aws, next(iter(hosts.values())))
 
-    def first_step(at: tuple[str, str]) -> Step | None:
+    def first_step(at: tuple[str, str]) -> ReencryptionStep | None:
         name, volume = at
-        reencryption = swap_of(aws, name, hosts[name], volume, key, lambda: False)
-        step = next_step(reencryption) if reencryption else None
+        reencryption = observe_reencryption(aws, name, hosts[name], volume, key, lambda: False)
+        step = next_reencryption_step(reencryption) if reencryption else None
         if step is not None and name not in services:
-            raise EbsRefusal(
-                f"{hosts[name].place(volume)}: only brokers' volumes can be re-encrypted. To "
+            raise EbsRefusedError(
+                f"{hosts[name].volume_ref(volume)}: only brokers' volumes can be re-encrypted. To "
                 "replace this one with an empty volume, stop the service, remove the strongbox "
                 "tags from the EBS volume, detach it, and run deploys/ebs.py and deploys/site.py "
                 f"with --limit {name}; the node then restores its data from the others (strongbox "
@@ -137,13 +147,17 @@ def _order(
             )
         return step
 
-    steps = {at: step for at, step in each(_volumes(hosts), first_step).items() if step}
+    steps = {
+        at: step
+        for at, step in plan_all_or_refuse(_volumes_in_run(hosts), first_step).items()
+        if step
+    }
     leader_host = leader() if len(steps) > 1 else None
-    turns = foretold(
-        Server(
+    turns = predict_turns(
+        TurnCandidate(
             at,
-            begun=step not in (Step.UNMOUNT, Step.STOP),
-            serves=step is Step.STOP,
+            begun=step not in (ReencryptionStep.UNMOUNT, ReencryptionStep.STOP),
+            serves=step is ReencryptionStep.STOP,
             leads=at[0] == leader_host,
         )
         for at, step in steps.items()

@@ -10,9 +10,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from strongbox.roles.ebs.aws_client import Aws
+from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.errors import AwsError
-from strongbox.roles.ebs.model import EbsDisk, Instance, Stage, device_link
+from strongbox.roles.ebs.model import EbsDisk, Ec2Instance, ReencryptionStage, ebs_device_path
 from strongbox.roles.ebs.settings import TAG_PREFIX
 
 ROLE, NUMBER = f"{TAG_PREFIX}role", f"{TAG_PREFIX}number"
@@ -20,7 +20,7 @@ _NAMES = {"broker": "kafka", "controller": "controller", "zookeeper": "zk", "wor
 
 
 @dataclass(frozen=True)
-class Found:
+class DiscoveredHost:
     """A cluster host that was found by the tags of its EC2 instance.
 
     :param name: such as ``kafka1`` or ``zk3``.
@@ -36,7 +36,7 @@ class Found:
     zone: str = ""
 
 
-def hosts(cluster: str, instances: Sequence[Instance]) -> list[Found]:
+def hosts_from_instances(cluster: str, instances: Sequence[Ec2Instance]) -> list[DiscoveredHost]:
     """Return the hosts that the role and number tags of EC2 instances describe.
 
     :raises AwsError: if there are no instances, or with one line for each invalid or duplicate tag.
@@ -58,7 +58,7 @@ def hosts(cluster: str, instances: Sequence[Instance]) -> list[Found]:
         else:
             name = f"{_NAMES[role]}{int(number)}"
             discovered.append(
-                Found(name, role, int(number), item.id, item.address, item.dns, item.zone)
+                DiscoveredHost(name, role, int(number), item.id, item.address, item.dns, item.zone)
             )
     owner: dict[str, str] = {}
     for host in discovered:
@@ -73,20 +73,20 @@ def hosts(cluster: str, instances: Sequence[Instance]) -> list[Found]:
     return sorted(discovered, key=lambda host: (host.role, host.number))
 
 
-def not_made(number: int) -> str:
+def placeholder_volume_id(number: int) -> str:
     """Return a made-up ID, matching no disk, for a volume that deploys/ebs.py has yet to create."""
     return f"vol-{number:017x}"
 
 
-def present(disks: Sequence[EbsDisk]) -> str | None:
+def find_active_volume_id(disks: Sequence[EbsDisk]) -> str | None:
     """Return the ID of the EBS volume that is in use or about to be, or None if there is none."""
-    for stage in (Stage.SWAPPED, Stage.CURRENT, Stage.COPY):
+    for stage in (ReencryptionStage.SWAPPED, ReencryptionStage.CURRENT, ReencryptionStage.COPY):
         if found := [disk.id for disk in disks if disk.stage is stage]:
             return min(found)
     return None
 
 
-def layout(
+def build_volumes_layout(
     sizes: Mapping[str, int], tagged: Callable[[str], Sequence[EbsDisk]], **more: Any
 ) -> dict[str, dict[str, Any]]:
     """Return a host's volumes_layout, with each device named by its EBS serial number.
@@ -96,9 +96,9 @@ def layout(
     """
     volumes = {}
     for number, (name, size) in enumerate(sorted(sizes.items())):
-        volume = present(tagged(name)) or not_made(number)
+        volume = find_active_volume_id(tagged(name)) or placeholder_volume_id(number)
         volumes[name] = {
-            "device": device_link(volume),
+            "device": ebs_device_path(volume),
             "ebs_volume": volume,
             "encryption": "ebs",
             "min_gib": size * 0.99,
@@ -108,6 +108,6 @@ def layout(
     return volumes
 
 
-def discover(aws: Aws, cluster: str) -> list[Found]:
+def discover_cluster_hosts(aws: EbsAwsClient, cluster: str) -> list[DiscoveredHost]:
     """Query EC2 for the cluster's hosts; raise `AwsError` if that fails or their tags are wrong."""
-    return hosts(cluster, aws.tagged_instances(cluster))
+    return hosts_from_instances(cluster, aws.list_cluster_instances(cluster))

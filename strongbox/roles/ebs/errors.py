@@ -54,7 +54,7 @@ class DryRunError(AwsError):
     """
 
 
-def explain(operation: str, error: Exception) -> str:
+def explain_aws_error(operation: str, error: Exception) -> str:
     """Return a one-line message for a botocore error. It omits the request, whose headers are
     signed.
     """
@@ -88,19 +88,19 @@ def explain(operation: str, error: Exception) -> str:
     return f"AWS: {operation}: {str(error).splitlines()[0][:200]}{remedy}"
 
 
-def error_of(operation: str, cause: Exception) -> AwsError:
-    return AwsError(explain(operation, cause))
+def make_aws_error(operation: str, cause: Exception) -> AwsError:
+    return AwsError(explain_aws_error(operation, cause))
 
 
-def code_of(error: AwsError) -> str:
+def aws_error_code(error: AwsError) -> str:
     """Return the AWS error code behind an `AwsError`, or "" if AWS did not respond with one."""
     cause = error.__cause__
     return str(cause.response["Error"]["Code"]) if isinstance(cause, ClientError) else ""
 
 
-def may_pass(error: AwsError) -> bool:
+def is_temporary_aws_error(error: AwsError) -> bool:
     """Return whether a retry may help: AWS is throttling, unavailable or not yet consistent."""
-    cause, code = error.__cause__, code_of(error)
+    cause, code = error.__cause__, aws_error_code(error)
     if not isinstance(cause, ClientError):
         return isinstance(cause, _NO_ANSWER)
     status = cause.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)

@@ -9,21 +9,23 @@ from pathlib import Path
 from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import override
 
-from strongbox.engine.facts import END, Fact, shell_words
+from strongbox.engine.facts import END, SentinelFact, quote_shell_words
 from strongbox.roles.ebs.plan import NvmeDisk
 
 ROOT = ""
 _SCRIPTS = Path(__file__).parent / "scripts"
 
 
-def script(name: str, *arguments: str) -> StringCommand:
+def ebs_script_command(name: str, *arguments: str) -> StringCommand:
     """Return a command, to be run as root, that passes one of this role's scripts to ``sh -c``."""
     text = (_SCRIPTS / name).read_text()
-    return StringCommand("sh -c", QuoteString(text), QuoteString(name), *shell_words(arguments))
+    return StringCommand(
+        "sh -c", QuoteString(text), QuoteString(name), *quote_shell_words(arguments)
+    )
 
 
 @dataclass(frozen=True)
-class Seen:
+class ObservedHostDisks:
     """A host's NVMe disks, mounts and verified EBS volumes, and whether its service is running.
 
     :param mounted: mount point -> device, for the requested mount points.
@@ -36,9 +38,9 @@ class Seen:
     verified: Mapping[str, str]
 
 
-def parse(lines: Sequence[str]) -> Seen:
+def parse_host_disks(lines: Sequence[str]) -> ObservedHostDisks:
     rows = [line.split("\t") for line in lines]
-    return Seen(
+    return ObservedHostDisks(
         tuple(NvmeDisk(*row[1:]) for row in rows if row[0] == "nvme" and len(row) == 4),
         {row[1]: row[2] for row in rows if row[0] == "mounted" and len(row) == 3},
         ["running"] in rows,
@@ -46,17 +48,17 @@ def parse(lines: Sequence[str]) -> Seen:
     )
 
 
-class HostDisks(Fact[Seen]):
+class HostDisks(SentinelFact[ObservedHostDisks]):
     """Fact: the host's NVMe disks, mounts, verified EBS volumes and the state of its service."""
 
-    read = staticmethod(parse)
+    read = staticmethod(parse_host_disks)
 
     @override
     def command(self, unit: str, targets: Sequence[str]) -> StringCommand:
-        return StringCommand(script("look.sh", ROOT, unit, *targets), "&& echo", END)
+        return StringCommand(ebs_script_command("look.sh", ROOT, unit, *targets), "&& echo", END)
 
 
-class Succeeds(Fact[bool]):
+class CommandSucceeds(SentinelFact[bool]):
     """Fact: whether a shell command succeeds.
 
     + what: the command; it must not hang

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.ebs.model import Place
+from strongbox.roles.ebs.model import VolumeRef
 from strongbox.roles.ebs.settings import EbsSettings
 
 VERIFIED = "/etc/strongbox/ebs-verified"
 
 
 @dataclass(frozen=True)
-class Mount:
+class VolumeMount:
     """A volume's device and mount point from volumes_layout; ``luks`` if it holds a LUKS volume."""
 
     device: str
@@ -34,14 +34,14 @@ class EbsHost:
     cluster: str
     hostname: str
     settings: EbsSettings
-    mounts: Mapping[str, Mount]
+    mounts: Mapping[str, VolumeMount]
     unit: str
 
-    def place(self, volume: str) -> Place:
-        return Place(self.cluster, self.hostname, volume)
+    def volume_ref(self, volume: str) -> VolumeRef:
+        return VolumeRef(self.cluster, self.hostname, volume)
 
 
-def verified_paths(verified: Mapping[str, str]) -> list[ManagedDirectory | ManagedFile]:
+def render_verified_file(verified: Mapping[str, str]) -> list[ManagedDirectory | ManagedFile]:
     """Return the file, and its directory, that tells the start guard which volumes are encrypted.
 
     :param verified: volume ID -> ARN of the KMS key under which AWS just reported it.

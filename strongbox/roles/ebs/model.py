@@ -21,7 +21,7 @@ COPY_OF = f"{TAG_PREFIX}copy-of"
 DEVICE_LINK = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"
 
 
-class Stage(Enum):
+class ReencryptionStage(Enum):
     """The value of a volume's ``strongbox:state`` tag; a volume without the tag is `CURRENT`.
 
     Re-encryption takes the old volume from CURRENT to REPLACED, and the new one from COPY (created
@@ -35,7 +35,7 @@ class Stage(Enum):
 
 
 @dataclass(frozen=True, order=True)
-class Place:
+class VolumeRef:
     """Identifies a declared volume by cluster, host and volume name, as its EBS tags do."""
 
     cluster: str
@@ -50,7 +50,7 @@ class Place:
 
 
 @dataclass(frozen=True)
-class Key:
+class KmsKeyState:
     """The observed state of a KMS key.
 
     :param ours: the key has this cluster's tag, so strongbox manages its policy and rotation.
@@ -87,10 +87,10 @@ class EbsDisk:
     attached_to: tuple[str, ...] = ()
     attachment: str = ""
     device: str = ""
-    stage: Stage | None = Stage.CURRENT
+    stage: ReencryptionStage | None = ReencryptionStage.CURRENT
     copy_of: str = ""
 
-    def is_under(self, key: str) -> bool:
+    def is_encrypted_with(self, key: str) -> bool:
         """Return whether the volume is encrypted under exactly this KMS key (an ARN)."""
         return self.encrypted and self.key != "" and self.key == key
 
@@ -98,12 +98,12 @@ class EbsDisk:
     def is_attached(self) -> bool:
         return (self.state, self.attachment) == ("in-use", "attached")
 
-    def is_elsewhere(self, instance: Instance) -> bool:
+    def is_attached_elsewhere(self, instance: Ec2Instance) -> bool:
         return any(name != instance.id for name in self.attached_to)
 
 
 @dataclass(frozen=True)
-class Snapshot:
+class EbsSnapshot:
     id: str
     state: str
     copy_of: str
@@ -113,7 +113,7 @@ class Snapshot:
 
 
 @dataclass(frozen=True)
-class Instance:
+class Ec2Instance:
     """An EC2 instance. ``address`` and ``dns`` are its private IP address and DNS name."""
 
     id: str
@@ -125,17 +125,19 @@ class Instance:
     dns: str = ""
 
 
-def serial(volume: str) -> str:
+def nvme_serial(volume: str) -> str:
     """Return the NVMe serial number that an EBS volume has on the host."""
     return volume.replace("-", "", 1)
 
 
-def device_link(volume: str) -> str:
+def ebs_device_path(volume: str) -> str:
     """Return an EBS volume's udev link in /dev/disk/by-id, which does not depend on disk order."""
-    return f"{DEVICE_LINK}{serial(volume)}"
+    return f"{DEVICE_LINK}{nvme_serial(volume)}"
 
 
-def client_token(place: Place, made_from: str, wanted: object, now: datetime.datetime) -> str:
+def make_idempotency_token(
+    place: VolumeRef, made_from: str, wanted: object, now: datetime.datetime
+) -> str:
     """Return the ClientToken with which a repeated CreateVolume request returns the same volume.
 
     AWS also remembers the tokens of volumes that are gone, even those that failed because of their

@@ -11,9 +11,17 @@ from enum import Enum
 from typing import TypeVar
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.kms import as_option
-from strongbox.roles.ebs.model import DEVICE_LINK, EbsDisk, Instance, Key, Place, Stage, serial
-from strongbox.roles.ebs.policy import same
+from strongbox.roles.custody.kms import format_kms_cli_options
+from strongbox.roles.ebs.model import (
+    DEVICE_LINK,
+    EbsDisk,
+    Ec2Instance,
+    KmsKeyState,
+    ReencryptionStage,
+    VolumeRef,
+    nvme_serial,
+)
+from strongbox.roles.ebs.policy import is_same_policy
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 
 K = TypeVar("K")
@@ -23,11 +31,11 @@ EBS_MODEL = "Amazon Elastic Block Store"
 DEFAULT_ROTATION_DAYS = 365
 
 
-class EbsRefusal(OperatorError):
+class EbsRefusedError(OperatorError):
     """An existing key or volume must not be used or changed. One line per reason, with the fix."""
 
 
-def each(items: Iterable[K], plan: Callable[[K], V]) -> dict[K, V]:
+def plan_all_or_refuse(items: Iterable[K], plan: Callable[[K], V]) -> dict[K, V]:
     """Call *plan* for every item, and return the results by item.
 
     :raises EbsRefusal: if any item is refused, with the reasons for all refused items.
@@ -36,14 +44,14 @@ def each(items: Iterable[K], plan: Callable[[K], V]) -> dict[K, V]:
     for item in items:
         try:
             plans[item] = plan(item)
-        except EbsRefusal as refusal:
+        except EbsRefusedError as refusal:
             refused.append(str(refusal))
     if refused:
-        raise EbsRefusal("\n".join(refused))
+        raise EbsRefusedError("\n".join(refused))
     return plans
 
 
-class KeyStep(Enum):
+class KmsKeyStep(Enum):
     CREATE = "create the KMS key"
     ALIAS = "give the KMS key its alias"
     POLICY = "set the KMS key's policy"
@@ -53,7 +61,7 @@ class KeyStep(Enum):
 
 
 @dataclass(frozen=True)
-class KeysSeen:
+class ObservedKmsKeys:
     """The KMS keys in AWS that could be the cluster's EBS key, and the account's EBS defaults.
 
     :param by_alias: the key that the alias points to; None if the alias does not exist.
@@ -64,21 +72,21 @@ class KeysSeen:
         is declared.
     """
 
-    by_alias: Key | None
-    orphans: tuple[Key, ...] = ()
-    by_pin: Key | None = None
+    by_alias: KmsKeyState | None
+    orphans: tuple[KmsKeyState, ...] = ()
+    by_pin: KmsKeyState | None = None
     default_on: bool = False
     default_key: str = ""
 
     @property
-    def found(self) -> Key | None:
+    def found(self) -> KmsKeyState | None:
         """The key to use, or None if it has yet to be created."""
         return self.by_pin or self.by_alias or next(iter(self.orphans), None)
 
 
-def plan_key(
-    settings: EbsSettings, alias: str, policy: Mapping[str, object], seen: KeysSeen
-) -> list[KeyStep]:
+def plan_kms_key(
+    settings: EbsSettings, alias: str, policy: Mapping[str, object], seen: ObservedKmsKeys
+) -> list[KmsKeyStep]:
     """Return the ordered steps that give the cluster an enabled KMS key with its alias and
     rotation.
 
@@ -86,51 +94,51 @@ def plan_key(
     """
     chosen, aliased = seen.found, seen.by_alias
     if settings.kms_key and aliased is not None and aliased.arn != settings.kms_key:
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"ebs_kms_key: {alias} refers to {aliased.arn}, but {settings.kms_key} is declared: "
             "set ebs_kms_key to the alias's key, or point the alias at the declared key"
         )
     if len(seen.orphans) > 1:
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"ebs_kms_alias: {alias} does not exist, and {len(seen.orphans)} keys have this "
             f"cluster's tag ({', '.join(sorted(key.arn for key in seen.orphans))}): give the right "
             "one's ARN as ebs_kms_key"
         )
-    steps: list[KeyStep] = []
+    steps: list[KmsKeyStep] = []
     if chosen is None:
-        steps = [KeyStep.CREATE, KeyStep.ALIAS]
+        steps = [KmsKeyStep.CREATE, KmsKeyStep.ALIAS]
         if settings.rotation_days:
-            steps.append(KeyStep.ROTATION)
-    elif reason := unusable(chosen):
-        raise EbsRefusal(reason)
+            steps.append(KmsKeyStep.ROTATION)
+    elif reason := kms_key_problem(chosen):
+        raise EbsRefusedError(reason)
     elif chosen.ours:
         if aliased is None:
-            steps.append(KeyStep.ALIAS)
-        if not same(policy, chosen.policy):
-            steps.append(KeyStep.POLICY)
+            steps.append(KmsKeyStep.ALIAS)
+        if not is_same_policy(policy, chosen.policy):
+            steps.append(KmsKeyStep.POLICY)
         if settings.rotation_days and chosen.rotation_days != settings.rotation_days:
-            steps.append(KeyStep.ROTATION)
+            steps.append(KmsKeyStep.ROTATION)
     elif settings.rotation_days and chosen.rotation_days is None:
         # Its creator is responsible for its policy and rotation period; rotation only has to be on.
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"{chosen.arn} does not rotate, or its rotation status is not readable. It lacks this "
             "cluster's tag, so strongbox does not change it: run aws kms enable-key-rotation "
-            f"{as_option(chosen.arn)}, or set ebs_rotation_days = 0"
+            f"{format_kms_cli_options(chosen.arn)}, or set ebs_rotation_days = 0"
         )
-    if not settings.key_users and {KeyStep.CREATE, KeyStep.POLICY} & set(steps):
-        raise EbsRefusal(
+    if not settings.key_users and {KmsKeyStep.CREATE, KmsKeyStep.POLICY} & set(steps):
+        raise EbsRefusedError(
             "ebs_key_users: is empty, so no one could create or attach volumes with the KMS key: "
             "list the IAM roles that need to"
         )
     if settings.encryption_by_default:
         if chosen is None or seen.default_key != chosen.arn:
-            steps.append(KeyStep.DEFAULT_KEY)
+            steps.append(KmsKeyStep.DEFAULT_KEY)
         if not seen.default_on:
-            steps.append(KeyStep.DEFAULT_ON)
+            steps.append(KmsKeyStep.DEFAULT_ON)
     return steps
 
 
-def unusable(key: Key) -> str:
+def kms_key_problem(key: KmsKeyState) -> str:
     """Return why volumes cannot be encrypted under a KMS key, or "" if they can."""
     if key.manager != "CUSTOMER":
         return (
@@ -140,18 +148,18 @@ def unusable(key: Key) -> str:
     if key.state == "PendingDeletion":
         return (
             f"{key.arn} is pending deletion, which will make everything encrypted under it "
-            f"unreadable: run aws kms cancel-key-deletion {as_option(key.arn)}, then enable-key, "
-            "or use another key"
+            f"unreadable: run aws kms cancel-key-deletion {format_kms_cli_options(key.arn)}, then "
+            "enable-key, or use another key"
         )
     if key.state == "Disabled":
         return (
             f"{key.arn} is disabled, so no volume under it can be attached: find out why, then "
-            f"aws kms enable-key {as_option(key.arn)}"
+            f"aws kms enable-key {format_kms_cli_options(key.arn)}"
         )
     if key.state != "Enabled":
         return (
             f"{key.arn} is in state {key.state}: it must be Enabled; see `aws kms describe-key "
-            f"{as_option(key.arn)}`, or set ebs_kms_key to another key"
+            f"{format_kms_cli_options(key.arn)}`, or set ebs_kms_key to another key"
         )
     if key.spec != "SYMMETRIC_DEFAULT" or key.usage != "ENCRYPT_DECRYPT":
         return (
@@ -161,12 +169,12 @@ def unusable(key: Key) -> str:
     return ""
 
 
-def plan_volume(
-    place: Place,
+def find_usable_volume(
+    place: VolumeRef,
     settings: EbsSettings,
     key: str | None,
-    instances: Mapping[str, Instance],
-    volumes: Mapping[Place, Sequence[EbsDisk]],
+    instances: Mapping[str, Ec2Instance],
+    volumes: Mapping[VolumeRef, Sequence[EbsDisk]],
 ) -> EbsDisk | None:
     """Return the existing EBS volume for a declared one, attached or not; None if it must be
     created.
@@ -177,56 +185,60 @@ def plan_volume(
     """
     instance, tagged = instances.get(settings.instance), volumes.get(place, [])
     if instance is None:
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"{place.host}: ebs_instance: there is no {settings.instance} in {settings.region} in "
             "this AWS account: check ebs_instance, ebs_region and the account (`aws sts "
             "get-caller-identity`)"
         )
     if instance.state not in ("running", "stopped", "stopping", "pending"):
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"{place.host}: ebs_instance: {instance.id} is {instance.state}: set ebs_instance to "
             "the instance that replaces it, or remove the host from the inventory"
         )
     if not tagged:
         return None
-    if any(disk.stage not in (Stage.CURRENT, Stage.REPLACED) for disk in tagged):
-        raise EbsRefusal(
-            f"{place}: a re-encryption is not finished ({_ids(tagged)}): run "
+    if any(
+        disk.stage not in (ReencryptionStage.CURRENT, ReencryptionStage.REPLACED) for disk in tagged
+    ):
+        raise EbsRefusedError(
+            f"{place}: a re-encryption is not finished ({_format_volume_ids(tagged)}): run "
             "deploys/ebs_reencrypt.py"
         )
-    disk = only(place, tagged, Stage.CURRENT)
+    disk = find_volume_in_stage(place, tagged, ReencryptionStage.CURRENT)
     if disk is None:
-        raise EbsRefusal(
-            f"{place}: {_ids(tagged)} is marked as replaced but its replacement no longer exists: "
-            "set its tag strongbox:state to current to use it, or remove its strongbox tags to "
+        raise EbsRefusedError(
+            f"{place}: {_format_volume_ids(tagged)} is marked as replaced but its replacement no "
+            "longer exists: set its tag strongbox:state to current to use it, or remove its strongbox tags to "
             "get a new, empty volume"
         )
-    if reason := disk_problem(place, settings.volumes[place.volume], key, instance, disk):
-        raise EbsRefusal(reason)
+    if reason := ebs_volume_problem(place, settings.volumes[place.volume], key, instance, disk):
+        raise EbsRefusedError(reason)
     return disk
 
 
-def only(place: Place, tagged: Sequence[EbsDisk], *stages: Stage) -> EbsDisk | None:
+def find_volume_in_stage(
+    place: VolumeRef, tagged: Sequence[EbsDisk], *stages: ReencryptionStage
+) -> EbsDisk | None:
     """Return the one volume that is in any of the given stages, or None.
 
     :raises EbsRefusal: if there are several.
     """
     matches = [disk for disk in tagged if disk.stage in stages]
     if len(matches) > 1:
-        raise EbsRefusal(
-            f"{place}: {_ids(matches)} all have this volume's tags: remove the tags from the wrong "
-            "ones (every tag that starts with strongbox:), and keep them on the volume with the "
+        raise EbsRefusedError(
+            f"{place}: {_format_volume_ids(matches)} all have this volume's tags: remove the tags "
+            "from the wrong ones (every tag that starts with strongbox:), and keep them on the volume with the "
             "current data"
         )
     return matches[0] if matches else None
 
 
-def _ids(disks: Sequence[EbsDisk]) -> str:
+def _format_volume_ids(disks: Sequence[EbsDisk]) -> str:
     return ", ".join(sorted(disk.id for disk in disks))
 
 
-def disk_problem(
-    place: Place, wanted: EbsVolume, key: str | None, instance: Instance, disk: EbsDisk
+def ebs_volume_problem(
+    place: VolumeRef, wanted: EbsVolume, key: str | None, instance: Ec2Instance, disk: EbsDisk
 ) -> str:
     """Return why an existing EBS volume cannot be used as declared, or "" if it can."""
     remedy = (
@@ -243,11 +255,11 @@ def disk_problem(
         return f"{place}: {disk.id} is {disk.state}: run again once it is gone"
     if not disk.encrypted:
         return f"{place}: {disk.id} is not encrypted: {remedy}"
-    if key is None or not disk.is_under(key):
+    if key is None or not disk.is_encrypted_with(key):
         actual = disk.key or "an unknown key"
         expected = key or "the KMS key, which does not exist yet"
         return f"{place}: {disk.id} is encrypted under {actual}, not under {expected}: {remedy}"
-    if disk.is_elsewhere(instance):
+    if disk.is_attached_elsewhere(instance):
         return (
             f"{place}: {disk.id} is attached to {', '.join(disk.attached_to)}, not to "
             f"{instance.id}: detach it there once nothing uses it, or correct its tags"
@@ -272,7 +284,7 @@ def disk_problem(
     return ""
 
 
-def free_device(taken: Sequence[str]) -> str | None:
+def find_free_device_name(taken: Sequence[str]) -> str | None:
     """Return an unused device name for attaching a volume, or None if all are taken.
 
     The name is only a label: a Nitro host sees the volume as an NVMe disk with an unrelated name.
@@ -291,36 +303,36 @@ class NvmeDisk:
     model: str
 
 
-def resolve(place: Place, volume: str, disks: Sequence[NvmeDisk]) -> str:
+def find_nvme_device(place: VolumeRef, volume: str, disks: Sequence[NvmeDisk]) -> str:
     """Return an EBS volume's device name on the host, such as ``nvme1n1``, by its serial number."""
-    matches = [disk for disk in disks if disk.serial == serial(volume)]
+    matches = [disk for disk in disks if disk.serial == nvme_serial(volume)]
     if not matches:
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"{place}: {volume} is attached, and the host has no NVMe disk with the serial "
-            f"{serial(volume)}: check that ebs_instance is this host's instance and of a Nitro "
-            "type"
+            f"{nvme_serial(volume)}: check that ebs_instance is this host's instance and of a "
+            "Nitro type"
         )
     if len(matches) > 1:
         names = ", ".join(disk.name for disk in matches)
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"{place}: {names} all have the serial of {volume}, so strongbox cannot tell which "
             "disk is the EBS volume: find the duplicate with `lsblk -o "
             "NAME,SERIAL,MODEL,MOUNTPOINT` on the host, and run again once only one disk has that "
             "serial"
         )
     if matches[0].model != EBS_MODEL:
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"{place}: {matches[0].name} has the serial of {volume} and is a {matches[0].model!r}: "
             "not an EBS volume: check that ebs_instance is this host's instance"
         )
     return matches[0].name
 
 
-def declared_device_problem(place: Place, volume: str, declared: str) -> str:
+def declared_device_problem(place: VolumeRef, volume: str, declared: str) -> str:
     """Return an error message if volumes_layout names a device other than the tagged volume, else
     "".
     """
-    if declared.startswith(DEVICE_LINK) and declared != f"{DEVICE_LINK}{serial(volume)}":
+    if declared.startswith(DEVICE_LINK) and declared != f"{DEVICE_LINK}{nvme_serial(volume)}":
         return (
             f"{place}: volumes_layout has the device {declared}, but the tagged volume is "
             f"{volume}: run again if the inventory is read from AWS, otherwise correct the device"

@@ -6,8 +6,8 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from strongbox.roles.custody.aws_regions import kms_endpoint
-from strongbox.roles.custody.kms_policy import ADMINISTRATION, Policy, key_statement
+from strongbox.roles.custody.aws_regions import regional_kms_endpoint
+from strongbox.roles.custody.kms_policy import ADMINISTRATION, Policy, build_key_policy_statement
 
 # Listed explicitly: kms:Create* would include kms:CreateGrant, with which an administrator could
 # let anyone decrypt.
@@ -28,7 +28,7 @@ USE = (
     "kms:ReEncryptFrom",
     "kms:ReEncryptTo",
 )
-_LOOK = (
+_READ_ACTIONS = (
     "kms:DescribeKey",
     "kms:GetKeyPolicy",
     "kms:GetKeyRotationStatus",
@@ -37,7 +37,7 @@ _LOOK = (
 )
 
 
-def key_policy(
+def build_ebs_key_policy(
     account: str,
     region: str,
     administrators: Sequence[str],
@@ -51,36 +51,41 @@ def key_policy(
     grants only for AWS resources: EBS needs one for as long as a volume is attached.
     """
     # KMS documents the first name for all partitions, but some have another endpoint suffix.
-    names = {f"ec2.{region}.amazonaws.com", kms_endpoint(region).replace("https://kms.", "ec2.")}
+    names = {
+        f"ec2.{region}.amazonaws.com",
+        regional_kms_endpoint(region).replace("https://kms.", "ec2."),
+    }
     through_ec2 = {"StringEquals": {"kms:CallerAccount": account, "kms:ViaService": sorted(names)}}
     managers = [f"arn:{partition}:iam::{account}:root", *administrators]
-    statements = [key_statement("ManageWithoutUse", managers, MANAGE)]
+    statements = [build_key_policy_statement("ManageWithoutUse", managers, MANAGE)]
     if users:
         for_ebs = {**through_ec2, "Bool": {"kms:GrantIsForAWSResource": "true"}}
         statements += [
-            key_statement("UseThroughEc2", users, USE, through_ec2),
-            key_statement("GrantToAttachedVolumes", users, ("kms:CreateGrant",), for_ebs),
+            build_key_policy_statement("UseThroughEc2", users, USE, through_ec2),
+            build_key_policy_statement(
+                "GrantToAttachedVolumes", users, ("kms:CreateGrant",), for_ebs
+            ),
             # Not restricted to EC2: deploys/ebs.py reads the key directly.
-            key_statement("Look", users, _LOOK),
+            build_key_policy_statement("Look", users, _READ_ACTIONS),
         ]
     return {"Version": "2012-10-17", "Id": "kafka-strongbox-ebs", "Statement": statements}
 
 
-def to_json(policy: Mapping[str, Any]) -> str:
+def policy_to_json(policy: Mapping[str, Any]) -> str:
     return json.dumps(policy, sort_keys=True)
 
 
-def same(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+def is_same_policy(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
     """Return whether two policies are equivalent. AWS may reorder lists and unwrap
     one-item lists.
     """
-    return bool(_normal(one) == _normal(other))
+    return bool(_normalize_policy(one) == _normalize_policy(other))
 
 
-def _normal(value: Any) -> Any:
+def _normalize_policy(value: Any) -> Any:
     if isinstance(value, Mapping):
-        return {key: _normal(item) for key, item in value.items()}
+        return {key: _normalize_policy(item) for key, item in value.items()}
     if isinstance(value, list):
-        items = sorted(map(_normal, value), key=to_json)
+        items = sorted(map(_normalize_policy, value), key=policy_to_json)
         return items[0] if len(items) == 1 else items
     return value

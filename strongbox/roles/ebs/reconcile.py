@@ -10,33 +10,33 @@ from dataclasses import dataclass
 from functools import partial
 
 from strongbox.roles.custody.kms_policy import Policy
-from strongbox.roles.ebs.aws_client import Aws
+from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.errors import AwsError
 from strongbox.roles.ebs.host_config import EbsHost
-from strongbox.roles.ebs.model import EbsDisk, Instance, Place, Stage
+from strongbox.roles.ebs.model import EbsDisk, Ec2Instance, ReencryptionStage, VolumeRef
 from strongbox.roles.ebs.plan import (
-    EbsRefusal,
-    KeysSeen,
-    KeyStep,
-    each,
-    free_device,
-    plan_key,
-    plan_volume,
+    EbsRefusedError,
+    KmsKeyStep,
+    ObservedKmsKeys,
+    find_free_device_name,
+    find_usable_volume,
+    plan_all_or_refuse,
+    plan_kms_key,
 )
-from strongbox.roles.ebs.policy import key_policy, to_json
-from strongbox.roles.ebs.reencryption_plan import Step, Swap
+from strongbox.roles.ebs.policy import build_ebs_key_policy, policy_to_json
+from strongbox.roles.ebs.reencryption_plan import ReencryptionState, ReencryptionStep
 
 # Multiplies the timeout: a first snapshot copies the whole volume, while other steps take seconds.
-SNAPSHOT_PATIENCE = 12
+SNAPSHOT_TIMEOUT_FACTOR = 12
 Log = Callable[[str], None]
 
 
 @dataclass(frozen=True)
-class KeyPlan:
+class KmsKeyPlan:
     alias: str
     policy: Policy
-    seen: KeysSeen
-    steps: list[KeyStep]
+    seen: ObservedKmsKeys
+    steps: list[KmsKeyStep]
 
     @property
     def arn(self) -> str | None:
@@ -44,37 +44,37 @@ class KeyPlan:
         return self.seen.found.arn if self.seen.found else None
 
 
-def look_at_key(aws: Aws, host: EbsHost) -> KeyPlan:
+def inspect_kms_key(aws: EbsAwsClient, host: EbsHost) -> KmsKeyPlan:
     """Read the KMS key from AWS and return it with the steps that it needs.
 
     :raises EbsRefusal: if the key must not be used.
     """
-    settings, (account, partition) = host.settings, aws.identity()
-    alias, pinned = settings.alias(host.cluster), settings.kms_key
-    policy = key_policy(
+    settings, (account, partition) = host.settings, aws.get_caller_account()
+    alias, pinned = settings.resolve_kms_alias(host.cluster), settings.kms_key
+    policy = build_ebs_key_policy(
         account, settings.region, settings.key_administrators, settings.key_users, partition
     )
-    by_alias = aws.key(alias, host.cluster)
-    by_pin = aws.key(pinned, host.cluster) if pinned else None
+    by_alias = aws.describe_key(alias, host.cluster)
+    by_pin = aws.describe_key(pinned, host.cluster) if pinned else None
     if pinned and by_pin is None:
         raise AwsError(
             f"ebs_kms_key: {pinned} does not exist in {aws.region}: correct it, or remove it to "
             "have a key created"
         )
-    orphans = () if by_alias or by_pin else aws.keys_of(host.cluster)
-    default = aws.account_default() if settings.encryption_by_default else (False, "")
-    observed = KeysSeen(by_alias, orphans, by_pin, *default)
-    return KeyPlan(alias, policy, observed, plan_key(settings, alias, policy, observed))
+    orphans = () if by_alias or by_pin else aws.list_cluster_keys(host.cluster)
+    default = aws.get_default_encryption() if settings.encryption_by_default else (False, "")
+    observed = ObservedKmsKeys(by_alias, orphans, by_pin, *default)
+    return KmsKeyPlan(alias, policy, observed, plan_kms_key(settings, alias, policy, observed))
 
 
-def settle_key(aws: Aws, host: EbsHost, log: Log) -> str:
+def reconcile_kms_key(aws: EbsAwsClient, host: EbsHost, log: Log) -> str:
     """Create or update the KMS key until it matches the declaration, and return its ARN."""
-    taken: list[KeyStep] = []
-    replan = partial(look_at_key, aws, host)
+    taken: list[KmsKeyStep] = []
+    replan = partial(inspect_kms_key, aws, host)
     plan = replan()
-    if KeyStep.CREATE in plan.steps:
+    if KmsKeyStep.CREATE in plan.steps:
         log("check whether an earlier run has just created the KMS key")
-        aws.find(lambda: aws.key(plan.alias, host.cluster))
+        aws.find(lambda: aws.describe_key(plan.alias, host.cluster))
         plan = replan()
     while plan.steps:
         step = plan.steps[0]
@@ -85,62 +85,75 @@ def settle_key(aws: Aws, host: EbsHost, log: Log) -> str:
             )
         taken.append(step)
         log(step.value)
-        _take_key_step(aws, host, plan, step)
-        plan = aws.until(replan, lambda plan: not set(taken) & set(plan.steps))
+        _apply_key_step(aws, host, plan, step)
+        plan = aws.poll_until(replan, lambda plan: not set(taken) & set(plan.steps))
     assert plan.arn
     return plan.arn
 
 
-def _take_key_step(aws: Aws, host: EbsHost, plan: KeyPlan, step: KeyStep) -> None:
+def _apply_key_step(aws: EbsAwsClient, host: EbsHost, plan: KmsKeyPlan, step: KmsKeyStep) -> None:
     arn = plan.arn
     match step:
-        case KeyStep.CREATE:
+        case KmsKeyStep.CREATE:
             aws.create_key(host.cluster, plan.policy, host.settings.tags)
-        case KeyStep.ALIAS:
+        case KmsKeyStep.ALIAS:
             done = ("AlreadyExistsException",)
-            aws.call("kms", "create_alias", done=done, AliasName=plan.alias, TargetKeyId=arn)
-        case KeyStep.POLICY:
-            policy = to_json(plan.policy)
-            aws.call("kms", "put_key_policy", KeyId=arn, PolicyName="default", Policy=policy)
-        case KeyStep.ROTATION:
+            aws.send_request(
+                "kms", "create_alias", done=done, AliasName=plan.alias, TargetKeyId=arn
+            )
+        case KmsKeyStep.POLICY:
+            policy = policy_to_json(plan.policy)
+            aws.send_request(
+                "kms", "put_key_policy", KeyId=arn, PolicyName="default", Policy=policy
+            )
+        case KmsKeyStep.ROTATION:
             days = host.settings.rotation_days
-            aws.call("kms", "enable_key_rotation", KeyId=arn, RotationPeriodInDays=days)
-        case KeyStep.DEFAULT_KEY:
-            aws.call("ec2", "modify_ebs_default_kms_key_id", KmsKeyId=arn)
-        case KeyStep.DEFAULT_ON:
-            aws.call("ec2", "enable_ebs_encryption_by_default")
+            aws.send_request("kms", "enable_key_rotation", KeyId=arn, RotationPeriodInDays=days)
+        case KmsKeyStep.DEFAULT_KEY:
+            aws.send_request("ec2", "modify_ebs_default_kms_key_id", KmsKeyId=arn)
+        case KmsKeyStep.DEFAULT_ON:
+            aws.send_request("ec2", "enable_ebs_encryption_by_default")
 
 
-def plan_host(aws: Aws, host: EbsHost) -> tuple[str | None, dict[str, EbsDisk | None]]:
+def inspect_host_volumes(
+    aws: EbsAwsClient, host: EbsHost
+) -> tuple[str | None, dict[str, EbsDisk | None]]:
     """Return the KMS key's ARN and the host's EBS volumes by name, with None for any that is
     missing.
     """
-    settings, key = host.settings, look_at_key(aws, host).arn
-    existing = aws.instances([settings.instance]), aws.volumes(host.cluster)
+    settings, key = host.settings, inspect_kms_key(aws, host).arn
+    existing = aws.describe_instances([settings.instance]), aws.list_volumes(host.cluster)
 
     def plan(name: str) -> EbsDisk | None:
-        return plan_volume(host.place(name), settings, key, *existing)
+        return find_usable_volume(host.volume_ref(name), settings, key, *existing)
 
-    return key, each(settings.volumes, plan)
+    return key, plan_all_or_refuse(settings.volumes, plan)
 
 
-def look_at_volume(aws: Aws, host: EbsHost, name: str, key: str) -> tuple[EbsDisk | None, Instance]:
+def inspect_ebs_volume(
+    aws: EbsAwsClient, host: EbsHost, name: str, key: str
+) -> tuple[EbsDisk | None, Ec2Instance]:
     """Return a declared volume's EBS volume, or None if it is missing, and the host's instance.
 
     :raises EbsRefusal: if the volume cannot be used as it is.
     """
-    instances, volumes = aws.instances([host.settings.instance]), aws.volumes(host.cluster)
-    disk = plan_volume(host.place(name), host.settings, key, instances, volumes)
+    instances, volumes = (
+        aws.describe_instances([host.settings.instance]),
+        aws.list_volumes(host.cluster),
+    )
+    disk = find_usable_volume(host.volume_ref(name), host.settings, key, instances, volumes)
     return disk, instances[host.settings.instance]
 
 
-def settle_volume(aws: Aws, host: EbsHost, name: str, key: str, log: Log) -> EbsDisk:
+def create_and_attach_volume(
+    aws: EbsAwsClient, host: EbsHost, name: str, key: str, log: Log
+) -> EbsDisk:
     """Create and attach a volume as needed; return it once AWS reports it attached and
     encrypted.
     """
-    place, created_id = host.place(name), ""
+    place, created_id = host.volume_ref(name), ""
     while True:
-        disk, instance = look_at_volume(aws, host, name, key)
+        disk, instance = inspect_ebs_volume(aws, host, name, key)
         if disk is None and created_id:
             raise AwsError(
                 f"AWS: {created_id} was created, but is not listed with its tags yet: run again"
@@ -148,70 +161,74 @@ def settle_volume(aws: Aws, host: EbsHost, name: str, key: str, log: Log) -> Ebs
         if disk is None:
             created_id = aws.create_volume(place, host.settings, key, instance.zone)
             log(f"volume {name!r}: {created_id} was created")
-            aws.wait_volume(created_id, "available")
+            aws.wait_for_volume(created_id, "available")
         elif disk.is_attached:
             return disk
         else:
-            _put_on(aws, place, disk, instance)
+            _attach_when_available(aws, place, disk, instance)
             log(f"volume {name!r}: {disk.id} is attached")
 
 
-def _put_on(aws: Aws, place: Place, disk: EbsDisk, instance: Instance) -> None:
+def _attach_when_available(
+    aws: EbsAwsClient, place: VolumeRef, disk: EbsDisk, instance: Ec2Instance
+) -> None:
     """Wait for any pending change to a volume, attach it, and wait for the attachment."""
     if disk.state == "in-use" and disk.attachment != "detaching":
-        aws.wait_volume(disk.id, "in-use")
+        aws.wait_for_volume(disk.id, "in-use")
         return
     if disk.state != "available":
-        aws.wait_volume(disk.id, "available")
-    device = free_device(instance.devices)
+        aws.wait_for_volume(disk.id, "available")
+    device = find_free_device_name(instance.devices)
     if device is None:
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"{place}: {instance.id} has no free device name: detach unused volumes from the "
             "instance in EC2, then run again"
         )
-    aws.attach(disk.id, instance.id, device)
+    aws.attach_volume(disk.id, instance.id, device)
 
 
-def take_swap_step(aws: Aws, host: EbsHost, now: Swap, step: Step) -> None:
+def apply_reencryption_step(
+    aws: EbsAwsClient, host: EbsHost, now: ReencryptionState, step: ReencryptionStep
+) -> None:
     """Carry out one of the re-encryption steps that are AWS requests.
 
     :raises AwsError: if the step fails. The next run resumes at that step.
     """
-    place, key, timeout_s = now.place, now.key, aws.wait_s * SNAPSHOT_PATIENCE
+    place, key, timeout_s = now.place, now.key, aws.wait_s * SNAPSHOT_TIMEOUT_FACTOR
     old, new = now.old, now.new
     match step:
-        case Step.DETACH if old:
-            aws.detach(old.id, now.instance.id, old.device)
-        case Step.SNAPSHOT if old:
+        case ReencryptionStep.DETACH if old:
+            aws.detach_volume(old.id, now.instance.id, old.device)
+        case ReencryptionStep.SNAPSHOT if old:
             resource_id = now.plain.id if now.plain else aws.create_snapshot(place, old.id)
-            aws.wait_snapshot(resource_id, timeout_s)
-        case Step.SEAL if now.sealed:
-            aws.wait_snapshot(now.sealed.id, timeout_s)
-        case Step.SEAL if old and now.plain:
-            aws.wait_snapshot(aws.copy_snapshot(place, now.plain.id, old.id, key), timeout_s)
-        case Step.CREATE if old and now.sealed:
+            aws.wait_for_snapshot(resource_id, timeout_s)
+        case ReencryptionStep.SEAL if now.sealed:
+            aws.wait_for_snapshot(now.sealed.id, timeout_s)
+        case ReencryptionStep.SEAL if old and now.plain:
+            aws.wait_for_snapshot(aws.copy_snapshot(place, now.plain.id, old.id, key), timeout_s)
+        case ReencryptionStep.CREATE if old and now.sealed:
             zone = now.instance.zone
             resource_id = aws.create_volume(place, host.settings, key, zone, old.id, now.sealed.id)
-            aws.wait_volume(resource_id, "available")
-        case Step.ATTACH if new:
-            _put_on(aws, place, new, now.instance)
-        case Step.RETIRE if old:
-            aws.mark(old.id, Stage.REPLACED)
-        case Step.SWAP if new:
-            aws.mark(new.id, Stage.SWAPPED)
-        case Step.FINISH if new:
-            aws.mark(new.id, Stage.CURRENT)
+            aws.wait_for_volume(resource_id, "available")
+        case ReencryptionStep.ATTACH if new:
+            _attach_when_available(aws, place, new, now.instance)
+        case ReencryptionStep.RETIRE if old:
+            aws.set_stage_tag(old.id, ReencryptionStage.REPLACED)
+        case ReencryptionStep.SWAP if new:
+            aws.set_stage_tag(new.id, ReencryptionStage.SWAPPED)
+        case ReencryptionStep.FINISH if new:
+            aws.set_stage_tag(new.id, ReencryptionStage.CURRENT)
         case _:
             raise AssertionError(
                 f"{step} is not an AWS request; this is a bug in strongbox: report it"
             )
 
 
-def delete_old(aws: Aws, volume: str, snapshots: Sequence[str]) -> None:
+def delete_volume_and_snapshots(aws: EbsAwsClient, volume: str, snapshots: Sequence[str]) -> None:
     """Delete the snapshots and then the volume, so that an interrupted run still finds
     the volume.
     """
     for snapshot in snapshots:
         done = ("InvalidSnapshot.NotFound",)
-        aws.call("ec2", "delete_snapshot", done=done, SnapshotId=snapshot)
-    aws.call("ec2", "delete_volume", done=("InvalidVolume.NotFound",), VolumeId=volume)
+        aws.send_request("ec2", "delete_snapshot", done=done, SnapshotId=snapshot)
+    aws.send_request("ec2", "delete_volume", done=("InvalidVolume.NotFound",), VolumeId=volume)

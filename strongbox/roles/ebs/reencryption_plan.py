@@ -1,10 +1,10 @@
 """Plans the replacement of an unencrypted EBS volume, or one under another key, by an encrypted
 copy.
 
-Pure. `remaining` derives the outstanding steps from the observed state, so a run that was killed at
-any point is finished by running it again. The old volume is detached before it is copied, so that
-nothing can write to it afterwards. Re-encryption never changes or deletes its data; `plan_delete`
-plans the deletion separately, for one volume that the operator names.
+Pure. `plan_reencryption_steps` derives the outstanding steps from the observed state, so a run that
+was killed at any point is finished by running it again. The old volume is detached before it is
+copied, so that nothing can write to it afterwards. Re-encryption never changes or deletes its data;
+`plan_old_volume_deletion` plans the deletion separately, for one volume that the operator names.
 """
 
 from __future__ import annotations
@@ -13,11 +13,17 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from strongbox.roles.ebs.model import EbsDisk, Instance, Place, Snapshot, Stage
-from strongbox.roles.ebs.plan import EbsRefusal, only
+from strongbox.roles.ebs.model import (
+    EbsDisk,
+    EbsSnapshot,
+    Ec2Instance,
+    ReencryptionStage,
+    VolumeRef,
+)
+from strongbox.roles.ebs.plan import EbsRefusedError, find_volume_in_stage
 
 
-class Step(Enum):
+class ReencryptionStep(Enum):
     """A step of re-encrypting a volume. Each waits for AWS and the host, and resumes a
     killed run.
     """
@@ -41,7 +47,7 @@ OTHER = "other"
 
 
 @dataclass(frozen=True)
-class HostState:
+class ReencryptionHostState:
     """The state of the broker and its mount point, as the host reports it.
 
     :param mounted: the ID of the EBS volume at the mount point; empty if nothing is mounted,
@@ -57,7 +63,7 @@ class HostState:
 
 
 @dataclass(frozen=True)
-class Swap:
+class ReencryptionState:
     """The observed state that determines the next step in re-encrypting one volume.
 
     :param old: the volume that is being or was replaced; None if it is gone.
@@ -67,46 +73,46 @@ class Swap:
     :param size_gib: the declared size of the new volume.
     """
 
-    place: Place
+    place: VolumeRef
     key: str
-    instance: Instance
-    host: HostState
+    instance: Ec2Instance
+    host: ReencryptionHostState
     old: EbsDisk | None
     new: EbsDisk | None
-    plain: Snapshot | None
-    sealed: Snapshot | None
+    plain: EbsSnapshot | None
+    sealed: EbsSnapshot | None
     size_gib: int = 65536
 
 
-def swap(
-    place: Place,
+def derive_reencryption_state(
+    place: VolumeRef,
     key: str,
-    instance: Instance,
-    host: HostState,
+    instance: Ec2Instance,
+    host: ReencryptionHostState,
     tagged: Sequence[EbsDisk],
-    snapshots: Sequence[Snapshot],
+    snapshots: Sequence[EbsSnapshot],
     size_gib: int,
-) -> Swap | None:
+) -> ReencryptionState | None:
     """Return the state of a volume's re-encryption from its tagged resources; None if it needs
     none.
 
     :param snapshots: all snapshots with this volume's tags, oldest first.
     """
     if invalid := [disk.id for disk in tagged if disk.stage is None]:
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"{place}: {', '.join(invalid)}: the tag strongbox:state has an unknown value: restore "
             "its former value, which CloudTrail shows"
         )
-    new = only(place, tagged, Stage.COPY, Stage.SWAPPED)
-    current = only(place, tagged, Stage.CURRENT)
+    new = find_volume_in_stage(place, tagged, ReencryptionStage.COPY, ReencryptionStage.SWAPPED)
+    current = find_volume_in_stage(place, tagged, ReencryptionStage.CURRENT)
     if new is None:
-        if current is None or current.is_under(key):
+        if current is None or current.is_encrypted_with(key):
             return None
         source = current.id
     else:
         source = new.copy_of
         if current is not None and current.id != source:
-            raise EbsRefusal(
+            raise EbsRefusedError(
                 f"{place}: {new.id} is a copy of {source or 'nothing'}, and {current.id} is the "
                 "current volume: keep the one with the broker's current data (`lsblk -o "
                 "NAME,SERIAL,MOUNTPOINT` on the host shows which is mounted), and remove every tag "
@@ -120,80 +126,80 @@ def swap(
                 sealed = snapshot
             else:
                 plain = snapshot
-    return Swap(place, key, instance, host, old, new, plain, sealed, size_gib)
+    return ReencryptionState(place, key, instance, host, old, new, plain, sealed, size_gib)
 
 
-def next_step(now: Swap) -> Step:
-    return next(remaining(now))
+def next_reencryption_step(now: ReencryptionState) -> ReencryptionStep:
+    return next(plan_reencryption_steps(now))
 
 
-def remaining(now: Swap) -> Iterator[Step]:
+def plan_reencryption_steps(now: ReencryptionState) -> Iterator[ReencryptionStep]:
     """Yield the outstanding steps of a volume's re-encryption in order, assuming that each
     succeeds.
 
     :raises EbsRefusal: if the state needs an operator's attention first.
     """
-    if refused := _refused(now):
-        raise EbsRefusal(f"{now.place}: {refused}")
+    if refused := _find_blocking_problem(now):
+        raise EbsRefusedError(f"{now.place}: {refused}")
     old, new, running, mounted = now.old, now.new, now.host.running, now.host.mounted
-    to_swap = new is None or new.stage is not Stage.SWAPPED
+    to_swap = new is None or new.stage is not ReencryptionStage.SWAPPED
     if to_swap and old and old.state == "in-use":
         if old.attachment != "detaching":
             if running:
-                yield Step.STOP
+                yield ReencryptionStep.STOP
             if mounted:
-                yield Step.UNMOUNT
+                yield ReencryptionStep.UNMOUNT
             running, mounted = False, ""
-        yield Step.DETACH
+        yield ReencryptionStep.DETACH
     if new is None:
         if not _is_complete(now.sealed):
             if now.sealed is None and not _is_complete(now.plain):
-                yield Step.SNAPSHOT
-            yield Step.SEAL
-        yield Step.CREATE
+                yield ReencryptionStep.SNAPSHOT
+            yield ReencryptionStep.SEAL
+        yield ReencryptionStep.CREATE
     if new is None or not new.is_attached:
-        yield Step.ATTACH
+        yield ReencryptionStep.ATTACH
     if to_swap:
-        if old and old.stage is not Stage.REPLACED:
-            yield Step.RETIRE
-        yield Step.SWAP
+        if old and old.stage is not ReencryptionStage.REPLACED:
+            yield ReencryptionStep.RETIRE
+        yield ReencryptionStep.SWAP
     if new is None or new.id not in now.host.recorded:
-        yield Step.RECORD
+        yield ReencryptionStep.RECORD
     if mounted and (new is None or mounted != new.id):
         disk = "an unknown disk" if mounted == OTHER else mounted
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"{now.place}: {disk} is mounted at its mount point instead of the new, encrypted "
             "volume: find it with `lsblk -o NAME,SERIAL,MOUNTPOINT` on the host, unmount it, then "
             "run again"
         )
     if not mounted:
         if running:
-            yield Step.STOP
-        yield Step.MOUNT
+            yield ReencryptionStep.STOP
+        yield ReencryptionStep.MOUNT
         running = False
     if not (running and now.host.in_sync()):
-        yield Step.START
-    yield Step.FINISH
+        yield ReencryptionStep.START
+    yield ReencryptionStep.FINISH
 
 
-def _is_complete(snapshot: Snapshot | None) -> bool:
+def _is_complete(snapshot: EbsSnapshot | None) -> bool:
     return snapshot is not None and snapshot.state == "completed"
 
 
-def _refused(now: Swap) -> str:
+def _find_blocking_problem(now: ReencryptionState) -> str:
     """Return why the re-encryption cannot safely continue, or "" if it can."""
     old, new = now.old, now.new
     if new is not None:
-        if not new.is_under(now.key):
+        if not new.is_encrypted_with(now.key):
             return (
                 f"{new.id} was made as a copy and is not encrypted under {now.key}: delete it, "
                 "then run again"
             )
         if new.state not in ("creating", "available", "in-use"):
             return f"{new.id}, the copy, is in state {new.state}: delete it, then run again"
-        if new.is_elsewhere(now.instance):
+        if new.is_attached_elsewhere(now.instance):
             return f"{new.id}, the copy, is attached to another instance: detach it, then run again"
-        if new.stage is Stage.SWAPPED:
+        if new.stage is ReencryptionStage.SWAPPED:
             return ""
     if old is None:
         return (
@@ -206,7 +212,7 @@ def _refused(now: Swap) -> str:
             f"{old.id} is in state {old.state}: only an available or in-use volume can be copied; "
             "check it in EC2, then run again"
         )
-    if old.is_elsewhere(now.instance):
+    if old.is_attached_elsewhere(now.instance):
         return (
             f"{old.id} is attached to {', '.join(old.attached_to)}: that is not this host's "
             "instance: detach it there, or correct its tags"
@@ -237,12 +243,12 @@ def _refused(now: Swap) -> str:
     return ""
 
 
-def plan_delete(
+def plan_old_volume_deletion(
     name: str,
     key: str,
     instances: Collection[str],
-    volumes: Mapping[Place, Sequence[EbsDisk]],
-    snapshots: Mapping[Place, Sequence[Snapshot]],
+    volumes: Mapping[VolumeRef, Sequence[EbsDisk]],
+    snapshots: Mapping[VolumeRef, Sequence[EbsSnapshot]],
 ) -> tuple[str, ...]:
     """Check that a replaced volume is safe to delete; return the IDs of its snapshots.
 
@@ -250,20 +256,20 @@ def plan_delete(
     """
     place = next((at for at, disks in volumes.items() if name in {d.id for d in disks}), None)
     if place is None:
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"ebs_delete_old: no volume {name} has this cluster's tags: check the volume ID"
         )
     tagged = volumes[place]
     old = next(disk for disk in tagged if disk.id == name)
-    if old.stage is not Stage.REPLACED:
+    if old.stage is not ReencryptionStage.REPLACED:
         stage = old.stage.value if old.stage else "unknown"
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"ebs_delete_old: {name} was not replaced (its strongbox:state is {stage}): it is "
             "kept, as only volumes that a re-encryption has replaced are deleted; check the volume "
             "ID"
         )
     if old.state != "available" or old.attached_to:
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"ebs_delete_old: {name} is {old.state}: it is kept until it is detached; detach it in "
             "EC2, then run again"
         )
@@ -272,11 +278,13 @@ def plan_delete(
     for _ in tagged:
         replacement = copies.get(replacement.id, replacement)
     is_current = (
-        replacement.stage is Stage.CURRENT and replacement.is_attached and replacement.is_under(key)
+        replacement.stage is ReencryptionStage.CURRENT
+        and replacement.is_attached
+        and replacement.is_encrypted_with(key)
     )
     if not is_current or not set(replacement.attached_to) <= set(instances):
         under = key or "the KMS key"
-        raise EbsRefusal(
+        raise EbsRefusedError(
             f"ebs_delete_old: {name} ({place}) is not deleted: it is kept until its replacement is "
             f"in use and encrypted under {under}. Run deploys/ebs_reencrypt.py without "
             "ebs_delete_old to finish the re-encryption first"

@@ -8,7 +8,12 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, Field, model_validator
 
-from strongbox.engine.settings import RoleSettings, Settings, disagreements, duplicates
+from strongbox.engine.settings import (
+    RoleSettings,
+    Settings,
+    find_differing_settings,
+    find_duplicate_values,
+)
 from strongbox.roles.custody.aws_regions import REGION
 
 KEY_ARN = re.compile(r"arn:aws[a-z-]*:kms:([a-z0-9-]+):([0-9]{12}):key/[A-Za-z0-9-]+")
@@ -23,7 +28,7 @@ _BASELINE = 3000  # IOPS that even the smallest volumes get
 TAG_PREFIX = "strongbox:"
 
 
-def _principals(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_iam_principals(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
         if not _ROLE_ARN.fullmatch(value):
             raise ValueError(
@@ -33,7 +38,7 @@ def _principals(values: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(sorted(set(values)))
 
 
-Principals = Annotated[tuple[str, ...], AfterValidator(_principals)]
+Principals = Annotated[tuple[str, ...], AfterValidator(_validate_iam_principals)]
 
 
 class EbsVolume(Settings):
@@ -187,12 +192,12 @@ class EbsSettings(RoleSettings):
                 )
         return self
 
-    def alias(self, cluster: str) -> str:
+    def resolve_kms_alias(self, cluster: str) -> str:
         return self.kms_alias or f"alias/strongbox-{cluster}-ebs"
 
 
 # The settings that may differ between hosts.
-_OWN = {"instance", "volumes", "delete_old", "wait_s"}
+_PER_HOST_FIELDS = {"instance", "volumes", "delete_old", "wait_s"}
 
 
 def problems(nodes: Mapping[str, EbsSettings], custody_key: str) -> list[str]:
@@ -201,12 +206,12 @@ def problems(nodes: Mapping[str, EbsSettings], custody_key: str) -> list[str]:
     :param custody_key: the ARN of the KMS key that wraps LUKS keys, or empty.
     """
     ebs_hosts = {name: settings for name, settings in nodes.items() if settings.instance}
-    shared = [field for field in EbsSettings.model_fields if field not in _OWN]
+    shared = [field for field in EbsSettings.model_fields if field not in _PER_HOST_FIELDS]
     conflicts = [
         f"ebs_{field} differs between {hosts}: set it for all hosts"
-        for field, hosts in disagreements(ebs_hosts, shared).items()
+        for field, hosts in find_differing_settings(ebs_hosts, shared).items()
     ]
-    conflicts += duplicates(ebs_hosts, "instance")
+    conflicts += find_duplicate_values(ebs_hosts, "instance")
     return conflicts + [
         f"{name}: ebs_kms_key and custody_kms_key are the same key, so anyone who may attach a "
         "volume could unwrap its LUKS key: use two keys"

@@ -8,31 +8,36 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict
 from typing import Any, TypeVar
 
-from strongbox.compliance.checks import Observed, counted
+from strongbox.compliance.checks import PassEvidence, count_with_noun
 from strongbox.protocol import kafka_api
-from strongbox.protocol.kafka_api import FrameError
+from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.protocol.zookeeper_api import READ
-from strongbox.roles.evidence.check_registry import Seen, check
-from strongbox.roles.evidence.model import CouldNotLook, Expected, ExpectedBroker, Judgement
+from strongbox.roles.evidence.check_registry import ObservedHost, define_check
+from strongbox.roles.evidence.model import (
+    CheckResult,
+    ExpectedBroker,
+    ExpectedHost,
+    InspectionError,
+)
 
 T = TypeVar("T")
 # The znodes that Kafka creates and protects. Left out are /consumers, which Kafka leaves open for
 # old clients, and ephemeral znodes.
 _NODES = ("", "/admin", "/brokers", "/brokers/ids", "/brokers/topics", "/cluster", "/config",
           "/controller_epoch", "/kafka-acl-changes")  # fmt: skip
-# Read recursively, up to `_MOST_NODES` znodes. The trees that control access come first.
+# Read recursively, up to `_MAX_ZNODES` znodes. The trees that control access come first.
 _TREES = ("/kafka-acl", "/kafka-acl-extended", "/config/users", "/config/brokers", "/config/topics")
-_MOST_NODES = 1000
+_MAX_ZNODES = 1000
 _SECURITY = re.compile(
     r"(.*\.)?(ssl|sasl|security)\..*|.*listener.*|authorizer\..*|super\.users|principal\..*"
     r"|password\..*|.*\.acl\..*|zookeeper\..*|config\.providers.*|metric\.reporters"
 )
 _STORE_PASSWORD = re.compile(r"(.*\.)?ssl\.(key|keystore|truststore)\.password")
-_AUDIT = "kafka.authorizer.logger"  # logs denied requests at INFO
+_AUTHORIZER_LOGGER = "kafka.authorizer.logger"  # logs denied requests at INFO
 _LEVELS = ("OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE", "ALL")
 
 
-def talks(declared: Expected) -> dict[str, Any] | None:
+def build_broker_query(declared: ExpectedHost) -> dict[str, Any] | None:
     """Return the requests that `probes/look.py` sends to the host's broker; None without
     a broker.
     """
@@ -40,9 +45,9 @@ def talks(declared: Expected) -> dict[str, Any] | None:
     if broker is None:
         return None
     requests = (
-        kafka_api.describe_configs(kafka_api.BROKER, str(broker.id)),
-        kafka_api.describe_configs(kafka_api.BROKER_LOGGER, str(broker.id)),
-        kafka_api.describe_acls(),
+        kafka_api.describe_configs_request(kafka_api.BROKER, str(broker.id)),
+        kafka_api.describe_configs_request(kafka_api.BROKER_LOGGER, str(broker.id)),
+        kafka_api.describe_acls_request(),
     )
     return {
         "name": broker.hostname,
@@ -52,7 +57,7 @@ def talks(declared: Expected) -> dict[str, Any] | None:
     }
 
 
-def zookeeper(declared: Expected) -> dict[str, Any] | None:
+def build_znode_acl_query(declared: ExpectedHost) -> dict[str, Any] | None:
     """Return the query with which `probes/look.py` reads znode ACLs; None on all but one broker."""
     broker = declared.broker
     if broker is None or broker.zookeeper is None:
@@ -64,37 +69,41 @@ def zookeeper(declared: Expected) -> dict[str, Any] | None:
         **asdict(declared.identities["zookeeper"]),
         "nodes": [f"{broker.chroot}{node}" for node in _NODES],
         "trees": [f"{broker.chroot}{node}" for node in _TREES],
-        "most": _MOST_NODES,
+        "most": _MAX_ZNODES,
     }
 
 
-def _said(seen: Seen, who: str, server: tuple[str, int]) -> Any:
-    """Return the response of the service `who`, or raise `CouldNotLook` if it did not answer."""
+def _require_response(seen: ObservedHost, who: str, server: tuple[str, int]) -> Any:
+    """Return the response of the service `who`, or raise `InspectionError` if it did not answer."""
     reply = seen[who]
     if "error" in reply:
-        raise CouldNotLook(
+        raise InspectionError(
             f"{who} at {server[0]}:{server[1]} did not answer: {reply['error']}; check that it is "
             "running and reachable from the broker's host"
         )
     return reply
 
 
-def _told(declared: Expected, seen: Seen, question: int, read: Callable[[bytes], T]) -> T:
-    """Decode, with `read`, the broker's response to the request of `talks` at index `question`."""
-    broker = _broker(declared)
-    answers = _said(seen, "kafka", (broker.hostname, broker.port))
+def _parse_broker_response(
+    declared: ExpectedHost, seen: ObservedHost, question: int, read: Callable[[bytes], T]
+) -> T:
+    """Decode, with `read`, the broker's response to the request of `build_broker_query` at index
+    `question`.
+    """
+    broker = _require_broker(declared)
+    answers = _require_response(seen, "kafka", (broker.hostname, broker.port))
     try:
         return read(base64.b64decode(answers[question]))
-    except FrameError as error:
-        raise CouldNotLook(str(error)) from None
+    except ProtocolError as error:
+        raise InspectionError(str(error)) from None
 
 
-def _broker(declared: Expected) -> ExpectedBroker:
+def _require_broker(declared: ExpectedHost) -> ExpectedBroker:
     assert declared.broker is not None
     return declared.broker
 
 
-def level(logger: str, levels: Mapping[str, str]) -> str:
+def effective_log_level(logger: str, levels: Mapping[str, str]) -> str:
     """Return a logger's own level, or else that of its nearest configured ancestor."""
     name = logger
     while name and name not in levels:
@@ -102,58 +111,64 @@ def level(logger: str, levels: Mapping[str, str]) -> str:
     return levels.get(name, levels.get("root", "INFO"))
 
 
-@check(
+@define_check(
     "kafka.loggers", "No logger of the running broker is more verbose than declared",
     "PCI 8.3.2", "SI-11", where=lambda declared: declared.broker,
 )  # fmt: skip
-def loggers(declared: Expected, seen: Seen) -> Judgement:
-    levels = _broker(declared).levels
-    findings, broker_loggers = [], _told(declared, seen, 1, kafka_api.configs)
+def check_logger_levels(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    levels = _require_broker(declared).levels
+    findings, broker_loggers = (
+        [],
+        _parse_broker_response(declared, seen, 1, kafka_api.parse_config_entries),
+    )
     for item in broker_loggers:
-        limit = level(item.name, levels)
+        limit = effective_log_level(item.name, levels)
         if _LEVELS.index(item.value or "OFF") > _LEVELS.index(limit):
             findings.append(
                 f"logger {item.name} is at level {item.value}, more verbose than {limit}: reset "
                 "it with kafka-configs --entity-type broker-loggers"
             )
-    return Judgement(
+    return CheckResult(
         sorted(findings),
-        Observed(len(broker_loggers), f"{len(broker_loggers)} loggers of the broker"),
+        PassEvidence(len(broker_loggers), f"{len(broker_loggers)} loggers of the broker"),
     )
 
 
-@check(
+@define_check(
     "kafka.audit", "The authorizer's logger is at a level that includes denied requests",
     "PCI 10.2.1.4", "164.312(b)", "AU-12", where=lambda declared: declared.broker,
 )  # fmt: skip
-def audit(declared: Expected, seen: Seen) -> Judgement:
-    levels = {item.name: item.value for item in _told(declared, seen, 1, kafka_api.configs)}
-    audit_level = levels.get(_AUDIT)
+def check_authorizer_logging(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    levels = {
+        item.name: item.value
+        for item in _parse_broker_response(declared, seen, 1, kafka_api.parse_config_entries)
+    }
+    audit_level = levels.get(_AUTHORIZER_LOGGER)
     if audit_level is None:
-        raise CouldNotLook(
-            f"the broker reports no level for {_AUDIT}: check that its authorizer is enabled and "
-            "its logging configuration is as declared (deploys/site.py restores both)"
+        raise InspectionError(
+            f"the broker reports no level for {_AUTHORIZER_LOGGER}: check that its authorizer is "
+            "enabled and its logging configuration is as declared (deploys/site.py restores both)"
         )
     omits_denials = _LEVELS.index(audit_level) < _LEVELS.index("INFO")
-    return Judgement(
+    return CheckResult(
         [
-            f"{_AUDIT} is at level {audit_level}, which omits denied requests: set it to INFO with "
-            "kafka-configs --entity-type broker-loggers"
+            f"{_AUTHORIZER_LOGGER} is at level {audit_level}, which omits denied requests: set it "
+            "to INFO with kafka-configs --entity-type broker-loggers"
         ]
         if omits_denials
         else [],
-        f"{_AUDIT} is at level {audit_level}",
+        f"{_AUTHORIZER_LOGGER} is at level {audit_level}",
     )
 
 
-@check(
+@define_check(
     "kafka.settings",
     "No TLS, SASL, listener or authorizer setting of the broker was changed at run time",
     "PCI 2.2.6", "CM-6", where=lambda declared: declared.broker,
 )  # fmt: skip
-def settings(declared: Expected, seen: Seen) -> Judgement:
-    properties = _broker(declared).properties
-    configs = _told(declared, seen, 0, kafka_api.configs)
+def check_dynamic_settings(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    properties = _require_broker(declared).properties
+    configs = _parse_broker_response(declared, seen, 0, kafka_api.parse_config_entries)
 
     def is_as_in_file(name: str, value: str | None) -> bool:
         """Return whether a dynamic setting only repeats its value in server.properties.
@@ -173,41 +188,42 @@ def settings(declared: Expected, seen: Seen) -> Judgement:
         and _SECURITY.fullmatch(config.name)
         and not is_as_in_file(config.name, config.value)
     ]
-    return Judgement(
-        sorted(findings), Observed(len(configs), f"{len(configs)} settings of the broker")
+    return CheckResult(
+        sorted(findings), PassEvidence(len(configs), f"{len(configs)} settings of the broker")
     )
 
 
-@check(
+@define_check(
     "kafka.acls", "No ACL allows access to all principals (User:*)",
     "PCI 7.3.3", "164.312(a)(1)", "AC-3", "AC-6", where=lambda declared: declared.broker,
 )  # fmt: skip
-def acls(declared: Expected, seen: Seen) -> Judgement:
-    broker_acls = _told(declared, seen, 2, kafka_api.acls)
+def check_wildcard_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    broker_acls = _parse_broker_response(declared, seen, 2, kafka_api.parse_acls_response)
     findings = {
         f"an ACL on {acl.name} allows all principals (User:*)"
         for acl in broker_acls
         if acl.principal == "User:*" and acl.allows
     }
     # The broker's list is the observation, even when it is empty.
-    return Judgement(
-        sorted(findings), Observed(1, f"the broker lists {counted(len(broker_acls), 'ACL')}")
+    return CheckResult(
+        sorted(findings),
+        PassEvidence(1, f"the broker lists {count_with_noun(len(broker_acls), 'ACL')}"),
     )
 
 
-@check(
+@define_check(
     "zookeeper.acls",
     "Only brokers can modify Kafka's main, ACL and configuration znodes, of which 1,000 are read "
     "at most",
     "PCI 7.3.3", "164.312(a)(1)", "AC-3",
     where=lambda declared: declared.broker and declared.broker.zookeeper,
 )  # fmt: skip
-def nodes(declared: Expected, seen: Seen) -> Judgement:
-    broker = _broker(declared)
+def check_znode_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    broker = _require_broker(declared)
     assert broker.zookeeper is not None
-    response = _said(seen, "zookeeper", broker.zookeeper)
+    response = _require_response(seen, "zookeeper", broker.zookeeper)
     if not response["acls"]:
-        raise CouldNotLook(
+        raise InspectionError(
             f"ZooKeeper has no Kafka znodes under {broker.chroot}: check the chroot in the "
             "broker's zookeeper.connect, and that a broker has started"
         )
@@ -218,4 +234,4 @@ def nodes(declared: Expected, seen: Seen) -> Judgement:
             if not is_read and (scheme, identity) != ("x509", broker.owner):
                 findings.append(f"{path} can be changed by {scheme}:{identity}")
     count = f"{len(response['acls'])} znodes owned by {broker.owner}"
-    return Judgement(findings, f"{count}{'; more were not checked' if response['more'] else ''}")
+    return CheckResult(findings, f"{count}{'; more were not checked' if response['more'] else ''}")

@@ -10,8 +10,14 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from strongbox.compliance.crypto_assets import Algorithm, Asset, Certificate, Key, Protocol
-from strongbox.roles.evidence.crypto_inventory import Inventory
+from strongbox.compliance.crypto_assets import (
+    Algorithm,
+    Asset,
+    CertificateAsset,
+    KeyAsset,
+    ProtocolAsset,
+)
+from strongbox.roles.evidence.crypto_inventory import CryptoInventory
 from strongbox.roles.evidence.host.cipher_suites import SUITES_12, SUITES_13
 
 Json = dict[str, Any]
@@ -24,14 +30,16 @@ _PROPERTIES = {
 }
 
 
-def as_cbom(inventory: Inventory, cluster: str, time: datetime.datetime, version: str) -> str:
+def render_cbom(
+    inventory: CryptoInventory, cluster: str, time: datetime.datetime, version: str
+) -> str:
     """Return the cryptographic inventory as CycloneDX JSON.
 
     :param version: the version of strongbox.
     """
-    components = _Components(inventory)
+    components = _CbomComponents(inventory)
     for entry in inventory.entries:
-        components.add(entry.asset, entry.location)
+        components.add_asset(entry.asset, entry.location)
     gaps = [
         {"name": "strongbox:gap", "value": f"{', '.join(hosts)}: {gap}"}
         for gap, hosts in inventory.gaps.items()
@@ -60,40 +68,42 @@ def as_cbom(inventory: Inventory, cluster: str, time: datetime.datetime, version
     return json.dumps(document, indent=1) + "\n"
 
 
-class _Components:
+class _CbomComponents:
     """Collects CBOM components. An asset in several locations is one component with several
     occurrences.
     """
 
-    def __init__(self, inventory: Inventory) -> None:
+    def __init__(self, inventory: CryptoInventory) -> None:
         self._periods = inventory.periods
         self.by_ref: dict[str, Json] = {}
 
-    def add(self, asset: Asset, location: str) -> None:
-        if isinstance(asset, Certificate):
-            ref = self._certificate(asset, self._key(asset, location))
-        elif isinstance(asset, Key):
-            ref = self._key(asset, location)
+    def add_asset(self, asset: Asset, location: str) -> None:
+        if isinstance(asset, CertificateAsset):
+            ref = self._add_certificate(asset, self._add_key(asset, location))
+        elif isinstance(asset, KeyAsset):
+            ref = self._add_key(asset, location)
         else:
-            assert isinstance(asset, Protocol)
-            ref = self._protocol(asset)
-        self._occurs(ref, asset, location)
+            assert isinstance(asset, ProtocolAsset)
+            ref = self._add_protocol(asset)
+        self._add_occurrence(ref, asset, location)
 
-    def _occurs(self, ref: str, asset: Asset, location: str) -> None:
+    def _add_occurrence(self, ref: str, asset: Asset, location: str) -> None:
         evidence = self.by_ref[ref].setdefault("evidence", {"occurrences": []})
         source = "observed" if asset.is_observed else "declared"
         occurrence = {"location": location, "additionalContext": f"{source}: {asset.purpose}"}
         if occurrence not in evidence["occurrences"]:
             evidence["occurrences"].append(occurrence)
 
-    def _put(self, ref: str, name: str, asset_type: str, details: Json, **own: object) -> str:
+    def _add_component(
+        self, ref: str, name: str, asset_type: str, details: Json, **own: object
+    ) -> str:
         """Add a component unless `ref` already exists, and return `ref`.
 
         :param own: properties for which CycloneDX has no field.
         """
         properties = [
             {"name": f"strongbox:{key.replace('_', '-')}", "value": str(value)}
-            for key, value in _filled(own).items()
+            for key, value in _drop_empty_values(own).items()
         ]
         component = {
             "type": "cryptographic-asset",
@@ -101,67 +111,71 @@ class _Components:
             "name": name,
             "cryptoProperties": {
                 "assetType": asset_type,
-                _PROPERTIES[asset_type]: _filled(details),
+                _PROPERTIES[asset_type]: _drop_empty_values(details),
             },
             "properties": properties,
         }
-        self.by_ref.setdefault(ref, _filled(component))
+        self.by_ref.setdefault(ref, _drop_empty_values(component))
         return ref
 
-    def _algorithm(self, algorithm: Algorithm) -> str:
+    def _add_algorithm(self, algorithm: Algorithm) -> str:
         details: Json = {"primitive": algorithm.primitive}
         if algorithm.is_classical_public_key:
             details["nistQuantumSecurityLevel"] = 0
-        return self._put(f"algorithm/{algorithm.name}", algorithm.name, "algorithm", details)
+        return self._add_component(
+            f"algorithm/{algorithm.name}", algorithm.name, "algorithm", details
+        )
 
-    def _key(self, key: Key, location: str) -> str:
-        created = self._periods.created(key)
+    def _add_key(self, key: KeyAsset, location: str) -> str:
+        created = self._periods.creation_date(key)
         details = {
             "type": key.material,
             "id": key.id,
-            "algorithmRef": self._algorithm(key.algorithm),
+            "algorithmRef": self._add_algorithm(key.algorithm),
             "size": key.bits or None,
             "creationDate": f"{created}T00:00:00+00:00" if created else None,
             "securedBy": {"mechanism": key.protection},
         }
-        ref = self._put(
+        ref = self._add_component(
             f"key/{key.id}", key.name, "related-crypto-material", details,
             kind=key.kind,
             creation_date="recorded" if key.created else "declared" if created else "unknown",
             cryptoperiod_until=self._periods.last_day(key),
         )  # fmt: skip
-        self._occurs(ref, key, location)
+        self._add_occurrence(ref, key, location)
         return ref
 
-    def _certificate(self, certificate: Certificate, key_ref: str) -> str:
+    def _add_certificate(self, certificate: CertificateAsset, key_ref: str) -> str:
         details = {
             "subjectName": certificate.subject,
             "issuerName": certificate.issuer,
             "notValidBefore": certificate.not_before.isoformat(),
             "notValidAfter": certificate.not_after.isoformat(),
-            "signatureAlgorithmRef": self._algorithm(certificate.signature),
+            "signatureAlgorithmRef": self._add_algorithm(certificate.signature),
             "subjectPublicKeyRef": key_ref,
             "certificateFormat": "X.509",
         }
-        return self._put(f"certificate/{certificate.id}", certificate.name, "certificate", details)
+        return self._add_component(
+            f"certificate/{certificate.id}", certificate.name, "certificate", details
+        )
 
-    def _protocol(self, protocol: Protocol) -> str:
+    def _add_protocol(self, protocol: ProtocolAsset) -> str:
         details = {
             "type": protocol.family,
             "version": protocol.version,
-            "cipherSuites": [_suite(name) for name in protocol.suites],
-            "cryptoRefArray": [self._algorithm(group) for group in protocol.groups],
+            "cipherSuites": [_describe_cipher_suite(name) for name in protocol.suites],
+            "cryptoRefArray": [self._add_algorithm(group) for group in protocol.groups],
         }
         ref, exchange = f"protocol/{protocol.id}", protocol.key_exchange or "unknown"
-        return self._put(ref, protocol.name, "protocol", details, key_exchange=exchange)
+        return self._add_component(ref, protocol.name, "protocol", details, key_exchange=exchange)
 
 
-def _suite(name: str) -> Json:
+def _describe_cipher_suite(name: str) -> Json:
     number = _SUITE_NUMBERS.get(name)
     if number is None:
         return {"name": name}
     return {"name": name, "identifiers": [f"0x{byte:02X}" for byte in number.to_bytes(2)]}
 
 
-def _filled(data: Mapping[str, Any]) -> Json:
+def _drop_empty_values(data: Mapping[str, Any]) -> Json:
     return {name: value for name, value in data.items() if value not in (None, "", [])}

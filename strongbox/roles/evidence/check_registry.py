@@ -1,28 +1,28 @@
-"""The `check` decorator and the helpers that host checks and port checks share. Pure."""
+"""The `define_check` decorator and the helpers that host checks and port checks share. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from strongbox.roles.evidence.model import Check, CouldNotLook, Expected, Judgement
+from strongbox.roles.evidence.model import Check, CheckResult, ExpectedHost, InspectionError
 
-Seen = Mapping[str, Any]
+ObservedHost = Mapping[str, Any]
 #: Evaluates a check from a host's declared state and its observed state.
-Judge = Callable[[Expected, Any], Judgement]
+CheckFunction = Callable[[ExpectedHost, Any], CheckResult]
 
 
 class HostCheck(NamedTuple):
     """A check, the function that evaluates it, and a predicate for the hosts that it applies to."""
 
     check: Check
-    judge: Judge
-    where: Callable[[Expected], object]
+    judge: CheckFunction
+    where: Callable[[ExpectedHost], object]
 
 
-def check(
-    id: str, claim: str, *serves: str, where: Callable[[Expected], object] = lambda _: True
-) -> Callable[[Judge], HostCheck]:
+def define_check(
+    id: str, claim: str, *serves: str, where: Callable[[ExpectedHost], object] = lambda _: True
+) -> Callable[[CheckFunction], HostCheck]:
     """Return a decorator that turns a check function into a `HostCheck`.
 
     :param claim: the statement that is true when the check passes.
@@ -32,24 +32,24 @@ def check(
     return lambda judge: HostCheck(Check(id, claim, serves), judge, where)
 
 
-def made_in(*modules: Mapping[str, object]) -> tuple[HostCheck, ...]:
+def collect_checks(*modules: Mapping[str, object]) -> tuple[HostCheck, ...]:
     """Return the checks in the given module namespaces, in the order of their definition."""
     return tuple(
         item for names in modules for item in names.values() if isinstance(item, HostCheck)
     )
 
 
-def read(value: Any) -> Any:
+def require_probe_value(value: Any) -> Any:
     """Return one value of a probe's result.
 
     :raises CouldNotLook: if the probe reported an error in its place.
     """
     if isinstance(value, dict) and "error" in value:
-        raise CouldNotLook(str(value["error"]))
+        raise InspectionError(str(value["error"]))
     return value
 
 
-def several(paths: Sequence[str], count: int = 0, shown: int = 5) -> str:
+def join_truncated(paths: Sequence[str], count: int = 0, shown: int = 5) -> str:
     """Join the first `shown` paths with commas, and add "and N more" for the rest.
 
     :param count: the total number, if `paths` is already truncated.

@@ -22,12 +22,19 @@ import gevent
 from pyinfra import inventory, logger
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.compliance.checks import Observed
-from strongbox.engine.operations import Unanswered, run_hidden
-from strongbox.engine.session import options
+from strongbox.compliance.checks import PassEvidence
+from strongbox.engine.operations import NoResponseError, run_unlogged
+from strongbox.engine.session import get_run_options
 from strongbox.roles.evidence import evaluate
-from strongbox.roles.evidence.model import Answer, Check, CouldNotLook, Expected, Judgement, Outcome
-from strongbox.services.restart_order import Server, foretold
+from strongbox.roles.evidence.model import (
+    Check,
+    CheckAnswer,
+    CheckOutcome,
+    CheckResult,
+    ExpectedHost,
+    InspectionError,
+)
+from strongbox.services.restart_order import TurnCandidate, predict_turns
 from strongbox.services.systemd import UPTIME
 
 _MESSAGES = 200
@@ -78,7 +85,7 @@ CHECKS = (NETWORK, DISKS, FILES, DUMPS, TRACE)
 
 
 @dataclass(frozen=True)
-class Crashing:
+class CrashTestBroker:
     """A broker to be crashed, with the means to do so safely.
 
     :param gate: the health check, which raises an error if the broker cannot be stopped safely now.
@@ -95,26 +102,34 @@ class Crashing:
     leads: Callable[[], bool] = lambda: False
 
 
-def run(of: str, step: str, script: str, stdin: str = "", hint: str = _BROKER_LOG) -> list[str]:
+def run_test_step(
+    of: str, step: str, script: str, stdin: str = "", hint: str = _BROKER_LOG
+) -> list[str]:
     """Run a script as root on the host `of` and return its output lines, without logging either.
 
     :param step: what the script does, to follow "could not" in an error.
     :param hint: troubleshooting advice for that error.
     """
     try:
-        return run_hidden(inventory.get_host(of), script, stdin).splitlines()
-    except Unanswered as error:
-        raise CouldNotLook(f"could not {step} on {of}: {error}; {hint}, then run again") from None
+        return run_unlogged(inventory.get_host(of), script, stdin).splitlines()
+    except NoResponseError as error:
+        raise InspectionError(
+            f"could not {step} on {of}: {error}; {hint}, then run again"
+        ) from None
 
 
-def _probe(of: str, mode: str, question: Mapping[str, Any], canary: str) -> dict[str, Any]:
+def _run_canary_probe(
+    of: str, mode: str, question: Mapping[str, Any], canary: str
+) -> dict[str, Any]:
     """Run `probes/prove.py` in the given mode on the host `of`, and return its result."""
     argv = ["python3", "-I", "-c", _PROGRAM, mode, json.dumps(question)]
     step, hint = _MODES[mode]
-    return dict(json.loads(run(of, step, shlex.join(argv), canary, hint)[-1]))
+    return dict(json.loads(run_test_step(of, step, shlex.join(argv), canary, hint)[-1]))
 
 
-def prove(hosts: Mapping[str, Expected], brokers: Mapping[str, Crashing]) -> list[Answer]:
+def run_crash_tests(
+    hosts: Mapping[str, ExpectedHost], brokers: Mapping[str, CrashTestBroker]
+) -> list[CheckAnswer]:
     """Run the canary and crash tests, and return the answers for all hosts.
 
     Brokers crash one at a time, each after a health check. The canary topic is deleted afterwards.
@@ -124,62 +139,70 @@ def prove(hosts: Mapping[str, Expected], brokers: Mapping[str, Crashing]) -> lis
     """
     # Checked again here, as a custom deploy can call this without the checks before the run.
     forbidden = [line for broker in brokers.values() for line in broker.forbidden]
-    if options().dry:
+    if get_run_options().dry:
         forbidden.append(
             "crashing brokers has no dry run: leave out --dry, and use only a test cluster "
             "(strongbox help verify)"
         )
     if forbidden:
-        raise CouldNotLook("\n".join(dict.fromkeys(forbidden)))
+        raise InspectionError("\n".join(dict.fromkeys(forbidden)))
     first, topic = min(brokers), f"strongbox-canary-{secrets.token_hex(4)}"
     try:
-        return _prove(hosts, brokers, topic)
+        return _run_test_sequence(hosts, brokers, topic)
     finally:
         # A leftover topic costs little, and a failure to delete it must not hide the results.
-        with suppress(CouldNotLook):
-            run(
+        with suppress(InspectionError):
+            run_test_step(
                 first,
                 "delete the canary topic",
                 f"kafka-cli topics --delete --if-exists --topic {topic}",
             )
 
 
-def _prove(
-    hosts: Mapping[str, Expected], brokers: Mapping[str, Crashing], topic: str
-) -> list[Answer]:
+def _run_test_sequence(
+    hosts: Mapping[str, ExpectedHost], brokers: Mapping[str, CrashTestBroker], topic: str
+) -> list[CheckAnswer]:
     """Send the canaries, crash each broker in turn, then search all hosts for leaks."""
     canary, began = f"canary-{secrets.token_hex(16)}", time.monotonic()
-    answers: list[Answer] = []
+    answers: list[CheckAnswer] = []
     crashed = set()
     logger.info("--> Sending canary messages while every host captures network traffic")
-    captures = _listen(hosts, min(brokers), topic, canary)
+    captures = _capture_canary_traffic(hosts, min(brokers), topic, canary)
     for name in hosts:
-        answers += evaluate.answered(NETWORK, name, partial(_heard, captures[name]))
-    turns = foretold(Server(name, leads=item.leads()) for name, item in brokers.items())
+        answers += evaluate.evaluate_check(
+            NETWORK, name, partial(_check_packet_capture, captures[name])
+        )
+    turns = predict_turns(TurnCandidate(name, leads=item.leads()) for name, item in brokers.items())
     for (name,) in turns:
         broker = brokers[name]
         logger.info(f"--> {name}: testing ptrace attach, out of memory and crash")
-        answers += evaluate.answered(TRACE, name, partial(_traced, name, hosts[name].user))
-        problem = _crashed(name, broker)
+        answers += evaluate.evaluate_check(
+            TRACE, name, partial(_check_ptrace_denied, name, hosts[name].user)
+        )
+        problem = _crash_and_recover_broker(name, broker)
         if problem:
-            answers.append(Answer(DUMPS, name, Outcome.UNKNOWN, (problem,)))
+            answers.append(CheckAnswer(DUMPS, name, CheckOutcome.UNKNOWN, (problem,)))
             break
         crashed.add(name)
     # Once a broker fails its test, the remaining ones are not touched.
     tested = {item.host for item in answers if item.check is TRACE}
     answers += [
-        Answer(check, name, Outcome.UNKNOWN, ("not tested, as the test of another broker failed",))
+        CheckAnswer(
+            check, name, CheckOutcome.UNKNOWN, ("not tested, as the test of another broker failed",)
+        )
         for name in brokers
         for check in (TRACE, DUMPS)
         if name not in tested
     ]
     logger.info("--> Searching every disk, log and temporary file")
     for name, declared in hosts.items():
-        answers += _searched(declared, canary, began, name in crashed)
+        answers += _search_host_for_leaks(declared, canary, began, name in crashed)
     return answers
 
 
-def _listen(hosts: Mapping[str, Expected], first: str, topic: str, canary: str) -> dict[str, Any]:
+def _capture_canary_traffic(
+    hosts: Mapping[str, ExpectedHost], first: str, topic: str, canary: str
+) -> dict[str, Any]:
     """Produce and consume canaries while all hosts capture packets. Return each host's result."""
     end_marker = f"last-{secrets.token_hex(16)}"
     # Unique to this run, because the capture of a killed run continues for a while.
@@ -188,8 +211,8 @@ def _listen(hosts: Mapping[str, Expected], first: str, topic: str, canary: str) 
 
     def capture(name: str) -> dict[str, Any]:
         try:
-            return _probe(name, "network", question, canary)
-        except CouldNotLook as error:
+            return _run_canary_probe(name, "network", question, canary)
+        except InspectionError as error:
             return {"error": str(error)}
         except Exception as error:
             # Report any failure of this capture together with the other hosts' results.
@@ -200,32 +223,32 @@ def _listen(hosts: Mapping[str, Expected], first: str, topic: str, canary: str) 
     wait = f"for i in $(seq 300); do test -e {ready} && exit; sleep 0.2; done; exit 1"
     for name in hosts:
         try:
-            run(name, "start the packet capture within 60 s", wait, hint=_RAW_SOCKETS)
-        except CouldNotLook as error:
+            run_test_step(name, "start the packet capture within 60 s", wait, hint=_RAW_SOCKETS)
+        except InspectionError as error:
             result = captures[name].value or {}
-            raise CouldNotLook(str(result.get("error", error))) from None
+            raise InspectionError(str(result.get("error", error))) from None
     replicas = min(3, sum(item.broker is not None for item in hosts.values()))
-    run(
+    run_test_step(
         first,
         f"create the canary topic {topic}",
         f"kafka-cli topics --create --if-not-exists --topic {topic} --partitions 3 "
         f"--replication-factor {replicas}",
     )
     messages = "".join(f"{canary} {number}\n" for number in range(_MESSAGES))
-    run(
+    run_test_step(
         first,
         "produce the canary messages",
         f"kafka-cli console-producer --topic {topic}",
         messages,
     )
-    consumed = run(
+    consumed = run_test_step(
         first,
         "consume the canary messages",
         f"kafka-cli console-consumer --topic {topic} --from-beginning --max-messages {_MESSAGES} "
         f"--timeout-ms {_READ_S * 1000} 2>/dev/null",
     )
     if sum(canary in line for line in consumed) != _MESSAGES:
-        raise CouldNotLook(
+        raise InspectionError(
             f"not all canary messages could be consumed from topic {topic} on {first}: check that "
             "all brokers are running and in sync, then run again"
         )
@@ -238,7 +261,7 @@ def _listen(hosts: Mapping[str, Expected], first: str, topic: str, canary: str) 
             "import socket,sys; socket.socket(socket.AF_INET, socket.SOCK_DGRAM)"
             ".sendto(sys.argv[1].encode(), (sys.argv[2], 9))"
         )
-        run(
+        run_test_step(
             other,
             f"send the UDP packet that ends {name}'s capture",
             shlex.join(["python3", "-I", "-c", send_marker, end_marker, hosts[name].hostname]),
@@ -247,28 +270,28 @@ def _listen(hosts: Mapping[str, Expected], first: str, topic: str, canary: str) 
     return {name: greenlet.get() for name, greenlet in captures.items()}
 
 
-def _heard(said: Mapping[str, Any]) -> Judgement:
+def _check_packet_capture(said: Mapping[str, Any]) -> CheckResult:
     """Check that a host's packet capture is complete and has no plaintext canary."""
     if "error" in said:
-        raise CouldNotLook(str(said["error"]))
+        raise InspectionError(str(said["error"]))
     if not said["complete"]:
-        raise CouldNotLook(
+        raise InspectionError(
             "the packet that ends the capture did not arrive: allow UDP to port 9 between the "
             "hosts, then run again"
         )
     findings = [f"{said['canary']} packets contain messages in plaintext"] if said["canary"] else []
     captured = f"{said['packets']} packets captured, including a plaintext control packet"
-    return Judgement(findings, Observed(said["packets"], captured))
+    return CheckResult(findings, PassEvidence(said["packets"], captured))
 
 
-def _traced(name: str, user: str) -> Judgement:
+def _check_ptrace_denied(name: str, user: str) -> CheckResult:
     """Check that neither ``nobody`` nor the service's user can attach to the broker's process."""
-    (pid,) = run(name, "read the broker's process ID", "systemctl show -P MainPID kafka")
+    (pid,) = run_test_step(name, "read the broker's process ID", "systemctl show -P MainPID kafka")
     if not int(pid):
-        raise CouldNotLook(f"the broker is not running on {name}: start it, then run again")
-    can_attach = _probe(name, "trace", {"pid": int(pid), "users": ["nobody", user]}, "")
+        raise InspectionError(f"the broker is not running on {name}: start it, then run again")
+    can_attach = _run_canary_probe(name, "trace", {"pid": int(pid), "users": ["nobody", user]}, "")
     findings = [f"user {item} can attach to the process" for item, can in can_attach.items() if can]
-    return Judgement(findings, Observed(len(can_attach), f"tried as {', '.join(can_attach)}"))
+    return CheckResult(findings, PassEvidence(len(can_attach), f"tried as {', '.join(can_attach)}"))
 
 
 # The heap is too small for the log cleaner's buffer, which a broker allocates at startup. The
@@ -292,7 +315,7 @@ systemctl show -P ExecMainStatus kafka"""
 _CRASH = "kill -SEGV $(systemctl show -P MainPID kafka)"
 
 
-def _crashed(name: str, broker: Crashing) -> str:
+def _crash_and_recover_broker(name: str, broker: CrashTestBroker) -> str:
     """Make a broker run out of memory and then crash, waiting each time until it is in sync again.
 
     Return the reason if a step failed, or an empty string.
@@ -304,8 +327,8 @@ def _crashed(name: str, broker: Crashing) -> str:
     rejoin = f"get the broker back in sync within {broker.timeout_s} s"
     try:
         broker.gate()
-        (status,) = run(name, "run the broker's out-of-memory test", _OUT_OF_MEMORY)
-        run(
+        (status,) = run_test_step(name, "run the broker's out-of-memory test", _OUT_OF_MEMORY)
+        run_test_step(
             name,
             f"{rejoin} after the out-of-memory test",
             f"systemctl reset-failed kafka; systemctl restart kafka; {wait_in_sync}",
@@ -316,13 +339,15 @@ def _crashed(name: str, broker: Crashing) -> str:
                 "-u kafka"
             )
         broker.gate()
-        run(name, f"{rejoin} after the crash test", f"{_CRASH}; sleep 1; {wait_in_sync}")
-    except (CouldNotLook, PyinfraError) as error:
+        run_test_step(name, f"{rejoin} after the crash test", f"{_CRASH}; sleep 1; {wait_in_sync}")
+    except (InspectionError, PyinfraError) as error:
         return str(error)
     return ""
 
 
-def _searched(declared: Expected, canary: str, began: float, crashed: bool) -> Iterator[Answer]:
+def _search_host_for_leaks(
+    declared: ExpectedHost, canary: str, began: float, crashed: bool
+) -> Iterator[CheckAnswer]:
     """Search a host's files, journal and raw disks for canaries and dumps, and yield the answers.
 
     :param began: the monotonic time at which the tests began.
@@ -333,39 +358,41 @@ def _searched(declared: Expected, canary: str, began: float, crashed: bool) -> I
     folders = [*_FOLDERS, *logs]
     file_search: dict[str, Any] = {}
 
-    def check_files() -> Judgement:
+    def check_files() -> CheckResult:
         # Pass a duration, because the journal and files have the times of the host's own clock.
         ago = int(time.monotonic() - began) + 1
-        file_search.update(_probe(name, "files", {"folders": folders, "ago": ago}, canary))
-        return Judgement(
+        file_search.update(
+            _run_canary_probe(name, "files", {"folders": folders, "ago": ago}, canary)
+        )
+        return CheckResult(
             [f"canary found in {path}" for path in file_search["holding"]],
-            Observed(
+            PassEvidence(
                 file_search["read"],
                 f"the journal and {file_search['read']} files in {', '.join(folders)}",
             ),
             [] if file_search["journal"] else ["the journal could not be read"],
         )
 
-    def check_dumps() -> Judgement:
+    def check_dumps() -> CheckResult:
         if not file_search:
-            raise CouldNotLook(
+            raise InspectionError(
                 "the host's files could not be searched for dumps: see the result of proof.files "
                 "for the cause"
             )
         findings = [f"{path} was left behind" for path in file_search["dumps"]]
-        return Judgement(
-            findings, Observed(file_search["read"], f"the names of {file_search['read']} files")
+        return CheckResult(
+            findings, PassEvidence(file_search["read"], f"the names of {file_search['read']} files")
         )
 
-    def check_disks() -> Judgement:
-        disk_search = _probe(name, "disks", {"holding": declared.folders}, canary)
+    def check_disks() -> CheckResult:
+        disk_search = _run_canary_probe(name, "disks", {"holding": declared.folders}, canary)
         if not disk_search["disks"]:
-            raise CouldNotLook(
+            raise InspectionError(
                 "the host has no disk of its own that could be read, as in a container: run "
                 "`strongbox prove` on hosts with block devices"
             )
         if crashed and not disk_search["inside"]:
-            raise CouldNotLook(
+            raise InspectionError(
                 "the search is inconclusive: it finds no canary in the broker's data directory "
                 "either, so this broker may hold no replica of the canary topic; run again"
             )
@@ -374,12 +401,12 @@ def _searched(declared: Expected, canary: str, began: float, crashed: bool) -> I
             for disk, count in disk_search["disks"].items()
             if count
         ]
-        return Judgement(findings, f"{', '.join(disk_search['disks'])} read in full")
+        return CheckResult(findings, f"{', '.join(disk_search['disks'])} read in full")
 
-    yield from evaluate.answered(FILES, name, check_files)
+    yield from evaluate.evaluate_check(FILES, name, check_files)
     if crashed:
-        yield from evaluate.answered(DUMPS, name, check_dumps)
+        yield from evaluate.evaluate_check(DUMPS, name, check_dumps)
     if declared.guard:
-        yield from evaluate.answered(DISKS, name, check_disks)
+        yield from evaluate.evaluate_check(DISKS, name, check_disks)
     else:
-        yield Answer(DISKS, name, Outcome.OFF, ("volumes_unencrypted = True",))
+        yield CheckAnswer(DISKS, name, CheckOutcome.OFF, ("volumes_unencrypted = True",))

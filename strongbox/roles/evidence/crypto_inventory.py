@@ -7,24 +7,24 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any, NamedTuple, TypeVar
 
-from strongbox.compliance.checks import counted
+from strongbox.compliance.checks import count_with_noun
 from strongbox.compliance.crypto_assets import (
     Algorithm,
     Asset,
-    Certificate,
-    Key,
+    AssetListing,
+    CertificateAsset,
+    KeyAsset,
     KeyExchange,
-    Listing,
-    Protocol,
+    ProtocolAsset,
 )
 from strongbox.compliance.cryptoperiods import DATES_SETTING, Cryptoperiods
-from strongbox.operator_io.text import few
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.evidence.key_age import FirstListed
 
 T = TypeVar("T")
 
 
-class Entry(NamedTuple):
+class InventoryEntry(NamedTuple):
     """A cryptographic asset and its host.
 
     :param host: empty for an asset that is not on a host.
@@ -65,7 +65,7 @@ class ProtocolRow(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Inventory:
+class CryptoInventory:
     """The keys, certificates and protocols of a cluster on one day.
 
     :param gaps: each reason why assets could not be listed, with the affected hosts.
@@ -74,37 +74,39 @@ class Inventory:
     """
 
     today: datetime.date = datetime.date.min
-    entries: Sequence[Entry] = ()
+    entries: Sequence[InventoryEntry] = ()
     gaps: Mapping[str, Sequence[str]] = field(default_factory=dict)
     periods: Cryptoperiods = field(default_factory=Cryptoperiods)
     first_listed: FirstListed = field(default_factory=dict)
 
     @staticmethod
-    def of(
-        listings: Mapping[str, Listing],
+    def from_listings(
+        listings: Mapping[str, AssetListing],
         periods: Cryptoperiods,
         first_listed: FirstListed,
         today: datetime.date,
         clean: Callable[[str], str],
-    ) -> Inventory:
+    ) -> CryptoInventory:
         """Merge the hosts' asset listings into one inventory.
 
         :param listings: by host name.
         :param clean: escapes text that came from a host.
         """
-        entries: dict[Entry, None] = {}
+        entries: dict[InventoryEntry, None] = {}
         gaps: dict[str, list[str]] = {}
         for host, listing in sorted(listings.items()):
             for asset in listing.assets:
-                entries[Entry(_cleaned(asset, clean), host if asset.is_on_host else "")] = None
+                entries[
+                    InventoryEntry(_escape_strings(asset, clean), host if asset.is_on_host else "")
+                ] = None
             for gap in dict.fromkeys(listing.gaps):
                 gaps.setdefault(clean(gap), []).append(host)
         undated = {
             key.id: today
             for key, _ in entries
-            if isinstance(key, Key) and key.kind and key.has_editable_date
+            if isinstance(key, KeyAsset) and key.kind and key.has_editable_date
         }
-        return Inventory(today, [*entries], gaps, periods, {**undated, **first_listed})
+        return CryptoInventory(today, [*entries], gaps, periods, {**undated, **first_listed})
 
     @property
     def ignored_dates(self) -> list[str]:
@@ -117,7 +119,9 @@ class Inventory:
         lines = []
         for key_id in self.periods.dates:
             keys = [
-                asset for asset, _ in self.entries if isinstance(asset, Key) and asset.id == key_id
+                asset
+                for asset, _ in self.entries
+                if isinstance(asset, KeyAsset) and asset.id == key_id
             ]
             if not keys:
                 problem = "matches no key: correct the ID, or remove the entry"
@@ -132,46 +136,46 @@ class Inventory:
 
     def key_rows(self, certificates: bool) -> dict[KeyRow, list[str]]:
         """Return the rows of keys or of certificates, each with its hosts."""
-        return _folded(
-            (self._key_row(asset), host)
+        return _group_hosts_by_row(
+            (self._build_key_row(asset), host)
             for asset, host in self.entries
-            if isinstance(asset, Key) and isinstance(asset, Certificate) == certificates
+            if isinstance(asset, KeyAsset) and isinstance(asset, CertificateAsset) == certificates
         )
 
-    def _key_row(self, key: Key) -> KeyRow:
+    def _build_key_row(self, key: KeyAsset) -> KeyRow:
         last_day = self.periods.last_day(key)
         deadlines = [f"cryptoperiod until {last_day}"] if last_day else []
         algorithm = key.algorithm.name
-        if isinstance(key, Certificate):
+        if isinstance(key, CertificateAsset):
             deadlines.append(f"expires {key.not_after:%Y-%m-%d}")
             algorithm += f", signed with {key.signature.name}"
         elif key.bits:
             algorithm += f", {key.bits}-bit key"
         return KeyRow(
-            key.name, key.purpose, key.place, algorithm, key.protection, self._age(key),
-            ", ".join(deadlines), bool(last_day and last_day < self.today), _source(key),
+            key.name, key.purpose, key.place, algorithm, key.protection, self._format_key_age(key),
+            ", ".join(deadlines), bool(last_day and last_day < self.today), _source_label(key),
         )  # fmt: skip
 
-    def _age(self, key: Key) -> str:
-        if created := self.periods.created(key):
+    def _format_key_age(self, key: KeyAsset) -> str:
+        if created := self.periods.creation_date(key):
             days = (self.today - created).days
-            age = counted(days, "day") if days >= 0 else "in the future"
+            age = count_with_noun(days, "day") if days >= 0 else "in the future"
             return f"{age} ({created}{'' if key.created else ', declared'})"
         listed = self.first_listed.get(key.id, self.today)
         return f"unknown, in reports since {listed}" if listed < self.today else "unknown"
 
     @property
     def protocol_rows(self) -> dict[ProtocolRow, list[str]]:
-        return _folded(
+        return _group_hosts_by_row(
             (
                 ProtocolRow(
                     it.name, it.purpose, it.place, it.suites, tuple(g.name for g in it.groups),
-                    it.key_exchange or "unknown", _source(it),
+                    it.key_exchange or "unknown", _source_label(it),
                 ),
                 host,
             )
             for it, host in self.entries
-            if isinstance(it, Protocol)
+            if isinstance(it, ProtocolAsset)
         )  # fmt: skip
 
     @property
@@ -183,7 +187,7 @@ class Inventory:
             by_use.setdefault(use, {})[what] = None
 
         for asset, _ in self.entries:
-            if isinstance(asset, Protocol):
+            if isinstance(asset, ProtocolAsset):
                 what = "SSH" if asset.family == "ssh" else asset.place
                 if asset.key_exchange is KeyExchange.CLASSICAL:
                     add("Key exchange", what)
@@ -191,31 +195,31 @@ class Inventory:
                     add("Key exchange, if the client does not choose hybrid", what)
                 elif asset.key_exchange is None:
                     add("Key exchange, not known to be hybrid", what)
-            elif isinstance(asset, Key) and asset.algorithm.is_classical_public_key:
+            elif isinstance(asset, KeyAsset) and asset.algorithm.is_classical_public_key:
                 if asset.algorithm.primitive != "signature":
                     add(f"Key wrapping with {asset.algorithm.name}", asset.name)
                 else:
-                    is_certificate = isinstance(asset, Certificate)
+                    is_certificate = isinstance(asset, CertificateAsset)
                     add("Signatures", "X.509 certificates" if is_certificate else asset.name)
-        return {use: few([*names], 12) for use, names in sorted(by_use.items())}
+        return {use: abbreviate([*names], 12) for use, names in sorted(by_use.items())}
 
     def as_data(self) -> dict[str, object]:
         return {
             "complete": not self.gaps,
             "gaps": [{"reason": gap, "hosts": hosts} for gap, hosts in self.gaps.items()],
             "cryptoperiod_days": self.periods.days,
-            "assets": [self._entry_data(entry) for entry in self.entries],
+            "assets": [self._serialize_entry(entry) for entry in self.entries],
             "first_listed": {key: str(day) for key, day in sorted(self.first_listed.items())},
         }
 
-    def _entry_data(self, entry: Entry) -> dict[str, object]:
+    def _serialize_entry(self, entry: InventoryEntry) -> dict[str, object]:
         asset = entry.asset
         data = {"type": type(asset).__name__.lower(), "host": entry.host, **asdict(asset)}
         del data["is_on_host"]
         data.pop("date_file", None)
         data["observed"] = data.pop("is_observed")
-        if isinstance(asset, Key):
-            data["declared_date"] = None if asset.created else self.periods.created(asset)
+        if isinstance(asset, KeyAsset):
+            data["declared_date"] = None if asset.created else self.periods.creation_date(asset)
             data["cryptoperiod_until"] = self.periods.last_day(asset)
         return {
             name: value.isoformat() if isinstance(value, datetime.date) else value
@@ -223,11 +227,11 @@ class Inventory:
         }
 
 
-def _source(asset: Asset) -> str:
+def _source_label(asset: Asset) -> str:
     return "observed" if asset.is_observed else "declared"
 
 
-def _folded(rows: Iterable[tuple[T, str]]) -> dict[T, list[str]]:
+def _group_hosts_by_row(rows: Iterable[tuple[T, str]]) -> dict[T, list[str]]:
     hosts: dict[T, list[str]] = {}
     for row, host in rows:
         names = hosts.setdefault(row, [])
@@ -236,11 +240,11 @@ def _folded(rows: Iterable[tuple[T, str]]) -> dict[T, list[str]]:
     return hosts
 
 
-def _cleaned(value: Any, clean: Callable[[str], str]) -> Any:
+def _escape_strings(value: Any, clean: Callable[[str], str]) -> Any:
     """Return a copy of an asset with `clean` applied to every string in it, recursively."""
     if isinstance(value, Asset | Algorithm):
-        changes = {it.name: _cleaned(getattr(value, it.name), clean) for it in fields(value)}
+        changes = {it.name: _escape_strings(getattr(value, it.name), clean) for it in fields(value)}
         return replace(value, **changes)
     if isinstance(value, tuple):
-        return tuple(_cleaned(item, clean) for item in value)
+        return tuple(_escape_strings(item, clean) for item in value)
     return clean(value) if type(value) is str else value

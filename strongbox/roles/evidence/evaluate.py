@@ -17,30 +17,30 @@ from strongbox.roles.evidence import (
     process_checks,
     wire_checks,
 )
-from strongbox.roles.evidence.check_registry import HostCheck, made_in
+from strongbox.roles.evidence.check_registry import HostCheck, collect_checks
 from strongbox.roles.evidence.model import (
-    Answer,
     Check,
-    CouldNotLook,
-    Expected,
-    Judgement,
-    Looked,
-    Outcome,
-    RoleClaim,
+    CheckAnswer,
+    CheckOutcome,
+    CheckResult,
+    ExpectedHost,
+    HostInspection,
+    InspectionError,
+    RoleCheck,
 )
-from strongbox.roles.evidence.wire_checks import Port
+from strongbox.roles.evidence.wire_checks import ScannedPort
 
 # Every host connects to every port. Rejections do not depend on the client and fill the service's
 # log, so only this many hosts of each service test them. Each service takes part because the hosts
 # of one may have no route to the port.
-ASKERS = 2
-CHECKS = made_in(*map(vars, (file_checks, process_checks, broker_checks)))
+REJECTION_TESTERS = 2
+CHECKS = collect_checks(*map(vars, (file_checks, process_checks, broker_checks)))
 ALL = tuple(item.check for item in (*CHECKS, *wire_checks.CHECKS))
 CLEAN, COULD_NOT_TELL, FINDINGS = 0, 1, 2
 
 
 @dataclass(frozen=True)
-class Target:
+class ScanTarget:
     """A port of another host, with the tests that `probes/ask.py` is to run against it.
 
     :param only_13: the port must accept only TLS 1.3.
@@ -62,7 +62,7 @@ class Target:
     roots: str = ""
 
 
-def targets(declared: Mapping[str, Expected], asking: str) -> list[Target]:
+def list_scan_targets(declared: Mapping[str, ExpectedHost], asking: str) -> list[ScanTarget]:
     """Return the ports that the host `asking` scans on all other hosts.
 
     The list begins with the next host by name, so concurrent scans begin at different hosts.
@@ -72,9 +72,9 @@ def targets(declared: Mapping[str, Expected], asking: str) -> list[Target]:
     result, nearer = [], 0  # nearer: hosts of the same service that come earlier for this port
     for name in (*names[position + 1 :], *names[:position]):
         for port in declared[name].listeners:
-            only_13, refusals = port.protocols == ("TLSv1.3",), nearer < ASKERS
-            plaintext = nearer < (1 if port.protocol == "quorum" else ASKERS)
-            result.append(Target(
+            only_13, refusals = port.protocols == ("TLSv1.3",), nearer < REJECTION_TESTERS
+            plaintext = nearer < (1 if port.protocol == "quorum" else REJECTION_TESTERS)
+            result.append(ScanTarget(
                 name, declared[name].hostname, port.port, port.protocol, port.authority, only_13,
                 refusals, plaintext, declared[name].external_roots.get(port.authority, ""),
             ))  # fmt: skip
@@ -82,103 +82,119 @@ def targets(declared: Mapping[str, Expected], asking: str) -> list[Target]:
     return result
 
 
-def answered(check: Check, host: str, judge: Callable[[], Judgement]) -> list[Answer]:
+def evaluate_check(check: Check, host: str, judge: Callable[[], CheckResult]) -> list[CheckAnswer]:
     """Evaluate a check on one host. An error, or a pass without evidence, makes it unknown.
 
     There are several answers when, for example, one part failed and another is unknown.
     """
     try:
         result = judge()
-    except (CouldNotLook, PyinfraError) as error:
-        return [Answer(check, host, Outcome.UNKNOWN, (str(error),))]
+    except (InspectionError, PyinfraError) as error:
+        return [CheckAnswer(check, host, CheckOutcome.UNKNOWN, (str(error),))]
     except Exception as error:
         # A host's response can be malformed, and a check that crashes on it must not hide the
         # others.
         message = f"the host's response could not be parsed ({type(error).__name__}: {error})"
-        return [Answer(check, host, Outcome.UNKNOWN, (message[:300],))]
-    lines_by_outcome = {Outcome.FINDING: result.wrong, Outcome.UNKNOWN: result.unclear}
+        return [CheckAnswer(check, host, CheckOutcome.UNKNOWN, (message[:300],))]
+    lines_by_outcome = {CheckOutcome.FINDING: result.wrong, CheckOutcome.UNKNOWN: result.unclear}
     answers = [
-        Answer(check, host, outcome, tuple(lines))
+        CheckAnswer(check, host, outcome, tuple(lines))
         for outcome, lines in lines_by_outcome.items()
         if lines
     ]
     if result.off:
         remainder = str(result.seen) if result.seen and not answers else ""
-        answers.append(Answer(check, host, Outcome.OFF, tuple(result.off), remainder))
+        answers.append(CheckAnswer(check, host, CheckOutcome.OFF, tuple(result.off), remainder))
     if answers:
         return answers
     if not result.seen:
         reason = f"nothing to check was found: {result.seen}".removesuffix(": ")
-        return [Answer(check, host, Outcome.UNKNOWN, (reason,))]
-    return [Answer(check, host, Outcome.HOLDS, (str(result.seen),))]
+        return [CheckAnswer(check, host, CheckOutcome.UNKNOWN, (reason,))]
+    return [CheckAnswer(check, host, CheckOutcome.HOLDS, (str(result.seen),))]
 
 
-def judge(
-    declared: Mapping[str, Expected], looked: Mapping[str, Looked], now: datetime.datetime
-) -> list[Answer]:
+def evaluate_all_checks(
+    declared: Mapping[str, ExpectedHost],
+    looked: Mapping[str, HostInspection],
+    now: datetime.datetime,
+) -> list[CheckAnswer]:
     """Return the answers of all host, role and port checks for all declared hosts."""
-    results: list[Answer] = []
+    results: list[CheckAnswer] = []
     # by (host, port), then by scanning host
     answers = defaultdict[tuple[str, int], dict[str, Any]](dict)
     for scanner, wire in (
         (name, observed.wire) for name, observed in looked.items() if observed.wire
     ):
-        for target, answer in zip(targets(declared, scanner), wire["answers"], strict=True):
+        for target, answer in zip(
+            list_scan_targets(declared, scanner), wire["answers"], strict=True
+        ):
             answers[target.host, target.port][scanner] = answer
     for name, expected in sorted(declared.items()):
-        observed = looked.get(name, Looked(problem="the host was not inspected"))
+        observed = looked.get(name, HostInspection(problem="the host was not inspected"))
         role_answers = observed.answers or [
-            Answer(it.check, name, *_not_asked(it, observed.problem)) for it in expected.questions
+            CheckAnswer(it.check, name, *_outcome_if_uninspected(it, observed.problem))
+            for it in expected.questions
         ]
-        ports = [Port(it, answers[name, it.port], now) for it in expected.listeners]
-        host_answers = _judged(CHECKS, expected, observed.host, observed.problem)
-        results += _weakened(
-            expected, [*host_answers, *role_answers, *_judged(wire_checks.CHECKS, expected, ports)]
+        ports = [ScannedPort(it, answers[name, it.port], now) for it in expected.listeners]
+        host_answers = _evaluate_applicable_checks(
+            CHECKS, expected, observed.host, observed.problem
+        )
+        results += _apply_weaker_settings(
+            expected,
+            [
+                *host_answers,
+                *role_answers,
+                *_evaluate_applicable_checks(wire_checks.CHECKS, expected, ports),
+            ],
         )
     return results
 
 
-def _not_asked(claim: RoleClaim, problem: str) -> tuple[Outcome, tuple[str, ...]]:
+def _outcome_if_uninspected(claim: RoleCheck, problem: str) -> tuple[CheckOutcome, tuple[str, ...]]:
     """Return the outcome and evidence of a role's check on a host that could not be inspected."""
-    return (Outcome.OFF, (claim.off,)) if claim.off else (Outcome.UNKNOWN, (problem,))
+    return (CheckOutcome.OFF, (claim.off,)) if claim.off else (CheckOutcome.UNKNOWN, (problem,))
 
 
-def _weakened(declared: Expected, answers: Sequence[Answer]) -> list[Answer]:
+def _apply_weaker_settings(
+    declared: ExpectedHost, answers: Sequence[CheckAnswer]
+) -> list[CheckAnswer]:
     """Replace the pass of each check that a weaker setting switches off. Findings remain."""
     off = declared.switched_off
     passed = {
         answer.check: answer
         for answer in answers
-        if answer.check in off and answer.outcome is Outcome.HOLDS
+        if answer.check in off and answer.outcome is CheckOutcome.HOLDS
     }
     results = [answer for answer in answers if answer is not passed.get(answer.check)]
     for check, settings in off.items():
         remainder = passed[check].evidence[0] if check in passed else ""
-        results.append(Answer(check, declared.name, Outcome.OFF, tuple(settings), remainder))
+        results.append(
+            CheckAnswer(check, declared.name, CheckOutcome.OFF, tuple(settings), remainder)
+        )
     return results
 
 
-def _judged(
-    checks: Sequence[HostCheck], declared: Expected, seen: object, problem: str = ""
-) -> Iterator[Answer]:
+def _evaluate_applicable_checks(
+    checks: Sequence[HostCheck], declared: ExpectedHost, seen: object, problem: str = ""
+) -> Iterator[CheckAnswer]:
     """Evaluate those of `checks` that apply to the declared host.
 
     :param problem: the reason to report if `seen` is None.
     """
 
-    def judge(check: HostCheck) -> Judgement:
+    def judge(check: HostCheck) -> CheckResult:
         if seen is None:
-            raise CouldNotLook(problem)
+            raise InspectionError(problem)
         return check.judge(declared, seen)
 
     for item in checks:
         if item.where(declared):
-            yield from answered(item.check, declared.name, partial(judge, item))
+            yield from evaluate_check(item.check, declared.name, partial(judge, item))
 
 
-def verdict(answers: Sequence[Answer]) -> int:
+def compute_exit_code(answers: Sequence[CheckAnswer]) -> int:
     """Return the exit code. Unknown outranks findings, as it may hide further findings."""
     outcomes = {answer.outcome for answer in answers}
-    if Outcome.UNKNOWN in outcomes or outcomes <= {Outcome.OFF}:
+    if CheckOutcome.UNKNOWN in outcomes or outcomes <= {CheckOutcome.OFF}:
         return COULD_NOT_TELL
-    return FINDINGS if Outcome.FINDING in outcomes else CLEAN
+    return FINDINGS if CheckOutcome.FINDING in outcomes else CLEAN

@@ -13,12 +13,12 @@ from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import TypedDict, override
 
 from strongbox.engine import bundler
-from strongbox.engine.facts import END, Fact
+from strongbox.engine.facts import END, SentinelFact
 from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.evidence import broker_checks
-from strongbox.roles.evidence.evaluate import Target
-from strongbox.roles.evidence.model import CouldNotLook, Expected
-from strongbox.system.archive import SOFTWARE, record
+from strongbox.roles.evidence.evaluate import ScanTarget
+from strongbox.roles.evidence.model import ExpectedHost, InspectionError
+from strongbox.system.archive import SOFTWARE, checksum_list_path
 
 _PROBES = Path(__file__).parent / "host"
 _AS_DECLARED = (
@@ -26,56 +26,58 @@ _AS_DECLARED = (
 )  # fmt: skip
 
 
-class _Seen(TypedDict):
+class _HostStateResponse(TypedDict):
     """The part of the response of `probes/look.py` that a report needs. Checks handle the rest."""
 
     versions: dict[str, str]
 
 
-class _Asked(TypedDict):
+class _PortScanResponse(TypedDict):
     """The part of the response of `probes/ask.py` that a report needs."""
 
     answers: list[dict[str, Any]]
 
 
-_SAID: dict[str, TypeAdapter[Any]] = {
-    "collect_state": TypeAdapter(_Seen),
-    "port_scan": TypeAdapter(_Asked),
+_RESPONSE_SCHEMAS: dict[str, TypeAdapter[Any]] = {
+    "collect_state": TypeAdapter(_HostStateResponse),
+    "port_scan": TypeAdapter(_PortScanResponse),
 }
 
 
-def understood(program: str, said: Mapping[str, Any], answers: int = 0) -> Mapping[str, Any]:
+def validate_probe_response(
+    program: str, said: Mapping[str, Any], answers: int = 0
+) -> Mapping[str, Any]:
     """Return a probe's response after validating its structure, since hosts are not trusted.
 
     :param answers: the number of ports that the port scan must report on.
     :raises CouldNotLook: if the response is invalid.
     """
     try:
-        _SAID[program].validate_python(said, strict=True)
+        _RESPONSE_SCHEMAS[program].validate_python(said, strict=True)
     except ValidationError as error:
         problem = error.errors()[0]
         where = ".".join(map(str, problem["loc"]))
-        raise CouldNotLook(
+        raise InspectionError(
             f"the host's response is invalid: {where}: {problem['msg']}; run again, and if it "
             "persists, report it as a bug in strongbox"
         ) from None
     if program == "port_scan" and len(said["answers"]) != answers:
-        raise CouldNotLook(
+        raise InspectionError(
             f"the host reported on {len(said['answers'])} ports instead of {answers}; run again, "
             "and if it persists, report it as a bug in strongbox"
         )
     return said
 
 
-def question(declared: Expected) -> dict[str, Any]:
+def build_host_state_query(declared: ExpectedHost) -> dict[str, Any]:
     """Return the input for `probes/look.py`: the unit, paths and services to inspect on a host."""
     user = declared.user
     service = {"users": [user], "groups": [user], "closed": 0o077}
     return {
         **{name: getattr(declared, name) for name in _AS_DECLARED},
         "paths": [item.path for item in declared.managed],
-        "kafka": broker_checks.talks(declared),
-        "zookeeper": broker_checks.zookeeper(declared),
+        "kafka": broker_checks.build_broker_query(declared),
+        "zookeeper": broker_checks.build_znode_acl_query(declared),
         # Folders that the service writes to must belong to it alone, as in `roles.hardening`.
         "trees": {
             **{
@@ -92,11 +94,11 @@ def question(declared: Expected) -> dict[str, Any]:
             "/etc/strongbox": {"users": ["root"], "groups": ["root", user], "closed": 0o022},
             SOFTWARE: {"users": ["root"], "groups": ["root"], "closed": 0o022},
         },
-        "installed": {folder: record(folder) for folder in declared.installed},
+        "installed": {folder: checksum_list_path(folder) for folder in declared.installed},
     }
 
 
-def ports(declared: Expected, targets: Sequence[Target]) -> dict[str, Any]:
+def build_port_scan_query(declared: ExpectedHost, targets: Sequence[ScanTarget]) -> dict[str, Any]:
     """Return the input for `probes/ask.py`: the host's keystores and the ports to scan."""
     return {
         "identities": {name: asdict(item) for name, item in declared.identities.items()},
@@ -104,7 +106,7 @@ def ports(declared: Expected, targets: Sequence[Target]) -> dict[str, Any]:
     }
 
 
-class Probe(Fact[Mapping[str, Any]]):
+class EvidenceProbeFact(SentinelFact[Mapping[str, Any]]):
     """A pyinfra fact that runs a read-only program of ``host/`` and parses its JSON output.
 
     The program's input is passed as `_stdin`, because with many hosts it is too long for a command
@@ -113,7 +115,7 @@ class Probe(Fact[Mapping[str, Any]]):
 
     @override
     def command(self, program: str) -> StringCommand:
-        text = bundler.program(_PROBES / f"{program}.py")
+        text = bundler.bundle_program(_PROBES / f"{program}.py")
         # Capture stderr too, so that a failure becomes the response.
         return StringCommand("python3 -I -c", QuoteString(text), "2>&1; echo", END)
 

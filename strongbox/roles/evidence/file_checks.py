@@ -4,152 +4,170 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from strongbox.compliance.checks import Observed
-from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
-from strongbox.roles.evidence.check_registry import Judge, Seen, check, read, several
-from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
+from strongbox.compliance.checks import PassEvidence
+from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
+from strongbox.roles.evidence.check_registry import (
+    CheckFunction,
+    ObservedHost,
+    define_check,
+    join_truncated,
+    require_probe_value,
+)
+from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
 from strongbox.system.archive import SOFTWARE
 
 Managed = ManagedDirectory | ManagedFile
 
 
-def _managed(declared: Expected, seen: Seen) -> Iterator[tuple[Managed, PathState]]:
+def _existing_managed_paths(
+    declared: ExpectedHost, seen: ObservedHost
+) -> Iterator[tuple[Managed, PathState]]:
     """Yield each declared path with its observed state, unless it is absent or of another file
     type.
     """
     for item in declared.managed:
-        state = read(seen["paths"])[item.path]
-        if state.kind is _kind(item):
+        state = require_probe_value(seen["paths"])[item.path]
+        if state.kind is _expected_file_type(item):
             yield item, state
 
 
-def _present(declared: Expected, seen: Seen, how: str = "") -> Observed:
+def _count_managed_paths(declared: ExpectedHost, seen: ObservedHost, how: str = "") -> PassEvidence:
     """Return the number of declared paths that exist, as evidence. `how` is appended to
     the text.
     """
-    count = len([*_managed(declared, seen)])
-    return Observed(count, f"{count} files and folders{how}")
+    count = len([*_existing_managed_paths(declared, seen)])
+    return PassEvidence(count, f"{count} files and folders{how}")
 
 
-def _kind(item: Managed) -> Kind:
-    return Kind.FILE if isinstance(item, ManagedFile) else Kind.DIRECTORY
+def _expected_file_type(item: Managed) -> PathKind:
+    return PathKind.FILE if isinstance(item, ManagedFile) else PathKind.DIRECTORY
 
 
-@check(
+@define_check(
     "files.content", "Every file that strongbox writes exists and has the declared content",
     "PCI 11.5.2", "CM-6", "SI-7",
 )  # fmt: skip
-def content(declared: Expected, seen: Seen) -> Judgement:
+def check_file_content(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     findings = []
     for item in declared.managed:
-        state = read(seen["paths"])[item.path]
-        if state.kind is Kind.ABSENT:
+        state = require_probe_value(seen["paths"])[item.path]
+        if state.kind is PathKind.ABSENT:
             findings.append(f"{item.path} is missing")
-        elif state.kind is not _kind(item):
+        elif state.kind is not _expected_file_type(item):
             findings.append(f"{item.path} is a {state.kind.value}")
         elif isinstance(item, ManagedFile) and state.sha256 != item.sha256:
             findings.append(f"{item.path} differs from the declared content")
-    return Judgement(findings, _present(declared, seen, ", files compared by SHA-256"))
+    return CheckResult(
+        findings, _count_managed_paths(declared, seen, ", files compared by SHA-256")
+    )
 
 
-@check(
+@define_check(
     "files.owner", "Every file and folder that strongbox creates has its declared owner and group",
     "PCI 7.2.5", "AC-3", "AC-6",
 )  # fmt: skip
-def owner(declared: Expected, seen: Seen) -> Judgement:
+def check_file_ownership(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     findings = [
         f"{item.path} belongs to {state.owner}:{state.group}, not {item.owner}:{item.group}"
-        for item, state in _managed(declared, seen)
+        for item, state in _existing_managed_paths(declared, seen)
         if (state.owner, state.group) != (item.owner, item.group)
     ]
-    return Judgement(findings, _present(declared, seen))
+    return CheckResult(findings, _count_managed_paths(declared, seen))
 
 
-@check(
+@define_check(
     "files.mode", "Every file and folder that strongbox creates has its declared mode",
     "PCI 7.2.5", "AC-3", "AC-6",
 )  # fmt: skip
-def mode(declared: Expected, seen: Seen) -> Judgement:
+def check_file_modes(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     findings = [
         f"{item.path} has mode {state.mode}, not {item.mode}"
-        for item, state in _managed(declared, seen)
+        for item, state in _existing_managed_paths(declared, seen)
         if state.mode != item.mode
     ]
-    return Judgement(findings, _present(declared, seen))
+    return CheckResult(findings, _count_managed_paths(declared, seen))
 
 
-def _odd(kind: str, words: str) -> Judge:
+def _make_anomaly_check(kind: str, words: str) -> CheckFunction:
     """Return a check function that reports one kind of anomaly in the service's folders.
 
     :param kind: the anomaly as `probes/look.py` names it, such as ``link`` or ``setid``.
     :param words: the text of the finding.
     """
 
-    def check_anomaly(declared: Expected, seen: Seen) -> Judgement:
+    def check_anomaly(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
         findings, count = [], 0
         trees = {tree: item for tree, item in seen["below"].items() if tree != SOFTWARE}
         for scan in trees.values():
-            count += read(scan)["count"]
+            count += require_probe_value(scan)["count"]
             anomalies = scan["odd"].get(kind)
             if anomalies:
-                findings.append(f"{words}: {several(anomalies['paths'], anomalies['count'])}")
+                findings.append(
+                    f"{words}: {join_truncated(anomalies['paths'], anomalies['count'])}"
+                )
         searched = tuple(f"{tree}/" for tree in trees)
         missing = [
             f"{root}: not found" for root in declared.roots if not f"{root}/".startswith(searched)
         ]
         where = f"{count} files and folders below {', '.join(trees)}"
-        return Judgement(findings, Observed(count, where), missing)
+        return CheckResult(findings, PassEvidence(count, where), missing)
 
     return check_anomaly
 
 
-private = check(
+check_files_private = define_check(
     "files.private", "Other users of the host have no access to the service's files",
     "PCI 10.3.1", "164.312(a)(1)", "AC-3", "AU-9",
-)(_odd("open", "accessible to other users"))  # fmt: skip
-foreign = check(
+)(_make_anomaly_check("open", "accessible to other users"))  # fmt: skip
+check_foreign_owners = define_check(
     "files.foreign",
     "The service alone owns its writable folders; it or root owns its other files",
     "PCI 10.3.2", "AC-3", "AU-9",
-)(_odd("foreign", "owned by another user or group"))  # fmt: skip
-links = check("files.links", "The service's folders contain no symbolic links", "AC-3", "SC-28")(
-    _odd("link", "symbolic links")
-)
-special = check(
+)(_make_anomaly_check("foreign", "owned by another user or group"))  # fmt: skip
+check_symlinks = define_check(
+    "files.links", "The service's folders contain no symbolic links", "AC-3", "SC-28"
+)(_make_anomaly_check("link", "symbolic links"))
+check_special_files = define_check(
     "files.special", "The service's folders contain no devices, pipes or sockets", "AC-3"
-)(_odd("special", "special files"))
-setid = check("files.setid", "No setuid, setgid or sticky bit in the service's folders", "AC-6")(
-    _odd("setid", "setuid, setgid or sticky bit set")
-)
-dumps = check(
+)(_make_anomaly_check("special", "special files"))
+check_setid_bits = define_check(
+    "files.setid", "No setuid, setgid or sticky bit in the service's folders", "AC-6"
+)(_make_anomaly_check("setid", "setuid, setgid or sticky bit set"))
+check_heap_dump_files = define_check(
     "files.dumps", "The service's folders contain no heap dump (*.hprof)", "SC-4", "SI-11"
-)(_odd("dump", "heap dump, which holds keys and messages in plaintext until it is removed"))
+)(
+    _make_anomaly_check(
+        "dump", "heap dump, which holds keys and messages in plaintext until it is removed"
+    )
+)
 
 
-@check(
+@define_check(
     "files.acl", "No POSIX ACL grants access beyond a file's owner and mode",
     "PCI 7.2.5", "164.312(a)(1)", "AC-3",
 )  # fmt: skip
-def acl(declared: Expected, seen: Seen) -> Judgement:
-    managed = [item.path for item, state in _managed(declared, seen) if state.acl]
-    tree_result = _odd("acl", "has a POSIX ACL")(declared, seen)
-    managed_findings = [f"has a POSIX ACL: {several(managed)}"] if managed else []
-    return Judgement([*tree_result.wrong, *managed_findings], tree_result.seen, tree_result.unclear)
+def check_posix_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    managed = [item.path for item, state in _existing_managed_paths(declared, seen) if state.acl]
+    tree_result = _make_anomaly_check("acl", "has a POSIX ACL")(declared, seen)
+    managed_findings = [f"has a POSIX ACL: {join_truncated(managed)}"] if managed else []
+    return CheckResult(
+        [*tree_result.wrong, *managed_findings], tree_result.seen, tree_result.unclear
+    )
 
 
-@check(
+@define_check(
     "files.software",
     "The software that strongbox installed is unchanged, and only root can modify it",
     "PCI 11.5.2", "AC-3", "SI-7",
 )  # fmt: skip
-def software(declared: Expected, seen: Seen) -> Judgement:
+def check_software_integrity(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     if SOFTWARE not in seen["below"]:
-        raise CouldNotLook(
+        raise InspectionError(
             f"{SOFTWARE}: not found: run deploys/site.py, which installs the software"
         )
-    anomalies = read(seen["below"][SOFTWARE])["odd"]
+    anomalies = require_probe_value(seen["below"][SOFTWARE])["odd"]
     findings = [
-        f"{description}: {several(anomalies[kind]['paths'], anomalies[kind]['count'])}"
+        f"{description}: {join_truncated(anomalies[kind]['paths'], anomalies[kind]['count'])}"
         for kind, description in (
             ("open", "writable by other users"),
             ("foreign", "owned by another user or group"),
@@ -157,32 +175,38 @@ def software(declared: Expected, seen: Seen) -> Judgement:
         )
         if kind in anomalies
     ]
-    installations = {folder: read(state) for folder, state in read(seen["installed"]).items()}
+    installations = {
+        folder: require_probe_value(state)
+        for folder, state in require_probe_value(seen["installed"]).items()
+    }
     findings += [
-        f"changed since installation: {several(state['changed'])}"
+        f"changed since installation: {join_truncated(state['changed'])}"
         for state in installations.values()
         if state["changed"]
     ]
     unrecorded = [folder for folder, state in installations.items() if not state["recorded"]]
     if unrecorded and not findings:
-        raise CouldNotLook(f"{several(unrecorded)}: no software manifest yet: run deploys/site.py")
-    return Judgement(
-        findings, Observed(len(installations), f"every file of {several(list(installations))}")
+        raise InspectionError(
+            f"{join_truncated(unrecorded)}: no software manifest yet: run deploys/site.py"
+        )
+    return CheckResult(
+        findings,
+        PassEvidence(len(installations), f"every file of {join_truncated(list(installations))}"),
     )
 
 
-@check(
+@define_check(
     "volumes.encrypted",
     "Every folder that the service writes to is on its declared encrypted volume",
     "PCI 3.5.1.3", "PCI 8.3.2", "164.312(a)(2)(iv)", "SC-28", "SC-28(1)",
     where=lambda declared: declared.guard,
 )  # fmt: skip
-def encrypted(declared: Expected, seen: Seen) -> Judgement:
-    guard_result = read(seen["guard"])
+def check_folders_encrypted(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    guard_result = require_probe_value(seen["guard"])
     message = guard_result["said"].removeprefix("strongbox guard: ")
     findings = (
         [message or f"the start guard exited with {guard_result['status']}"]
         if guard_result["status"]
         else []
     )
-    return Judgement(findings, f"the devices below {', '.join(declared.folders)}")
+    return CheckResult(findings, f"the devices below {', '.join(declared.folders)}")

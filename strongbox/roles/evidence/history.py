@@ -11,17 +11,17 @@ from functools import cached_property
 from itertools import groupby
 from typing import NamedTuple
 
-from strongbox.compliance.checks import counted
-from strongbox.engine.setting_aliases import respell
-from strongbox.roles.evidence.model import Outcome, setting_of, worst
-from strongbox.roles.evidence.report import page
-from strongbox.roles.evidence.stored_reports import Kept, KeptAnswer, KeptClaim
+from strongbox.compliance.checks import count_with_noun
+from strongbox.engine.setting_aliases import replace_setting_names
+from strongbox.roles.evidence.model import CheckOutcome, parse_setting_name, worst_outcome
+from strongbox.roles.evidence.report import render_html_page
+from strongbox.roles.evidence.stored_reports import StoredAnswer, StoredCheck, StoredReport
 
 _DAY = datetime.timedelta(days=1)
 
 
 @dataclass
-class Failure:
+class FailurePeriod:
     """A period during which a check failed.
 
     :param found: the time of the first report with the failure.
@@ -63,7 +63,7 @@ class Failure:
 
 
 @dataclass
-class Course:
+class CheckHistory:
     """The outcomes and failures of one check across all reports.
 
     :param seen: the time and outcome from each report that has the check.
@@ -74,13 +74,13 @@ class Course:
 
     id: str
     claim: str
-    seen: list[tuple[datetime.datetime, Outcome]] = field(default_factory=list)
-    failures: list[Failure] = field(default_factory=list)
+    seen: list[tuple[datetime.datetime, CheckOutcome]] = field(default_factory=list)
+    failures: list[FailurePeriod] = field(default_factory=list)
     since: datetime.datetime | None = None
     settings: Sequence[str] = ()
 
     @property
-    def outcome(self) -> Outcome:
+    def outcome(self) -> CheckOutcome:
         return self.seen[-1][1]
 
     @property
@@ -92,14 +92,14 @@ class Course:
     def untold(self) -> int:
         """The number of reports with an unknown outcome since the check began to pass."""
         return sum(
-            outcome is Outcome.UNKNOWN
+            outcome is CheckOutcome.UNKNOWN
             for at, outcome in self.seen
             if self.since and at > self.since
         )
 
 
 @dataclass(frozen=True)
-class Commit:
+class SettingCommit:
     """A Git commit that changed a setting's line. The line is omitted: it may hold other settings.
 
     :param did: what the commit did to the setting: ``declared``, ``changed`` or ``withdrew``.
@@ -113,7 +113,7 @@ class Commit:
 
 
 @dataclass
-class Choice:
+class WeakerSettingPeriod:
     """A weaker setting and the period of consecutive reports that list it.
 
     :param text: the setting with its value and meaning.
@@ -129,13 +129,13 @@ class Choice:
     until: str = ""
 
 
-def _named(choice: str) -> str:
+def _weaker_setting_key(choice: str) -> str:
     """Return a key for a weaker setting's line that ignores its value and any numbers in it."""
     path, equals, _ = choice.partition(" = ")
     return path if equals else re.sub(r"\d+", "", choice)
 
 
-class Day(NamedTuple):
+class DaySummary(NamedTuple):
     """The result of one calendar day's reports.
 
     :param outcome: the worst outcome in the day's reports; None if there are none.
@@ -143,27 +143,27 @@ class Day(NamedTuple):
     """
 
     date: datetime.date
-    outcome: Outcome | None
+    outcome: CheckOutcome | None
     folder: str
 
     @staticmethod
-    def of(date: datetime.date, reports: Sequence[Kept]) -> Day:
+    def from_reports(date: datetime.date, reports: Sequence[StoredReport]) -> DaySummary:
         outcomes = [
             answer.outcome
             for report in reports
             for claim in report.claims
             for answer in claim.answers
         ]
-        outcomes = [outcome for outcome in outcomes if outcome is not Outcome.OFF]
+        outcomes = [outcome for outcome in outcomes if outcome is not CheckOutcome.OFF]
         # Reports without answers, or of some hosts only, do not show that the cluster passed.
         if not any(report.claims and not report.left_out for report in reports) or not outcomes:
-            outcomes.append(Outcome.UNKNOWN)
-        outcome = worst(outcomes) if reports else None
-        return Day(date, outcome, reports[-1].folder if reports else "")
+            outcomes.append(CheckOutcome.UNKNOWN)
+        outcome = worst_outcome(outcomes) if reports else None
+        return DaySummary(date, outcome, reports[-1].folder if reports else "")
 
 
 @dataclass(frozen=True)
-class History:
+class ReportHistory:
     """A cluster's stored reports, summarised over a range of days.
 
     :param reports: at least one report, the oldest first.
@@ -174,11 +174,11 @@ class History:
     :param renamed: former setting name -> current name, so that a renamed setting keeps its period.
     """
 
-    reports: Sequence[Kept]
+    reports: Sequence[StoredReport]
     unread: Mapping[str, str]
     begins: datetime.date
     ends: datetime.date
-    commits: Mapping[str, Sequence[Commit]] = field(default_factory=dict)
+    commits: Mapping[str, Sequence[SettingCommit]] = field(default_factory=dict)
     uncommitted: str = ""
     renamed: Mapping[str, str] = field(default_factory=dict)
 
@@ -191,38 +191,38 @@ class History:
         """The time of the latest report."""
         return self.reports[-1].time
 
-    def declared(self, choice: Choice) -> list[Commit]:
+    def declared(self, choice: WeakerSettingPeriod) -> list[SettingCommit]:
         """Return the commits that changed a weaker setting, up to the end of its period."""
         commits = self.commits.get(choice.setting, ())
         return [item for item in commits if choice.ended is None or item.time <= choice.ended]
 
     @cached_property
-    def shown(self) -> list[Kept]:
+    def shown(self) -> list[StoredReport]:
         """The reports within the range of days."""
         return [item for item in self.reports if self.begins <= item.time.date() <= self.ends]
 
     @cached_property
-    def courses(self) -> list[Course]:
+    def courses(self) -> list[CheckHistory]:
         """The history of each check, the worst outcome first."""
-        found = _courses(self.reports)
-        order = list(Outcome)
+        found = _build_check_histories(self.reports)
+        order = list(CheckOutcome)
         return sorted(found, key=lambda item: (order.index(item.outcome), item.id))
 
     @cached_property
-    def current(self) -> list[Course]:
+    def current(self) -> list[CheckHistory]:
         """The checks that the cluster has now: those in the last complete report or a later one."""
         complete = [report for report in self.reports if not report.left_out]
         since = (complete[-1] if complete else self.reports[0]).time
         return [course for course in self.courses if course.checked >= since]
 
-    def count(self, outcome: Outcome) -> int:
+    def count(self, outcome: CheckOutcome) -> int:
         """Return how many current checks have this outcome."""
         return sum(course.outcome is outcome for course in self.current)
 
     @property
     def is_unknown(self) -> bool:
         """Whether any current check has an unknown outcome, or there is no current check."""
-        return bool(self.count(Outcome.UNKNOWN)) or not self.current
+        return bool(self.count(CheckOutcome.UNKNOWN)) or not self.current
 
     @property
     def first_day(self) -> datetime.date:
@@ -230,7 +230,7 @@ class History:
         return max(self.begins, self.reports[0].time.date())
 
     @property
-    def failures(self) -> list[Failure]:
+    def failures(self) -> list[FailurePeriod]:
         """The failures within the range of days: open ones first, then the most recent."""
         in_range = [
             failure
@@ -242,7 +242,7 @@ class History:
         return sorted(in_range, key=lambda item: item.mended is not None)
 
     @property
-    def open(self) -> list[Failure]:
+    def open(self) -> list[FailurePeriod]:
         """The failures that have not ended."""
         return [item for item in self.failures if item.mended is None]
 
@@ -252,41 +252,43 @@ class History:
         return sum(item.is_exempted for item in self.failures)
 
     @cached_property
-    def choices(self) -> list[Choice]:
+    def choices(self) -> list[WeakerSettingPeriod]:
         """The weaker settings in use during the range of days, those still in use first."""
         in_range = [
             item
-            for item in _choices(self.reports, self.renamed)
+            for item in _build_weaker_periods(self.reports, self.renamed)
             if item.ended is None or item.ended.date() >= self.begins
         ]
         return sorted(in_range, key=lambda item: (item.ended is not None, item.setting))
 
     @cached_property
-    def days(self) -> list[Day]:
+    def days(self) -> list[DaySummary]:
         """A summary of each day from `first_day` to ``ends``."""
-        reports: dict[datetime.date, list[Kept]] = {}
+        reports: dict[datetime.date, list[StoredReport]] = {}
         for report in self.shown:
             reports.setdefault(report.time.date(), []).append(report)
         count = (self.ends - self.first_day).days + 1
         return [
-            Day.of(day, reports.get(day, ()))
+            DaySummary.from_reports(day, reports.get(day, ()))
             for day in (self.first_day + _DAY * at for at in range(count))
         ]
 
     @property
-    def months(self) -> list[list[Day]]:
+    def months(self) -> list[list[DaySummary]]:
         return [[*days] for _, days in groupby(self.days, lambda day: day.date.replace(day=1))]
 
-    def bar(self, course: Course) -> list[tuple[Outcome | None, float]]:
+    def bar(self, course: CheckHistory) -> list[tuple[CheckOutcome | None, float]]:
         """Return a check's worst outcome per day, as runs of equal days with their share of the
         period.
 
         None stands for days on which the check was not run.
         """
-        by_day: dict[datetime.date, list[Outcome]] = {}
+        by_day: dict[datetime.date, list[CheckOutcome]] = {}
         for time, outcome in course.seen:
             by_day.setdefault(time.date(), []).append(outcome)
-        daily = [worst(by_day[day.date]) if day.date in by_day else None for day in self.days]
+        daily = [
+            worst_outcome(by_day[day.date]) if day.date in by_day else None for day in self.days
+        ]
         return [(outcome, len([*run]) / len(daily)) for outcome, run in groupby(daily)]
 
     @property
@@ -297,7 +299,7 @@ class History:
     @property
     def unknown_days(self) -> int:
         """The number of days without findings that have unknown checks or only partial reports."""
-        return sum(day.outcome is Outcome.UNKNOWN for day in self.days)
+        return sum(day.outcome is CheckOutcome.UNKNOWN for day in self.days)
 
     def as_json(self) -> str:
         return json.dumps(
@@ -308,7 +310,7 @@ class History:
                 "reports": len(self.shown),
                 "days_without_report": self.untold,
                 "days_unknown": self.unknown_days,
-                "first_report": _text(self.reports[0].time),
+                "first_report": _format_timestamp(self.reports[0].time),
                 "report_sha256": {item.folder: item.sha256 for item in self.shown},
                 "not_counted": self.unread,
                 "claims": [
@@ -316,8 +318,8 @@ class History:
                         "id": item.id,
                         "claim": item.claim,
                         "outcome": item.outcome,
-                        "last_checked": _text(item.checked),
-                        "holds_since": _text(item.since),
+                        "last_checked": _format_timestamp(item.checked),
+                        "holds_since": _format_timestamp(item.since),
                         "could_not_tell": item.untold,
                         "current": item in self.current,
                         "switched_off_by": item.settings,
@@ -328,9 +330,9 @@ class History:
                     {
                         "id": item.id,
                         "hosts": item.hosts,
-                        "held_before": _text(item.held),
-                        "found": _text(item.found),
-                        "mended": _text(item.mended),
+                        "held_before": _format_timestamp(item.held),
+                        "found": _format_timestamp(item.found),
+                        "mended": _format_timestamp(item.mended),
                         "exempted_by": item.exempted_by,
                         "seconds": int(item.lasted(self.newest).total_seconds()),
                         "evidence": list(item.words),
@@ -340,10 +342,10 @@ class History:
                 "weaker_by_setting": [
                     {
                         **vars(item),
-                        "since": _text(item.since),
-                        "ended": _text(item.ended),
+                        "since": _format_timestamp(item.since),
+                        "ended": _format_timestamp(item.ended),
                         "commits": [
-                            {**vars(commit), "time": _text(commit.time)}
+                            {**vars(commit), "time": _format_timestamp(commit.time)}
                             for commit in self.declared(item)
                         ],
                     }
@@ -358,19 +360,21 @@ class History:
         count = len(self.failures)
         fixed = count - len(self.open) - self.exempted
         fixed_text = "all fixed" if fixed == count else f"{fixed} fixed"
-        parts = [counted(count, "failure"), fixed_text] if count else ["no findings"]
+        parts = [count_with_noun(count, "failure"), fixed_text] if count else ["no findings"]
         if self.exempted:
             parts.append(f"{self.exempted} exempted by a setting")
         if self.is_unknown:
             parts.append("latest result incomplete")
         if unverified := self.untold + self.unknown_days:
-            parts.append(f"{unverified} of {counted(len(self.days), 'day')} not fully verified")
+            parts.append(
+                f"{unverified} of {count_with_noun(len(self.days), 'day')} not fully verified"
+            )
         if self.first_day > self.begins:
             parts.append(f"no report before {self.first_day}")
         if self.unread:
-            parts.append(counted(len(self.unread), "invalid report"))
+            parts.append(count_with_noun(len(self.unread), "invalid report"))
         if self.choices:
-            parts.append(counted(len(self.choices), "weaker setting"))
+            parts.append(count_with_noun(len(self.choices), "weaker setting"))
         return ", ".join(parts)
 
     @property
@@ -383,10 +387,10 @@ class History:
         """Render the history as one HTML page. Stored beside the reports, it links to
         each day's.
         """
-        return page("history.html.j2", history=self, lasted=lasted)
+        return render_html_page("history.html.j2", history=self, lasted=format_failure_duration)
 
 
-def lasted(time: datetime.timedelta) -> str:
+def format_failure_duration(time: datetime.timedelta) -> str:
     """Format a duration in the largest of days, hours and minutes that gives at least 2."""
     for name, seconds in (("day", 86400), ("hour", 3600), ("minute", 60)):
         if (count := time.total_seconds() / seconds) >= 2:
@@ -394,111 +398,127 @@ def lasted(time: datetime.timedelta) -> str:
     return "a minute"
 
 
-def _text(at: datetime.datetime | None) -> str | None:
+def _format_timestamp(at: datetime.datetime | None) -> str | None:
     return at.isoformat(timespec="seconds") if at else None
 
 
-def _courses(reports: Sequence[Kept]) -> Iterable[Course]:
-    courses: dict[str, Course] = {}
+def _build_check_histories(reports: Sequence[StoredReport]) -> Iterable[CheckHistory]:
+    courses: dict[str, CheckHistory] = {}
     failing: dict[str, set[str]] = {}  # by check ID: hosts on which it has not passed again
     for report in reports:
         for claim in report.checks:
-            course = courses.setdefault(claim.id, Course(claim.id, claim.claim))
+            course = courses.setdefault(claim.id, CheckHistory(claim.id, claim.claim))
             course.claim = claim.claim  # use the latest wording
-            _went_on(course, report, claim, failing.setdefault(claim.id, set()))
+            _extend_check_history(course, report, claim, failing.setdefault(claim.id, set()))
         for id in failing.keys() - {claim.id for claim in report.checks}:
             # A check can disappear with its last host, as the ZooKeeper checks do.
             if failing[id] and failing[id].isdisjoint((*report.hosts, *report.left_out)):
-                _went_on(courses[id], report, KeptClaim(id, courses[id].claim, ()), failing[id])
+                _extend_check_history(
+                    courses[id], report, StoredCheck(id, courses[id].claim, ()), failing[id]
+                )
     return courses.values()
 
 
-def _went_on(course: Course, report: Kept, claim: KeptClaim, failing: set[str]) -> None:
+def _extend_check_history(
+    course: CheckHistory, report: StoredReport, claim: StoredCheck, failing: set[str]
+) -> None:
     """Add one report's results for a check to the check's history.
 
     An unknown outcome, or a host that the report left out, does not end a failure.
 
     :param failing: the hosts with an open finding. Updated in place.
     """
-    by_host: dict[str, list[KeptAnswer]] = {}
+    by_host: dict[str, list[StoredAnswer]] = {}
     for answer in claim.answers:
         by_host.setdefault(answer.host, []).append(answer)
-    outcomes = {host: worst(item.outcome for item in items) for host, items in by_host.items()}
+    outcomes = {
+        host: worst_outcome(item.outcome for item in items) for host, items in by_host.items()
+    }
     failing &= {*report.hosts, *report.left_out}
-    failing -= {host for host, outcome in outcomes.items() if outcome is Outcome.HOLDS}
+    failing -= {host for host, outcome in outcomes.items() if outcome is CheckOutcome.HOLDS}
     for answer in claim.answers:
         if answer.remainder and answer.host in failing:
             failing.remove(answer.host)
             last = course.failures[-1]
             known_settings = {*last.off[answer.host], *last.exempted_by}
             last.exempted_by += [line for line in answer.evidence if line not in known_settings]
-    failing |= {host for host, outcome in outcomes.items() if outcome is Outcome.FINDING}
-    outcome = Outcome.FINDING if failing else worst([*outcomes.values(), _best(course, report)])
-    off = (answer for answer in claim.answers if answer.outcome is Outcome.OFF)
+    failing |= {host for host, outcome in outcomes.items() if outcome is CheckOutcome.FINDING}
+    outcome = (
+        CheckOutcome.FINDING
+        if failing
+        else worst_outcome([*outcomes.values(), _best_possible_outcome(course, report)])
+    )
+    off = (answer for answer in claim.answers if answer.outcome is CheckOutcome.OFF)
     course.settings = [*dict.fromkeys(line for answer in off for line in answer.evidence)]
     failure = course.failures[-1] if course.failures else None
     is_open = failure is not None and failure.mended is None
     if failing:
         if failure is None or not is_open:
-            passed_at = [at for at, seen in course.seen if seen is Outcome.HOLDS]
-            failure = Failure(
+            passed_at = [at for at, seen in course.seen if seen is CheckOutcome.HOLDS]
+            failure = FailurePeriod(
                 course.id, course.claim, report.time, passed_at[-1] if passed_at else None
             )
             course.failures.append(failure)
         for answer in claim.answers:
-            for text in answer.evidence if answer.outcome is Outcome.FINDING else ():
+            for text in answer.evidence if answer.outcome is CheckOutcome.FINDING else ():
                 hosts = failure.words.setdefault(text, [])
                 if answer.host not in hosts:
                     hosts.append(answer.host)
-            if answer.outcome is Outcome.FINDING:
-                failure.off[answer.host] = _in_force(report, answer.host, by_host[answer.host])
+            if answer.outcome is CheckOutcome.FINDING:
+                failure.off[answer.host] = _settings_in_force(
+                    report, answer.host, by_host[answer.host]
+                )
         course.since = None
     else:
         if failure is not None and is_open:
             failure.mended = report.time
-        if outcome is Outcome.HOLDS and course.since is None:
+        if outcome is CheckOutcome.HOLDS and course.since is None:
             course.since = report.time
-        if outcome is Outcome.OFF:
+        if outcome is CheckOutcome.OFF:
             course.since = None
     course.seen.append((report.time, outcome))
 
 
-def _in_force(report: Kept, host: str, answers: Sequence[KeptAnswer]) -> set[str]:
+def _settings_in_force(
+    report: StoredReport, host: str, answers: Sequence[StoredAnswer]
+) -> set[str]:
     """Return the settings that weaken a host or switch off its check, as ``name = value``.
 
     Reports of early releases list only the weaker settings.
     """
     weaker = report.weaker_by_setting.items()
     return {text.partition(": ")[0] for text, hosts in weaker if host in hosts} | {
-        line for answer in answers if answer.outcome is Outcome.OFF for line in answer.evidence
+        line for answer in answers if answer.outcome is CheckOutcome.OFF for line in answer.evidence
     }
 
 
-def _best(course: Course, report: Kept) -> Outcome:
+def _best_possible_outcome(course: CheckHistory, report: StoredReport) -> CheckOutcome:
     """Return the best outcome that a report can show for a check on the whole cluster.
 
     A report that leaves out hosts can only repeat what a complete one showed on the same day.
     """
     if not report.left_out:
-        return Outcome.HOLDS
+        return CheckOutcome.HOLDS
     is_same_day = bool(course.seen) and course.checked.date() == report.time.date()
-    is_settled = is_same_day and course.outcome in (Outcome.HOLDS, Outcome.OFF)
-    return course.outcome if is_settled else Outcome.UNKNOWN
+    is_settled = is_same_day and course.outcome in (CheckOutcome.HOLDS, CheckOutcome.OFF)
+    return course.outcome if is_settled else CheckOutcome.UNKNOWN
 
 
-def _choices(reports: Sequence[Kept], renamed: Mapping[str, str]) -> list[Choice]:
+def _build_weaker_periods(
+    reports: Sequence[StoredReport], renamed: Mapping[str, str]
+) -> list[WeakerSettingPeriod]:
     """Return the period during which each weaker setting was listed in the reports."""
-    periods: list[Choice] = []
-    active: dict[str, Choice] = {}
+    periods: list[WeakerSettingPeriod] = []
+    active: dict[str, WeakerSettingPeriod] = {}
     for report in reports:
         listed = {
-            respell(_named(text), renamed): (text, hosts)
+            replace_setting_names(_weaker_setting_key(text), renamed): (text, hosts)
             for text, hosts in report.weaker_by_setting.items()
         }
         for name, (text, hosts) in listed.items():
-            setting = setting_of(text)
+            setting = parse_setting_name(text)
             if name not in active:
-                active[name] = Choice(setting, text, hosts, report.time)
+                active[name] = WeakerSettingPeriod(setting, text, hosts, report.time)
                 periods.append(active[name])
             choice, acceptance = active[name], report.accepted.get(setting, {})
             choice.setting, choice.text, choice.hosts = setting, text, hosts

@@ -5,30 +5,31 @@ from __future__ import annotations
 import datetime
 from collections.abc import Iterable, Mapping
 
-from strongbox.compliance.checks import Check, Judgement, Observed, counted
-from strongbox.compliance.crypto_assets import Asset, Key, Listing
+from strongbox.compliance.checks import Check, CheckResult, PassEvidence, count_with_noun
+from strongbox.compliance.crypto_assets import Asset, AssetListing, KeyAsset
 from strongbox.compliance.cryptoperiods import DATES_SETTING, SETTING, Cryptoperiods, is_in_future
 
 KEY_AGE = Check("keys.age", "No key is older than the cryptoperiod of its kind", ("PCI 3.7.4",))
-#: For each key with `Key.has_editable_date`, by its id: the day of the first report that listed it.
+#: For each key with `KeyAsset.has_editable_date`, by its id: the day of the first report that
+#: listed it.
 FirstListed = Mapping[str, datetime.date]
 
 
-def check_ages(
-    listing: Listing, periods: Cryptoperiods, first_listed: FirstListed, today: datetime.date
-) -> Judgement:
+def check_key_ages(
+    listing: AssetListing, periods: Cryptoperiods, first_listed: FirstListed, today: datetime.date
+) -> CheckResult:
     """Check that no key is older than its cryptoperiod.
 
     A key of unknown age never passes. It fails once reports have listed it for longer than its
     cryptoperiod.
     """
-    keys = [asset for asset in listing.assets if isinstance(asset, Key) and asset.kind]
+    keys = [asset for asset in listing.assets if isinstance(asset, KeyAsset) and asset.kind]
     findings, unclear = [], [*listing.gaps]
     ages: dict[str, list[int]] = {}
-    for key in filter(periods.limit, keys):
-        created = periods.created(key)
+    for key in filter(periods.max_age_days, keys):
+        created = periods.creation_date(key)
         listed = first_listed.get(key.id) if key.has_editable_date else None
-        if problem := _problem(key, created, listed, periods.limit(key), today):
+        if problem := _describe_age_problem(key, created, listed, periods.max_age_days(key), today):
             findings.append(f"{key.name} {problem}")
         elif key.date_error:
             unclear.append(f"{key.name} is of unknown age: {key.date_error}")
@@ -41,23 +42,24 @@ def check_ages(
             label = f"{key.kind}" if key.created else f"{key.kind} (declared date)"
             ages.setdefault(label, []).append(max((today - created).days, 0))
     summary = "; ".join(
-        f"{label}: {counted(len(days), 'key')}, at most {counted(max(days), 'day')} old"
+        f"{label}: {count_with_noun(len(days), 'key')}, at most "
+        f"{count_with_noun(max(days), 'day')} old"
         for label, days in ages.items()
     )
-    unlimited = dict.fromkeys(str(key.kind) for key in keys if not periods.limit(key))
+    unlimited = dict.fromkeys(str(key.kind) for key in keys if not periods.max_age_days(key))
     off = [f"{SETTING} has no {kind!r}" for kind in unlimited]
-    return Judgement(findings, Observed(sum(map(len, ages.values())), summary), unclear, off)
+    return CheckResult(findings, PassEvidence(sum(map(len, ages.values())), summary), unclear, off)
 
 
-def _problem(
-    key: Key,
+def _describe_age_problem(
+    key: KeyAsset,
     created: datetime.date | None,
     listed: datetime.date | None,
     limit: int,
     today: datetime.date,
 ) -> str:
     """Return why a key is too old or its date is implausible; empty if neither is so."""
-    exceeded = f"and its cryptoperiod is {counted(limit, 'day')}. Rotate it: {key.rotation}"
+    exceeded = f"and its cryptoperiod is {count_with_noun(limit, 'day')}. Rotate it: {key.rotation}"
     if created is None:
         is_old = listed and (today - listed).days > limit
         return f"has been in reports since {listed}, {exceeded}" if is_old else ""
@@ -75,17 +77,17 @@ def _problem(
     return f"was created on {created}, {exceeded}" if (today - created).days > limit else ""
 
 
-def due_metrics(assets: Iterable[Asset], periods: Cryptoperiods) -> str:
+def render_rotation_metrics(assets: Iterable[Asset], periods: Cryptoperiods) -> str:
     """Return, for Prometheus, when the first key of each kind is due for rotation."""
     days: dict[str, list[datetime.date]] = {}
     for key in assets:
-        if isinstance(key, Key) and (day := periods.due_from(key)):
+        if isinstance(key, KeyAsset) and (day := periods.rotation_due_date(key)):
             days.setdefault(str(key.kind), []).append(day)
     return "".join(
-        f'strongbox_key_rotation_timestamp_seconds{{kind="{kind}"}} {_midnight(min(due))}\n'
+        f'strongbox_key_rotation_timestamp_seconds{{kind="{kind}"}} {_utc_midnight_timestamp(min(due))}\n'
         for kind, due in sorted(days.items())
     )
 
 
-def _midnight(day: datetime.date) -> int:
+def _utc_midnight_timestamp(day: datetime.date) -> int:
     return int(datetime.datetime.combine(day, datetime.time(), datetime.UTC).timestamp())

@@ -11,17 +11,17 @@ from typing import Any
 from cryptography import x509
 
 from strongbox.compliance.checks import Check as Check
-from strongbox.compliance.checks import CouldNotLook as CouldNotLook
-from strongbox.compliance.checks import Judgement as Judgement
-from strongbox.compliance.checks import Observed as Observed
-from strongbox.compliance.checks import RoleClaim as RoleClaim
-from strongbox.compliance.crypto_assets import Listing
+from strongbox.compliance.checks import CheckResult as CheckResult
+from strongbox.compliance.checks import InspectionError as InspectionError
+from strongbox.compliance.checks import PassEvidence as PassEvidence
+from strongbox.compliance.checks import RoleCheck as RoleCheck
+from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.listener import Listener
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 
 
-class Outcome(StrEnum):
+class CheckOutcome(StrEnum):
     """The outcome of a check, from worst to best. Reports sort in this order."""
 
     FINDING = "finding"
@@ -30,12 +30,12 @@ class Outcome(StrEnum):
     HOLDS = "holds"
 
 
-def worst(outcomes: Iterable[Outcome]) -> Outcome:
-    return min(outcomes, key=list(Outcome).index)
+def worst_outcome(outcomes: Iterable[CheckOutcome]) -> CheckOutcome:
+    return min(outcomes, key=list(CheckOutcome).index)
 
 
 @dataclass(frozen=True)
-class Answer:
+class CheckAnswer:
     """The outcome of one check on one host, with its evidence.
 
     :param evidence: deviations, reasons, settings or observations, depending on the outcome.
@@ -44,7 +44,7 @@ class Answer:
 
     check: Check
     host: str
-    outcome: Outcome
+    outcome: CheckOutcome
     evidence: tuple[str, ...]
     remainder: str = ""
 
@@ -80,7 +80,7 @@ class ExpectedBroker:
 
 
 @dataclass(frozen=True)
-class Expected:
+class ExpectedHost:
     """The declared state of a host, with which a verification compares the observed state.
 
     :param hostname: the name under which other hosts reach it.
@@ -98,7 +98,8 @@ class Expected:
     :param metrics: the host's folder for the verification's Prometheus metrics; empty for none.
     :param weaker: a line for each setting that is weaker than its default.
     :param accepted: the ``reason`` and ``until`` date of each accepted weaker setting, by its name.
-    :param texts: the compliance frameworks to report on, as keys of `compliance_controls.TEXTS`.
+    :param texts: the compliance frameworks to report on, as keys of
+        `compliance_controls.FRAMEWORKS`.
     :param installed: software folders, for each of which a run has recorded checksums.
     :param switched_off: the checks that weaker settings switch off on the host, with those
         settings.
@@ -126,7 +127,7 @@ class Expected:
     renew_fraction: float = 0.0
     guard: str = ""
     ports: frozenset[str] = frozenset()
-    questions: Sequence[RoleClaim] = ()
+    questions: Sequence[RoleCheck] = ()
     metrics: str = ""
     broker: ExpectedBroker | None = None
     weaker: Sequence[str] = ()
@@ -136,23 +137,24 @@ class Expected:
     switched_off: Mapping[Check, Sequence[str]] = field(default_factory=dict)
     external_roots: Mapping[str, str] = field(default_factory=dict)
     short_of: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    assets: Callable[[], Listing] = Listing
+    assets: Callable[[], AssetListing] = AssetListing
     cryptoperiods: Cryptoperiods = field(default_factory=Cryptoperiods)
 
 
-def setting_of(choice: str) -> str:
-    """Return the name of the setting at the start of a line of `Expected.weaker`."""
+def parse_setting_name(choice: str) -> str:
+    """Return the name of the setting at the start of a line of `ExpectedHost.weaker`."""
     found = re.match(r"\w*", choice)
     return found[0] if found else ""
 
 
 @dataclass(frozen=True)
-class Looked:
+class HostInspection:
     """The results of all probes on one host. ``host`` and ``wire`` are None if probing failed.
 
-    :param host: the response of `roles/evidence/host/collect_state.py`, with the state of the declared
-        paths under ``paths``.
-    :param wire: the response of `roles/evidence/host/port_scan.py`, in the order of the scanned ports.
+    :param host: the response of `roles/evidence/host/collect_state.py`, with the state of the
+        declared paths under ``paths``.
+    :param wire: the response of `roles/evidence/host/port_scan.py`, in the order of the scanned
+        ports.
     :param answers: the results of the checks that other roles contribute.
     :param problem: why the host could not be inspected.
     :param assets: the host's entries in the cryptographic inventory.
@@ -160,6 +162,6 @@ class Looked:
 
     host: Mapping[str, Any] | None = None
     wire: Mapping[str, Any] | None = None
-    answers: Sequence[Answer] = ()
+    answers: Sequence[CheckAnswer] = ()
     problem: str = ""
-    assets: Listing = field(default_factory=Listing)
+    assets: AssetListing = field(default_factory=AssetListing)

@@ -9,30 +9,30 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from strongbox.compliance.crypto_assets import Algorithm, KeyExchange, Listing, Protocol
+from strongbox.compliance.crypto_assets import Algorithm, AssetListing, KeyExchange, ProtocolAsset
 from strongbox.engine.listener import Listener
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
-from strongbox.roles.evidence.model import Expected
+from strongbox.roles.evidence.model import ExpectedHost
 
 _PURPOSES = {"quorum": "ZooKeeper quorum", "zookeeper": "ZooKeeper clients", "https": "HTTPS"}
 
 
-class _Version(BaseModel):
+class _TlsVersionSupport(BaseModel):
     """The cipher suites and key exchange groups that a port accepts with one TLS version."""
 
     suites: list[str]
     groups: list[str]
 
 
-class _Port(BaseModel):
+class _PortScanResult(BaseModel):
     """The TLS versions that a port accepts, or the reason why it could not be scanned."""
 
-    versions: dict[str, _Version] = {}
+    versions: dict[str, _TlsVersionSupport] = {}
     absent: str = ""
     error: str = ""
 
 
-def question(declared: Expected) -> dict[str, Any]:
+def build_cipher_scan_query(declared: ExpectedHost) -> dict[str, Any]:
     """Return the input for `probes/suites.py`: the host's own ports."""
     return {
         "ports": [
@@ -42,7 +42,7 @@ def question(declared: Expected) -> dict[str, Any]:
     }
 
 
-def key_exchange(versions: Collection[str], groups: Collection[str]) -> KeyExchange:
+def classify_key_exchange(versions: Collection[str], groups: Collection[str]) -> KeyExchange:
     """Return whether a port's key exchange is classical, offers hybrid or is hybrid only.
 
     :param groups: the accepted groups of TLS 1.3. Older versions have no hybrid groups.
@@ -54,7 +54,7 @@ def key_exchange(versions: Collection[str], groups: Collection[str]) -> KeyExcha
     return KeyExchange.HYBRID_ONLY if is_only else KeyExchange.OFFERS_HYBRID
 
 
-def port_assets(declared: Expected, said: Mapping[str, Any]) -> Listing:
+def list_port_assets(declared: ExpectedHost, said: Mapping[str, Any]) -> AssetListing:
     """Return an inventory entry for each TLS version that each of the host's ports accepts.
 
     A port that could not be probed is listed with its declared versions.
@@ -63,26 +63,26 @@ def port_assets(declared: Expected, said: Mapping[str, Any]) -> Listing:
     if not isinstance(answers, list) or len(answers) != len(declared.listeners):
         answers = [{"error": said.get("error") or "the probe result is invalid"}]
         answers *= len(declared.listeners)
-    listing = Listing()
+    listing = AssetListing()
     for listener, answer in zip(declared.listeners, answers, strict=True):
-        listing += _of_port(declared.name, listener, answer)
+        listing += _list_assets_of_port(declared.name, listener, answer)
     return listing
 
 
-def _of_port(host: str, listener: Listener, answer: object) -> Listing:
+def _list_assets_of_port(host: str, listener: Listener, answer: object) -> AssetListing:
     try:
-        port = _Port.model_validate(answer)
+        port = _PortScanResult.model_validate(answer)
     except ValidationError:
-        port = _Port()
+        port = _PortScanResult()
     if port.absent and listener.optional:
-        return Listing()
+        return AssetListing()
     unprobed = {
-        protocol.removeprefix("TLSv"): _Version(suites=[], groups=[])
+        protocol.removeprefix("TLSv"): _TlsVersionSupport(suites=[], groups=[])
         for protocol in listener.protocols
     }
     groups = [group for version in port.versions.values() for group in version.groups]
     assets = tuple(
-        Protocol(
+        ProtocolAsset(
             id=f"tls-{name}-{host}:{listener.port}",
             name=f"TLS {name}",
             purpose=_PURPOSES.get(listener.protocol, f"listener {listener.name}".strip()),
@@ -95,10 +95,10 @@ def _of_port(host: str, listener: Listener, answer: object) -> Listing:
                 Algorithm(group, "kem" if group in HYBRID_GROUPS.values() else "key-agree")
                 for group in version.groups
             ),
-            key_exchange=key_exchange(port.versions, groups) if port.versions else None,
+            key_exchange=classify_key_exchange(port.versions, groups) if port.versions else None,
         )
         for name, version in (port.versions or unprobed).items()
     )
     reason = port.absent or port.error or "the probe result is invalid"
     gaps = () if port.versions else (f"port {listener.port} could not be probed: {reason}",)
-    return Listing(assets, gaps)
+    return AssetListing(assets, gaps)

@@ -6,50 +6,57 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from strongbox.compliance.checks import Observed
-from strongbox.roles.evidence.check_registry import Seen, check, read, several
-from strongbox.roles.evidence.model import CouldNotLook, Expected, Judgement
+from strongbox.compliance.checks import PassEvidence
+from strongbox.roles.evidence.check_registry import (
+    ObservedHost,
+    define_check,
+    join_truncated,
+    require_probe_value,
+)
+from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
 from strongbox.services import advisories
 
 # The key under which a process records, at startup, that it passed the log redaction test.
 _REDACTION = "redaction"
 
 
-def _no_zookeeper_jar(declared: Expected) -> CouldNotLook:
-    return CouldNotLook(
+def _missing_zookeeper_jar_error(declared: ExpectedHost) -> InspectionError:
+    return InspectionError(
         f"{declared.software}/libs: no ZooKeeper jar found, so the ZooKeeper version is unknown: "
         "check that the declared Kafka archive includes ZooKeeper, and run deploys/site.py"
     )
 
 
-def _process(declared: Expected, seen: Seen) -> Mapping[str, Any]:
-    """Return the observed state of the service's process, or raise `CouldNotLook` if none runs."""
-    process = read(seen["process"])
+def _require_process(declared: ExpectedHost, seen: ObservedHost) -> Mapping[str, Any]:
+    """Return the observed state of the service's process, or raise `InspectionError` if
+    none runs.
+    """
+    process = require_probe_value(seen["process"])
     if not process:
-        raise CouldNotLook(
+        raise InspectionError(
             f"the service is not running: see `journalctl -u {declared.unit}`, and start it with "
             "deploys/site.py"
         )
     return dict(process)
 
 
-@check("service.runs", "The service is running and enabled at boot", "CM-6")
-def runs(declared: Expected, seen: Seen) -> Judgement:
-    unit = read(seen["unit"])
+@define_check("service.runs", "The service is running and enabled at boot", "CM-6")
+def check_service_running(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    unit = require_probe_value(seen["unit"])
     findings = []
     if unit["ActiveState"] != "active":
         findings.append(f"{declared.unit} is {unit['ActiveState']}")
     if unit["UnitFileState"] != "enabled":
         findings.append(f"{declared.unit} is {unit['UnitFileState'] or 'missing'}, not enabled")
-    return Judgement(findings, f"process {unit['MainPID']}")
+    return CheckResult(findings, f"process {unit['MainPID']}")
 
 
-@check(
+@define_check(
     "service.unit", "systemd uses the unit that strongbox wrote, without overrides",
     "PCI 11.5.2", "CM-6", "SI-7",
 )  # fmt: skip
-def unit(declared: Expected, seen: Seen) -> Judgement:
-    unit = read(seen["unit"])
+def check_systemd_unit(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    unit = require_probe_value(seen["unit"])
     expected_path = f"/etc/systemd/system/{declared.unit}.service"
     findings = []
     if unit["FragmentPath"] != expected_path:
@@ -58,16 +65,19 @@ def unit(declared: Expected, seen: Seen) -> Judgement:
         findings.append(f"the unit is overridden by {unit['DropInPaths']}")
     if unit["NeedDaemonReload"] == "yes":
         findings.append("the unit file was changed, and systemctl daemon-reload was not run")
-    return Judgement(findings, expected_path)
+    return CheckResult(findings, expected_path)
 
 
-@check(
+@define_check(
     "service.faults",
     "Kafka and ZooKeeper, without their libraries, have no unmitigated CVE on strongbox's list",
     "PCI 6.3.3", "SI-2",
 )  # fmt: skip
-def known_faults(declared: Expected, seen: Seen) -> Judgement:
-    arguments, versions = _process(declared, seen)["arguments"], read(seen["versions"])
+def check_known_cves(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    arguments, versions = (
+        _require_process(declared, seen)["arguments"],
+        require_probe_value(seen["versions"]),
+    )
     in_use, off = {}, []
     if declared.unit != "zookeeper":
         software = "connect" if declared.unit == "kafka-connect" else "kafka"
@@ -76,41 +86,45 @@ def known_faults(declared: Expected, seen: Seen) -> Judgement:
             off = ["kafka_archive is not an Apache release, so its CVEs are not known"]
     if "zookeeper" in declared.identities:
         if "zookeeper" not in versions:
-            raise _no_zookeeper_jar(declared)
+            raise _missing_zookeeper_jar_error(declared)
         in_use["zookeeper"] = versions["zookeeper"]
-    findings = [line for item in in_use.items() for line in advisories.opened(*item, arguments)]
+    findings = [
+        line
+        for item in in_use.items()
+        for line in advisories.list_unmitigated_cves(*item, arguments)
+    ]
     running = ", ".join(map(" ".join, in_use.items()))
     running += (
         f" (Kafka's version is unknown, and assumed to be {advisories.VENDORS})" if off else ""
     )
-    return Judgement(
-        findings, Observed(len(in_use), f"{running}; list of {advisories.DATE}"), off=off
+    return CheckResult(
+        findings, PassEvidence(len(in_use), f"{running}; list of {advisories.DATE}"), off=off
     )
 
 
-@check(
+@define_check(
     "files.zookeeper",
     "The installed ZooKeeper reloads certificates without a restart and does not trust reverse DNS",
     "PCI 6.3.3", "SI-2", where=lambda declared: "zookeeper" in declared.identities,
 )  # fmt: skip
-def zookeeper_version(declared: Expected, seen: Seen) -> Judgement:
-    version = read(seen["versions"]).get("zookeeper", "")
+def check_zookeeper_version(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    version = require_probe_value(seen["versions"]).get("zookeeper", "")
     if not version:
-        raise _no_zookeeper_jar(declared)
+        raise _missing_zookeeper_jar_error(declared)
     is_old = re.match(r"3\.([0-7]|8\.[0-5]|9\.[0-4])(\.|$)", version)
     remedy = "use an archive that is stored on the operator's machine, and run deploys/site.py"
     findings = [f"ZooKeeper {version} is too old: {remedy}"] if is_old else []
-    return Judgement(findings, f"ZooKeeper {version}")
+    return CheckResult(findings, f"ZooKeeper {version}")
 
 
-@check(
+@define_check(
     "service.current",
     "The process was started with the declared configuration, and not an earlier one",
     "CM-6",
 )
-def current(declared: Expected, seen: Seen) -> Judgement:
-    _process(declared, seen)
-    recorded = read(seen["started_with"])
+def check_config_current(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    _require_process(declared, seen)
+    recorded = require_probe_value(seen["started_with"])
     findings = [
         f"the process was started with a different {name} and needs a restart: run deploys/site.py"
         for name, digest in declared.started_with.items()
@@ -118,34 +132,37 @@ def current(declared: Expected, seen: Seen) -> Judgement:
     ]
     count = len(recorded.keys() & declared.started_with.keys() - {_REDACTION})
     evidence = "digest of unit and configuration, as recorded at startup"
-    return Judgement(findings, Observed(count, evidence))
+    return CheckResult(findings, PassEvidence(count, evidence))
 
 
-@check(
+@define_check(
     "service.stores",
     "Kafka and Connect report that they use the keystores and truststores on disk",
     "PCI 4.2.1", "SC-12", "SC-17", where=lambda declared: declared.stores,
 )  # fmt: skip
-def stores(declared: Expected, seen: Seen) -> Judgement:
-    _process(declared, seen)
+def check_stores_loaded(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    _require_process(declared, seen)
     findings = [
-        f"the stores on disk are not in use: {reason}" for reason in read(seen["unused_stores"])
+        f"the stores on disk are not in use: {reason}"
+        for reason in require_probe_value(seen["unused_stores"])
     ]
-    return Judgement(findings, "the stores that the process reports as loaded")
+    return CheckResult(findings, "the stores that the process reports as loaded")
 
 
-@check(
+@define_check(
     "service.account", "The process runs as its own user, has no capabilities and cannot gain any",
     "PCI 7.2.5", "AC-6", "SC-39",
 )  # fmt: skip
-def account(declared: Expected, seen: Seen) -> Judgement:
-    process = _process(declared, seen)
+def check_process_privileges(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    process = _require_process(declared, seen)
     status = process["status"]
     findings = []
     if process["user"] != declared.user:
         findings.append(f"the process runs as {process['user']}, not {declared.user}")
     if process["groups"]:
-        findings.append(f"the process has supplementary groups: {several(process['groups'])}")
+        findings.append(
+            f"the process has supplementary groups: {join_truncated(process['groups'])}"
+        )
     if int(status["CapEff"], 16) or int(status["CapBnd"], 16):
         findings.append(
             f"the process has or can gain capabilities: effective {status['CapEff']}, bounding "
@@ -153,28 +170,28 @@ def account(declared: Expected, seen: Seen) -> Judgement:
         )
     if status["NoNewPrivs"] != "1":
         findings.append("the process can gain privileges through setuid programs (NoNewPrivs is 0)")
-    return Judgement(findings, f"user {process['user']}, capabilities {status['CapBnd']}")
+    return CheckResult(findings, f"user {process['user']}, capabilities {status['CapBnd']}")
 
 
-@check(
+@define_check(
     "service.group",
     "No other account is a member of the service's group, and its account is in no other group",
     "PCI 7.2.5", "AC-3", "AC-6",
 )  # fmt: skip
-def group(declared: Expected, seen: Seen) -> Judgement:
-    memberships = read(seen["account"])
+def check_group_membership(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    memberships = require_probe_value(seen["account"])
     findings = [f"{name} is in the group of {declared.user}" for name in memberships["members"]]
     findings += [f"{declared.user} is in the group {name}" for name in memberships["groups"]]
-    return Judgement(findings, f"accounts and groups of the host, for {declared.user}")
+    return CheckResult(findings, f"accounts and groups of the host, for {declared.user}")
 
 
-@check(
+@define_check(
     "service.sandbox",
     "The process has a read-only root file system, a private /tmp and umask 0077",
     "AC-6", "SC-4", "SC-39",
 )  # fmt: skip
-def sandbox(declared: Expected, seen: Seen) -> Judgement:
-    process = _process(declared, seen)
+def check_process_sandbox(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    process = _require_process(declared, seen)
     findings = []
     if not process["root_read_only"]:
         findings.append("the process can write to the root file system (ProtectSystem)")
@@ -182,46 +199,46 @@ def sandbox(declared: Expected, seen: Seen) -> Judgement:
         findings.append("the process shares /tmp with other processes (PrivateTmp)")
     if process["status"]["Umask"] != "0077":
         findings.append(f"the process's umask is {process['status']['Umask']}, not 0077")
-    return Judgement(findings, "mounts and umask of the running process")
+    return CheckResult(findings, "mounts and umask of the running process")
 
 
-@check(
+@define_check(
     "service.writes", "The process has no file open for writing outside its folders",
     "164.312(a)(2)(iv)", "SC-28",
 )  # fmt: skip
-def writes(declared: Expected, seen: Seen) -> Judgement:
-    paths = _process(declared, seen)["written"]
-    findings = [f"the process writes to {several(paths)}"] if paths else []
-    return Judgement(findings, "open files of the running process")
+def check_write_locations(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    paths = _require_process(declared, seen)["written"]
+    findings = [f"the process writes to {join_truncated(paths)}"] if paths else []
+    return CheckResult(findings, "open files of the running process")
 
 
-@check(
+@define_check(
     "service.options", "The process has exactly the declared arguments",
     "CM-6", "SI-7",
 )  # fmt: skip
-def options(declared: Expected, seen: Seen) -> Judgement:
-    actual, expected = _process(declared, seen)["arguments"], list(declared.command)
+def check_process_arguments(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    actual, expected = _require_process(declared, seen)["arguments"], list(declared.command)
     undeclared = [
-        _name(item) or "an argument that is not an option"
+        _option_name(item) or "an argument that is not an option"
         for item in actual
         if item not in expected
     ]
     missing = [item for item in expected if item not in actual]
-    findings = [f"undeclared arguments: {several(undeclared)}"] if undeclared else []
-    findings += [f"missing arguments: {several(missing)}"] if missing else []
+    findings = [f"undeclared arguments: {join_truncated(undeclared)}"] if undeclared else []
+    findings += [f"missing arguments: {join_truncated(missing)}"] if missing else []
     if actual != expected and not findings:
         findings = ["the arguments are in a different order, or some are repeated"]
-    return Judgement(
-        findings, Observed(len(actual), f"{len(actual)} arguments of the running process")
+    return CheckResult(
+        findings, PassEvidence(len(actual), f"{len(actual)} arguments of the running process")
     )
 
 
-def _name(argument: str) -> str:
+def _option_name(argument: str) -> str:
     """Return the name of a JVM option without its value, which may be a secret."""
     return re.split(r"[=:\s]", argument.removeprefix("-XX:"), maxsplit=1)[0][:60]
 
 
-def _flag(arguments: Sequence[str], name: str) -> str:
+def _effective_jvm_flag(arguments: Sequence[str], name: str) -> str:
     """Return the last argument that sets a ``-XX`` flag, as the JVM uses that one; empty
     if none.
     """
@@ -229,59 +246,63 @@ def _flag(arguments: Sequence[str], name: str) -> str:
     return matches[-1] if matches else ""
 
 
-def _lacking(arguments: Sequence[str], flags: Sequence[str]) -> list[str]:
+def _report_missing_flags(arguments: Sequence[str], flags: Sequence[str]) -> list[str]:
     """Return a finding for each of the required ``-XX`` flags that is absent or overridden."""
     return [
         f"{flag} is not in effect"
         for flag in flags
-        if _flag(arguments, re.sub(r"^-XX:[+-]", "", flag)) != flag
+        if _effective_jvm_flag(arguments, re.sub(r"^-XX:[+-]", "", flag)) != flag
     ]
 
 
 _DUMPS = ("-XX:-HeapDumpOnOutOfMemoryError", "-XX:+ExitOnOutOfMemoryError",
           "-XX:-CreateCoredumpOnCrash")  # fmt: skip
 _ATTACH = ("-XX:+DisableAttachMechanism", "-XX:-UsePerfData")
-_OPEN = re.compile(
+_JVM_ACCESS_OPTIONS = re.compile(
     r"-Dcom\.sun\.management\.jmxremote.*|-agentlib:.*|-agentpath:.*|-javaagent:.*|-Xrun.*|-Xdebug"
     r"|-XX:\+StartAttachListener|-XX:(StartFlightRecording|FlightRecorderOptions).*"
 )
 
 
-@check(
+@define_check(
     "service.dumps",
     "The process writes no heap dump or core dump when it runs out of memory or crashes",
     "PCI 2.2.6", "SC-4", "SI-11",
 )  # fmt: skip
-def dumps(declared: Expected, seen: Seen) -> Judgement:
-    process = _process(declared, seen)
+def check_dumps_disabled(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    process = _require_process(declared, seen)
     arguments = process["arguments"]
-    findings = _lacking(arguments, _DUMPS)
+    findings = _report_missing_flags(arguments, _DUMPS)
     if process["core"] != ["0", "0"]:
         findings.append(f"the process can write a core dump (limits {' '.join(process['core'])})")
-    error_file = _flag(arguments, "ErrorFile").partition("=")[2]
+    error_file = _effective_jvm_flag(arguments, "ErrorFile").partition("=")[2]
     if not error_file.startswith(tuple(f"{folder}/" for folder in declared.roots)):
         findings.append(
             "JVM crash reports are written outside the service's folders (-XX:ErrorFile)"
         )
-    return Judgement(findings, f"{' '.join(_DUMPS)}, core limit {process['core'][0]}")
+    return CheckResult(findings, f"{' '.join(_DUMPS)}, core limit {process['core'][0]}")
 
 
-@check(
+@define_check(
     "service.attach",
     "The JVM allows no attach, debugger, agent, flight recording or remote JMX",
     "PCI 2.2.4", "PCI 2.2.6", "CM-7", "SC-39",
 )  # fmt: skip
-def attach(declared: Expected, seen: Seen) -> Judgement:
-    arguments = _process(declared, seen)["arguments"]
-    findings = _lacking(arguments, _ATTACH)
+def check_jvm_attach_disabled(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    arguments = _require_process(declared, seen)["arguments"]
+    findings = _report_missing_flags(arguments, _ATTACH)
     findings += [
-        f"{_name(item)} gives access to the JVM" for item in arguments if _OPEN.fullmatch(item)
+        f"{_option_name(item)} gives access to the JVM"
+        for item in arguments
+        if _JVM_ACCESS_OPTIONS.fullmatch(item)
     ]
-    return Judgement(findings, " ".join(_ATTACH))
+    return CheckResult(findings, " ".join(_ATTACH))
 
 
 # Variables through which the JVM or the dynamic linker takes further options or code.
-_ADDING = re.compile(r"JAVA_TOOL_OPTIONS|JDK_JAVA_OPTIONS|_JAVA_OPTIONS|CLASSPATH|LD_.*")
+_INJECTING_VARIABLES = re.compile(
+    r"JAVA_TOOL_OPTIONS|JDK_JAVA_OPTIONS|_JAVA_OPTIONS|CLASSPATH|LD_.*"
+)
 # The shell's PWD and OLDPWD and systemd's CREDENTIALS_DIRECTORY hold paths, not secrets.
 _SECRET = re.compile(
     r"(?i)(?!(OLDPWD|PWD|CREDENTIALS_DIRECTORY)$)"
@@ -289,30 +310,32 @@ _SECRET = re.compile(
 )
 
 
-@check(
+@define_check(
     "service.environment",
     "No environment variable of the process adds JVM options or code, or is named like a secret",
     "PCI 2.2.6", "CM-7",
 )  # fmt: skip
-def environment(declared: Expected, seen: Seen) -> Judgement:
-    names = _process(declared, seen)["environment"]
+def check_process_environment(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    names = _require_process(declared, seen)["environment"]
     findings = [
-        f"{name} is set" for name in names if _ADDING.fullmatch(name) or _SECRET.fullmatch(name)
+        f"{name} is set"
+        for name in names
+        if _INJECTING_VARIABLES.fullmatch(name) or _SECRET.fullmatch(name)
     ]
-    return Judgement(findings, Observed(len(names), f"{len(names)} environment variables"))
+    return CheckResult(findings, PassEvidence(len(names), f"{len(names)} environment variables"))
 
 
 def _is_loopback(address: str) -> bool:
     return address.startswith(("127.", "::ffff:127.")) or address == "::1"
 
 
-@check(
+@define_check(
     "host.ports", "Only declared ports, SSH and DHCP are open to the network",
     "PCI 1.2.5", "PCI 2.2.4", "CM-7",
 )  # fmt: skip
-def ports(declared: Expected, seen: Seen) -> Judgement:
+def check_open_ports(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     expected = {f"tcp/{item.port}" for item in declared.listeners} | declared.ports
-    sockets = read(seen["sockets"])
+    sockets = require_probe_value(seen["sockets"])
     findings = {
         f"{item['protocol']}/{item['port']} is open (user {item['user']}): stop the process that "
         "listens, or declare the port in evidence_open_ports"
@@ -322,20 +345,23 @@ def ports(declared: Expected, seen: Seen) -> Judgement:
         and (not _is_loopback(item["address"]) or item["user"] == declared.user)
     }
     allowed = ", ".join(sorted(expected, key=lambda text: (text[:4], int(text[4:]))))
-    evidence = Observed(len(sockets), f"{len(sockets)} sockets; allowed ports: {allowed}")
-    return Judgement(sorted(findings), evidence)
+    evidence = PassEvidence(len(sockets), f"{len(sockets)} sockets; allowed ports: {allowed}")
+    return CheckResult(sorted(findings), evidence)
 
 
-@check(
+@define_check(
     "logs.redacted", "The process redacts secrets in its log, as tested at startup",
     "PCI 8.3.2", "SI-11", where=lambda declared: _REDACTION in declared.started_with,
 )  # fmt: skip
-def redacted(declared: Expected, seen: Seen) -> Judgement:
-    _process(declared, seen)
-    expected, recorded = declared.started_with[_REDACTION], read(seen["started_with"])
+def check_log_redaction(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    _require_process(declared, seen)
+    expected, recorded = (
+        declared.started_with[_REDACTION],
+        require_probe_value(seen["started_with"]),
+    )
     findings = (
         []
         if recorded.get(_REDACTION) == expected
         else ["the process does not redact its log, or uses other rules"]
     )
-    return Judgement(findings, f"rules {expected[:16]}")
+    return CheckResult(findings, f"rules {expected[:16]}")

@@ -17,35 +17,38 @@ from rich.table import Table
 from rich.text import Text
 
 from strongbox import version
-from strongbox.compliance.checks import counted
-from strongbox.compliance.crypto_assets import Listing
+from strongbox.compliance.checks import count_with_noun
+from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.engine.plan import PathState
 from strongbox.operator_io import atomic_write
-from strongbox.roles.evidence.cbom import as_cbom
-from strongbox.roles.evidence.compliance_controls import Shown, shown
-from strongbox.roles.evidence.crypto_inventory import Inventory
-from strongbox.roles.evidence.evaluate import CLEAN, COULD_NOT_TELL, verdict
+from strongbox.roles.evidence.cbom import render_cbom
+from strongbox.roles.evidence.compliance_controls import (
+    RequirementCoverage,
+    map_checks_to_requirements,
+)
+from strongbox.roles.evidence.crypto_inventory import CryptoInventory
+from strongbox.roles.evidence.evaluate import CLEAN, COULD_NOT_TELL, compute_exit_code
 from strongbox.roles.evidence.key_age import FirstListed
 from strongbox.roles.evidence.model import (
-    Answer,
     Check,
-    Expected,
-    Looked,
-    Outcome,
-    setting_of,
-    worst,
+    CheckAnswer,
+    CheckOutcome,
+    ExpectedHost,
+    HostInspection,
+    parse_setting_name,
+    worst_outcome,
 )
 from strongbox.roles.evidence.stored_reports import CBOM, SUMS
 
-_WORDS = {
-    Outcome.HOLDS: "passed",
-    Outcome.FINDING: "failed",
-    Outcome.UNKNOWN: "unknown",
-    Outcome.OFF: "switched off",
+_OUTCOME_LABELS = {
+    CheckOutcome.HOLDS: "passed",
+    CheckOutcome.FINDING: "failed",
+    CheckOutcome.UNKNOWN: "unknown",
+    CheckOutcome.OFF: "switched off",
 }
 
 
-def visible(text: str) -> str:
+def escape_unprintable(text: str) -> str:
     """Return the text with all unprintable characters escaped.
 
     A service chooses the file names in its folders, and such a name could hide a finding, control a
@@ -58,7 +61,7 @@ def visible(text: str) -> str:
 
 
 @dataclass(frozen=True)
-class Line:
+class EvidenceLine:
     """One line of evidence, with all hosts and checks that reported it."""
 
     text: str
@@ -67,34 +70,34 @@ class Line:
 
 
 @dataclass(frozen=True)
-class Claim:
+class CheckSummary:
     """A check with its answers from all hosts, the worst first."""
 
     check: Check
-    answers: tuple[Answer, ...]
+    answers: tuple[CheckAnswer, ...]
 
     @property
-    def outcome(self) -> Outcome:
+    def outcome(self) -> CheckOutcome:
         return self.answers[0].outcome
 
     @property
     def holding(self) -> str:
         """The number of hosts on which the check passed, as text such as "2 of 3"."""
-        holds = sum(answer.outcome is Outcome.HOLDS for answer in self.answers)
+        holds = sum(answer.outcome is CheckOutcome.HOLDS for answer in self.answers)
         return f"{holds} of {len({answer.host for answer in self.answers})}"
 
     @property
     def settings(self) -> list[str]:
         """The settings that switch the check off on any host."""
-        off = (answer for answer in self.answers if answer.outcome is Outcome.OFF)
+        off = (answer for answer in self.answers if answer.outcome is CheckOutcome.OFF)
         return [*dict.fromkeys(line for answer in off for line in answer.evidence)]
 
     @property
     def is_off_everywhere(self) -> bool:
-        return all(answer.outcome is Outcome.OFF for answer in self.answers)
+        return all(answer.outcome is CheckOutcome.OFF for answer in self.answers)
 
     @property
-    def ran(self) -> bool:
+    def has_run(self) -> bool:
         """Whether any part of the check was enabled on any host, even if its outcome is unknown."""
         return not self.is_off_everywhere or any(answer.remainder for answer in self.answers)
 
@@ -111,7 +114,7 @@ class Claim:
 
 
 @dataclass(frozen=True)
-class Report:
+class VerificationReport:
     """The results of one verification of a cluster.
 
     :param versions: the hosts that run each version, by software name and version.
@@ -128,7 +131,7 @@ class Report:
     cluster: str
     time: datetime.datetime
     hosts: tuple[str, ...]
-    answers: tuple[Answer, ...]
+    answers: tuple[CheckAnswer, ...]
     versions: Mapping[str, Mapping[str, Sequence[str]]]
     weaker: Mapping[str, Sequence[str]]
     manifest: Mapping[tuple[str, str], Sequence[str]]
@@ -137,19 +140,19 @@ class Report:
     texts: Sequence[str] = ()
     uninspected: Sequence[str] = ()
     short_of: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    strongbox: str = field(default_factory=version.running)
-    inventory: Inventory = field(default_factory=Inventory)
+    strongbox: str = field(default_factory=version.get_running_version)
+    inventory: CryptoInventory = field(default_factory=CryptoInventory)
 
     @staticmethod
-    def of(
+    def from_results(
         cluster: str,
-        declared: Mapping[str, Expected],
-        looked: Mapping[str, Looked],
-        answers: Iterable[Answer],
+        declared: Mapping[str, ExpectedHost],
+        looked: Mapping[str, HostInspection],
+        answers: Iterable[CheckAnswer],
         time: datetime.datetime,
         left_out: Sequence[str] = (),
         first_listed: FirstListed | None = None,
-    ) -> Report:
+    ) -> VerificationReport:
         """Build a report from the hosts' results, escaping all text that came from a host."""
         versions: dict[str, dict[str, list[str]]] = {}
         weaker: dict[str, list[str]] = {}
@@ -162,31 +165,31 @@ class Report:
                 weaker.setdefault(choice, []).append(name)
             observed = looked[name].host or {}
             for software, release in observed.get("versions", {}).items():
-                by_version = versions.setdefault(visible(software), {})
-                by_version.setdefault(visible(release), []).append(name)
+                by_version = versions.setdefault(escape_unprintable(software), {})
+                by_version.setdefault(escape_unprintable(release), []).append(name)
             for path, state in observed.get("paths", {}).items():
                 # The probe may have returned an error in place of the paths.
                 if isinstance(state, PathState) and state.sha256:
-                    digest = visible(state.sha256)
-                    manifest.setdefault((visible(path), digest), []).append(name)
+                    digest = escape_unprintable(state.sha256)
+                    manifest.setdefault((escape_unprintable(path), digest), []).append(name)
         versions.pop("error", None)
         escaped = tuple(
             replace(
                 answer,
-                evidence=tuple(map(visible, answer.evidence)),
-                remainder=visible(answer.remainder),
+                evidence=tuple(map(escape_unprintable, answer.evidence)),
+                remainder=escape_unprintable(answer.remainder),
             )
             for answer in answers
         )
         first = next(iter(declared.values()))
-        listings = {name: Listing(gaps=("the host was left out",)) for name in left_out}
+        listings = {name: AssetListing(gaps=("the host was left out",)) for name in left_out}
         for name in declared:
             problem = looked[name].problem
-            listings[name] = looked[name].assets + Listing(gaps=(problem,) if problem else ())
-        inventory = Inventory.of(
-            listings, first.cryptoperiods, first_listed or {}, time.date(), visible
+            listings[name] = looked[name].assets + AssetListing(gaps=(problem,) if problem else ())
+        inventory = CryptoInventory.from_listings(
+            listings, first.cryptoperiods, first_listed or {}, time.date(), escape_unprintable
         )
-        return Report(
+        return VerificationReport(
             cluster, time, tuple(sorted(declared)), escaped, versions, weaker,
             dict(sorted(manifest.items())), left_out, first.accepted, first.texts,
             [name for name in sorted(declared) if looked[name].host is None], short_of,
@@ -194,70 +197,74 @@ class Report:
         )  # fmt: skip
 
     @property
-    def verdict(self) -> int:
-        return verdict(self.answers)
+    def exit_code(self) -> int:
+        return compute_exit_code(self.answers)
 
     @property
     def headline(self) -> str:
-        passed = "all enabled checks passed" if self.count(Outcome.OFF) else "all checks passed"
-        return self._summary(passed, "some checks unknown", "weaker setting")
+        passed = (
+            "all enabled checks passed" if self.count(CheckOutcome.OFF) else "all checks passed"
+        )
+        return self._format_headline(passed, "some checks unknown", "weaker setting")
 
     @property
     def totals(self) -> str:
         """A line with the number of hosts, and of checks with each outcome."""
         parts = [
-            f"{count} {word}" for outcome, word in _WORDS.items() if (count := self.count(outcome))
+            f"{count} {word}"
+            for outcome, word in _OUTCOME_LABELS.items()
+            if (count := self.count(outcome))
         ]
-        hosts = counted(len(self.hosts), "host")
+        hosts = count_with_noun(len(self.hosts), "host")
         down = f" ({', '.join(self.uninspected)} could not be inspected)" * bool(self.uninspected)
-        return f"{counted(len(self.claims), 'check')} on {hosts}: {', '.join(parts)}{down}"
+        return f"{count_with_noun(len(self.claims), 'check')} on {hosts}: {', '.join(parts)}{down}"
 
     @property
-    def _stored_verdict(self) -> str:
+    def _legacy_headline(self) -> str:
         """The headline in the original wording of ``report.json``, which scripts may compare."""
         passed = "every claim holds"
-        partly = sum(claim.ran and claim.outcome is Outcome.OFF for claim in self.claims)
+        partly = sum(claim.has_run and claim.outcome is CheckOutcome.OFF for claim in self.claims)
         if partly and not self.weaker:  # with a weaker setting the headline is already qualified
             passed += f", but {partly} {'is' if partly == 1 else 'are'} switched off in part"
-        return self._summary(passed, "not every claim could be checked", "weaker choice")
+        return self._format_headline(passed, "not every claim could be checked", "weaker choice")
 
-    def _summary(self, passed: str, unknown: str, setting: str) -> str:
+    def _format_headline(self, passed: str, unknown: str, setting: str) -> str:
         """Return the one-line result, using the given wording for a pass, unknowns and weaker
         settings.
         """
-        findings, weaker = len(self.lines(Outcome.FINDING)), len(self.weaker)
-        parts = [counted(findings, "finding")] if findings else []
-        if self.verdict == COULD_NOT_TELL:
+        findings, weaker = len(self.group_evidence(CheckOutcome.FINDING)), len(self.weaker)
+        parts = [count_with_noun(findings, "finding")] if findings else []
+        if self.exit_code == COULD_NOT_TELL:
             parts.append(unknown)
-        if self.verdict == CLEAN:
+        if self.exit_code == CLEAN:
             parts.append(passed)
-            parts += [f"but {counted(weaker, setting)}"] if weaker else []
+            parts += [f"but {count_with_noun(weaker, setting)}"] if weaker else []
         parts += [f"without {' '.join(self.left_out)}"] if self.left_out else []
         return ", ".join(parts)
 
     @property
     def colour(self) -> str:
-        if self.verdict == CLEAN:
+        if self.exit_code == CLEAN:
             return "yellow" if self.weaker or self.left_out else "green"
-        return "red" if self.lines(Outcome.FINDING) else "yellow"
+        return "red" if self.group_evidence(CheckOutcome.FINDING) else "yellow"
 
     @cached_property
-    def claims(self) -> list[Claim]:
+    def claims(self) -> list[CheckSummary]:
         """Each check with its answers, the worst outcome first."""
-        by_check: dict[Check, list[Answer]] = {}
+        by_check: dict[Check, list[CheckAnswer]] = {}
         for answer in self.answers:
             by_check.setdefault(answer.check, []).append(answer)
-        order = list(Outcome)
+        order = list(CheckOutcome)
         summaries = [
-            Claim(check, tuple(sorted(items, key=lambda item: order.index(item.outcome))))
+            CheckSummary(check, tuple(sorted(items, key=lambda item: order.index(item.outcome))))
             for check, items in by_check.items()
         ]
         return sorted(summaries, key=lambda claim: (order.index(claim.outcome), claim.check.id))
 
     @cached_property
-    def requirements(self) -> dict[str, list[Shown]]:
+    def requirements(self) -> dict[str, list[RequirementCoverage]]:
         """The compliance requirements for which the report has evidence, by framework."""
-        return shown(self.texts, (claim.check for claim in self.claims))
+        return map_checks_to_requirements(self.texts, (claim.check for claim in self.claims))
 
     def codes(self, check: Check) -> list[str]:
         """Return the codes of the compliance requirements for which a check is evidence."""
@@ -268,25 +275,27 @@ class Report:
             if check in item.checks
         ]
 
-    def outcomes(self, requirements: Iterable[Shown]) -> list[Outcome]:
+    def outcomes(self, requirements: Iterable[RequirementCoverage]) -> list[CheckOutcome]:
         """Return the worst outcome of each requirement's checks.
 
         A requirement is about the cluster, so it is unknown at best when hosts were left out.
         """
-        best = Outcome.UNKNOWN if self.left_out else Outcome.HOLDS
+        best = CheckOutcome.UNKNOWN if self.left_out else CheckOutcome.HOLDS
         results = []
         for requirement in requirements:
-            off = [Outcome.OFF] if self.short_of.get(requirement.code) else []
+            off = [CheckOutcome.OFF] if self.short_of.get(requirement.code) else []
             results.append(
-                worst([best, *off, *(claim.outcome for claim in self.claims_of(requirement))])
+                worst_outcome(
+                    [best, *off, *(claim.outcome for claim in self.claims_of(requirement))]
+                )
             )
         return results
 
-    def claims_of(self, requirement: Shown) -> list[Claim]:
+    def claims_of(self, requirement: RequirementCoverage) -> list[CheckSummary]:
         """Return the checks, with their answers, that are evidence for a requirement."""
         return [claim for claim in self.claims if claim.check in requirement.checks]
 
-    def settings_of(self, requirement: Shown) -> list[str]:
+    def settings_of(self, requirement: RequirementCoverage) -> list[str]:
         """Return the settings that switch off a requirement or any of its checks."""
         off = (setting for claim in self.claims_of(requirement) for setting in claim.settings)
         return [*dict.fromkeys((*off, *self.short_of.get(requirement.code, ())))]
@@ -302,40 +311,40 @@ class Report:
 
     def why(self, choice: str) -> Mapping[str, str]:
         """Return the declared reason and expiry date of a weaker setting; empty if it has none."""
-        return self.accepted.get(setting_of(choice), {})
+        return self.accepted.get(parse_setting_name(choice), {})
 
-    def lines(self, outcome: Outcome) -> list[Line]:
+    def group_evidence(self, outcome: CheckOutcome) -> list[EvidenceLine]:
         """Return the evidence for one outcome, with identical text merged across hosts
         and checks.
         """
         # Group findings by check, and other outcomes by host: a host that is down makes many checks
         # unknown for one reason.
-        grouped: dict[tuple[str, object], list[Answer]] = {}
+        grouped: dict[tuple[str, object], list[CheckAnswer]] = {}
         for answer in self.answers:
             if answer.outcome is outcome:
                 for text in answer.evidence:
-                    by = answer.check if outcome is Outcome.FINDING else answer.host
+                    by = answer.check if outcome is CheckOutcome.FINDING else answer.host
                     grouped.setdefault((text, by), []).append(answer)
         hosts: dict[tuple[str, tuple[Check, ...]], list[str]] = {}
         for (text, _), answers in grouped.items():
             checks = tuple(dict.fromkeys(answer.check for answer in answers))
             hosts.setdefault((text, checks), []).extend(answer.host for answer in answers)
         return [
-            Line(text, tuple(dict.fromkeys(names)), checks)
+            EvidenceLine(text, tuple(dict.fromkeys(names)), checks)
             for (text, checks), names in hosts.items()
         ]
 
-    def count(self, outcome: Outcome) -> int:
+    def count(self, outcome: CheckOutcome) -> int:
         return sum(claim.outcome is outcome for claim in self.claims)
 
     @property
     def holding(self) -> int:
         """The number of checks that passed on all their hosts."""
-        return self.count(Outcome.HOLDS)
+        return self.count(CheckOutcome.HOLDS)
 
     @cached_property
     def cbom(self) -> bytes:
-        return as_cbom(self.inventory, self.cluster, self.time, self.strongbox).encode()
+        return render_cbom(self.inventory, self.cluster, self.time, self.strongbox).encode()
 
     def as_json(self) -> str:
         return json.dumps(
@@ -343,16 +352,16 @@ class Report:
                 "cluster": self.cluster,
                 "time": self.time.isoformat(timespec="seconds"),
                 "strongbox": self.strongbox,
-                "exit_code": self.verdict,
-                "verdict": self._stored_verdict,
+                "exit_code": self.exit_code,
+                "verdict": self._legacy_headline,
                 "hosts": self.hosts,
                 "left_out": self.left_out,
                 "versions": self.versions,
                 "weaker_by_setting": self.weaker,
                 "accepted": self.accepted,
                 # For compatibility with scripts, "claims" has only the checks that ran.
-                "claims": [it.as_data() for it in self.claims if it.ran],
-                "switched_off": [it.as_data() for it in self.claims if not it.ran],
+                "claims": [it.as_data() for it in self.claims if it.has_run],
+                "switched_off": [it.as_data() for it in self.claims if not it.has_run],
                 "requirements": [
                     {
                         "text": text,
@@ -381,11 +390,11 @@ class Report:
 
         :param digest: the SHA-256 of the same report as JSON.
         """
-        return page(
+        return render_html_page(
             "report.html.j2",
             report=self,
-            findings=self.lines(Outcome.FINDING),
-            unknown=self.lines(Outcome.UNKNOWN),
+            findings=self.group_evidence(CheckOutcome.FINDING),
+            unknown=self.group_evidence(CheckOutcome.UNKNOWN),
             digest=digest,
             names=self.names,
         )
@@ -395,7 +404,7 @@ class Report:
         return "all hosts" if len(hosts) == len(self.hosts) > 1 else " ".join(hosts)
 
 
-def page(template: str, **values: object) -> str:
+def render_html_page(template: str, **values: object) -> str:
     """Render a template from ``templates/``, with HTML escaping of all values."""
     templates = Environment(
         loader=FileSystemLoader(Path(__file__).parent / "templates"),
@@ -404,11 +413,16 @@ def page(template: str, **values: object) -> str:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    shared = {"outcome": Outcome, "worst": worst, "counted": counted, "words": _WORDS}
+    shared = {
+        "outcome": CheckOutcome,
+        "worst": worst_outcome,
+        "counted": count_with_noun,
+        "words": _OUTCOME_LABELS,
+    }
     return templates.get_template(template).render(**shared, **values)
 
 
-def show(report: Report, console: Console, every: bool = False) -> None:
+def print_report(report: VerificationReport, console: Console, every: bool = False) -> None:
     """Print the findings, unknown results, weaker settings and failed checks to the console.
 
     :param every: list all checks, not only the failed ones.
@@ -427,12 +441,12 @@ def show(report: Report, console: Console, every: bool = False) -> None:
 
     print_table("findings", "red", (
         (line.checks[0].id, report.names(line.hosts), line.text)
-        for line in report.lines(Outcome.FINDING)
+        for line in report.group_evidence(CheckOutcome.FINDING)
     ))  # fmt: skip
     print_table("unknown", "yellow", (
         (line.checks[0].id if len(line.checks) == 1 else f"{len(line.checks)} checks",
          report.names(line.hosts), line.text)
-        for line in report.lines(Outcome.UNKNOWN)
+        for line in report.group_evidence(CheckOutcome.UNKNOWN)
     ))  # fmt: skip
     print_table("ignored dates", "yellow", ((line,) for line in report.inventory.ignored_dates))
     print_table("weaker settings", "yellow", (
@@ -443,16 +457,16 @@ def show(report: Report, console: Console, every: bool = False) -> None:
         for setting, checks in report.switched_off.items()
     ))  # fmt: skip
     marks = {
-        Outcome.HOLDS: ("✓", "green"),
-        Outcome.FINDING: ("✗", "red"),
-        Outcome.UNKNOWN: ("?", "yellow"),
-        Outcome.OFF: ("-", "yellow"),
+        CheckOutcome.HOLDS: ("✓", "green"),
+        CheckOutcome.FINDING: ("✗", "red"),
+        CheckOutcome.UNKNOWN: ("?", "yellow"),
+        CheckOutcome.OFF: ("-", "yellow"),
     }
     print_table("checks" if every else "failed checks", "default", (
         (Text.assemble(marks[claim.outcome], f" {claim.check.id}"), claim.check.claim,
          claim.holding if every else f"passed on {claim.holding}")
         for claim in sorted(report.claims, key=lambda claim: claim.check.id)
-        if every or claim.outcome is Outcome.FINDING
+        if every or claim.outcome is CheckOutcome.FINDING
     ))  # fmt: skip
     software = (
         f"{name} {', '.join(versions)}" for name, versions in sorted(report.versions.items())
@@ -464,7 +478,7 @@ def show(report: Report, console: Console, every: bool = False) -> None:
     )
 
 
-def write(report: Report, folder: str) -> Path:
+def store_report(report: VerificationReport, folder: str) -> Path:
     """Write the report as JSON, HTML and CBOM, with their checksums, to a new folder.
 
     :return: the folder of this report.
@@ -478,9 +492,9 @@ def write(report: Report, folder: str) -> Path:
     html = report.as_html(digest).encode()
     sums = ""
     for name, content in {"report.json": data, "report.html": html, CBOM: report.cbom}.items():
-        atomic_write.write(staging_dir / name, content)
+        atomic_write.write_atomically(staging_dir / name, content)
         sums += f"{hashlib.sha256(content).hexdigest()}  {name}\n"
-    atomic_write.write(staging_dir / SUMS, sums.encode())
+    atomic_write.write_atomically(staging_dir / SUMS, sums.encode())
     if report_dir.exists():  # another run ended in the same second
         shutil.rmtree(report_dir)
     staging_dir.replace(report_dir)

@@ -8,32 +8,40 @@ from pathlib import Path
 from pyinfra import inventory
 
 from strongbox.compliance import cryptoperiods
-from strongbox.compliance.checks import Judgement, RoleClaim, switched_off
-from strongbox.compliance.crypto_assets import Algorithm, Asset, Key, KeyExchange, Protocol
-from strongbox.engine.host_role import Part
+from strongbox.compliance.checks import CheckResult, RoleCheck, disabled_check
+from strongbox.compliance.crypto_assets import (
+    Algorithm,
+    Asset,
+    KeyAsset,
+    KeyExchange,
+    ProtocolAsset,
+)
+from strongbox.engine.host_role import HostRole
 from strongbox.roles.evidence import stored_reports
-from strongbox.roles.evidence.key_age import KEY_AGE, check_ages
+from strongbox.roles.evidence.key_age import KEY_AGE, check_key_ages
 
 
-class KeyAges(Part):
+class KeyAges(HostRole):
     """Contributes the check that no key is older than its cryptoperiod."""
 
     checks = (KEY_AGE,)
 
     @property
-    def claims(self) -> Iterable[RoleClaim]:
+    def claims(self) -> Iterable[RoleCheck]:
         if not self.here.cryptoperiods.days:
-            return (switched_off(KEY_AGE, f"{cryptoperiods.SETTING} is not set"),)
-        return (RoleClaim(KEY_AGE, self._check),)
+            return (disabled_check(KEY_AGE, f"{cryptoperiods.SETTING} is not set"),)
+        return (RoleCheck(KEY_AGE, self._check),)
 
-    def _check(self) -> Judgement:
+    def _check(self) -> CheckResult:
         """Check the ages of the host's keys against their cryptoperiods."""
         cluster = self.here.cluster
-        listed = stored_reports.first_listed(Path(cluster.evidence_dir) / cluster.name)
-        return check_ages(self.here.assets, self.here.cryptoperiods, listed, cryptoperiods.today())
+        listed = stored_reports.load_first_listed_dates(Path(cluster.evidence_dir) / cluster.name)
+        return check_key_ages(
+            self.here.assets, self.here.cryptoperiods, listed, cryptoperiods.today_utc()
+        )
 
 
-class Ssh(Part):
+class Ssh(HostRole):
     """Contributes the SSH connection and the SSH host key to the cryptographic inventory."""
 
     @property
@@ -48,7 +56,7 @@ class Ssh(Part):
             return
         offered = transport.get_security_options().kex
         may_be_hybrid = any("mlkem" in name or "sntrup" in name for name in offered)
-        yield Protocol(
+        yield ProtocolAsset(
             id=f"ssh-{self.here.name}",
             name="SSH",
             purpose="deploys, which carry the keys of volumes and keystores",
@@ -60,7 +68,7 @@ class Ssh(Part):
             key_exchange=None if may_be_hybrid else KeyExchange.CLASSICAL,
         )
         key = transport.get_remote_server_key()
-        yield Key(
+        yield KeyAsset(
             id=f"ssh-{key.fingerprint}",
             name="SSH host key",
             purpose="authenticates the host to operators",

@@ -11,10 +11,10 @@ from pydantic import AfterValidator, BeforeValidator, Field
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.settings import WEAKER, Names, RoleSettings, Settings
-from strongbox.roles.evidence.compliance_controls import TEXTS
+from strongbox.roles.evidence.compliance_controls import FRAMEWORKS
 
 
-def _ports(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_ports(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
         found = re.fullmatch(r"(tcp|udp)/([0-9]{1,5})", value)
         if not found or not 1 <= int(found[2]) <= 65535:
@@ -22,23 +22,23 @@ def _ports(values: tuple[str, ...]) -> tuple[str, ...]:
     return values
 
 
-def _texts(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_frameworks(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
-        if value not in TEXTS:
+        if value not in FRAMEWORKS:
             raise ValueError(
-                f"{value[:40]!r} is not a known compliance framework: use {', '.join(TEXTS)}"
+                f"{value[:40]!r} is not a known compliance framework: use {', '.join(FRAMEWORKS)}"
             )
     return values
 
 
-def _day(value: object) -> str:
+def _parse_iso_date(value: object) -> str:
     try:
         return datetime.date.fromisoformat(str(value)).isoformat()
     except ValueError:
         raise ValueError(f"{str(value)[:40]!r} is not a date: write it as 2027-03-31") from None
 
 
-def _cryptoperiods(days: dict[str, int]) -> dict[str, int]:
+def _validate_cryptoperiods(days: dict[str, int]) -> dict[str, int]:
     for kind, limit in days.items():
         if kind not in [*KeyKind]:
             raise ValueError(f"{kind[:40]!r} is not a kind of key: use {', '.join(KeyKind)}")
@@ -47,27 +47,27 @@ def _cryptoperiods(days: dict[str, int]) -> dict[str, int]:
     return days
 
 
-def _key_date(value: object) -> str:
-    if (day := _day(value)) != str(value):  # ISO 8601 also has 20270331 and 2027-W13
+def _validate_key_date(value: object) -> str:
+    if (day := _parse_iso_date(value)) != str(value):  # ISO 8601 also has 20270331 and 2027-W13
         raise ValueError(f"{str(value)!r} is not a date: write it as '2027-03-31'")
     if not "1970" <= day < "3000":
         raise ValueError(f"{day} cannot be the date of a key: correct the year")
     return day
 
 
-class Accepted(Settings):
+class AcceptedRisk(Settings):
     """The reason why a weaker setting is accepted, and an optional expiry date."""
 
     reason: str = Field(
         min_length=1, description="Why the weaker setting is accepted. Reports show it."
     )
-    until: Annotated[str, BeforeValidator(_day)] = Field(
+    until: Annotated[str, BeforeValidator(_parse_iso_date)] = Field(
         default="",
         description="Last day of the exception, such as 2027-03-31. After it, deploys/verify.py "
         "reports a finding while the setting is in force.",
     )
 
-    def has_ended(self, today: datetime.date) -> bool:
+    def has_expired(self, today: datetime.date) -> bool:
         return bool(self.until) and today > datetime.date.fromisoformat(self.until)
 
 
@@ -80,28 +80,28 @@ class EvidenceSettings(RoleSettings):
         description="Directory on the operator's machine for the compliance reports of "
         "deploys/verify.py, with a subdirectory for each run.",
     )
-    requirements: Annotated[Names, AfterValidator(_texts)] = Field(
+    requirements: Annotated[Names, AfterValidator(_validate_frameworks)] = Field(
         default=("pci-dss", "hipaa", "nist-800-53"),
         strict=False,
-        description=f"Compliance frameworks by which reports are grouped: {', '.join(TEXTS)}.",
+        description=f"Compliance frameworks by which reports are grouped: {', '.join(FRAMEWORKS)}.",
     )
-    accepted: dict[str, Accepted] = Field(
+    accepted: dict[str, AcceptedRisk] = Field(
         default_factory=dict,
         description="Accepted exceptions: for each weaker setting, by its name, a reason and an "
         "optional expiry date.",
     )
-    cryptoperiod_days: Annotated[dict[str, int], AfterValidator(_cryptoperiods)] = Field(
+    cryptoperiod_days: Annotated[dict[str, int], AfterValidator(_validate_cryptoperiods)] = Field(
         default_factory=dict,
         description=f"Key rotation policy: the maximum age in days for each kind of key "
         f"({', '.join(KeyKind)}). deploys/verify.py reports an older key. See `strongbox help "
         "key-inventory`.",
     )
-    key_dates: dict[str, Annotated[str, BeforeValidator(_key_date)]] = Field(
+    key_dates: dict[str, Annotated[str, BeforeValidator(_validate_key_date)]] = Field(
         default_factory=dict,
         description="Creation dates, such as 2027-03-31, of keys that have no recorded one: by age "
         "recipient, or by the key ID that deploys/verify.py prints. Reports mark them as declared.",
     )
-    open_ports: Annotated[tuple[str, ...], AfterValidator(_ports)] = Field(
+    open_ports: Annotated[tuple[str, ...], AfterValidator(_validate_ports)] = Field(
         default=(),
         strict=False,
         description="Ports that may be open on the host in addition to those of SSH and "

@@ -13,32 +13,32 @@ from typing import NamedTuple
 
 from pydantic import TypeAdapter, ValidationError
 
-from strongbox.roles.evidence.model import Outcome
+from strongbox.roles.evidence.model import CheckOutcome
 
 SUMS, CBOM = "SHA256SUMS", "cbom.json"
 
 
 @dataclass(frozen=True)
-class KeptAnswer:
+class StoredAnswer:
     """A check's outcome on one host, as read from a stored report."""
 
     host: str
-    outcome: Outcome
+    outcome: CheckOutcome
     evidence: tuple[str, ...]
     remainder: str = ""
 
 
 @dataclass(frozen=True)
-class KeptClaim:
+class StoredCheck:
     """A check and its answers, as read from a stored report."""
 
     id: str
     claim: str
-    answers: tuple[KeptAnswer, ...]
+    answers: tuple[StoredAnswer, ...]
 
 
 @dataclass(frozen=True)
-class Kept:
+class StoredReport:
     """The fields of a stored ``report.json`` that the history needs. Others are ignored.
 
     :param left_out: hosts of the cluster that the report does not cover. Early releases did not
@@ -54,50 +54,50 @@ class Kept:
     time: datetime.datetime
     hosts: tuple[str, ...]
     weaker_by_setting: Mapping[str, tuple[str, ...]]
-    claims: tuple[KeptClaim, ...]
+    claims: tuple[StoredCheck, ...]
     left_out: tuple[str, ...] = ()
     accepted: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     folder: str = ""
     sha256: str = ""
-    switched_off: tuple[KeptClaim, ...] = ()
+    switched_off: tuple[StoredCheck, ...] = ()
     names_left_out: bool = True
 
     @property
-    def checks(self) -> tuple[KeptClaim, ...]:
+    def checks(self) -> tuple[StoredCheck, ...]:
         return (*self.claims, *self.switched_off)
 
 
-class Filed(NamedTuple):
+class ReportArchive(NamedTuple):
     """The valid and invalid reports in a cluster's evidence folder.
 
     :param reports: the valid reports, the oldest first.
     :param unread: the reason why each invalid report was ignored, by folder name.
     """
 
-    reports: Sequence[Kept]
+    reports: Sequence[StoredReport]
     unread: Mapping[str, str]
 
 
-_REPORT: TypeAdapter[Kept] = TypeAdapter(Kept)
+_REPORT: TypeAdapter[StoredReport] = TypeAdapter(StoredReport)
 
 
-def filed(place: Path) -> Filed:
+def load_stored_reports(place: Path) -> ReportArchive:
     """Load all reports in a cluster's evidence folder.
 
     A report that was modified after it was written is no evidence, so it is listed as invalid.
     """
-    reports: list[Kept] = []
+    reports: list[StoredReport] = []
     unread: dict[str, str] = {}
     for folder in sorted(item for item in place.glob("[!.]*") if item.is_dir()):
         try:
-            reports.append(_read(folder))
+            reports.append(_load_report(folder))
         except (OSError, ValueError) as error:
             reason = error.strerror if isinstance(error, OSError) else str(error)
             unread[folder.name] = reason or type(error).__name__
-    return Filed(_with_left_out(sorted(reports, key=lambda item: item.time)), unread)
+    return ReportArchive(_infer_left_out_hosts(sorted(reports, key=lambda item: item.time)), unread)
 
 
-def _with_left_out(reports: Sequence[Kept]) -> list[Kept]:
+def _infer_left_out_hosts(reports: Sequence[StoredReport]) -> list[StoredReport]:
     """Fill in ``left_out`` for the reports of early releases, which did not record it.
 
     A missing host was left out if both an earlier and a later report have it.
@@ -116,7 +116,7 @@ def _with_left_out(reports: Sequence[Kept]) -> list[Kept]:
     return completed
 
 
-def _read(folder: Path) -> Kept:
+def _load_report(folder: Path) -> StoredReport:
     """Load the report in a folder and verify its checksums.
 
     :raises ValueError: with the reason why the report cannot be trusted.
@@ -125,7 +125,7 @@ def _read(folder: Path) -> Kept:
     digest = hashlib.sha256(data).hexdigest()
     sums = (folder / SUMS).read_text().splitlines()
     if f"{digest}  report.json" not in sums:
-        raise _modified("report.json", SUMS)
+        raise _modified_file_error("report.json", SUMS)
     try:
         report = _REPORT.validate_json(data)
     except ValidationError as error:
@@ -141,11 +141,11 @@ def _read(folder: Path) -> Kept:
             "folder from your archive, or move it away"
         )
     raw = json.loads(data)
-    _check_other_files(folder, sums, raw.get("cbom_sha256"))
+    _verify_html_and_cbom(folder, sums, raw.get("cbom_sha256"))
     return replace(report, folder=folder.name, sha256=digest, names_left_out="left_out" in raw)
 
 
-def _check_other_files(folder: Path, sums: Sequence[str], cbom_sha256: object) -> None:
+def _verify_html_and_cbom(folder: Path, sums: Sequence[str], cbom_sha256: object) -> None:
     """Raise ValueError if report.html or the CBOM does not match its recorded checksum.
 
     report.html may be missing, as it only presents the content of report.json.
@@ -155,19 +155,19 @@ def _check_other_files(folder: Path, sums: Sequence[str], cbom_sha256: object) -
         path = folder / name
         actual = hashlib.sha256(path.read_bytes()).hexdigest() if path.exists() else None
         if name in listed and actual != listed[name] and (actual or name == CBOM):
-            raise _modified(name, SUMS)
+            raise _modified_file_error(name, SUMS)
         if name == CBOM and actual and cbom_sha256 not in (None, actual):
-            raise _modified(name, "report.json")
+            raise _modified_file_error(name, "report.json")
 
 
-def _modified(name: str, source: str) -> ValueError:
+def _modified_file_error(name: str, source: str) -> ValueError:
     return ValueError(
         f"{name} was modified: it does not match {source}; restore the report's folder from your "
         "archive"
     )
 
 
-def latest(place: Path, host: str, claim: str) -> Sequence[str]:
+def find_latest_evidence(place: Path, host: str, claim: str) -> Sequence[str]:
     """Return a check's evidence for a host from the newest report in which it passed or failed.
 
     The result is empty if there is no such report.
@@ -178,14 +178,17 @@ def latest(place: Path, host: str, claim: str) -> Sequence[str]:
             # them.
             if f'"{claim}"'.encode() not in (folder / "report.json").read_bytes():
                 continue
-            for item in _read(folder).claims:
+            for item in _load_report(folder).claims:
                 for answer in item.answers if item.id == claim else ():
-                    if answer.host == host and answer.outcome in (Outcome.HOLDS, Outcome.FINDING):
+                    if answer.host == host and answer.outcome in (
+                        CheckOutcome.HOLDS,
+                        CheckOutcome.FINDING,
+                    ):
                         return answer.evidence
     return ()
 
 
-def first_listed(place: Path) -> dict[str, datetime.date]:
+def load_first_listed_dates(place: Path) -> dict[str, datetime.date]:
     """Return the day on which a report first listed each key, by key ID.
 
     Every report carries these dates forward, so only the newest valid one is used.
@@ -193,7 +196,7 @@ def first_listed(place: Path) -> dict[str, datetime.date]:
     for folder in sorted(place.glob("[!.]*/"), reverse=True):
         with suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
             data = (folder / "report.json").read_bytes()
-            if b'"first_listed"' in data and _read(folder):
+            if b'"first_listed"' in data and _load_report(folder):
                 days = json.loads(data)["inventory"]["first_listed"]
                 return {key: datetime.date.fromisoformat(day) for key, day in days.items()}
     return {}

@@ -8,42 +8,46 @@ from collections.abc import Callable, Mapping
 
 from pyinfra import host
 
-from strongbox.engine.operations import managed_paths, system
+from strongbox.engine.operations import ensure_paths, host_distro
 from strongbox.roles.hardening import heap_dumper
-from strongbox.roles.hardening.files import HardenedHost, not_restarted, wanted
+from strongbox.roles.hardening.files import (
+    HardenedHost,
+    render_hardening_files,
+    render_needrestart_override,
+)
 from strongbox.roles.hardening.operations import (
-    heap_dump,
-    private_files,
-    protected_memory,
-    recorded_software,
+    ensure_files_private,
+    ensure_kernel_hardened,
+    ensure_software_manifests,
+    write_heap_dump,
 )
 
 
-def protect(node: HardenedHost) -> None:
+def harden_kernel(node: HardenedHost) -> None:
     """Stop memory from reaching a disk or another process, and disable needrestart's automatic
     restarts.
 
     Call this before the host receives any key: memory may already have been written to a disk by
     then.
     """
-    if files := not_restarted(node.unit, system()):
-        managed_paths(name="Hardening: disable automatic restarts by needrestart", wanted=files)
+    if files := render_needrestart_override(node.unit, host_distro()):
+        ensure_paths(name="Hardening: disable automatic restarts by needrestart", wanted=files)
     if node.settings.kernel_unprotected:
         return
-    managed_paths(name="Hardening: files", wanted=wanted(node.settings))
-    protected_memory(name="Hardening: kernel, swap and hibernation", settings=node.settings)
+    ensure_paths(name="Hardening: files", wanted=render_hardening_files(node.settings))
+    ensure_kernel_hardened(name="Hardening: kernel, swap and hibernation", settings=node.settings)
 
 
-def keep_private(node: HardenedHost) -> None:
+def restrict_file_permissions(node: HardenedHost) -> None:
     """Make the service's files private to its account. Call this once its directories exist."""
-    private_files(name="Hardening: file ownership and permissions", node=node)
+    ensure_files_private(name="Hardening: file ownership and permissions", node=node)
 
 
-def record_software(node: HardenedHost) -> None:
+def record_installed_software(node: HardenedHost) -> None:
     """Write the manifests of the installed software. Call this after installing all of it, and
     before running any.
     """
-    recorded_software(name="Hardening: software manifest", folders=node.software)
+    ensure_software_manifests(name="Hardening: software manifest", folders=node.software)
 
 
 def dump_heap(hosts: Mapping[str, HardenedHost], spared: Callable[[], None]) -> None:
@@ -54,5 +58,5 @@ def dump_heap(hosts: Mapping[str, HardenedHost], spared: Callable[[], None]) -> 
         availability.
     """
     node = hosts[host.name]
-    if host.name == heap_dumper.named(hosts, node.settings.heap_dump):
-        heap_dump(name=f"Hardening: heap dump of {node.unit}", node=node, spared=spared)
+    if host.name == heap_dumper.find_heap_dump_host(hosts, node.settings.heap_dump):
+        write_heap_dump(name=f"Hardening: heap dump of {node.unit}", node=node, spared=spared)

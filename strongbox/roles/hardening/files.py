@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.hardening.plan import sysctl
+from strongbox.roles.hardening.plan import get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
-from strongbox.system.distros import System
+from strongbox.system.distros import Distro
 
 # Named to sort last, because in systemd-sysctl the last file wins, and systemd-coredump ships one
 # too.
@@ -53,7 +53,7 @@ class HardenedHost:
         return f"/run/strongbox-{self.unit}"
 
 
-def not_restarted(unit: str, system: System) -> list[ManagedDirectory | ManagedFile]:
+def render_needrestart_override(unit: str, system: Distro) -> list[ManagedDirectory | ManagedFile]:
     """Return the files that stop needrestart from restarting the service without regard to the
     other hosts.
     """
@@ -67,13 +67,13 @@ def not_restarted(unit: str, system: System) -> list[ManagedDirectory | ManagedF
     ]
 
 
-def wanted(settings: HardeningSettings) -> list[ManagedDirectory | ManagedFile]:
+def render_hardening_files(settings: HardeningSettings) -> list[ManagedDirectory | ManagedFile]:
     """Return the sysctl and systemd-coredump configuration files, in the order in which they must
     be written.
     """
     if settings.kernel_unprotected:
         return []
-    lines = "".join(f"{key} = {value}\n" for key, value in sysctl(settings).items())
+    lines = "".join(f"{key} = {value}\n" for key, value in get_desired_sysctls(settings).items())
     no_dumps = "".join(f"{key}={value}\n" for key, value in NO_DUMPS.items())
     nothing_stored = f"{_HEAD}[Coredump]\n{no_dumps}".encode()
     return [

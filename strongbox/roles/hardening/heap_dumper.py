@@ -7,25 +7,25 @@ from pathlib import Path
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.hardening.files import HardenedHost
-from strongbox.roles.hardening.host.heap import Process
-from strongbox.system.distros import Need
+from strongbox.roles.hardening.host.heap import HeapDumpState
+from strongbox.system.distros import PackageNeed
 
 #: The debugger reads the memory of a JVM that forbids attaching. If it was installed for the dump,
 #: it is removed with it.
-PACKAGE = Need.DEBUGGER
+PACKAGE = PackageNeed.DEBUGGER
 SCRIPT = (Path(__file__).parent / "scripts" / "heap-dump.sh").read_text()
 _SETTING = "hardening_heap_dump"
 
 
-def folder(node: HardenedHost) -> str:
+def get_heap_dump_dir(node: HardenedHost) -> str:
     return f"{node.root}/heap-dump"
 
 
-def path(node: HardenedHost) -> str:
-    return f"{folder(node)}/{node.unit}.hprof"
+def get_heap_dump_path(node: HardenedHost) -> str:
+    return f"{get_heap_dump_dir(node)}/{node.unit}.hprof"
 
 
-def named(hosts: Mapping[str, HardenedHost], name: str) -> str:
+def find_heap_dump_host(hosts: Mapping[str, HardenedHost], name: str) -> str:
     """Return the inventory name of the host whose heap is to be dumped.
 
     :param name: the host's ``common_hostname``.
@@ -40,7 +40,7 @@ def named(hosts: Mapping[str, HardenedHost], name: str) -> str:
     )
 
 
-def check(node: HardenedHost, seen: Process) -> None:
+def check_heap_dump_possible(node: HardenedHost, seen: HeapDumpState) -> None:
     """Raise `OperatorError` if a heap dump would be unencrypted, cannot be taken, or could fill the
     volume.
     """
@@ -60,10 +60,11 @@ def check(node: HardenedHost, seen: Process) -> None:
     needed = 2 * seen.process_kib
     if seen.free_kib < needed:
         raise OperatorError(
-            f"a heap dump may need {_gib(needed)} of space in {node.root}, where "
-            f"{_gib(seen.free_kib)} are free: free some space, as a full volume stops the service"
+            f"a heap dump may need {_format_gib(needed)} of space in {node.root}, where "
+            f"{_format_gib(seen.free_kib)} are free: free some space, as a full volume stops the "
+            "service"
         )
 
 
-def _gib(kib: int) -> str:
+def _format_gib(kib: int) -> str:
     return f"{kib / 1024**2:.1f} GiB"

@@ -9,76 +9,80 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import forget, read, recall
-from strongbox.engine.facts import shell_words
+from strongbox.engine.fact_cache import clear_fact_cache, get_cached, read_before_change
+from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.operations import (
     Commands,
-    changing,
-    known,
-    observed,
-    refuse,
-    settled,
+    host_distro,
+    host_error,
+    is_reporting_changes,
+    observe_paths,
+    read_confirmed,
+    report_change,
+    require_fact,
     show_diff,
-    showing_changes,
-    system,
 )
-from strongbox.engine.plan import Kind
+from strongbox.engine.plan import PathKind
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.hardening import heap_dumper, plan
 from strongbox.roles.hardening.facts import (
+    ACCESSIBLE_TO_OTHERS,
     CHANGEABLE,
-    OPEN,
     WRITABLE,
-    everywhere,
-    files_question,
-    heap_question,
-    kernel_question,
-    loose,
-    others,
+    build_find_command,
+    make_heap_dump_probe,
+    make_kernel_probe,
+    make_permissions_probe,
+    match_foreign_owner,
+    match_non_private_files,
 )
 from strongbox.roles.hardening.files import HardenedHost
-from strongbox.roles.hardening.host.kernel import Kernel
-from strongbox.roles.hardening.plan import Steps
+from strongbox.roles.hardening.host.kernel import KernelState
+from strongbox.roles.hardening.plan import KernelHardeningSteps
 from strongbox.roles.hardening.settings import HardeningSettings
-from strongbox.system.archive import LISTING, SOFTWARE, record
+from strongbox.system.archive import LISTING, SOFTWARE, checksum_list_path
 
 _DIE = 'die() { echo "$(uname -n): $1" >&2; exit 1; }; '
 
 
-def _planned(settings: HardeningSettings, seen: Kernel) -> Steps:
+def _plan_kernel_steps_or_stop(
+    settings: HardeningSettings, seen: KernelState
+) -> KernelHardeningSteps:
     """Return the kernel hardening steps. Stop the run if the host has a problem that no step can
     fix.
     """
-    if refused := plan.refusals(settings, seen, system().crash_kernel):
-        raise refuse("\n    ".join(refused))
-    return plan.steps(settings, seen, system().takes_cores)
+    if refused := plan.find_kernel_blockers(settings, seen, host_distro().crash_kernel):
+        raise host_error("\n    ".join(refused))
+    return plan.plan_kernel_hardening(settings, seen, host_distro().takes_cores)
 
 
-def refuse_kernel(settings: HardeningSettings) -> None:
+def check_kernel_can_be_hardened(settings: HardeningSettings) -> None:
     """Stop the run during planning if the kernel has a problem that a deploy cannot fix, such as a
     loaded crash kernel.
     """
     if not settings.kernel_unprotected:
-        _planned(settings, known(recall(kernel_question(settings)), "the kernel's settings"))
+        _plan_kernel_steps_or_stop(
+            settings, require_fact(get_cached(make_kernel_probe(settings)), "the kernel's settings")
+        )
 
 
 @operation()
-def protected_memory(settings: HardeningSettings) -> Commands:
+def ensure_kernel_hardened(settings: HardeningSettings) -> Commands:
     """Configure sysctls, swap and sleep so that memory reaches neither a disk nor another
     process.
     """
-    seen = settled(
-        kernel_question(settings),
+    seen = read_confirmed(
+        make_kernel_probe(settings),
         "the kernel's settings",
-        lambda seen: bool(_planned(settings, seen)),
+        lambda seen: bool(_plan_kernel_steps_or_stop(settings, seen)),
     )
-    steps = _planned(settings, seen)
+    steps = _plan_kernel_steps_or_stop(settings, seen)
     if not steps:
         host.noop("kernel, swap and hibernation are as declared")
         return
-    forget()
-    commands = [*_commands(seen, steps)]
-    if showing_changes():
+    clear_fact_cache()
+    commands = [*_build_hardening_commands(seen, steps)]
+    if is_reporting_changes():
         for description, _ in commands:
             host.log(description)
         if steps.fstab and state.config.DIFF:
@@ -88,24 +92,26 @@ def protected_memory(settings: HardeningSettings) -> Commands:
         yield command
 
 
-def _commands(seen: Kernel, steps: Steps) -> Iterator[tuple[str, StringCommand]]:
+def _build_hardening_commands(
+    seen: KernelState, steps: KernelHardeningSteps
+) -> Iterator[tuple[str, StringCommand]]:
     """Yield a description and a shell command for each kernel hardening step."""
     for unit in steps.stop:
         # It may not be installed.
         stop = f"{{ systemctl stop --quiet {unit} 2>/dev/null || :; }}"
         yield f"mask {unit}", StringCommand(f"systemctl mask --quiet {unit} && {stop}")
     for key, value in steps.sysctl.items():
-        yield f"{key}: {seen.sysctl[key]} -> {value}", _write_sysctl(key, value)
+        yield f"{key}: {seen.sysctl[key]} -> {value}", _build_sysctl_command(key, value)
     for verb, units in (("mask", steps.mask), ("unmask", steps.unmask)):
         if units:
             yield f"{verb} {' '.join(units)}", StringCommand(f"systemctl {verb} --quiet", *units)
     if steps.fstab:
-        yield "/etc/fstab: comment out swap", _comment_out()
+        yield "/etc/fstab: comment out swap", _build_fstab_swap_disabler()
     for path in steps.swap_off:
-        yield f"turn off swap on {path}", _swap_off(path)
+        yield f"turn off swap on {path}", _build_swapoff_command(path)
 
 
-def _write_sysctl(key: str, value: str) -> StringCommand:
+def _build_sysctl_command(key: str, value: str) -> StringCommand:
     path = f"/proc/sys/{key.replace('.', '/')}"
     return StringCommand(
         f"{_DIE}{{ echo '{value}' >{path}; }} 2>/dev/null; [ \"$(cat {path})\" = '{value}' ] || "
@@ -114,7 +120,7 @@ def _write_sysctl(key: str, value: str) -> StringCommand:
     )
 
 
-def _comment_out() -> StringCommand:
+def _build_fstab_swap_disabler() -> StringCommand:
     """Return the command that comments out the swap entries in /etc/fstab."""
     line = "[[:space:]]*[^#[:space:]]+[[:space:]]+[^[:space:]]+[[:space:]]+swap([[:space:]].*)?$"
     return StringCommand(
@@ -125,7 +131,7 @@ def _comment_out() -> StringCommand:
     )
 
 
-def _swap_off(path: str) -> StringCommand:
+def _build_swapoff_command(path: str) -> StringCommand:
     """Return the command that turns off a swap area.
 
     It checks the available memory again first, because the kernel would otherwise kill processes to
@@ -142,42 +148,47 @@ def _swap_off(path: str) -> StringCommand:
 
 
 @operation()
-def private_files(node: HardenedHost) -> Commands:
+def ensure_files_private(node: HardenedHost) -> Commands:
     """Make the service the owner and only user of the files in its directories, and let only root
     change the software.
     """
-    paths = settled(files_question(node), "the modes of the service's files", bool)
+    paths = read_confirmed(make_permissions_probe(node), "the modes of the service's files", bool)
     if not paths:
         host.noop("file ownership and permissions are correct")
         return
-    forget()
-    if showing_changes():
+    clear_fact_cache()
+    if is_reporting_changes():
         for path in paths:
             is_software = path.startswith(f"{SOFTWARE}/") or path == SOFTWARE
             action = "modify it" if is_software else "access it"
             host.log(f"{path}: only {'root' if is_software else node.unit} may {action}")
-    yield _take_back(node.unit, node.folders, node.state)
-    yield _close_software(node.software)
+    yield _build_make_private_command(node.unit, node.folders, node.state)
+    yield _build_lock_software_command(node.software)
 
 
-def _take_back(user: str, folders: Sequence[str], state_folder: str) -> StringCommand:
+def _build_make_private_command(
+    user: str, folders: Sequence[str], state_folder: str
+) -> StringCommand:
     """Return the command that gives the service's files to its account and removes all access by
     others.
 
     The service controls these directories, so root follows no link in them, and chmod runs as the
     service.
     """
-    find_command = everywhere(folders, state_folder)
-    modes = StringCommand(f"wanted='{OPEN} -exec chmod u-s,g-rwxs,o-rwxt {{}} +';", find_command)
+    find_command = build_find_command(folders, state_folder)
+    modes = StringCommand(
+        f"wanted='{ACCESSIBLE_TO_OTHERS} -exec chmod u-s,g-rwxs,o-rwxt {{}} +';", find_command
+    )
     return StringCommand(
-        f"cd /; wanted='{others(user)} -execdir chown -h {user}:{user} {{}} +';", find_command,
+        f"cd /; wanted='{match_foreign_owner(user)} -execdir chown -h {user}:{user} {{}} +';",
+        find_command,
         f"; setpriv --reuid={user} --regid={user} --clear-groups -- sh -c", QuoteString(modes),
-        f"; wanted='{loose(user)}'; left=$(", find_command, "| head -n 1);",
+        f"; wanted='{match_non_private_files(user)}'; left=$(", find_command, "| head -n 1);",
         _DIE, '[ -z "$left" ] || die "$left is still accessible to other users: see lsattr"',
     )  # fmt: skip
 
 
-def _close_software(folders: Sequence[str]) -> StringCommand:
+def _build_lock_software_command(folders: Sequence[str]) -> StringCommand:
     """Return the command that makes the software writable by root only, and compares it with its
     manifest.
 
@@ -186,14 +197,15 @@ def _close_software(folders: Sequence[str]) -> StringCommand:
     """
     return StringCommand(
         f"wanted='{CHANGEABLE}'; [ -n \"$(find {SOFTWARE} $wanted 2>/dev/null)\" ] || exit 0;",
-        f"wanted='{others('root')} -exec chown -h root:root {{}} +'; find {SOFTWARE} $wanted;",
+        f"wanted='{match_foreign_owner('root')} -exec chown -h root:root {{}} +'; find {SOFTWARE} "
+        "$wanted;",
         f"wanted='{WRITABLE} -exec chmod u-s,g-ws,o-wt {{}} +'; find {SOFTWARE} $wanted; "
         f"for f in {' '.join(folders)}; do [ ! -d $f ] || chmod +t $f; done; {_DIE}",
         *(
-            f'[ ! -d {folder} ] || [ ! -e {record(folder)} ] || {{ [ "$(cd {folder} && {LISTING} '
-            f'| {_CONTENT})" = "$(<{record(folder)} {_CONTENT})" ] && {_record(folder)}; }} || '
+            f'[ ! -d {folder} ] || [ ! -e {checksum_list_path(folder)} ] || {{ [ "$(cd {folder} && {LISTING} '
+            f'| {_CONTENT})" = "$(<{checksum_list_path(folder)} {_CONTENT})" ] && {_build_manifest_command(folder)}; }} || '
             f'die "{folder} was writable by other users and has been modified: inspect it, move '
-            f'it and {record(folder)} away, run again, and restart the service"; [ ! -d {folder} '
+            f'it and {checksum_list_path(folder)} away, run again, and restart the service"; [ ! -d {folder} '
             f"] || chmod -t {folder};"
             for folder in folders
         ),
@@ -203,8 +215,8 @@ def _close_software(folders: Sequence[str]) -> StringCommand:
 _CONTENT = "cut -d ' ' -f 2- | LC_ALL=C sort"
 
 
-def _record(folder: str) -> str:
-    path = record(folder)
+def _build_manifest_command(folder: str) -> str:
+    path = checksum_list_path(folder)
     return (
         f"(umask 022; cd {folder} && {LISTING} >{path}.new && sync {path}.new && "
         f"mv -fT {path}.new {path})"
@@ -212,39 +224,45 @@ def _record(folder: str) -> str:
 
 
 @operation()
-def recorded_software(folders: Sequence[str]) -> Commands:
+def ensure_software_manifests(folders: Sequence[str]) -> Commands:
     """Write a manifest of each installed software directory, for later integrity checks.
 
     + folders: directories in `SOFTWARE`, each named after its content
     """
-    path_states = observed([record(folder) for folder in folders])
-    missing = [folder for folder in folders if path_states[record(folder)].kind is Kind.ABSENT]
+    path_states = observe_paths([checksum_list_path(folder) for folder in folders])
+    missing = [
+        folder
+        for folder in folders
+        if path_states[checksum_list_path(folder)].kind is PathKind.ABSENT
+    ]
     if not missing:
         host.noop("the software manifest exists")
         return
     for folder in missing:
-        changing(f"write the software manifest {record(folder)}")
+        report_change(f"write the software manifest {checksum_list_path(folder)}")
         # A deploy that was copied from an early release installs no plugins.
-        yield StringCommand(f"[ ! -d {folder} ] || {_record(folder)}")
+        yield StringCommand(f"[ ! -d {folder} ] || {_build_manifest_command(folder)}")
 
 
 @operation()
-def heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
+def write_heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
     """Write the service's Java heap to its encrypted volume, and schedule the dump's deletion.
 
     + spared: raises an error if pausing the service would harm the cluster's availability
     """
-    folder = heap_dumper.folder(node)
-    dump_state = known(read(heap_question(node, folder)), "the state of the service")
+    folder = heap_dumper.get_heap_dump_dir(node)
+    dump_state = require_fact(
+        read_before_change(make_heap_dump_probe(node, folder)), "the state of the service"
+    )
     if dump_state.dump:
         host.noop(
             f"there is a heap dump in {folder}, which is deleted automatically when it expires"
         )
         return
     try:
-        heap_dumper.check(node, dump_state)
+        heap_dumper.check_heap_dump_possible(node, dump_state)
     except OperatorError as error:
-        raise refuse(str(error)) from None
+        raise host_error(str(error)) from None
     if state.is_executing:
         try:
             spared()
@@ -253,12 +271,24 @@ def heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
                 f"no heap dump was taken: a dump pauses {node.unit}, so it requires that a restart "
                 "would be safe. The restart check reports"
             )
-            raise refuse(f"{why}:\n    {error}") from None
+            raise host_error(f"{why}:\n    {error}") from None
     minutes = node.settings.heap_dump_minutes
-    changing(f"write the heap of {node.unit} to {heap_dumper.path(node)}, for {minutes} minutes")
-    manager, (debugger,) = system().manager, system().named([heap_dumper.PACKAGE])
-    arguments = [node.unit, node.root, heap_dumper.path(node), str(minutes), node.java]
+    report_change(
+        f"write the heap of {node.unit} to {heap_dumper.get_heap_dump_path(node)}, for {minutes} "
+        "minutes"
+    )
+    manager, (debugger,) = (
+        host_distro().manager,
+        host_distro().resolve_package_names([heap_dumper.PACKAGE]),
+    )
+    arguments = [
+        node.unit,
+        node.root,
+        heap_dumper.get_heap_dump_path(node),
+        str(minutes),
+        node.java,
+    ]
     arguments += [manager.install([debugger]), manager.remove(debugger)]
     yield StringCommand(
-        "sh -c", QuoteString(heap_dumper.SCRIPT), "heap-dump", *shell_words(arguments)
+        "sh -c", QuoteString(heap_dumper.SCRIPT), "heap-dump", *quote_shell_words(arguments)
     )

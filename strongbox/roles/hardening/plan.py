@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from strongbox.roles.hardening.host.kernel import Kernel, Swap
+from strongbox.roles.hardening.host.kernel import KernelState, SwapArea
 from strongbox.roles.hardening.settings import HardeningSettings
 
 PTRACE_SCOPE = "kernel.yama.ptrace_scope"
@@ -31,7 +31,7 @@ UNKNOWN = "?"
 
 
 @dataclass(frozen=True)
-class Steps:
+class KernelHardeningSteps:
     """The changes that harden a host's kernel. A field is empty if it needs no change."""
 
     stop: Sequence[str] = ()
@@ -45,7 +45,7 @@ class Steps:
         return any((self.stop, self.sysctl, self.swap_off, self.fstab, self.mask, self.unmask))
 
 
-def sysctl(settings: HardeningSettings) -> dict[str, str]:
+def get_desired_sysctls(settings: HardeningSettings) -> dict[str, str]:
     return {
         # A pipe, because the kernel could write a core file even for a process that may not dump
         # core.
@@ -56,14 +56,18 @@ def sysctl(settings: HardeningSettings) -> dict[str, str]:
     }
 
 
-def refusals(
-    settings: HardeningSettings, seen: Kernel, crash_kernel: str = "kdump-tools"
+def find_kernel_blockers(
+    settings: HardeningSettings, seen: KernelState, crash_kernel: str = "kdump-tools"
 ) -> list[str]:
     """Return a message, with its remedy, for each kernel or swap problem that a deploy cannot fix.
 
     :param crash_kernel: the systemd unit that loads the crash kernel.
     """
-    problems = [_no_sysctl(key) for key in sysctl(settings) if key not in seen.sysctl]
+    problems = [
+        _describe_missing_sysctl(key)
+        for key in get_desired_sysctls(settings)
+        if key not in seen.sysctl
+    ]
     if seen.crash_kernel and not settings.kdump_allowed:
         problems.append(
             "a crash kernel is loaded (kdump), which writes all memory, including keys, to disk "
@@ -71,7 +75,7 @@ def refusals(
             "hardening_kdump_allowed = True when that disk is encrypted"
         )
     if settings.swap == "encrypted":
-        return problems + _unencrypted(seen)
+        return problems + _describe_unencrypted_swap(seen)
     used = sum(swap.used_kib for swap in seen.swaps)
     if used > seen.available_kib:
         problems.append(
@@ -81,7 +85,7 @@ def refusals(
     return problems
 
 
-def _no_sysctl(key: str) -> str:
+def _describe_missing_sysctl(key: str) -> str:
     why = (
         ": it lacks the Yama security module, which stops processes from reading each other's "
         "memory"
@@ -92,7 +96,7 @@ def _no_sysctl(key: str) -> str:
     )
 
 
-def is_encrypted(swap: Swap, seen: Kernel) -> bool:
+def is_swap_encrypted(swap: SwapArea, seen: KernelState) -> bool:
     """Return whether a swap area is encrypted with a random key, or is only in memory (zram).
 
     With a persistent key, its content could be read after a reboot.
@@ -100,8 +104,8 @@ def is_encrypted(swap: Swap, seen: Kernel) -> bool:
     return swap.memory or (swap.uuid.startswith("CRYPT-PLAIN-") and swap.mapping in seen.random)
 
 
-def _unencrypted(seen: Kernel) -> list[str]:
-    plain = [swap.path for swap in seen.swaps if not is_encrypted(swap, seen)]
+def _describe_unencrypted_swap(seen: KernelState) -> list[str]:
+    plain = [swap.path for swap in seen.swaps if not is_swap_encrypted(swap, seen)]
     plain += [
         source
         for source, *_ in map(str.split, seen.fstab)
@@ -114,36 +118,39 @@ def _unencrypted(seen: Kernel) -> list[str]:
     ]
 
 
-def _is_more(seen: str, least: str) -> bool:
+def _exceeds_minimum(seen: str, least: str) -> bool:
     return seen != UNKNOWN and int(seen) > int(least)
 
 
-def other_values(
-    settings: HardeningSettings, seen: Kernel, keys: Collection[str]
+def find_sysctls_to_change(
+    settings: HardeningSettings, seen: KernelState, keys: Collection[str]
 ) -> dict[str, str]:
     """Return the desired value of each of the given sysctls that has to change."""
     return {
         key: value
-        for key, value in sysctl(settings).items()
+        for key, value in get_desired_sysctls(settings).items()
         if key in keys
         and seen.sysctl.get(key) != value
-        and not (key in AT_LEAST and _is_more(seen.sysctl.get(key, UNKNOWN), value))
+        and not (key in AT_LEAST and _exceeds_minimum(seen.sysctl.get(key, UNKNOWN), value))
     }
 
 
-def steps(settings: HardeningSettings, seen: Kernel, takes_cores: Collection[str] = ()) -> Steps:
-    """Return the changes that harden the kernel. Call this only if `refusals` found no problem.
+def plan_kernel_hardening(
+    settings: HardeningSettings, seen: KernelState, takes_cores: Collection[str] = ()
+) -> KernelHardeningSteps:
+    """Return the changes that harden the kernel. Call this only if `find_kernel_blockers` found no
+    problem.
 
     :param takes_cores: the systemd units that collect core dumps.
     """
     keep_swap = settings.swap == "encrypted"
     stop = tuple(unit for unit in takes_cores if unit not in seen.masked)
     masked = SLEEP_TARGETS if keep_swap else UNITS
-    return Steps(
+    return KernelHardeningSteps(
         stop=stop,
         # Stopping such a unit resets these sysctls, so they are written again.
-        sysctl={key: sysctl(settings)[key] for key in (_OF_CORES if stop else ())}
-        | other_values(settings, seen, seen.sysctl),
+        sysctl={key: get_desired_sysctls(settings)[key] for key in (_OF_CORES if stop else ())}
+        | find_sysctls_to_change(settings, seen, seen.sysctl),
         swap_off=() if keep_swap else [swap.path for swap in seen.swaps],
         fstab=() if keep_swap else seen.fstab,
         mask=[unit for unit in masked if unit not in seen.masked],

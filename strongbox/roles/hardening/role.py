@@ -6,16 +6,20 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.compliance.checks import Check, RoleClaim, switched_off
-from strongbox.engine.fact_cache import Question
-from strongbox.engine.host_role import Part
-from strongbox.engine.operations import system
+from strongbox.compliance.checks import Check, RoleCheck, disabled_check
+from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.host_role import HostRole
+from strongbox.engine.operations import host_distro
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.hardening import evidence
-from strongbox.roles.hardening.facts import files_question, kernel_question
-from strongbox.roles.hardening.files import HardenedHost, not_restarted, wanted
-from strongbox.roles.hardening.operations import refuse_kernel
-from strongbox.roles.hardening.plan import sysctl
+from strongbox.roles.hardening.facts import make_kernel_probe, make_permissions_probe
+from strongbox.roles.hardening.files import (
+    HardenedHost,
+    render_hardening_files,
+    render_needrestart_override,
+)
+from strongbox.roles.hardening.operations import check_kernel_can_be_hardened
+from strongbox.roles.hardening.plan import get_desired_sysctls
 
 SWAP = Check(
     "host.swap",
@@ -57,14 +61,14 @@ _SYSCTLS: dict[Check, tuple[str, ...]] = {
 }
 
 
-class Hardening(Part):
+class Hardening(HostRole):
     """The hardening role on a host: its configuration files, probes, prechecks and checks."""
 
     checks = (SWAP, DUMPS, *_SYSCTLS, TIME)
 
     @cached_property
     def host(self) -> HardenedHost:
-        node, running = self.here.node, self.here.running
+        node, running = self.here.node, self.here.service_host
         root = running.layout.root
         guard = self.here.guard(root)
         return HardenedHost(
@@ -81,40 +85,44 @@ class Hardening(Part):
     @property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
         return [
-            *not_restarted(self.here.node.unit, system(self.here.name)),
-            *wanted(self.here.node.hardening),
+            *render_needrestart_override(self.here.node.unit, host_distro(self.here.name)),
+            *render_hardening_files(self.here.node.hardening),
         ]
 
     @property
-    def questions(self) -> Iterable[Question[Any]]:
-        return kernel_question(self.here.node.hardening), files_question(self.host)
+    def questions(self) -> Iterable[HostQuery[Any]]:
+        return make_kernel_probe(self.here.node.hardening), make_permissions_probe(self.host)
 
     @property
     def obstacles(self) -> Iterable[Callable[[], object]]:
-        return (partial(refuse_kernel, self.here.node.hardening),)
+        return (partial(check_kernel_can_be_hardened, self.here.node.hardening),)
 
     @property
-    def claims(self) -> Iterator[RoleClaim]:
+    def claims(self) -> Iterator[RoleCheck]:
         settings = self.here.node.hardening
         host_args = self.here.name, settings
-        yield RoleClaim(
-            SWAP, partial(evidence.swapped, *host_args), partial(evidence.swaps, *host_args)
+        yield RoleCheck(
+            SWAP,
+            partial(evidence.find_unencrypted_swap, *host_args),
+            partial(evidence.describe_active_swap, *host_args),
         )
         if servers := settings.time_servers:
-            check_time = partial(evidence.other_time, self.here.name, servers)
-            yield RoleClaim(TIME, check_time, partial(evidence.by_whom, self.here.name))
+            check_time = partial(evidence.find_undeclared_time_source, self.here.name, servers)
+            yield RoleCheck(
+                TIME, check_time, partial(evidence.describe_time_source, self.here.name)
+            )
         else:
-            yield switched_off(TIME, "hardening_time_servers is not set")
+            yield disabled_check(TIME, "hardening_time_servers is not set")
         if settings.kernel_unprotected:  # see `roles.evidence.switched_off_checks`
             return
         coverage = "units, kexec and systemd-coredump"
-        yield RoleClaim(DUMPS, partial(evidence.dumped, *host_args), coverage)
+        yield RoleCheck(DUMPS, partial(evidence.find_memory_dump_risks, *host_args), coverage)
         covered_keys = {key for keys in _SYSCTLS.values() for key in keys}
-        others = sorted(sysctl(settings).keys() - covered_keys)
+        others = sorted(get_desired_sysctls(settings).keys() - covered_keys)
         for check, keys in _SYSCTLS.items():
             sysctl_args = *host_args, keys or others
-            yield RoleClaim(
+            yield RoleCheck(
                 check,
-                partial(evidence.other_values, *sysctl_args),
-                partial(evidence.values, *sysctl_args),
+                partial(evidence.find_sysctl_deviations, *sysctl_args),
+                partial(evidence.describe_sysctl_values, *sysctl_args),
             )

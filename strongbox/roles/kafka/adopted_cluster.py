@@ -7,14 +7,14 @@ from typing import Annotated, Self
 
 from pydantic import AfterValidator, Field, PrivateAttr, model_validator
 
-from strongbox.engine.plan import Takeover
+from strongbox.engine.plan import TakeoverPhase
 from strongbox.engine.settings import Port, Settings
 from strongbox.services.kafka_node import CONTROLLER
 
 _SERVER = r"(\d+@)?(\[[0-9a-fA-F:.]+\]|[\w.-]+):\d{1,5}"
 
 
-def _servers(value: str) -> str:
+def _validate_server_list(value: str) -> str:
     if not re.fullmatch(rf"({_SERVER},)*{_SERVER}(/[\w./-]*)?|", value):
         raise ValueError(
             f"{value[:80]!r} is not a comma-separated list of HOST:PORT: copy it as `strongbox "
@@ -23,10 +23,10 @@ def _servers(value: str) -> str:
     return value
 
 
-Servers = Annotated[str, AfterValidator(_servers)]
+Servers = Annotated[str, AfterValidator(_validate_server_list)]
 
 
-class Joined(Settings):
+class AdoptedCluster(Settings):
     """An existing cluster that strongbox did not install, as `strongbox adopt` prints it."""
 
     brokers: dict[int, Servers] = Field(
@@ -65,7 +65,7 @@ class Joined(Settings):
         description="min.insync.replicas of the existing brokers. The new brokers use it too "
         "while old ones remain.",
     )
-    _phase: Takeover = PrivateAttr(Takeover.JOINED)
+    _phase: TakeoverPhase = PrivateAttr(TakeoverPhase.JOINED)
 
     @model_validator(mode="after")
     def _agree(self) -> Self:
@@ -86,16 +86,16 @@ class Joined(Settings):
         return hash(self.model_dump_json())
 
     @property
-    def phase(self) -> Takeover:
+    def phase(self) -> TakeoverPhase:
         """The phase of the takeover that the new brokers are configured for."""
         return self._phase
 
-    def in_phase(self, phase: Takeover) -> Self:
+    def copy_with_phase(self, phase: TakeoverPhase) -> Self:
         copy = self.model_copy()
         copy._phase = phase
         return copy
 
     @property
-    def taken(self) -> set[int]:
+    def used_node_ids(self) -> set[int]:
         """The node IDs of the existing brokers and controllers."""
         return {*self.brokers, *map(int, re.findall(r"(\d+)@", self.controllers))}

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 
 @dataclass(frozen=True)
-class Tool:
+class CliTool:
     """A tool of `kafka-cli`: its Java class, and its options for servers and client configuration.
 
     ``servers`` is omitted if the user names servers, and ``config`` if the user names a
@@ -26,42 +26,42 @@ _SERVERS, _CONFIG, _KAFKA = "--bootstrap-server", "--command-config", "org.apach
 
 #: The tools of Kafka 3.9.
 TOOLS = [
-    Tool("topics", "create, describe, alter and delete topics",
+    CliTool("topics", "create, describe, alter and delete topics",
          f"{_KAFKA}.TopicCommand", _SERVERS, _CONFIG),
-    Tool("configs", "settings of topics, brokers, users and clients at run time",
+    CliTool("configs", "settings of topics, brokers, users and clients at run time",
          "kafka.admin.ConfigCommand", _SERVERS, _CONFIG),
-    Tool("acls", "who may do what", "kafka.admin.AclCommand", _SERVERS, _CONFIG),
-    Tool("consumer-groups", "list groups, show their lag, reset offsets",
+    CliTool("acls", "who may do what", "kafka.admin.AclCommand", _SERVERS, _CONFIG),
+    CliTool("consumer-groups", "list groups, show their lag, reset offsets",
          f"{_KAFKA}.consumer.group.ConsumerGroupCommand", _SERVERS, _CONFIG),
-    Tool("console-producer", "send lines of standard input to a topic",
+    CliTool("console-producer", "send lines of standard input to a topic",
          "kafka.tools.ConsoleProducer", _SERVERS, "--producer.config"),
-    Tool("console-consumer", "print a topic's records",
+    CliTool("console-consumer", "print a topic's records",
          f"{_KAFKA}.consumer.ConsoleConsumer", _SERVERS, "--consumer.config"),
-    Tool("get-offsets", "first and last offsets of partitions",
+    CliTool("get-offsets", "first and last offsets of partitions",
          f"{_KAFKA}.GetOffsetShell", _SERVERS, _CONFIG),
-    Tool("delete-records", "delete records up to an offset",
+    CliTool("delete-records", "delete records up to an offset",
          f"{_KAFKA}.DeleteRecordsCommand", _SERVERS, _CONFIG),
-    Tool("reassign-partitions", "move replicas between brokers, change replication factors",
+    CliTool("reassign-partitions", "move replicas between brokers, change replication factors",
          f"{_KAFKA}.reassign.ReassignPartitionsCommand", _SERVERS, _CONFIG),
-    Tool("leader-election", "make the preferred replicas leaders again",
+    CliTool("leader-election", "make the preferred replicas leaders again",
          f"{_KAFKA}.LeaderElectionCommand", _SERVERS, "--admin.config"),
-    Tool("log-dirs", "size of each replica on each broker",
+    CliTool("log-dirs", "size of each replica on each broker",
          f"{_KAFKA}.LogDirsCommand", _SERVERS, _CONFIG),
-    Tool("transactions", "list, describe and abort transactions",
+    CliTool("transactions", "list, describe and abort transactions",
          f"{_KAFKA}.TransactionsCommand", _SERVERS, _CONFIG),
-    Tool("broker-api-versions", "which brokers answer, and what they understand",
+    CliTool("broker-api-versions", "which brokers answer, and what they understand",
          "kafka.admin.BrokerApiVersionsCommand", _SERVERS, _CONFIG),
-    Tool("cluster", "the cluster's id: kafka-cli cluster cluster-id",
+    CliTool("cluster", "the cluster's id: kafka-cli cluster cluster-id",
          f"{_KAFKA}.ClusterTool", _SERVERS, "--config", after=True),
-    Tool("producer-perf-test", "load of one producer",
+    CliTool("producer-perf-test", "load of one producer",
          f"{_KAFKA}.ProducerPerformance", config="--producer.config"),
-    Tool("consumer-perf-test", "load of one consumer",
+    CliTool("consumer-perf-test", "load of one consumer",
          f"{_KAFKA}.ConsumerPerformance", _SERVERS, "--consumer.config"),
-    Tool("dump-log", "look into segment files of this broker",
+    CliTool("dump-log", "look into segment files of this broker",
          "kafka.tools.DumpLogSegments"),
-    Tool("zookeeper-shell", "look into ZooKeeper, in the brokers' folder",
+    CliTool("zookeeper-shell", "look into ZooKeeper, in the brokers' folder",
          "org.apache.zookeeper.ZooKeeperMain", "-server"),
-    Tool("zookeeper-security-migration", "set ACLs on all of Kafka's nodes in ZooKeeper",
+    CliTool("zookeeper-security-migration", "set ACLs on all of Kafka's nodes in ZooKeeper",
          "kafka.admin.ZkSecurityMigrator", "--zookeeper.connect"),
 ]  # fmt: skip
 
@@ -77,9 +77,9 @@ TOOLS_4 = [
 ]
 
 #: Additional tools in KRaft mode, for either release.
-OF_CONTROLLERS = [
-    Tool("metadata-quorum", "which controllers there are, who leads, and who is behind",
+KRAFT_TOOLS = [
+    CliTool("metadata-quorum", "which controllers there are, who leads, and who is behind",
          f"{_KAFKA}.MetadataQuorumCommand", _SERVERS, _CONFIG),
-    Tool("features", "what the cluster's metadata allows, and its upgrade",
+    CliTool("features", "what the cluster's metadata allows, and its upgrade",
          f"{_KAFKA}.FeatureCommand", _SERVERS, _CONFIG),
 ]  # fmt: skip

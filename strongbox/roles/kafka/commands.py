@@ -8,9 +8,9 @@ from pathlib import Path
 
 from strongbox.engine import bundler
 from strongbox.roles.kafka.layout import BrokerHost
-from strongbox.services.java_service import Store
-from strongbox.services.jvm import listens_command
-from strongbox.services.kafka_node import identity
+from strongbox.services.java_service import StoreFilePaths
+from strongbox.services.jvm import port_listening_command
+from strongbox.services.kafka_node import store_credentials
 
 _ANSWER_S, _ASK_S = 5, 120
 _LOGINS_S = 900  # a hundred logins take only seconds
@@ -20,60 +20,66 @@ _ASK, _USERS, _LARGEST = (
 )
 
 
-def question(host: BrokerHost) -> str:
+def build_connection_query(host: BrokerHost) -> str:
     """Return the JSON argument that tells host programs how to connect to the brokers."""
     return json.dumps({
         "broker": host.settings.broker_id,
         "quorum": list(host.quorum.servers) if host.quorum and host.kraft else [],
         "servers": host.bootstrap,
-        **_identity(host),
+        **_query_credentials(host),
     })  # fmt: skip
 
 
-def _identity(host: BrokerHost) -> dict[str, str]:
+def _query_credentials(host: BrokerHost) -> dict[str, str]:
     """Return the TLS stores for querying brokers; none while an adopted cluster's brokers
     remain.
     """
-    return identity(None if host.settings.with_others else host.stores.internal)
+    return store_credentials(None if host.settings.with_others else host.stores.internal)
 
 
-def users_question(host: BrokerHost) -> str:
-    """Return the JSON argument of `roles/kafka/host/scram_users.py`. The broker needs a SCRAM listener."""
-    listener = host.settings.with_passwords[0]
+def build_scram_query(host: BrokerHost) -> str:
+    """Return the JSON argument of `roles/kafka/host/scram_users.py`. The broker needs a SCRAM
+    listener.
+    """
+    listener = host.settings.scram_listeners[0]
     store = host.stores.listening[listener.name]
     return json.dumps({
         "host": host.common.hostname,
         "servers": host.bootstrap,
         "login": listener.port,
         "shown": [store.keystore, store.password],
-        **_identity(host),
+        **_query_credentials(host),
         "complete": host.settings.users_complete,
     })  # fmt: skip
 
 
-def users_command(host: BrokerHost, step: str) -> str:
+def scram_users_command(host: BrokerHost, step: str) -> str:
     """Return the root shell command that tests or sets the SCRAM passwords on its stdin.
 
     :param step: ``look`` to test them, ``set`` to set them.
     """
-    return bundler.command(_USERS, _LOGINS_S, users_question(host), step)
+    return bundler.bundled_program_command(_USERS, _LOGINS_S, build_scram_query(host), step)
 
 
-def ask_command(host: BrokerHost, until: str = "") -> str:
+def partition_state_command(host: BrokerHost, until: str = "") -> str:
     """Return the root shell command that prints the state of all partitions, within two minutes.
 
     :param until: ``in`` or ``out``, to test the broker's ISR membership instead of printing; see
         `roles/kafka/host/partition_state.py`.
     """
-    return bundler.command(_ASK, _ASK_S, question(host), *([until] if until else []))
+    return bundler.bundled_program_command(
+        _ASK, _ASK_S, build_connection_query(host), *([until] if until else [])
+    )
 
 
-def largest_command(host: BrokerHost) -> str:
+def largest_topics_command(host: BrokerHost) -> str:
     """Return the root shell command that prints the largest topics on the broker's disks."""
-    return bundler.command(_LARGEST, _ASK_S, question(host), *host.log_dirs)
+    return bundler.bundled_program_command(
+        _LARGEST, _ASK_S, build_connection_query(host), *host.log_dirs
+    )
 
 
-def ready_command(host: BrokerHost) -> str:
+def listeners_ready_command(host: BrokerHost) -> str:
     """Return a root shell command that succeeds once the INTERNAL and CLIENT listeners serve.
 
     It does a TLS handshake and verifies the broker's host name, within 5 seconds per listener.
@@ -83,19 +89,19 @@ def ready_command(host: BrokerHost) -> str:
     # only once, as the listeners open together.
     port = host.settings.internal_port
     return (
-        f"{listens_command(port)} && {_handshake(host, internal, port, _own(internal))} && "
-        f"{_handshake(host, client, host.settings.client_port, vouching=(client.keystore,))}"
+        f"{port_listening_command(port)} && "
+        f"{_handshake_command(host, internal, port, _client_cert_options(internal))} && {_handshake_command(host, client, host.settings.client_port, vouching=(client.keystore,))}"
     )
 
 
-def _own(store: Store) -> str:
+def _client_cert_options(store: StoreFilePaths) -> str:
     """Return the ``openssl s_client`` options that present the store's certificate."""
     options = f" -cert {store.keystore} -key {store.keystore}"
     return f"{options} -pass file:{store.password}" if store.password else options
 
 
-def _handshake(
-    host: BrokerHost, store: Store, port: int, own: str = "", vouching: Sequence[str] = ()
+def _handshake_command(
+    host: BrokerHost, store: StoreFilePaths, port: int, own: str = "", vouching: Sequence[str] = ()
 ) -> str:
     """Return a shell command that succeeds if a verified TLS handshake with the port does.
 

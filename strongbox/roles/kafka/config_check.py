@@ -8,9 +8,9 @@ import re
 from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import override
 
-from strongbox.engine.fact_cache import Question
-from strongbox.engine.facts import END, Fact
-from strongbox.roles.kafka.files import properties
+from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.facts import END, SentinelFact
+from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.layout import USER, BrokerHost
 from strongbox.services.kafka_node import PROVIDER
 
@@ -18,7 +18,7 @@ _NOISE = re.compile(r"\[|log4j:|SLF4J|\s+at |\s*\.\.\. \d+ more|$")
 _EXCEPTION = re.compile(r'^(Exception in thread "main" |Caused by: )?([\w.$]+(Exception|Error): )?')
 
 
-class Verdict(Fact[str]):
+class ConfigCheckFact(SentinelFact[str]):
     """The error with which Kafka rejects the declared broker configuration or JVM options.
 
     It is empty if they are accepted, or if Kafka or Java is not installed yet.
@@ -32,7 +32,7 @@ class Verdict(Fact[str]):
             f"{node.common.java} {options} -XX:-UsePerfData -XX:-CreateCoredumpOnCrash "
             f"-Dorg.apache.kafka.automatic.config.providers={PROVIDER}"
         )
-        declared = base64.b64encode(properties(node)).decode()
+        declared = base64.b64encode(render_server_properties(node)).decode()
         # `info` parses the configuration as a broker does, and then inspects the log directories.
         script = (
             f"cd {folder} && file=$(mktemp) && echo {declared} | "
@@ -43,7 +43,8 @@ class Verdict(Fact[str]):
             'case $said in *"Found log director"*) ;; *) printf "%s\\n" "$said" ;; esac'
         )
         return StringCommand(
-            # The run may install either. wiring/java_change.py refuses a Java that it does not install.
+            # The run may install either. wiring/java_change.py refuses a Java that it does not
+            # install.
             f"[ ! -d {software}/libs ] || ! command -v {node.common.java} >/dev/null ||",
             f"TMPDIR={folder} setpriv --reuid={USER} --regid={USER}",
             "--init-groups --no-new-privs --bounding-set=-all --inh-caps=-all sh -c",
@@ -55,5 +56,5 @@ class Verdict(Fact[str]):
         return " ".join(_EXCEPTION.sub("", line) for line in messages[:2])
 
 
-def question(node: BrokerHost) -> Question[str]:
-    return Question(Verdict, {"node": node})
+def make_config_check_probe(node: BrokerHost) -> HostQuery[str]:
+    return HostQuery(ConfigCheckFact, {"node": node})

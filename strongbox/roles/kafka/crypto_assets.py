@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from strongbox.compliance.crypto_assets import Algorithm, Asset, Key
-from strongbox.engine.host_role import Part
+from strongbox.compliance.crypto_assets import Algorithm, Asset, KeyAsset
+from strongbox.engine.host_role import HostRole
 from strongbox.roles.kafka.scram_passwords import MECHANISMS
 
 
-class LoginAssets(Part):
+class LoginAssets(HostRole):
     """Adds SCRAM passwords and OIDC signing keys to the cryptographic inventory."""
 
     @property
@@ -19,7 +19,7 @@ class LoginAssets(Part):
             return
         for name, user in sorted(settings.users.items()):
             for short in user.mechanisms:
-                yield Key(
+                yield KeyAsset(
                     id=f"scram-{short}-{name}",
                     name=f"SCRAM password of {name}",
                     purpose="authenticates the user",
@@ -30,9 +30,9 @@ class LoginAssets(Part):
                     material="password",
                     protection="a salted hash in Kafka; its holder",
                 )
-        for listener in settings.entrances:
+        for listener in settings.client_listeners:
             if listener.provider:
-                yield Key(
+                yield KeyAsset(
                     id=f"oidc-{listener.name}",
                     name=f"OIDC signing keys of {listener.name}",
                     purpose="sign access tokens",

@@ -8,44 +8,44 @@ from functools import partial
 from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.compat.arguments import formerly
-from strongbox.engine.fact_cache import recall
-from strongbox.engine.operations import in_run, known, once
-from strongbox.operator_io.text import few
+from strongbox.compat.arguments import accepts_former_args
+from strongbox.engine.fact_cache import get_cached
+from strongbox.engine.operations import is_in_limit, once_per_run, require_fact
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka import config_check, plan
-from strongbox.roles.kafka.facts import SeenBroker
+from strongbox.roles.kafka.facts import ObservedBroker
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import (
     KAFKA,
     Brokers,
-    as_planned,
-    ask,
-    begun_folders,
-    changes_refused,
-    planned_refusals,
-    set_users,
+    check_restarts_possible,
+    fetch_cluster_report,
+    find_unsafe_broker_changes,
+    get_planning_report,
+    init_new_log_dirs,
+    sync_scram_users,
 )
 from strongbox.services.lifecycle import OfHost
 
-restart_all, have_data = KAFKA.restart_all, KAFKA.have_data
-take_over, use_stores = KAFKA.take_over, KAFKA.use_stores
+restart_all, have_data = KAFKA.restart_all, KAFKA.has_any_data
+take_over, use_stores = KAFKA.reload_certificates, KAFKA.reload_on_current_host
 
 
 def configure(node: BrokerHost) -> None:
     """Write one broker's configuration and systemd unit, without restarting the broker."""
-    tell_faults(node)
+    log_broker_warnings(node)
     if node.data_volumes:
-        begun_folders(name="Kafka: log directories on new volumes", node=node)
+        init_new_log_dirs(name="Kafka: log directories on new volumes", node=node)
     KAFKA.configure(node)
 
 
-def tell_faults(node: BrokerHost) -> None:
+def log_broker_warnings(node: BrokerHost) -> None:
     """Warn of open CVEs, weak OIDC application checks and a rack that kafka_config overrides.
 
     Call on every host. Warnings about CVEs and OIDC are logged once per run.
     """
-    for line in (*node.faults, *node.settings.unproven_applications):
-        once(line, partial(host.log, line, logger.warning))
+    for line in (*node.faults, *node.settings.oidc_proof_warnings):
+        once_per_run(line, partial(host.log, line, logger.warning))
     if (settings := node.settings).rack and settings.rack != settings.broker_rack:
         host.log(
             f"kafka_rack is {settings.rack!r}, but broker.rack in kafka_config overrides it with "
@@ -54,46 +54,49 @@ def tell_faults(node: BrokerHost) -> None:
         )
 
 
-def are_configured(brokers: Brokers) -> bool:
+def is_any_broker_configured(brokers: Brokers) -> bool:
     """Return whether any broker had a configuration file when the run was planned."""
-    return any(item.internal_port is not None for item in KAFKA.look(brokers).values())
+    return any(item.internal_port is not None for item in KAFKA.observe_all(brokers).values())
 
 
-def set_passwords(brokers: Brokers) -> None:
+def set_scram_passwords(brokers: Brokers) -> None:
     """Set the declared SCRAM passwords through one broker. Call on every host once
     brokers serve.
     """
-    if host.name != next(filter(in_run, brokers), None):
+    if host.name != next(filter(is_in_limit, brokers), None):
         return
     node, settings = brokers[host.name], brokers[host.name].settings
-    if settings.with_passwords and (settings.users or settings.users_complete):
-        set_users(name="Kafka: SCRAM users", node=node)
+    if settings.scram_listeners and (settings.users or settings.users_complete):
+        sync_scram_users(name="Kafka: SCRAM users", node=node)
 
 
-@formerly("brokers", "stores_due", "stores_usable", "differs", "restart_due")
-def roll(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) -> None:
+@accepts_former_args("brokers", "stores_due", "stores_usable", "differs", "restart_due")
+def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) -> None:
     """Start stopped brokers, then restart outdated ones in a rolling restart. Call on every host.
 
     :param stores_usable: whether a host can connect with the keystores that it had before this run.
     """
-    observed = KAFKA.look(brokers)
-    if refused := changes_refused(observed, brokers):
+    observed = KAFKA.observe_all(brokers)
+    if refused := find_unsafe_broker_changes(observed, brokers):
         raise OperationError("\n".join([*refused, "    Nothing was changed."]))
     if host.name in brokers:
-        _refuse_what_does_not_start(observed[host.name], brokers[host.name])
-    start_down(brokers, stores_due, stores_usable, lambda _: False)
-    once("restarts of brokers", lambda: _refuse_what_never_can(observed, brokers, stores_usable))
-    KAFKA.roll(brokers, stores_due)
+        _check_config_would_start(observed[host.name], brokers[host.name])
+    start_stopped(brokers, stores_due, stores_usable, lambda _: False)
+    once_per_run(
+        "restarts of brokers", lambda: _check_planned_restarts(observed, brokers, stores_usable)
+    )
+    KAFKA.rolling_restart(brokers, stores_due)
 
 
-def _refuse_what_does_not_start(seen: SeenBroker, node: BrokerHost) -> None:
+def _check_config_would_start(seen: ObservedBroker, node: BrokerHost) -> None:
     """Raise OperationError if the broker is due to restart and Kafka rejects its new
     configuration.
     """
-    if not KAFKA.outdated(seen, node):
+    if not KAFKA.needs_restart(seen, node):
         return
-    if reason := known(
-        recall(config_check.question(node)), "the result of Kafka's configuration test"
+    if reason := require_fact(
+        get_cached(config_check.make_config_check_probe(node)),
+        "the result of Kafka's configuration test",
     ):
         raise OperationError(
             f"{host.name}: Kafka would not start with the declared kafka_config and "
@@ -102,39 +105,41 @@ def _refuse_what_does_not_start(seen: SeenBroker, node: BrokerHost) -> None:
         )
 
 
-def all_serve(brokers: Brokers, stores_usable: OfHost) -> bool:
+def is_cluster_serving(brokers: Brokers, stores_usable: OfHost) -> bool:
     """Return whether the brokers respond and every partition can be read and written."""
-    serving = [name for name, item in KAFKA.look(brokers).items() if item.running]
+    serving = [name for name, item in KAFKA.observe_all(brokers).items() if item.running]
     query_host = next(filter(stores_usable, serving), None)
-    partitions = ask(query_host, brokers).partitions if query_host else None
-    return partitions is not None and plan.all_serve(
+    partitions = fetch_cluster_report(query_host, brokers).partitions if query_host else None
+    return partitions is not None and plan.are_partitions_available(
         partitions, next(iter(brokers.values())).settings.in_sync
     )
 
 
-def start_down(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost, closed: OfHost) -> None:
+def start_stopped(
+    brokers: Brokers, stores_due: OfHost, stores_usable: OfHost, closed: OfHost
+) -> None:
     """Start the stopped brokers, those with data first. Call on every host."""
-    observed = KAFKA.look(brokers, closed)
+    observed = KAFKA.observe_all(brokers, closed)
     complete = all(len(brokers) == len(item.brokers) for item in brokers.values())
-    KAFKA.start_down(
+    KAFKA.start_stopped(
         brokers,
-        plan.later(observed, complete),
+        plan.select_brokers_to_start_last(observed, complete),
         closed,
         askable=lambda name: stores_usable(name) and not stores_due(name),
     )
 
 
-def refuse_what_never_can(brokers: Brokers, name: str) -> None:
+def check_broker_restartable(brokers: Brokers, name: str) -> None:
     """Raise OperationError if the host's broker has a partition with too few replicas to stop it.
 
     Call while the run is planned. Does nothing for a host that is not a broker.
     """
     if name in brokers:
-        planned_refusals([name], name, brokers)
+        check_restarts_possible([name], name, brokers)
 
 
-def _refuse_what_never_can(
-    seen: Mapping[str, SeenBroker], brokers: Brokers, stores_usable: OfHost
+def _check_planned_restarts(
+    seen: Mapping[str, ObservedBroker], brokers: Brokers, stores_usable: OfHost
 ) -> None:
     """Raise OperationError if an outdated broker can never restart safely; warn of new racks.
 
@@ -142,12 +147,16 @@ def _refuse_what_never_can(
     each restart still applies.
     """
     running = [name for name, item in seen.items() if item.running]
-    stale = [name for name in filter(in_run, running) if KAFKA.outdated(seen[name], brokers[name])]
+    stale = [
+        name
+        for name in filter(is_in_limit, running)
+        if KAFKA.needs_restart(seen[name], brokers[name])
+    ]
     serving = (name for name in running if not seen[name].silent)
     if stale:
         query_host = next(filter(stores_usable, serving), None)
-        planned_refusals(stale, query_host, brokers)
-        _warn_of_new_racks(as_planned(query_host, brokers).racks, brokers)
+        check_restarts_possible(stale, query_host, brokers)
+        _warn_of_new_racks(get_planning_report(query_host, brokers).racks, brokers)
 
 
 def _warn_of_new_racks(running: Mapping[int, str], brokers: Brokers) -> None:
@@ -163,7 +172,7 @@ def _warn_of_new_racks(running: Mapping[int, str], brokers: Brokers) -> None:
         and running.get(node.settings.broker_id) == ""
     ]:
         logger.warning(
-            f"{few(lacking)}: running without the declared rack. With ZooKeeper, Kafka refuses to "
-            "create topics and partitions while only some brokers have a rack: finish this rolling "
+            f"{abbreviate(lacking)}: running without the declared rack. With ZooKeeper, Kafka "
+            "refuses to create topics and partitions while only some brokers have a rack: finish this rolling "
             "restart on all brokers"
         )

@@ -45,28 +45,32 @@ ATTRIBUTES = {
         ("2.5.4.97", "organizationIdentifier"),
     )
 }
-_READ = {name: number for number, name in ATTRIBUTES.items()} | {"street": NameOID.STREET_ADDRESS}
+_OID_BY_NAME = {name: number for number, name in ATTRIBUTES.items()} | {
+    "street": NameOID.STREET_ADDRESS
+}
 _ESCAPED = re.compile(r'[,=+<>#;"\\]|^ +| +$')
-_KNOWN = {"CN", "OU", "O", "L", "ST", "C", "STREET", "DC", "UID", *_READ}
+_SUPPORTED_ATTRIBUTES = {"CN", "OU", "O", "L", "ST", "C", "STREET", "DC", "UID", *_OID_BY_NAME}
 # Matches an attribute name, or an escaped character: that is no separator, and may be a backslash.
-_NAMED = re.compile(r"(?:^|[,+])([A-Za-z][A-Za-z0-9-]*|[0-9.]+)=|\\.")
+_ATTRIBUTE_NAME = re.compile(r"(?:^|[,+])([A-Za-z][A-Za-z0-9-]*|[0-9.]+)=|\\.")
 
 
-def _subjects(values: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(map(_subject, values or ("",)))
+def _normalize_subjects(values: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(map(_normalize_subject, values or ("",)))
 
 
-def _subject(text: str) -> str:
+def _normalize_subject(text: str) -> str:
     """Validate a subject DN and return it as Java formats it, with Java's additional escapes."""
     excerpt, text = text[:80], text.removeprefix("subject=")
-    if unsupported := [name for name in _NAMED.findall(text) if name and name not in _KNOWN]:
+    if unsupported := [
+        name for name in _ATTRIBUTE_NAME.findall(text) if name and name not in _SUPPORTED_ATTRIBUTES
+    ]:
         raise ValueError(
             f"{excerpt!r} has the attribute {unsupported[0]}, which is not supported: write the "
             "subject as `openssl x509 -noout -subject -nameopt RFC2253 -in FILE` prints it. If "
             "that shows the same attribute, request a certificate without it"
         )
     try:
-        name = x509.Name.from_rfc4514_string(text, _READ)
+        name = x509.Name.from_rfc4514_string(text, _OID_BY_NAME)
     except ValueError as error:
         if reason := str(error):  # the DN was parsed, but a value is invalid
             raise ValueError(
@@ -84,27 +88,27 @@ def _subject(text: str) -> str:
         raise ValueError(
             f"{excerpt!r} has non-printable characters: request a certificate without them"
         )
-    return ",".join(_part(part) for part in reversed(name.rdns))
+    return ",".join(_format_rdn(part) for part in reversed(name.rdns))
 
 
-def _part(part: x509.RelativeDistinguishedName) -> str:
+def _format_rdn(part: x509.RelativeDistinguishedName) -> str:
     # The attributes of a multi-valued RDN are ordered by their DER encoding.
     items = sorted(part, key=lambda item: x509.Name([item]).public_bytes())
     return "+".join(
-        f"{ATTRIBUTES.get(item.oid, item.rfc4514_attribute_name)}={_escaped(str(item.value))}"
+        f"{ATTRIBUTES.get(item.oid, item.rfc4514_attribute_name)}={_escape_dn_value(str(item.value))}"
         for item in items
     )
 
 
-def _escaped(value: str) -> str:
+def _escape_dn_value(value: str) -> str:
     return _ESCAPED.sub(lambda found: "".join(f"\\{sign}" for sign in found[0]), value)
 
 
-def _described(value: object) -> object:
+def _expand_subject_shorthand(value: object) -> object:
     return value if isinstance(value, dict) else {"subject": value}
 
 
-def _claimed(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_claim_values(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
         if not value.isprintable() or value != value.strip() or not value:
             raise ValueError(
@@ -114,16 +118,16 @@ def _claimed(values: tuple[str, ...]) -> tuple[str, ...]:
     return values
 
 
-class Application(Settings):
+class ExternalApplication(Settings):
     """An application that an external CA or an identity provider authenticates."""
 
-    subject: Annotated[tuple[str, ...], AfterValidator(_subjects)] = Field(
+    subject: Annotated[tuple[str, ...], AfterValidator(_normalize_subjects)] = Field(
         default=(),
         strict=False,
         description="Subject (DN) of the application's certificate, in RFC 2253 form. List "
         "several while one replaces another.",
     )
-    value: Annotated[tuple[str, ...], AfterValidator(_claimed)] = Field(
+    value: Annotated[tuple[str, ...], AfterValidator(_validate_claim_values)] = Field(
         default=(),
         strict=False,
         description="Value of the provider's `claim` in the application's tokens. List several "
@@ -141,11 +145,11 @@ class Application(Settings):
         return self.subject or self.value
 
 
-Applications = dict[str, Annotated[Application, BeforeValidator(_described)]]
+Applications = dict[str, Annotated[ExternalApplication, BeforeValidator(_expand_subject_shorthand)]]
 
 
-def listed(
-    listeners: Mapping[str, Mapping[str, Application]],
+def render_principal_mapping(
+    listeners: Mapping[str, Mapping[str, ExternalApplication]],
     issuers: Mapping[str, Sequence[x509.Certificate]],
     people: Mapping[str, Mapping[str, str]] = MappingProxyType({}),
 ) -> bytes:

@@ -13,43 +13,43 @@ from functools import cached_property
 from pyinfra.api.command import StringCommand
 from typing_extensions import override
 
-from strongbox.engine.fact_cache import Question, question
-from strongbox.engine.facts import END, Fact
-from strongbox.roles.kafka.commands import ask_command, largest_command
-from strongbox.roles.kafka.host.broker import SeenBroker as SeenBroker
-from strongbox.roles.kafka.host.broker import broker, joined_since, runs_kafka_3
+from strongbox.engine.fact_cache import HostQuery, make_probe
+from strongbox.engine.facts import END, SentinelFact
+from strongbox.roles.kafka.commands import largest_topics_command, partition_state_command
+from strongbox.roles.kafka.host.broker import ObservedBroker as ObservedBroker
+from strongbox.roles.kafka.host.broker import is_running_kafka_3, probe_broker, read_join_date
 from strongbox.roles.kafka.layout import BrokerHost
-from strongbox.roles.kafka.plan import Partition
+from strongbox.roles.kafka.plan import PartitionStatus
 
 
-def broker_question(node: BrokerHost) -> Question[SeenBroker]:
+def make_broker_probe(node: BrokerHost) -> HostQuery[ObservedBroker]:
     """Return the probe for a broker's unit state, files on disk and responsiveness."""
     store = node.stores.internal
-    return question(
-        broker,
+    return make_probe(
+        probe_broker,
         node.layout.service,
         [*node.store_files],
         node.properties,
         node.log_dirs,
         (node.common.hostname, node.settings.internal_port, store.keystore, store.password),
-        blank=SeenBroker(askable=False),
+        blank=ObservedBroker(askable=False),
     )
 
 
-def runs_kafka_3_question(node: BrokerHost) -> Question[bool]:
+def make_kafka_3_probe(node: BrokerHost) -> HostQuery[bool]:
     """Return the probe for whether the running broker process is Kafka 3."""
-    return question(runs_kafka_3, node.layout.service, blank=False)
+    return make_probe(is_running_kafka_3, node.layout.service, blank=False)
 
 
-def joined_question(folder: str) -> Question[str]:
+def make_join_date_probe(folder: str) -> HostQuery[str]:
     """Return the probe for the date on which a broker joined its cluster; empty if it has not.
 
     :param folder: the broker's log directory.
     """
-    return question(joined_since, folder, blank="")
+    return make_probe(read_join_date, folder, blank="")
 
 
-class LargestTopics(Fact[list[tuple[str, int, Mapping[str, str | None]]]]):
+class LargestTopics(SentinelFact[list[tuple[str, int, Mapping[str, str | None]]]]):
     """The largest topics on a broker's disks, each with its bytes and retention settings.
 
     The settings are empty if no broker could be queried.
@@ -57,44 +57,44 @@ class LargestTopics(Fact[list[tuple[str, int, Mapping[str, str | None]]]]):
 
     @override
     def command(self, node: BrokerHost) -> StringCommand:
-        return StringCommand(f"{largest_command(node)} && echo {END}")
+        return StringCommand(f"{largest_topics_command(node)} && echo {END}")
 
     def read(self, lines: list[str]) -> list[tuple[str, int, Mapping[str, str | None]]]:
         return [(name, size, retention) for name, size, retention in json.loads(lines[-1])]
 
 
 @dataclass(frozen=True)
-class Told:
+class ClusterReport:
     """The partitions, controller and racks that the brokers report.
 
     If no broker answered, ``partitions`` is None and ``problem`` says why. ``controller`` is the
     broker ID of the active controller, or None while there is none.
     """
 
-    partitions: Sequence[Partition] | None
+    partitions: Sequence[PartitionStatus] | None
     controller: int | None = None
     problem: str = ""
     racks: Mapping[int, str] = field(default_factory=dict)
 
     @cached_property
-    def in_sync_on(self) -> Mapping[int, Sequence[Partition]]:
+    def partitions_by_isr_member(self) -> Mapping[int, Sequence[PartitionStatus]]:
         """For each broker ID, the partitions that have this broker in their ISR."""
-        by_broker: defaultdict[int, list[Partition]] = defaultdict(list)
+        by_broker: defaultdict[int, list[PartitionStatus]] = defaultdict(list)
         for partition in self.partitions or ():
             for member in partition.isr:
                 by_broker[member].append(partition)
         return dict(by_broker)
 
 
-class ClusterState(Fact[Told]):
+class ClusterState(SentinelFact[ClusterReport]):
     """The pyinfra fact that reports the active controller and the state of every partition."""
 
     @override
     def command(self, node: BrokerHost) -> StringCommand:
         # A failed query is a result too: each caller decides what it means.
-        return StringCommand(f"{ask_command(node)} 2>&1; echo; echo {END}")
+        return StringCommand(f"{partition_state_command(node)} 2>&1; echo; echo {END}")
 
-    def read(self, lines: list[str]) -> Told:
+    def read(self, lines: list[str]) -> ClusterReport:
         last_line = next(filter(None, reversed(lines)), '{"problem": "no answer in time"}')
         try:
             answer = json.loads(last_line)
@@ -103,9 +103,9 @@ class ClusterState(Fact[Told]):
         except (ValueError, zlib.error):
             answer = {"problem": last_line[:300]}
         if "problem" in answer:
-            return Told(None, problem=answer["problem"])
+            return ClusterReport(None, problem=answer["problem"])
         partitions = [
-            Partition(topic, number, leader, tuple(replicas), frozenset(isr), *min_isr)
+            PartitionStatus(topic, number, leader, tuple(replicas), frozenset(isr), *min_isr)
             for topic, number, leader, replicas, isr, *min_isr in answer["partitions"]
         ]
-        return Told(partitions, answer["controller"], racks=dict(answer.get("racks", ())))
+        return ClusterReport(partitions, answer["controller"], racks=dict(answer.get("racks", ())))

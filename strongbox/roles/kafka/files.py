@@ -7,22 +7,22 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.clients.application_tokens import list_lines
+from strongbox.roles.clients.application_tokens import render_token_rules
 from strongbox.roles.kafka import external_principals
-from strongbox.roles.kafka.layout import CLI, BrokerHost, directories
+from strongbox.roles.kafka.layout import CLI, BrokerHost, broker_directories
 from strongbox.roles.kafka.oidc import MECHANISM
 from strongbox.roles.kafka.scram_passwords import MECHANISMS
-from strongbox.roles.kafka.settings import Entrance
-from strongbox.services.java_service import Rendered, store_type, templates
+from strongbox.roles.kafka.settings import ClientListener
+from strongbox.services.java_service import ServiceFileRenderer, load_role_templates, store_type
 from strongbox.services.kafka_node import (
     BROKER_PRINCIPAL,
     CONTROLLER_PRINCIPAL,
     PROVIDER,
     TLS13,
-    reference,
-    rule,
+    password_reference,
+    principal_mapping_rule,
 )
-from strongbox.system.distros import System
+from strongbox.system.distros import Distro
 
 _SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
 # Forward secrecy and authenticated encryption only. ChaCha20 is ten times slower on Java 17.
@@ -33,40 +33,44 @@ _TLS12 = tuple(
 )
 
 
-def wanted(host: BrokerHost) -> list[ManagedDirectory | ManagedFile]:
+def render_broker_files(host: BrokerHost) -> list[ManagedDirectory | ManagedFile]:
     """Return a broker's directories and files, in the order in which they must be written."""
-    rendered = _rendered(host)
+    rendered = _make_template_renderer(host)
     issuers = {
         listener.name: host.authorities(listener.issuers)
-        for listener in host.settings.entrances
+        for listener in host.settings.client_listeners
         if listener.issuers
     }
     # The user claim is listed even if the listener admits no users: a token with that claim is
     # never an application's.
     people = {
         listener.name: dict.fromkeys(listener.people or ("",), listener.provider.person_claim)
-        for listener in host.settings.entrances
+        for listener in host.settings.client_listeners
         if listener.provider
     }
     principal_mapping = (
-        external_principals.listed(host.settings.outside, issuers, people)
+        external_principals.render_principal_mapping(host.settings.outside, issuers, people)
         + "".join(
-            list_lines(listener.name, listener.provider.proof, listener.provider.required_scope)
-            for listener in host.settings.entrances
+            render_token_rules(
+                listener.name, listener.provider.effective_proof, listener.provider.required_scope
+            )
+            for listener in host.settings.client_listeners
             if listener.provider
         ).encode()
     )
     return [
-        *directories(host.common.base_dir, host.data_volumes),
-        *rendered.of_config("cli-log4j.properties", "cli.properties"),
-        ManagedFile(CLI, rendered.text("kafka-cli", tools=host.tools), "root", "root", "755"),
+        *broker_directories(host.common.base_dir, host.data_volumes),
+        *rendered.render_config_files("cli-log4j.properties", "cli.properties"),
+        ManagedFile(
+            CLI, rendered.render_template("kafka-cli", tools=host.cli_tools), "root", "root", "755"
+        ),
         # A running broker rereads this file, even if it still has a listener that was removed.
         ManagedFile(host.applications, principal_mapping, "root", host.layout.service),
-        *_service(rendered)[0],
+        *_render_service_files(rendered)[0],
     ]
 
 
-def command(system: System) -> list[ManagedFile]:
+def render_sudo_cli_wrapper(system: Distro) -> list[ManagedFile]:
     """Return a wrapper script that puts `kafka-cli` on sudo's PATH; none if it is already there."""
     if str(Path(CLI).parent) == system.commands:
         return []
@@ -75,24 +79,28 @@ def command(system: System) -> list[ManagedFile]:
     return [ManagedFile(path, script.encode(), "root", "root", "755")]
 
 
-def properties(host: BrokerHost) -> bytes:
+def render_server_properties(host: BrokerHost) -> bytes:
     """Return the content of the broker's ``server.properties``."""
-    return _rendered(host).text("server.properties")
+    return _make_template_renderer(host).render_template("server.properties")
 
 
-def started_with(host: BrokerHost) -> dict[str, str]:
+def expected_start_digests(host: BrokerHost) -> dict[str, str]:
     """Return the digests that an up-to-date broker recorded at its start; see
-    `Rendered.service`.
+    `ServiceFileRenderer.render_with_unit`.
     """
-    return _service(_rendered(host))[1]
+    return _render_service_files(_make_template_renderer(host))[1]
 
 
-def _service(rendered: Rendered) -> tuple[list[ManagedFile], dict[str, str]]:
+def _render_service_files(
+    rendered: ServiceFileRenderer,
+) -> tuple[list[ManagedFile], dict[str, str]]:
     """Return the files whose change needs a restart, and the digests to be recorded at a start."""
-    return rendered.service(*rendered.of_config("log4j.properties", "server.properties"))
+    return rendered.render_with_unit(
+        *rendered.render_config_files("log4j.properties", "server.properties")
+    )
 
 
-def _listener(host: BrokerHost, item: Entrance) -> dict[str, Any]:
+def _listener_template_vars(host: BrokerHost, item: ClientListener) -> dict[str, Any]:
     """Return the template variables of a TLS listener, including its principal mapping."""
     cluster, protocols = host.common.cluster, host.settings.tls_protocols(item)
     rules: list[str] = []  # principal mapping rules, unless a strongbox class builds principals
@@ -101,11 +109,11 @@ def _listener(host: BrokerHost, item: Entrance) -> dict[str, Any]:
     if item.name == "INTERNAL":
         comment = "Brokers and operators: certificates of the cluster's own authority."
         protocols = ("TLSv1.3",)
-        rules = [rule("brokers", cluster, BROKER_PRINCIPAL)]
+        rules = [principal_mapping_rule("brokers", cluster, BROKER_PRINCIPAL)]
         # during a migration, KRaft controllers send requests to brokers in ZooKeeper mode
         if host.quorum and not host.kraft:
-            rules.append(rule("controllers", cluster, CONTROLLER_PRINCIPAL))
-        rules.append(rule("operators", cluster, "$1@operators"))
+            rules.append(principal_mapping_rule("controllers", cluster, CONTROLLER_PRINCIPAL))
+        rules.append(principal_mapping_rule("operators", cluster, "$1@operators"))
     elif item.login:
         comment = (
             "Applications: passwords, of which ZooKeeper has what a broker needs to check them."
@@ -116,19 +124,21 @@ def _listener(host: BrokerHost, item: Entrance) -> dict[str, Any]:
         comment = "Applications and people: tokens of the company's provider."
         principals = "strongbox.TokenNames"
         file = item.provider.authorities
-        logins = {MECHANISM: item.provider.of_broker(host.authorities(file) if file else ())}
+        logins = {
+            MECHANISM: item.provider.broker_properties(host.authorities(file) if file else ())
+        }
     elif item.issuers:
         comment = "Applications: certificates of authorities outside."
         principals = "strongbox.ListedNames"
     else:
         comment = "Applications: certificates of the clients' authority."
-        rules = [rule("clients", cluster, "$1")]
+        rules = [principal_mapping_rule("clients", cluster, "$1")]
     return {
         "name": item.name,
         "prefix": f"listener.name.{item.name.lower()}.",  # Kafka ignores it in upper case
         "comment": comment,
         "opened": f"{item.name}://:{item.port}",
-        "reached": f"{item.name}://{item.reached(host.common.hostname)}",
+        "reached": f"{item.name}://{item.advertised_address(host.common.hostname)}",
         "protocol": f"{item.name}:{'SASL_SSL' if logins else 'SSL'}",
         "client_auth": "required" if item.certificate else "none",
         "protocols": protocols,
@@ -141,23 +151,27 @@ def _listener(host: BrokerHost, item: Entrance) -> dict[str, Any]:
     }
 
 
-def _property_value(value: str) -> str:
+def _escape_property_value(value: str) -> str:
     """Escape a value for a Java properties file."""
     escaped = value.replace("\\", "\\\\")
     return f"\\{escaped}" if escaped.startswith(" ") else escaped
 
 
-_TEMPLATES = templates(Path(__file__).parent / "templates")
-_TEMPLATES.filters["property_value"] = _property_value
+_TEMPLATES = load_role_templates(Path(__file__).parent / "templates")
+_TEMPLATES.filters["property_value"] = _escape_property_value
 
 
-def _rendered(host: BrokerHost) -> Rendered:
+def _make_template_renderer(host: BrokerHost) -> ServiceFileRenderer:
     settings, port = host.settings, host.settings.internal_port
-    internal = Entrance("INTERNAL", port, True, False, "", port, hybrid=settings.is_internal_hybrid)
+    internal = ClientListener(
+        "INTERNAL", port, True, False, "", port, hybrid=settings.is_internal_hybrid
+    )
     template_vars = {
         "title": "broker",
         "writable": [host.layout.root, *host.data_volumes],
-        "listeners": [_listener(host, item) for item in (internal, *settings.entrances)],
+        "listeners": [
+            _listener_template_vars(host, item) for item in (internal, *settings.client_listeners)
+        ],
         "plain": [
             {
                 "opened": f"{name}://:{port}",
@@ -167,12 +181,12 @@ def _rendered(host: BrokerHost) -> Rendered:
             for name, port in settings.plain.items()
         ],
         "store_type": store_type(host.stores.internal),
-        "reference": reference,
+        "reference": password_reference,
         "providers": PROVIDER,
         "tls13": TLS13,
         "controller_principal": CONTROLLER_PRINCIPAL,
         "super_users": settings.super_user_principals,
         "everybody_may": bool(settings.plain),
-        "keys": [item.provider.keys for item in settings.entrances if item.provider],
+        "keys": [item.provider.keys for item in settings.client_listeners if item.provider],
     }
-    return Rendered(host, _TEMPLATES, template_vars)
+    return ServiceFileRenderer(host, _TEMPLATES, template_vars)

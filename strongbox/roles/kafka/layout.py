@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from cryptography import x509
 
 from strongbox.engine.plan import ManagedDirectory
-from strongbox.roles.kafka.cli_tools import OF_CONTROLLERS, Tool
-from strongbox.roles.kafka.releases import KAFKA_3, Release
+from strongbox.roles.kafka.cli_tools import KRAFT_TOOLS, CliTool
+from strongbox.roles.kafka.releases import KAFKA_3, KafkaRelease
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.services.java_service import Folders, JavaHost, Store
-from strongbox.services.kafka_node import Ensemble, Quorum
+from strongbox.services.java_service import JavaServiceHost, ServiceFolders, StoreFilePaths
+from strongbox.services.kafka_node import QuorumAccess, ZookeeperAccess
 
 USER = "kafka"
 UNIT = "/etc/systemd/system/kafka.service"
@@ -21,27 +21,27 @@ CHROOT = "/kafka"
 
 
 @dataclass(frozen=True)
-class Stores:
+class ListenerStores:
     """The keystores and truststores of a broker's INTERNAL, CLIENT and additional listeners."""
 
-    internal: Store
-    client: Store
-    added: Mapping[str, Store] = field(default_factory=dict)
+    internal: StoreFilePaths
+    client: StoreFilePaths
+    added: Mapping[str, StoreFilePaths] = field(default_factory=dict)
 
     @property
-    def listening(self) -> Mapping[str, Store]:
+    def listening(self) -> Mapping[str, StoreFilePaths]:
         """The stores of all listeners, by listener name."""
         return {"INTERNAL": self.internal, "CLIENT": self.client, **self.added}
 
 
-class Layout(Folders):
+class BrokerLayout(ServiceFolders):
     """The directories of the broker service."""
 
     service = USER
 
 
 @dataclass(frozen=True, kw_only=True)
-class BrokerHost(JavaHost):
+class BrokerHost(JavaServiceHost):
     """Everything that is needed to configure one broker.
 
     :param brokers: ``host:port`` of every broker's inter-broker listener.
@@ -53,14 +53,14 @@ class BrokerHost(JavaHost):
     :param authorities: reads the certificates from a listener's file of external CAs.
     """
 
-    folders = Layout
+    folders = BrokerLayout
     settings: KafkaSettings
     brokers: Sequence[str]
-    stores: Stores
-    release: Release = KAFKA_3
+    stores: ListenerStores
+    release: KafkaRelease = KAFKA_3
     data_volumes: Sequence[str] = ()
-    quorum: Quorum | None = None
-    ensemble: Ensemble | None = None
+    quorum: QuorumAccess | None = None
+    ensemble: ZookeeperAccess | None = None
     has_controllers: bool = False
     faults: Sequence[str] = ()
     authorities: Callable[[str], Sequence[x509.Certificate]]
@@ -71,13 +71,13 @@ class BrokerHost(JavaHost):
         return self.quorum is not None and self.ensemble is None
 
     @property
-    def tools(self) -> Sequence[Tool]:
+    def cli_tools(self) -> Sequence[CliTool]:
         """The tools that this broker's `kafka-cli` offers."""
         if not self.kraft:
             return self.release.tools
         return [
             *(tool for tool in self.release.tools if "zookeeper" not in tool.name),
-            *OF_CONTROLLERS,
+            *KRAFT_TOOLS,
         ]
 
     @property
@@ -111,15 +111,15 @@ class BrokerHost(JavaHost):
     @property
     def bootstrap(self) -> list[str]:
         """The bootstrap servers: this broker first, then the others, for when this one is down."""
-        own = f"{self.common.hostname}:{self.settings.asked_port}"
+        own = f"{self.common.hostname}:{self.settings.query_port}"
         return [own, *sorted(set(self.brokers) - {own})]
 
 
-def directories(base_dir: str, data_volumes: Sequence[str] = ()) -> list[ManagedDirectory]:
+def broker_directories(base_dir: str, data_volumes: Sequence[str] = ()) -> list[ManagedDirectory]:
     """Return the directories that must exist before a broker's keystores are written."""
-    layout = Layout(base_dir)
+    layout = BrokerLayout(base_dir)
     return layout.directories(
-        layout.records,
+        layout.audit_directory,
         *(ManagedDirectory(mount, "root", USER, "750") for mount in data_volumes),
         *(ManagedDirectory(f"{mount}/kafka", USER, USER) for mount in data_volumes),
     )

@@ -20,7 +20,7 @@ _URL = re.compile(r"https://[A-Za-z0-9.-]+(:\d{1,5})?(/[A-Za-z0-9._~/:=&?-]*)?")
 _WORD = re.compile(r"[A-Za-z0-9._~/:@+-]{1,200}")
 
 
-def _url(value: str) -> str:
+def _validate_https_url(value: str) -> str:
     if not _URL.fullmatch(value):
         raise ValueError(
             f"{value[:80]!r} is not an https URL of only letters, digits and ._~/:=&?-: copy it "
@@ -29,13 +29,15 @@ def _url(value: str) -> str:
     return value
 
 
-def _issuer(value: str) -> str:
+def _validate_issuer(value: str) -> str:
     """Validate an issuer URL. http:// is allowed, as AD FS uses it and brokers only compare it."""
-    _url(f"https://{value.removeprefix('http://')}" if value.startswith("http://") else value)
+    _validate_https_url(
+        f"https://{value.removeprefix('http://')}" if value.startswith("http://") else value
+    )
     return value
 
 
-def _word(value: str) -> str:
+def _validate_word(value: str) -> str:
     if not _WORD.fullmatch(value):
         raise ValueError(
             f"{value[:80]!r} is not one word of letters, digits and ._~/:@+-: copy the value from "
@@ -44,11 +46,11 @@ def _word(value: str) -> str:
     return value
 
 
-def _words(value: str) -> str:
-    return " ".join(map(_word, value.split()))
+def _validate_scopes(value: str) -> str:
+    return " ".join(map(_validate_word, value.split()))
 
 
-def _domains(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_email_domains(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
         # The dot keeps users from becoming NAME@operators, NAME@cluster or NAME@metrics.
         if "." not in value or not HOSTNAME.fullmatch(value):
@@ -59,15 +61,15 @@ def _domains(values: tuple[str, ...]) -> tuple[str, ...]:
     return values
 
 
-Url = Annotated[str, AfterValidator(_url)]
-Word = Annotated[str, AfterValidator(_word)]
-Domains = Annotated[tuple[str, ...], AfterValidator(_domains)]
+Url = Annotated[str, AfterValidator(_validate_https_url)]
+Word = Annotated[str, AfterValidator(_validate_word)]
+Domains = Annotated[tuple[str, ...], AfterValidator(_validate_email_domains)]
 
 
-class Provider(Settings):
+class OidcProvider(Settings):
     """The OIDC identity provider of a listener."""
 
-    issuer: Annotated[str, AfterValidator(_issuer)] = Field(
+    issuer: Annotated[str, AfterValidator(_validate_issuer)] = Field(
         json_schema_extra=WEAKER,
         description="Weaker: the listener trusts the tokens of this OIDC issuer, so whoever runs "
         "the identity provider can impersonate each application and user that logs in with them.",
@@ -98,11 +100,11 @@ class Provider(Settings):
         description="ID of the public OIDC client (without a secret) through which users log in "
         "from a shell.",
     )
-    scope: Annotated[str, AfterValidator(_words)] = Field(
+    scope: Annotated[str, AfterValidator(_validate_scopes)] = Field(
         default="",
         description="Scopes to request, if the provider needs them to issue such tokens.",
     )
-    person_scope: Annotated[str, AfterValidator(_words)] = Field(
+    person_scope: Annotated[str, AfterValidator(_validate_scopes)] = Field(
         default="",
         description="Scopes that users request beside `openid`, such as `offline_access` for "
         "refresh tokens. Default: `scope`.",
@@ -115,8 +117,8 @@ class Provider(Settings):
     )
 
     @model_validator(mode="after")
-    def _restricts_tokens(self) -> Self:
-        application_tokens.validate(self.application_proof, self.claim)
+    def _check_token_restrictions(self) -> Self:
+        application_tokens.validate_application_proof(self.application_proof, self.claim)
         if not (self.audience or self.scope):
             raise ValueError(
                 "without an 'audience', tokens for any other service would be accepted: set "
@@ -129,18 +131,20 @@ class Provider(Settings):
         return hash((self.issuer, self.audience))  # application_proof is not hashable
 
     @property
-    def proof(self) -> application_tokens.Proof:
+    def effective_proof(self) -> application_tokens.Proof:
         """The claims that mark a token as an application's: as declared, or the
         provider's default.
         """
-        return self.application_proof or application_tokens.documented(self.issuer, self.claim)
+        return self.application_proof or application_tokens.default_proof_for_issuer(
+            self.issuer, self.claim
+        )
 
     @property
     def required_scope(self) -> str:
         """The scopes that every token must have, in place of an audience."""
         return "" if self.audience else self.scope
 
-    def of_broker(self, authorities: Sequence[x509.Certificate]) -> Mapping[str, str]:
+    def broker_properties(self, authorities: Sequence[x509.Certificate]) -> Mapping[str, str]:
         """Return the broker's OAUTHBEARER properties, without the listener and mechanism prefix.
 
         :param authorities: the CA certificates from the provider's ``ca_file``.

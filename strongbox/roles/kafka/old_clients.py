@@ -14,7 +14,7 @@ _LIBRDKAFKA = (
 _BINDING = re.compile(r"rdkafka|^kcat |^kafkacat |^confluent-kafka-")
 
 
-def problem(library: str, uses_scram: bool) -> str:
+def find_kafka_4_client_problem(library: str, uses_scram: bool) -> str:
     """Return why Kafka 4 will or may refuse a client, with the fix; empty if no reason is known.
 
     :param library: name and version, as the client reported them; empty if it did not.
@@ -29,12 +29,12 @@ def problem(library: str, uses_scram: bool) -> str:
     fix = f"SCRAM needs librdkafka {_SCRAM_FROM} or later, and it uses {library}"
     match = next(filter(None, (pattern.search(library) for pattern in _LIBRDKAFKA)), None)
     if match:
-        is_old = _numbers(match[1]) < _numbers(_SCRAM_FROM)
+        is_old = _parse_version(match[1]) < _parse_version(_SCRAM_FROM)
         return f"will be locked out by Kafka 4: {fix}; upgrade that first" if is_old else ""
     if _BINDING.search(library):
         return f"may be locked out by Kafka 4: {fix}; ask its owner for librdkafka's version"
     return ""
 
 
-def _numbers(version: str) -> list[int]:
+def _parse_version(version: str) -> list[int]:
     return [int(number) for number in version.split(".")]

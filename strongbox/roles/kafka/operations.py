@@ -13,46 +13,58 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat.arguments import formerly
+from strongbox.compat.arguments import accepts_former_args
 from strongbox.engine import bundler
-from strongbox.engine.operations import Commands, Unanswered, ask_program, changing, in_run, once
+from strongbox.engine.operations import (
+    Commands,
+    NoResponseError,
+    is_in_limit,
+    once_per_run,
+    report_change,
+    run_json_program,
+)
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.secret_source import SecretError
-from strongbox.operator_io.text import few
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka import placement, plan, scram_passwords
-from strongbox.roles.kafka.commands import ask_command, question, ready_command, users_command
+from strongbox.roles.kafka.commands import (
+    build_connection_query,
+    listeners_ready_command,
+    partition_state_command,
+    scram_users_command,
+)
 from strongbox.roles.kafka.facts import (
+    ClusterReport,
     ClusterState,
     LargestTopics,
-    SeenBroker,
-    Told,
-    broker_question,
+    ObservedBroker,
+    make_broker_probe,
 )
-from strongbox.roles.kafka.files import started_with, wanted
+from strongbox.roles.kafka.files import expected_start_digests, render_broker_files
 from strongbox.roles.kafka.layout import BrokerHost
-from strongbox.services.lifecycle import Batching, Lifecycle
-from strongbox.services.restart_batches import Placement
+from strongbox.services.lifecycle import BatchRestartHooks, ServiceLifecycle
+from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.systemd import UPTIME
 
 Brokers = Mapping[str, BrokerHost]
 _REFILL, _REFILL_S = Path(__file__).parent / "host/resync_estimate.py", 120
 _GIB = 1 << 30
-_MOST_ASKED = 3  # each of these hosts tries all brokers
+_MAX_QUERY_HOSTS = 3  # each of these hosts tries all brokers
 
 
 def in_sync_command(node: BrokerHost) -> str:
     """Return a shell command that succeeds once the broker is in the ISR of all its partitions."""
-    return f"{{ {ready_command(node)}; }} && {ask_command(node, 'in')} 2>/dev/null"
+    return f"{{ {listeners_ready_command(node)}; }} && {partition_state_command(node, 'in')} 2>/dev/null"
 
 
-def changes_refused(seen: Mapping[str, SeenBroker], brokers: Brokers) -> list[str]:
+def find_unsafe_broker_changes(seen: Mapping[str, ObservedBroker], brokers: Brokers) -> list[str]:
     """Return one message per declared change that the brokers' present state does not allow.
 
     Examples are a new broker ID for existing data, or a new internal port while brokers run. Only
     the brokers of this run are checked.
     """
     running = sorted(name for name, item in seen.items() if item.running)
-    in_this_run = [name for name in sorted(seen) if in_run(name)]
+    in_this_run = [name for name in sorted(seen) if is_in_limit(name)]
     problems = []
     port_changes: dict[tuple[int, int], list[str]] = {}
     kraft = [name for name in in_this_run if seen[name].has_quorum]
@@ -107,21 +119,21 @@ def changes_refused(seen: Mapping[str, SeenBroker], brokers: Brokers) -> list[st
 
 
 @operation()
-def begun_folders(node: BrokerHost) -> Commands:
+def init_new_log_dirs(node: BrokerHost) -> Commands:
     """Copy meta.properties into a broker's new log directories, before they are configured.
 
     Otherwise the broker would seem to have lost its data, and with KRaft it would not start.
     """
 
-    def find_new_dirs(seen: SeenBroker) -> list[str]:
+    def find_new_dirs(seen: ObservedBroker) -> list[str]:
         configured = seen.log_dirs if seen.has_data else ()
         return [path for path in node.log_dirs if configured and path not in configured]
 
-    seen = KAFKA.settled(node, lambda seen: bool(find_new_dirs(seen)))
+    seen = KAFKA.observe_confirmed(node, lambda seen: bool(find_new_dirs(seen)))
     if not find_new_dirs(seen):
         host.noop("there are no new log directories")
         return
-    changing(f"initialise {', '.join(find_new_dirs(seen))}")
+    report_change(f"initialise {', '.join(find_new_dirs(seen))}")
     user, file = node.layout.service, "meta.properties"
     # Kafka assigns a new directory.id to each directory that lacks one.
     script = (
@@ -134,19 +146,19 @@ def begun_folders(node: BrokerHost) -> Commands:
     )
 
 
-def _prepare(brokers: Brokers, after_others: bool) -> Commands:
+def _prepare_empty_broker(brokers: Brokers, after_others: bool) -> Commands:
     """Prepare a broker without data for its start: format its storage, if it uses KRaft.
 
     :param after_others: other brokers have data, so first wait until this one has left all ISRs.
     """
     node = brokers[host.name]
     if after_others:
-        yield from _dropped_from_isr(node, brokers)
+        yield from _wait_until_out_of_isrs(node, brokers)
     if node.kraft and node.quorum:
-        yield StringCommand(node.quorum.format_command(node, node.properties))
+        yield StringCommand(node.quorum.format_storage_command(node, node.properties))
 
 
-def _dropped_from_isr(node: BrokerHost, brokers: Brokers) -> Commands:
+def _wait_until_out_of_isrs(node: BrokerHost, brokers: Brokers) -> Commands:
     """Wait until this empty broker is in no partition's ISR.
 
     The brokers with data are serving by now. Where this broker led, they have elected another
@@ -156,22 +168,24 @@ def _dropped_from_isr(node: BrokerHost, brokers: Brokers) -> Commands:
     outside this run.
     """
     broker = node.settings.broker_id
-    report = ask(host.name, brokers)
+    report = fetch_cluster_report(host.name, brokers)
     if report.partitions is None:
         raise OperationError(
             f"{host.name}: not started, as its data folder is empty, and no broker could report "
             f"whether it is still in the ISR of any partition: {report.problem}\n"
             "    Start the brokers that have data first, then run again."
         )
-    still_in_isr = plan.counted_on(report.partitions, broker)
+    still_in_isr = plan.find_isr_memberships(report.partitions, broker)
     if sole_replica := [item for item in still_in_isr if item.isr <= {broker}]:
-        raise OperationError(plan.lost(sole_replica, host.name, has_quorum=node.kraft))
+        raise OperationError(
+            plan.format_data_loss_refusal(sole_replica, host.name, has_quorum=node.kraft)
+        )
     if not still_in_isr:
         return
     timeout_s = node.settings.start_timeout_s
     yield WaitCommand(
         f"deadline=$(({UPTIME} + {timeout_s})); "
-        f"until {ask_command(node, 'out')} 2>/dev/null; do "
+        f"until {partition_state_command(node, 'out')} 2>/dev/null; do "
         f"if [ {UPTIME} -ge $deadline ]; then "
         'echo "$(uname -n): kafka not started, as its data folder is empty and it is still in an '
         f'ISR after {timeout_s} s: see sudo kafka-cli topics --describe" >&2; exit 1; '
@@ -180,38 +194,40 @@ def _dropped_from_isr(node: BrokerHost, brokers: Brokers) -> Commands:
     )
 
 
-def ask(asked: str, brokers: Brokers) -> Told:
+def fetch_cluster_report(asked: str, brokers: Brokers) -> ClusterReport:
     """Query the brokers from the host *asked*, and return the state of the partitions."""
     report = inventory.get_host(asked).get_fact(ClusterState, node=brokers[asked])
-    return report or Told(None, problem="the host could not be queried; see the error above")
+    return report or ClusterReport(
+        None, problem="the host could not be queried; see the error above"
+    )
 
 
-def _told(name: str, brokers: Brokers) -> Told:
+def _fetch_report_via_any_host(name: str, brokers: Brokers) -> ClusterReport:
     """Query the cluster's state from the named host or, if that fails, from the other brokers.
 
     A host that was offline may have no certificate that the brokers accept.
     """
-    first = ask(name, brokers)
+    first = fetch_cluster_report(name, brokers)
     for other in sorted(brokers.keys() - {name}) if first.partitions is None else ():
-        if (report := ask(other, brokers)).partitions is not None:
+        if (report := fetch_cluster_report(other, brokers)).partitions is not None:
             return report
     return first
 
 
-def _blocked(
-    broker: str, partitions: Sequence[plan.Partition], brokers: Brokers
-) -> list[plan.Blocked]:
+def _blocking_partitions_for_host(
+    broker: str, partitions: Sequence[plan.PartitionStatus], brokers: Brokers
+) -> list[plan.BlockingPartition]:
     settings = brokers[broker].settings
-    return plan.blocked(partitions, settings.broker_id, settings.in_sync)
+    return plan.find_blocking_partitions(partitions, settings.broker_id, settings.in_sync)
 
 
-def _refused(name: str, brokers: Brokers) -> str:
+def _find_restart_refusal(name: str, brokers: Brokers) -> str:
     """Return why the broker cannot restart safely now; empty if it can, or unsafe ones
     are allowed.
     """
     if brokers[name].settings.allow_unsafe_restart:
         return ""
-    report = _told(name, brokers)
+    report = _fetch_report_via_any_host(name, brokers)
     if report.partitions is None:
         return (
             f"{name}: not restarted, as no broker could report whether the restart is safe for its "
@@ -221,8 +237,8 @@ def _refused(name: str, brokers: Brokers) -> str:
             "this broker.\n"
             "    To restart it anyway: --data kafka_allow_unsafe_restart=True"
         )
-    blocking = _blocked(name, report.partitions, brokers)
-    return plan.refusal(blocking, name) if blocking else ""
+    blocking = _blocking_partitions_for_host(name, report.partitions, brokers)
+    return plan.format_restart_refusal(blocking, name) if blocking else ""
 
 
 def _is_a_broker_the_controller(brokers: Brokers) -> bool:
@@ -234,10 +250,10 @@ def _is_a_broker_the_controller(brokers: Brokers) -> bool:
     node = next(iter(brokers.values()))
     if node.quorum is None:
         return True
-    return not (node.kraft or all(it.has_quorum for it in KAFKA.look(brokers).values()))
+    return not (node.kraft or all(it.has_quorum for it in KAFKA.observe_all(brokers).values()))
 
 
-def _controller(brokers: Brokers) -> str | None:
+def _find_controller_broker(brokers: Brokers) -> str | None:
     """Return the host of the broker that is the active controller; None with KRaft or if
     unknown.
     """
@@ -245,12 +261,14 @@ def _controller(brokers: Brokers) -> str | None:
         return None
     first = next(iter(brokers))
     leader = (
-        _told(first, brokers) if state.is_executing else as_planned(first, brokers)
+        _fetch_report_via_any_host(first, brokers)
+        if state.is_executing
+        else get_planning_report(first, brokers)
     ).controller
     return next((name for name, it in brokers.items() if it.settings.broker_id == leader), None)
 
 
-def _batch_size(brokers: Brokers) -> int:
+def _max_restart_batch_size(brokers: Brokers) -> int:
     settings = [node.settings for node in brokers.values()]
     limit = min(item.restart_batch for item in settings)
     one_at_a_time = {
@@ -267,77 +285,96 @@ def _batch_size(brokers: Brokers) -> int:
     return max(1, min(limit, len(brokers) - settings[0].default_replication_factor))
 
 
-def _first_report(names: Sequence[str], brokers: Brokers) -> Told:
+def _fetch_first_report(names: Sequence[str], brokers: Brokers) -> ClusterReport:
     """Query the cluster's state from the first few named hosts in turn, until one gets an
     answer.
     """
-    report = Told(None, problem="no broker is running")
-    for name in names[:_MOST_ASKED]:
-        if (report := ask(name, brokers)).partitions is not None:
+    report = ClusterReport(None, problem="no broker is running")
+    for name in names[:_MAX_QUERY_HOSTS]:
+        if (report := fetch_cluster_report(name, brokers)).partitions is not None:
             break
     return report
 
 
-def _placement(brokers: Brokers) -> Placement | None:
+def _fetch_replica_placement(brokers: Brokers) -> ReplicaPlacement | None:
     """Return which brokers share partitions, their racks and the controller; None if unknown."""
-    serving = [name for name, it in KAFKA.look(brokers).items() if it.running and not it.silent]
-    report = _first_report(serving, brokers)
+    serving = [
+        name for name, it in KAFKA.observe_all(brokers).items() if it.running and not it.silent
+    ]
+    report = _fetch_first_report(serving, brokers)
     if report.partitions is None:
         return None
     ids = {name: node.settings.broker_id for name, node in brokers.items()}
     node = next(iter(brokers.values()))
     leader = report.controller if _is_a_broker_the_controller(brokers) else None
-    return Placement(
-        placement.neighbours(report.partitions, ids, node.settings.in_sync),
+    return ReplicaPlacement(
+        placement.find_batch_conflicts(report.partitions, ids, node.settings.in_sync),
         racks={name: node.settings.broker_rack for name, node in brokers.items()},
         leader=next((name for name in ids if ids[name] == leader), None),
     )
 
 
-def _batch_refused(batch: Sequence[str], brokers: Brokers) -> str:
+def _find_batch_stop_refusal(batch: Sequence[str], brokers: Brokers) -> str:
     """Return why this batch of brokers cannot stop together now; empty if it can."""
     # Other hosts of the batch may be rebooting.
-    report = _first_report([host.name, *(name for name in brokers if name not in batch)], brokers)
+    report = _fetch_first_report(
+        [host.name, *(name for name in brokers if name not in batch)], brokers
+    )
     if report.partitions is None:
         return (
-            f"{few(batch)}: not restarted, as no broker could report whether this batch is safe to "
-            f"stop: {report.problem}\n"
+            f"{abbreviate(batch)}: not restarted, as no broker could report whether this batch is "
+            f"safe to stop: {report.problem}\n"
             "    Fix the cause and run again: the next run continues with these brokers."
         )
     ids = {name: brokers[name].settings.broker_id for name in batch}
-    return placement.batch_refusal(report.partitions, ids, brokers[host.name].settings.in_sync)
+    return placement.explain_unsafe_batch(
+        report.partitions, ids, brokers[host.name].settings.in_sync
+    )
 
 
-def as_planned(asked: str | None, brokers: Brokers) -> Told:
+def get_planning_report(asked: str | None, brokers: Brokers) -> ClusterReport:
     """Return the cluster's state as of planning. Only the first call in a run queries the brokers.
 
     :param asked: the host to query from; None if no host has usable keystores.
     """
-    no_report = Told(None, problem="no host has a usable keystore to query the brokers with")
-    return once("brokers as planned", lambda: ask(asked, brokers) if asked else no_report)
+    no_report = ClusterReport(
+        None, problem="no host has a usable keystore to query the brokers with"
+    )
+    return once_per_run(
+        "brokers as planned", lambda: fetch_cluster_report(asked, brokers) if asked else no_report
+    )
 
 
-@formerly(outdated_brokers="names", told="asked")
-def planned_refusals(names: Sequence[str], asked: str | Told | None, brokers: Brokers) -> None:
+@accepts_former_args(outdated_brokers="names", told="asked")
+def check_restarts_possible(
+    names: Sequence[str], asked: str | ClusterReport | None, brokers: Brokers
+) -> None:
     """Raise OperationError if a broker has a partition with too few replicas for a safe restart.
 
     Waiting cannot help such a partition, so the run is refused before it changes anything.
 
     :param names: the hosts of the brokers that will restart.
-    :param asked: the host to query from (see `as_planned`), or a report that was already fetched.
+    :param asked: the host to query from (see `get_planning_report`), or a report that was already
+        fetched.
     """
     # After a killed run, possibly no broker answers. The health check before each restart queries
     # again.
-    report = asked if isinstance(asked, Told) else as_planned(asked, brokers)
+    report = asked if isinstance(asked, ClusterReport) else get_planning_report(asked, brokers)
     for name in names:
-        partitions = report.in_sync_on.get(brokers[name].settings.broker_id, ())
-        never_safe = [item for item in _blocked(name, partitions, brokers) if not item.may_pass]
+        partitions = report.partitions_by_isr_member.get(brokers[name].settings.broker_id, ())
+        never_safe = [
+            item
+            for item in _blocking_partitions_for_host(name, partitions, brokers)
+            if not item.is_temporary
+        ]
         if never_safe and not brokers[name].settings.allow_unsafe_restart:
-            raise OperationError(f"{plan.refusal(never_safe, name)}\n    Nothing was changed.")
+            raise OperationError(
+                f"{plan.format_restart_refusal(never_safe, name)}\n    Nothing was changed."
+            )
 
 
 @operation()
-def set_users(node: BrokerHost) -> Commands:
+def sync_scram_users(node: BrokerHost) -> Commands:
     """Set the declared SCRAM passwords that do not work yet, and remove undeclared credentials.
 
     Users that are not declared at all are removed only with kafka_users_complete.
@@ -346,7 +383,9 @@ def set_users(node: BrokerHost) -> Commands:
     """
     settings = node.settings
     try:
-        declared = once("passwords of users", lambda: scram_passwords.passwords(settings.users))
+        declared = once_per_run(
+            "passwords of users", lambda: scram_passwords.read_scram_passwords(settings.users)
+        )
     except SecretError as error:
         raise OperationError(str(error)) from None
     passwords = json.dumps({
@@ -354,37 +393,39 @@ def set_users(node: BrokerHost) -> Commands:
         for name, slots in declared.items()
     })  # fmt: skip
     diff: dict[str, list[tuple[str, str]]] = {}
-    with suppress(Unanswered):
-        diff = ask_program(host, users_command(node, "look"), passwords)
+    with suppress(NoResponseError):
+        diff = run_json_program(host, scram_users_command(node, "look"), passwords)
     # During planning, the SCRAM listener may not exist yet.
     to_set = diff.get("due", [(name, item) for name, slots in declared.items() for item in slots])
     if not to_set and not diff.get("gone"):
         host.noop("every user has the declared password")
         return
     for name, mechanism in to_set:
-        changing(f"set the password of {name} for {mechanism}")
+        report_change(f"set the password of {name} for {mechanism}")
     for name, mechanism in diff.get("gone", ()):
-        changing(f"remove the password of {name} for {mechanism}")
-    yield StringCommand(users_command(node, "set"), _stdin=passwords)
+        report_change(f"remove the password of {name} for {mechanism}")
+    yield StringCommand(scram_users_command(node, "set"), _stdin=passwords)
 
 
-def _fills(name: str, brokers: Brokers) -> str:
+def _describe_largest_topics(name: str, brokers: Brokers) -> str:
     """Return the end of a disk usage warning that names the broker's largest topics, if known."""
     broker_host = inventory.get_host(name)
     largest = broker_host.get_fact(LargestTopics, node=brokers[name], _ignore_errors=True)
-    topics = "; ".join(plan.kept(*item) for item in largest or ())
+    topics = "; ".join(plan.format_topic_usage(*item) for item in largest or ())
     return f", mostly with {topics}: see `strongbox help operations`" if topics else ""
 
 
-def _overfills(name: str, brokers: Brokers) -> str:
+def _find_resync_space_problem(name: str, brokers: Brokers) -> str:
     """Return an error message if the broker's disks cannot hold the replicas it lacks;
     else empty.
     """
     node = brokers[name]
-    command = bundler.command(_REFILL, _REFILL_S, question(node), *node.log_dirs)
+    command = bundler.bundled_program_command(
+        _REFILL, _REFILL_S, build_connection_query(node), *node.log_dirs
+    )
     try:
-        estimate = ask_program(inventory.get_host(name), command)
-    except Unanswered:  # no broker is up to replicate from
+        estimate = run_json_program(inventory.get_host(name), command)
+    except NoResponseError:  # no broker is up to replicate from
         return ""
     free, topics = estimate["free"], Counter[str](estimate["topics"])
     comes = sum(topics.values())
@@ -401,19 +442,28 @@ def _overfills(name: str, brokers: Brokers) -> str:
     )
 
 
-KAFKA: Lifecycle[BrokerHost, SeenBroker] = Lifecycle(
+KAFKA: ServiceLifecycle[BrokerHost, ObservedBroker] = ServiceLifecycle(
     "Kafka",
-    wanted=wanted,
-    started_with=started_with,
-    question=broker_question,
+    wanted=render_broker_files,
+    started_with=expected_start_digests,
+    question=make_broker_probe,
     ready=in_sync_command,
-    refuses=_refused,
-    leader=_controller,
-    prepare=_prepare,
-    fills=_fills,
-    overfills=_overfills,
-    batching=Batching(most=_batch_size, placement=_placement, refuses=_batch_refused),
+    refuses=_find_restart_refusal,
+    leader=_find_controller_broker,
+    prepare=_prepare_empty_broker,
+    fills=_describe_largest_topics,
+    overfills=_find_resync_space_problem,
+    batching=BatchRestartHooks(
+        most=_max_restart_batch_size,
+        placement=_fetch_replica_placement,
+        refuses=_find_batch_stop_refusal,
+    ),
 )
 # Deploys import these from here.
-come_up, gate, observe, outdated = KAFKA.come_up, KAFKA.gate, KAFKA.observe, KAFKA.outdated
+come_up, gate, observe, outdated = (
+    KAFKA.start_and_wait,
+    KAFKA.require_safe_to_stop,
+    KAFKA.observe,
+    KAFKA.needs_restart,
+)
 state_question = KAFKA.question

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from strongbox.operator_io.text import few
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka import plan
-from strongbox.roles.kafka.plan import Partition
+from strongbox.roles.kafka.plan import PartitionStatus
 
 
-def _holders(partition: Partition) -> frozenset[int]:
+def _brokers_with_replica(partition: PartitionStatus) -> frozenset[int]:
     """Return the IDs of the partition's brokers: during a reassignment, both old and new ones."""
     return partition.isr.union(partition.replicas)
 
 
-def neighbours(
-    partitions: Iterable[Partition], ids: Mapping[str, int], default_min_isr: int
+def find_batch_conflicts(
+    partitions: Iterable[PartitionStatus], ids: Mapping[str, int], default_min_isr: int
 ) -> dict[str, set[str]]:
     """Return, for each host, the other hosts that must not be in its restart batch.
 
@@ -29,10 +29,10 @@ def neighbours(
     shared: defaultdict[int, set[int]] = defaultdict(set)
     alone: set[int] = set()
     for partition in partitions:
-        holders = _holders(partition)
+        holders = _brokers_with_replica(partition)
         for broker in holders:
             shared[broker] |= holders
-        if plan.is_never_safe(partition, default_min_isr):
+        if plan.has_too_few_replicas(partition, default_min_isr):
             alone |= holders
     return {
         name: {
@@ -44,8 +44,8 @@ def neighbours(
     }
 
 
-def batch_refusal(
-    partitions: Sequence[Partition], batch: Mapping[str, int], default_min_isr: int
+def explain_unsafe_batch(
+    partitions: Sequence[PartitionStatus], batch: Mapping[str, int], default_min_isr: int
 ) -> str:
     """Return why these brokers cannot be down together, or an empty string if they can.
 
@@ -54,28 +54,32 @@ def batch_refusal(
 
     :param batch: the broker ID of each host in it.
     """
-    ids, names = {*batch.values()}, few([*batch])
+    ids, names = {*batch.values()}, abbreviate([*batch])
     affected = [
-        (partition, members) for partition in partitions if (members := _holders(partition) & ids)
+        (partition, members)
+        for partition in partitions
+        if (members := _brokers_with_replica(partition) & ids)
     ]
     if twice := [partition for partition, members in affected if len(members) > 1]:
         return (
-            f"{names}: not restarted, as this batch holds several replicas of {few(twice)}, which "
-            "were created or reassigned after it was planned: run the same command again"
+            f"{names}: not restarted, as this batch holds several replicas of {abbreviate(twice)}, "
+            "which were created or reassigned after it was planned: run the same command again"
         )
-    by_broker: defaultdict[int, list[Partition]] = defaultdict(list)
+    by_broker: defaultdict[int, list[PartitionStatus]] = defaultdict(list)
     for partition, (broker,) in affected:
         by_broker[broker].append(partition)
     for name, broker in batch.items():
-        if blocking := plan.blocked(by_broker[broker], broker, default_min_isr):
+        if blocking := plan.find_blocking_partitions(by_broker[broker], broker, default_min_isr):
             return (
-                f"{plan.refusal(blocking, name)}\n    This holds up its whole batch: {names}. "
-                "With that setting, brokers restart one at a time."
+                f"{plan.format_restart_refusal(blocking, name)}\n    This holds up its whole "
+                f"batch: {names}. With that setting, brokers restart one at a time."
             )
     return ""
 
 
-def sharing_racks(partitions: Iterable[Partition], racks: Mapping[int, str]) -> list[Partition]:
+def find_rack_violations(
+    partitions: Iterable[PartitionStatus], racks: Mapping[int, str]
+) -> list[PartitionStatus]:
     """Return the partitions whose replicas are in fewer racks than they could be.
 
     Sharing is unavoidable with more replicas than racks, but a single rack is never enough. Brokers

@@ -6,14 +6,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from strongbox.operator_io.text import few
-from strongbox.services.systemd import Service
+from strongbox.operator_io.text import abbreviate
+from strongbox.services.systemd import ServiceState
 
 _SHOWN = 10
 
 
 @dataclass(frozen=True)
-class Partition:
+class PartitionStatus:
     """A partition's leader, replicas and ISR, as one broker reported them.
 
     ``leader`` is None while the partition is offline. ``min_isr`` is the topic's own
@@ -33,7 +33,7 @@ class Partition:
         return f"{self.topic}-{self.number}"
 
 
-class Reason(Enum):
+class BlockReason(Enum):
     """Why a partition blocks the restart of a broker that holds one of its replicas."""
 
     AT_LIMIT = "has no in-sync replica to spare"
@@ -43,19 +43,19 @@ class Reason(Enum):
 
 
 @dataclass(frozen=True)
-class Blocked:
+class BlockingPartition:
     """A partition that blocks a restart, as it would have fewer than ``min_isr`` in-sync
     replicas.
     """
 
-    partition: Partition
+    partition: PartitionStatus
     min_isr: int
-    reason: Reason
+    reason: BlockReason
 
     @property
-    def may_pass(self) -> bool:
+    def is_temporary(self) -> bool:
         """Whether waiting can help: some replica may still be catching up."""
-        return self.reason is not Reason.NEVER_SAFE
+        return self.reason is not BlockReason.NEVER_SAFE
 
     def __str__(self) -> str:
         partition = self.partition
@@ -65,7 +65,9 @@ class Blocked:
         )
 
 
-def blocked(partitions: Iterable[Partition], broker: int, default_min_isr: int) -> list[Blocked]:
+def find_blocking_partitions(
+    partitions: Iterable[PartitionStatus], broker: int, default_min_isr: int
+) -> list[BlockingPartition]:
     """Return the partitions that would fall (further) below min.insync.replicas without *broker*.
 
     Only partitions with the broker in their ISR count. Those for which waiting cannot help come
@@ -76,47 +78,49 @@ def blocked(partitions: Iterable[Partition], broker: int, default_min_isr: int) 
     """
     blocking = []
     for partition in partitions:
-        min_isr = _min_isr(partition, default_min_isr)
+        min_isr = _effective_min_isr(partition, default_min_isr)
         # A min.insync.replicas of 0 does not exist, but an offline partition always is a loss.
         needed = max(min_isr, 1)
         if broker not in partition.isr or len(partition.isr) - 1 >= needed:
             continue
-        blocking.append(Blocked(partition, min_isr, _reason(partition, needed)))
+        blocking.append(
+            BlockingPartition(partition, min_isr, _classify_block_reason(partition, needed))
+        )
     return sorted(
-        blocking, key=lambda item: (item.may_pass, item.partition.topic, item.partition.number)
+        blocking, key=lambda item: (item.is_temporary, item.partition.topic, item.partition.number)
     )
 
 
-def _min_isr(partition: Partition, default: int) -> int:
+def _effective_min_isr(partition: PartitionStatus, default: int) -> int:
     if partition.min_isr is None:
         return max(default, partition.brokers_min_isr)
     return partition.min_isr
 
 
-def is_never_safe(partition: Partition, default_min_isr: int) -> bool:
+def has_too_few_replicas(partition: PartitionStatus, default_min_isr: int) -> bool:
     """Return whether stopping one replica violates min.insync.replicas even when all are
     in sync.
     """
-    return len(set(partition.replicas)) <= max(_min_isr(partition, default_min_isr), 1)
+    return len(set(partition.replicas)) <= max(_effective_min_isr(partition, default_min_isr), 1)
 
 
-def all_serve(partitions: Iterable[Partition], default_min_isr: int) -> bool:
+def are_partitions_available(partitions: Iterable[PartitionStatus], default_min_isr: int) -> bool:
     """Return whether every partition has a leader and meets its min.insync.replicas."""
     return all(
-        item.leader is not None and len(item.isr) >= _min_isr(item, default_min_isr)
+        item.leader is not None and len(item.isr) >= _effective_min_isr(item, default_min_isr)
         for item in partitions
     )
 
 
-def _reason(partition: Partition, needed: int) -> Reason:
+def _classify_block_reason(partition: PartitionStatus, needed: int) -> BlockReason:
     if len(set(partition.replicas)) <= needed:
-        return Reason.NEVER_SAFE
+        return BlockReason.NEVER_SAFE
     if partition.leader is None:
-        return Reason.OFFLINE
-    return Reason.AT_LIMIT if len(partition.isr) >= needed else Reason.BELOW_LIMIT
+        return BlockReason.OFFLINE
+    return BlockReason.AT_LIMIT if len(partition.isr) >= needed else BlockReason.BELOW_LIMIT
 
 
-def refusal(found: Sequence[Blocked], broker: str) -> str:
+def format_restart_refusal(found: Sequence[BlockingPartition], broker: str) -> str:
     """Return the error message that lists up to ten partitions blocking a restart, and
     the fixes.
     """
@@ -128,13 +132,13 @@ def refusal(found: Sequence[Blocked], broker: str) -> str:
     lines += [f"    {item}" for item in found[:_SHOWN]]
     if count > _SHOWN:
         lines.append(f"    and {count - _SHOWN} more")
-    if any(not item.may_pass for item in found):
+    if any(not item.is_temporary for item in found):
         lines.append(
             "    Waiting does not help a partition with too few replicas: declare more `replicas` "
             "for its topic in access_topics and run deploys/move_partitions.py or, if it has "
             "several replicas, lower the topic's min.insync.replicas (kafka-cli configs)."
         )
-    if any(item.may_pass for item in found):
+    if any(item.is_temporary for item in found):
         lines.append("    Where replicas are out of sync, run again when they have caught up.")
     lines.append(
         "    To restart anyway, although these partitions will refuse writes or be offline: --data "
@@ -143,7 +147,9 @@ def refusal(found: Sequence[Blocked], broker: str) -> str:
     return "\n".join(lines)
 
 
-def later(seen: Mapping[str, Service], complete: bool = True) -> set[str]:
+def select_brokers_to_start_last(
+    seen: Mapping[str, ServiceState], complete: bool = True
+) -> set[str]:
     """Return the stopped brokers without data, which may start only once the others serve.
 
     In a new cluster, where all are empty, none has to wait.
@@ -159,7 +165,9 @@ def later(seen: Mapping[str, Service], complete: bool = True) -> set[str]:
     return set() if complete and len(empty) == len(seen) else empty
 
 
-def counted_on(partitions: Iterable[Partition], broker: int) -> list[Partition]:
+def find_isr_memberships(
+    partitions: Iterable[PartitionStatus], broker: int
+) -> list[PartitionStatus]:
     """Return the partitions that count the broker as in sync, smallest ISR first.
 
     With an empty ISR, every replica counts: KRaft empties the ISR of an offline partition and
@@ -169,7 +177,9 @@ def counted_on(partitions: Iterable[Partition], broker: int) -> list[Partition]:
     return sorted(found, key=lambda item: (len(item.isr), item.topic, item.number))
 
 
-def lost(found: Sequence[Partition], broker: str, has_quorum: bool = False) -> str:
+def format_data_loss_refusal(
+    found: Sequence[PartitionStatus], broker: str, has_quorum: bool = False
+) -> str:
     """Return the error message for an empty broker that was the only in-sync replica of *found*.
 
     :param has_quorum: the cluster uses KRaft, where an empty broker starts only after a run has
@@ -187,12 +197,12 @@ def lost(found: Sequence[Partition], broker: str, has_quorum: bool = False) -> s
         )
     return (
         f"{broker}: not started, as its data folder is empty, and {alone} in-sync replica of "
-        f"{few(found)}: starting it would truncate all other replicas, so {fix}, and run again. "
-        f"To accept the loss of those records: {give_up}, and run again."
+        f"{abbreviate(found)}: starting it would truncate all other replicas, so {fix}, and run "
+        f"again. To accept the loss of those records: {give_up}, and run again."
     )
 
 
-def kept(topic: str, size: int, settings: Mapping[str, str | None]) -> str:
+def format_topic_usage(topic: str, size: int, settings: Mapping[str, str | None]) -> str:
     """Return a phrase with a topic's size on disk and its retention."""
     days = int(settings.get("retention.ms") or 0) / 86_400_000
     max_bytes = int(settings.get("retention.bytes") or 0)

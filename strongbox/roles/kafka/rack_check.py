@@ -4,12 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from strongbox.compliance.checks import Check, CouldNotLook, Judgement, Observed, RoleClaim, counted
-from strongbox.engine.host_role import Part
-from strongbox.operator_io.text import few
-from strongbox.roles.kafka.facts import Told
-from strongbox.roles.kafka.operations import ask
-from strongbox.roles.kafka.placement import sharing_racks
+from strongbox.compliance.checks import (
+    Check,
+    CheckResult,
+    InspectionError,
+    PassEvidence,
+    RoleCheck,
+    count_with_noun,
+)
+from strongbox.engine.host_role import HostRole
+from strongbox.operator_io.text import abbreviate
+from strongbox.roles.kafka.facts import ClusterReport
+from strongbox.roles.kafka.operations import fetch_cluster_report
+from strongbox.roles.kafka.placement import find_rack_violations
 
 RACKS = Check(
     "kafka.racks",
@@ -18,49 +25,52 @@ RACKS = Check(
 )
 
 
-def judge(told: Told, declared: Mapping[int, str]) -> Judgement:
+def evaluate_rack_placement(told: ClusterReport, declared: Mapping[int, str]) -> CheckResult:
     """Check that every broker has a rack and that replicas are spread over the reported racks.
 
     :param declared: the declared rack of each broker, used for those that are down.
     """
     if told.partitions is None:
-        raise CouldNotLook(f"no broker could report the partitions: {told.problem}")
+        raise InspectionError(f"no broker could report the partitions: {told.problem}")
     racks, findings = {**declared, **told.racks}, []
     labels = sorted({*racks.values()} - {""})
     if without := sorted(broker for broker, rack in racks.items() if not rack):
         findings.append(
-            f"the brokers with these IDs run without a rack: {few(without)}: set kafka_rack for "
-            "them, and run deploys/site.py"
+            f"the brokers with these IDs run without a rack: {abbreviate(without)}: set kafka_rack "
+            "for them, and run deploys/site.py"
         )
     if lost := sorted({broker for it in told.partitions for broker in it.replicas} - racks.keys()):
         findings.append(
             "the brokers with these IDs hold replicas, but are neither running nor in the "
-            f"inventory: {few(lost)}: put them back into the inventory, then start them or run "
-            "deploys/move_partitions.py --data move_off=HOST"
+            f"inventory: {abbreviate(lost)}: put them back into the inventory, then start them or "
+            "run deploys/move_partitions.py --data move_off=HOST"
         )
-    if sharing := sharing_racks(told.partitions, racks):
+    if sharing := find_rack_violations(told.partitions, racks):
         first = "" if len(labels) > 1 else "run the brokers in at least two racks, then "
         findings.append(
-            f"replicas share a rack in {counted(len(sharing), 'partition')} ({few(sharing)}): "
-            f"{first}run deploys/move_partitions.py"
+            f"replicas share a rack in {count_with_noun(len(sharing), 'partition')} "
+            f"({abbreviate(sharing)}): {first}run deploys/move_partitions.py"
         )
     count = len(told.partitions)
-    text = f"{counted(count, 'partition')} on {counted(len(told.racks), 'broker')}"
-    where = f"in the racks {few(labels)}" if labels else "without racks"
-    return Judgement(findings, Observed(len(told.racks), f"{text}, {where}"))
+    text = f"{count_with_noun(count, 'partition')} on {count_with_noun(len(told.racks), 'broker')}"
+    where = f"in the racks {abbreviate(labels)}" if labels else "without racks"
+    return CheckResult(findings, PassEvidence(len(told.racks), f"{text}, {where}"))
 
 
-class Racks(Part):
+class Racks(HostRole):
     """Adds the rack placement check to the first broker, if any broker has a rack."""
 
     checks = (RACKS,)
 
     @property
-    def claims(self) -> Iterator[RoleClaim]:
+    def claims(self) -> Iterator[RoleCheck]:
         # One broker knows all partitions.
         if not self.here.is_first_broker:
             return
         name, brokers = self.here.name, self.here.brokers
         declared = {it.settings.broker_id: it.settings.broker_rack for it in brokers.values()}
         if any(declared.values()):
-            yield RoleClaim(RACKS, lambda: judge(ask(name, brokers), declared))
+            yield RoleCheck(
+                RACKS,
+                lambda: evaluate_rack_placement(fetch_cluster_report(name, brokers), declared),
+            )

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from strongbox.operator_io.text import few
+from strongbox.operator_io.text import abbreviate
 
 
-def check_rack(value: str) -> str:
+def validate_rack_name(value: str) -> str:
     if not re.fullmatch(r"[A-Za-z0-9._/:-]{0,100}", value):
         raise ValueError(
             f"{value[:40]!r} is not a rack name: use up to 100 letters, digits and the characters "
@@ -17,7 +17,7 @@ def check_rack(value: str) -> str:
     return value
 
 
-def missing_racks(racks: Mapping[str, str]) -> list[str]:
+def find_missing_racks(racks: Mapping[str, str]) -> list[str]:
     """Return a message that names the brokers without a rack; an empty list if all have one.
 
     :param racks: by host; an empty string for none.
@@ -25,6 +25,6 @@ def missing_racks(racks: Mapping[str, str]) -> list[str]:
     if not (without := [name for name, rack in racks.items() if not rack]):
         return []
     return [
-        f"{few(without)}: kafka_rack is not set, but other brokers have it, so Kafka could not "
-        "spread replicas over racks: set it on all brokers or on none"
+        f"{abbreviate(without)}: kafka_rack is not set, but other brokers have it, so Kafka could "
+        "not spread replicas over racks: set it on all brokers or on none"
     ]

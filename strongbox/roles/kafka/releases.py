@@ -7,14 +7,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from strongbox.roles.kafka.cli_tools import TOOLS, TOOLS_4, Tool
+from strongbox.roles.kafka.cli_tools import TOOLS, TOOLS_4, CliTool
 from strongbox.services import kafka_configs
-from strongbox.services.advisories import opened
+from strongbox.services.advisories import list_unmitigated_cves
 from strongbox.system.archive import Archive, ArchiveError
 
 
 @dataclass(frozen=True)
-class Release:
+class KafkaRelease:
     """A supported Kafka release, with the features in which releases differ.
 
     :param zookeeper: whether it includes and supports ZooKeeper; otherwise it needs KRaft.
@@ -25,55 +25,60 @@ class Release:
     name: str
     zookeeper: bool
     log4j: Literal[1, 2]
-    tools: Sequence[Tool] = field(repr=False, compare=False)
+    tools: Sequence[CliTool] = field(repr=False, compare=False)
 
     def config_problems(self, config: Mapping[str, str], of: str = "broker") -> list[str]:
         """Return one message per property in *config* that this release would ignore or reject.
 
         :param of: ``broker`` or ``topic``: the kind of properties.
         """
-        found = (kafka_configs.problem(of, *item, release=self.name) for item in config.items())
+        found = (
+            kafka_configs.find_config_problem(of, *item, release=self.name)
+            for item in config.items()
+        )
         return list(filter(None, found))
 
 
-KAFKA_3 = Release(kafka_configs.RELEASES[0], True, 1, TOOLS)
-KAFKA_4 = Release(kafka_configs.RELEASES[1], False, 2, TOOLS_4)
-KNOWN = (KAFKA_3, KAFKA_4)
-MIGRATES = "3.9.2"  # the first release whose migration from ZooKeeper to KRaft is known to be safe
+KAFKA_3 = KafkaRelease(kafka_configs.RELEASES[0], True, 1, TOOLS)
+KAFKA_4 = KafkaRelease(kafka_configs.RELEASES[1], False, 2, TOOLS_4)
+SUPPORTED_RELEASES = (KAFKA_3, KAFKA_4)
+MIN_MIGRATION_VERSION = (
+    "3.9.2"  # the first release whose migration from ZooKeeper to KRaft is known to be safe
+)
 
 # File names that do not follow Apache's pattern count only for Kafka 4: a 3.9 may have any name.
 _VERSION = re.compile(r"/kafka(?:_2\.\d+-|[-_](?=4\.))(\d+\.\d+)\.[^/]*\.(jar|tgz|tar\.gz)")
 
 
-def tells(archive: Archive) -> bool:
+def is_release_identifiable(archive: Archive) -> bool:
     """Return whether the archive's contents or name show its Kafka release, so that it is
     no guess.
     """
     return bool(archive.names or _VERSION.search(archive.source))
 
 
-def older_than_migrates(archive: Archive) -> str:
+def version_too_old_to_migrate(archive: Archive) -> str:
     """Return the archive's Kafka version if it is too old for the migration to KRaft; else empty.
 
     The result is also empty for an archive that only hosts can read.
     """
     found = filter(None, map(re.compile(r"/kafka-clients-([\d.]+\d)").search, archive.names))
-    version = next((item[1] for item in found), MIGRATES)
-    return version if _numbers(version) < _numbers(MIGRATES) else ""
+    version = next((item[1] for item in found), MIN_MIGRATION_VERSION)
+    return version if _parse_version(version) < _parse_version(MIN_MIGRATION_VERSION) else ""
 
 
-def faults(archive: Archive) -> list[str]:
+def find_open_kafka_cves(archive: Archive) -> list[str]:
     """Return the unfixed CVEs of the archive's Kafka, if its file names show the version."""
     names = " ".join([archive.source, *archive.names])
     found = re.search(r"\bkafka_2\.\d+-(\d+\.\d+\.\d+)\.", names)
-    return opened("kafka", found[1]) if found else []
+    return list_unmitigated_cves("kafka", found[1]) if found else []
 
 
-def _numbers(version: str) -> list[int]:
+def _parse_version(version: str) -> list[int]:
     return [int(number) for number in version.split(".")]
 
 
-def release_of(archive: Archive) -> Release:
+def detect_kafka_release(archive: Archive) -> KafkaRelease:
     """Return an archive's Kafka release, from its jars or, if only hosts can read it, its name.
 
     :raises ArchiveError: if the release is not supported.
@@ -84,7 +89,7 @@ def release_of(archive: Archive) -> Release:
     version = next((item[1] for item in found), "3")
     if version.startswith("3"):
         return KAFKA_3
-    for release in KNOWN:
+    for release in SUPPORTED_RELEASES:
         if release.name == version:
             return release
     raise ArchiveError(

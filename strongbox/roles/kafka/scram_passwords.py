@@ -7,19 +7,19 @@ from typing import Annotated
 
 from pydantic import BeforeValidator, Field, model_validator
 
-from strongbox.engine.settings import Settings, client_name
+from strongbox.engine.settings import Settings, validate_principal_name
 from strongbox.operator_io import secret_source
-from strongbox.operator_io.secret_source import Secret, SecretError, command_words
+from strongbox.operator_io.secret_source import Secret, SecretError, parse_command_setting
 
 # With two mechanisms, a password can be rotated while the old one still works.
 MECHANISMS = {"sha512": "SCRAM-SHA-512", "sha256": "SCRAM-SHA-256"}
-SHORTEST = 12
+MIN_PASSWORD_LENGTH = 12
 
 _File = Annotated[str, Field(min_length=1)] | None
-_Command = Annotated[tuple[str, ...] | None, BeforeValidator(command_words)]
+_Command = Annotated[tuple[str, ...] | None, BeforeValidator(parse_command_setting)]
 
 
-class User(Settings):
+class ScramUser(Settings):
     """A SCRAM user. Each mechanism can have a password of its own, from one source."""
 
     sha512_file: _File = Field(default=None, description="File with the SCRAM-SHA-512 password.")
@@ -37,36 +37,36 @@ class User(Settings):
     )
 
     @model_validator(mode="after")
-    def _sources(self) -> User:
+    def _check_password_sources(self) -> ScramUser:
         for short in MECHANISMS:
-            if all(self.source(short)):
+            if all(self.password_source(short)):
                 raise ValueError(f"{short}_file and {short}_command are set: use one of them")
         if not self.mechanisms:
             raise ValueError("has no password: set its source, such as sha512_file")
         return self
 
-    def source(self, short: str) -> tuple[str | None, tuple[str, ...] | None]:
+    def password_source(self, short: str) -> tuple[str | None, tuple[str, ...] | None]:
         """Return the password's file and command for a mechanism; at most one of them is set."""
         return getattr(self, f"{short}_file"), getattr(self, f"{short}_command")
 
     @property
     def mechanisms(self) -> list[str]:
         """The short names of the SCRAM mechanisms for which the user has a password."""
-        return [short for short in MECHANISMS if any(self.source(short))]
+        return [short for short in MECHANISMS if any(self.password_source(short))]
 
 
-def check_names(users: Iterable[str], setting: str = "kafka_users") -> None:
+def check_principal_names(users: Iterable[str], setting: str = "kafka_users") -> None:
     """Raise ValueError for a name that is no valid client name, and so could be another
     principal.
     """
     for name in users:
         try:
-            client_name(name)
+            validate_principal_name(name)
         except ValueError as error:
             raise ValueError(f"{setting}: {error}") from None
 
 
-def password(name: str, user: User, short: str) -> Secret:
+def read_scram_password(name: str, user: ScramUser, short: str) -> Secret:
     """Read a user's password for one SCRAM mechanism from its file or command.
 
     :param short: the mechanism's short name, such as ``sha512``.
@@ -74,22 +74,24 @@ def password(name: str, user: User, short: str) -> Secret:
         every client can send.
     """
     what = f"kafka_users: password of {name}"
-    file, command = user.source(short)
-    text = secret_source.text(what, file or "", command or ())
-    if len(text) < SHORTEST or not text.isascii() or not text.isprintable():
+    file, command = user.password_source(short)
+    text = secret_source.read_secret_text(what, file or "", command or ())
+    if len(text) < MIN_PASSWORD_LENGTH or not text.isascii() or not text.isprintable():
         raise SecretError(
-            f"{what} must be one line of at least {SHORTEST} printable ASCII characters: generate "
-            "one with `openssl rand -hex 24`"
+            f"{what} must be one line of at least {MIN_PASSWORD_LENGTH} printable ASCII "
+            "characters: generate one with `openssl rand -hex 24`"
         )
     return Secret(text)
 
 
-def passwords(users: Mapping[str, User]) -> dict[str, dict[str, Secret]]:
+def read_scram_passwords(users: Mapping[str, ScramUser]) -> dict[str, dict[str, Secret]]:
     """Read all users' passwords, and return them by user and by Kafka's name of the mechanism.
 
     :raises SecretError: if a password is missing or invalid.
     """
     return {
-        name: {MECHANISMS[short]: password(name, user, short) for short in user.mechanisms}
+        name: {
+            MECHANISMS[short]: read_scram_password(name, user, short) for short in user.mechanisms
+        }
         for name, user in users.items()
     }

@@ -10,23 +10,23 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
-from strongbox.engine.plan import Takeover
+from strongbox.engine.plan import TakeoverPhase
 from strongbox.engine.settings import (
     HOSTNAME,
     WEAKER,
     Hostname,
     Port,
     Settings,
-    disagreements,
-    duplicates,
+    find_differing_settings,
+    find_duplicate_values,
 )
-from strongbox.operator_io.text import few
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.clients import application_tokens
-from strongbox.roles.kafka.adopted_cluster import Joined
-from strongbox.roles.kafka.external_principals import Application, Applications
-from strongbox.roles.kafka.oidc import Domains, Provider
-from strongbox.roles.kafka.rack_settings import check_rack, missing_racks
-from strongbox.roles.kafka.scram_passwords import User, check_names
+from strongbox.roles.kafka.adopted_cluster import AdoptedCluster
+from strongbox.roles.kafka.external_principals import Applications, ExternalApplication
+from strongbox.roles.kafka.oidc import Domains, OidcProvider
+from strongbox.roles.kafka.rack_settings import find_missing_racks, validate_rack_name
+from strongbox.roles.kafka.scram_passwords import ScramUser, check_principal_names
 from strongbox.services import jvm, kafka_configs
 from strongbox.services.java_service import ServiceSettings
 from strongbox.services.kafka_node import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
@@ -76,7 +76,7 @@ _CONFIG_REFUSED = (
 )  # fmt: skip
 
 
-def _protocols(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_tls_protocols(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
         if re.fullmatch(r"SSL.*|TLS|TLSv1(\.1)?", value):
             raise ValueError(
@@ -92,21 +92,21 @@ def _protocols(values: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(protocol for protocol in PROTOCOLS if protocol in values)
 
 
-def checked(values: dict[str, str]) -> dict[str, str]:
+def validate_kafka_config(values: dict[str, str]) -> dict[str, str]:
     """Validate the broker properties in kafka_config, and return them unchanged.
 
     :raises ValueError: for a property that strongbox manages, or that Kafka would reject.
     """
     for key, value in values.items():
-        kafka_configs.refuse(key, _CONFIG_REFUSED)
+        kafka_configs.reject_reserved_config(key, _CONFIG_REFUSED)
         # The Kafka release is not known here: only the archive shows it.
-        if problem := kafka_configs.problem("broker", key, value):
+        if problem := kafka_configs.find_config_problem("broker", key, value):
             raise ValueError(problem)
-        kafka_configs.check_text(key, value)
+        kafka_configs.validate_property_value(key, value)
     return values
 
 
-def _super_users(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_super_users(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
         if not re.fullmatch(r"[A-Za-z0-9._-]+@operators", value):
             raise ValueError(
@@ -116,7 +116,7 @@ def _super_users(values: tuple[str, ...]) -> tuple[str, ...]:
     return values
 
 
-def _auth(value: object) -> object:
+def _reject_sasl_plain(value: object) -> object:
     if "plain" in str(value).lower():
         raise ValueError(
             "SASL/PLAIN is refused: clients would send their passwords to the broker, which stores "
@@ -125,7 +125,7 @@ def _auth(value: object) -> object:
     return value
 
 
-def _advertised(value: str) -> str:
+def _validate_advertised_address(value: str) -> str:
     name, colon, port = value.replace("{id}", "1").partition(":")
     if value and not (
         HOSTNAME.fullmatch(name)
@@ -138,12 +138,13 @@ def _advertised(value: str) -> str:
     return value
 
 
-class AddedListener(Settings):
+class ListenerSettings(Settings):
     """The settings of an additional client listener in kafka_listeners."""
 
     port: Port = Field(description="Port of the listener on every broker.")
     auth: Annotated[
-        Literal["certificate", "scram", "certificate+scram", "oidc"], BeforeValidator(_auth)
+        Literal["certificate", "scram", "certificate+scram", "oidc"],
+        BeforeValidator(_reject_sasl_plain),
     ] = Field(
         default="certificate",
         description="Authentication: a client certificate (mTLS), a SASL/SCRAM password, both, or "
@@ -154,7 +155,7 @@ class AddedListener(Settings):
         description="`hybrid` accepts only TLS 1.3 with hybrid ML-KEM groups. See `strongbox help "
         "key-exchange`.",
     )
-    advertised: Annotated[str, AfterValidator(_advertised)] = Field(
+    advertised: Annotated[str, AfterValidator(_validate_advertised_address)] = Field(
         default="",
         description="Advertised address behind a load balancer or NAT, as NAME or NAME:PORT. "
         "`{id}` is replaced by kafka_broker_id; each broker needs its own address.",
@@ -169,7 +170,7 @@ class AddedListener(Settings):
         "this file, so anyone who can sign with these CAs can impersonate each of its "
         "applications.",
     )
-    provider: Provider | None = Field(
+    provider: OidcProvider | None = Field(
         default=None, description="The OIDC identity provider. Required if `auth` is `oidc`."
     )
     people: Domains = Field(
@@ -188,7 +189,7 @@ class AddedListener(Settings):
 
     @model_validator(mode="before")
     @classmethod
-    def _described(cls, data: Any) -> Any:
+    def _expand_oidc_shorthand(cls, data: Any) -> Any:
         """On an OIDC listener, read an application given without a dictionary as its
         claim value.
         """
@@ -201,7 +202,7 @@ class AddedListener(Settings):
         return data | {"applications": values}
 
     @model_validator(mode="after")
-    def _with_tokens(self) -> Self:
+    def _check_oidc_settings(self) -> Self:
         if (self.auth == "oidc") != (self.provider is not None):
             raise ValueError("auth 'oidc' and 'provider' require each other: set both or neither")
         if self.people and not (self.provider and self.provider.person_client):
@@ -226,7 +227,7 @@ class AddedListener(Settings):
         return self
 
     @model_validator(mode="after")
-    def _outside(self) -> Self:
+    def _check_principal_mapping(self) -> Self:
         if self.applications and not (self.issuers or self.provider):
             raise ValueError(
                 "'applications' maps certificates from an external CA to principals: set 'issuers' "
@@ -236,7 +237,7 @@ class AddedListener(Settings):
             raise ValueError(
                 "'issuers' requires auth 'certificate': set 'auth' to that, or remove 'issuers'"
             )
-        check_names(self.applications, "applications")
+        check_principal_names(self.applications, "applications")
         owners: dict[str, str] = {}
         for name, application in self.applications.items():
             for subject in application.shown:
@@ -250,7 +251,7 @@ class AddedListener(Settings):
 
 
 @dataclass(frozen=True)
-class Entrance:
+class ClientListener:
     """A client listener, with its settings resolved for one broker.
 
     :param certificate: whether clients must present a certificate (mTLS).
@@ -273,9 +274,9 @@ class Entrance:
     advertised_port: int
     names: tuple[str, ...] = ()
     issuers: str = ""
-    provider: Provider | None = None
+    provider: OidcProvider | None = None
     people: tuple[str, ...] = ()
-    applications: Mapping[str, Application] = field(default_factory=dict)
+    applications: Mapping[str, ExternalApplication] = field(default_factory=dict)
     hybrid: bool = False
 
     @property
@@ -287,7 +288,7 @@ class Entrance:
         """
         return f"{self.name.lower()}{'-outside' if self.issuers else ''}"
 
-    def reached(self, hostname: str) -> str:
+    def advertised_address(self, hostname: str) -> str:
         """Return the ``host:port`` that the listener advertises to clients."""
         return f"{self.advertised_name or hostname}:{self.advertised_port}"
 
@@ -323,10 +324,12 @@ class KafkaSettings(ServiceSettings):
         default=None,
         description="Port that the CLIENT listener advertises, if it is not kafka_client_port.",
     )
-    client_tls_protocols: Annotated[tuple[str, ...], AfterValidator(_protocols)] = Field(
-        default=PROTOCOLS,
-        strict=False,
-        description="TLS versions of the client listeners. All other connections use TLS 1.3.",
+    client_tls_protocols: Annotated[tuple[str, ...], AfterValidator(_validate_tls_protocols)] = (
+        Field(
+            default=PROTOCOLS,
+            strict=False,
+            description="TLS versions of the client listeners. All other connections use TLS 1.3.",
+        )
     )
     client_key_exchange: KeyExchange = Field(
         default="any",
@@ -338,13 +341,13 @@ class KafkaSettings(ServiceSettings):
         description="Key exchange of the INTERNAL listener: `hybrid` accepts only hybrid ML-KEM "
         "groups, and requires KRaft. See `strongbox help key-exchange`.",
     )
-    listeners: dict[str, AddedListener] = Field(
+    listeners: dict[str, ListenerSettings] = Field(
         default={},
         strict=False,
         description='Additional client listeners by name, such as `{"PARTNERS": {"port": 9095, '
         '"advertised": "kafka{id}.partners.example:443"}}`. See `strongbox help access`.',
     )
-    users: dict[str, User] = Field(
+    users: dict[str, ScramUser] = Field(
         default={},
         strict=False,
         description="SASL/SCRAM users by name, each with the source of its password on the "
@@ -359,13 +362,13 @@ class KafkaSettings(ServiceSettings):
         description="Seconds after which a SCRAM or OIDC client must authenticate again "
         "(connections.max.reauth.ms). A removed user can stay connected for this long.",
     )
-    super_users: Annotated[tuple[str, ...], AfterValidator(_super_users)] = Field(
+    super_users: Annotated[tuple[str, ...], AfterValidator(_validate_super_users)] = Field(
         default=(),
         strict=False,
         description=f"Super users in addition to the brokers and {ADMIN_PRINCIPAL}. They bypass "
         "ACLs. Write NAME@operators for the operator certificate NAME.",
     )
-    heap: Annotated[str, AfterValidator(jvm.heap(_LEAST_HEAP_MIB))] = Field(
+    heap: Annotated[str, AfterValidator(jvm.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
         default="1g", description="JVM heap size, such as 1g or 6g."
     )
     default_replication_factor: Annotated[int, Field(ge=1, le=100)] = Field(
@@ -396,7 +399,7 @@ class KafkaSettings(ServiceSettings):
         "batch never holds two replicas of a partition, nor more than half of the brokers. See "
         "`strongbox help restarts`.",
     )
-    rack: Annotated[str, AfterValidator(check_rack)] = Field(
+    rack: Annotated[str, AfterValidator(validate_rack_name)] = Field(
         default="",
         description="Rack or availability zone of this broker (broker.rack). Set it on all brokers "
         "or on none. A broker.rack in kafka_config overrides it. See `strongbox help scaling`.",
@@ -407,7 +410,9 @@ class KafkaSettings(ServiceSettings):
         "times as long while the process is still busy, as it is with log recovery after a crash.",
     )
     config: Annotated[
-        dict[str, str], BeforeValidator(kafka_configs.values), AfterValidator(checked)
+        dict[str, str],
+        BeforeValidator(kafka_configs.stringify_config_values),
+        AfterValidator(validate_kafka_config),
     ] = Field(
         default={},
         description="Additional broker properties (server.properties) by their Kafka names, such "
@@ -415,7 +420,7 @@ class KafkaSettings(ServiceSettings):
         "invalid values and properties that strongbox manages are refused.",
     )
 
-    joins: Joined | None = Field(
+    joins: AdoptedCluster | None = Field(
         default=None,
         description="An existing cluster that these brokers join in order to take it over, as "
         "`strongbox adopt` prints it. Until deploys/adopt.py closes them, the brokers also open "
@@ -446,7 +451,7 @@ class KafkaSettings(ServiceSettings):
                     "already uses: choose another port"
                 )
             ports[item.port] = name
-            if (port := self._added(name).advertised_port) > 65535:
+            if (port := self._resolve_listener(name).advertised_port) > 65535:
                 raise ValueError(
                     f"kafka_listeners: {name} is advertised with port {port}, which exceeds 65535: "
                     "use a lower port in 'advertised', where {id} stands for kafka_broker_id"
@@ -469,14 +474,14 @@ class KafkaSettings(ServiceSettings):
                 "kafka_client_auth = 'none' cannot be combined with kafka_joins, as the principal "
                 "ANONYMOUS may do everything until the old brokers are gone: use 'required'"
             )
-        if self.joins and self.broker_id in self.joins.taken:
+        if self.joins and self.broker_id in self.joins.used_node_ids:
             raise ValueError(
                 f"kafka_broker_id is {self.broker_id}, which is already a node ID in the old "
                 "cluster (kafka_joins): choose another, such as "
-                f"{max(self.joins.taken) // 100 * 100 + 101}"
+                f"{max(self.joins.used_node_ids) // 100 * 100 + 101}"
             )
-        check_names(self.users)
-        if self.users and not self.with_passwords:
+        check_principal_names(self.users)
+        if self.users and not self.scram_listeners:
             raise ValueError(
                 "kafka_users: no listener accepts SCRAM logins: declare a listener with auth "
                 "'scram' or 'certificate+scram' in kafka_listeners"
@@ -500,7 +505,7 @@ class KafkaSettings(ServiceSettings):
     def is_internal_hybrid(self) -> bool:
         return self.internal_key_exchange == "hybrid"
 
-    def tls_protocols(self, entrance: Entrance) -> tuple[str, ...]:
+    def tls_protocols(self, entrance: ClientListener) -> tuple[str, ...]:
         """Return a client listener's TLS versions. TLS 1.2 has no hybrid key exchange."""
         return ("TLSv1.3",) if entrance.hybrid else self.client_tls_protocols
 
@@ -528,12 +533,14 @@ class KafkaSettings(ServiceSettings):
     @property
     def with_others(self) -> bool:
         """Whether brokers of an adopted cluster (kafka_joins) are still members."""
-        return self.joins is not None and self.joins.phase < Takeover.ALONE
+        return self.joins is not None and self.joins.phase < TakeoverPhase.ALONE
 
     @property
     def plain(self) -> Mapping[str, int]:
         """The ports of the adopted cluster's plaintext listeners by name, while they are open."""
-        return self.joins.listeners if self.joins and self.joins.phase < Takeover.CLOSED else {}
+        return (
+            self.joins.listeners if self.joins and self.joins.phase < TakeoverPhase.CLOSED else {}
+        )
 
     @property
     def between(self) -> str:
@@ -541,7 +548,7 @@ class KafkaSettings(ServiceSettings):
         return next(iter(self.plain)) if self.with_others else "INTERNAL"
 
     @property
-    def asked_port(self) -> int:
+    def query_port(self) -> int:
         """The port on which strongbox queries this broker: that of the inter-broker listener.
 
         While some brokers lack an INTERNAL listener, their partitions look offline on that
@@ -550,9 +557,9 @@ class KafkaSettings(ServiceSettings):
         return self.plain.get(self.between, self.internal_port)
 
     @property
-    def entrances(self) -> tuple[Entrance, ...]:
+    def client_listeners(self) -> tuple[ClientListener, ...]:
         """All client listeners, CLIENT first."""
-        client = Entrance(
+        client = ClientListener(
             "CLIENT",
             self.client_port,
             self.client_auth == "required",
@@ -561,42 +568,44 @@ class KafkaSettings(ServiceSettings):
             self.client_advertised_port or self.client_port,
             hybrid=self.client_key_exchange == "hybrid",
         )
-        return client, *(self._added(name) for name in sorted(self.listeners))
+        return client, *(self._resolve_listener(name) for name in sorted(self.listeners))
 
     @property
-    def with_passwords(self) -> tuple[Entrance, ...]:
+    def scram_listeners(self) -> tuple[ClientListener, ...]:
         """The client listeners that accept SCRAM logins."""
-        return tuple(item for item in self.entrances if item.login)
+        return tuple(item for item in self.client_listeners if item.login)
 
     @property
-    def outside(self) -> dict[str, Mapping[str, Application]]:
+    def outside(self) -> dict[str, Mapping[str, ExternalApplication]]:
         """The applications that use an external CA's certificates or OIDC tokens, by listener."""
-        listed = (item for item in self.entrances if item.issuers or item.provider)
+        listed = (item for item in self.client_listeners if item.issuers or item.provider)
         return {item.name: item.applications for item in listed}
 
     @property
     def people(self) -> dict[str, tuple[str, ...]]:
         """The e-mail domains of the users who may log in through OIDC, by listener."""
-        return {item.name: item.people for item in self.entrances if item.people}
+        return {item.name: item.people for item in self.client_listeners if item.people}
 
     @property
-    def domains(self) -> frozenset[str]:
+    def all_user_domains(self) -> frozenset[str]:
         """The e-mail domains of the OIDC users of all listeners."""
         return frozenset(chain(*self.people.values()))
 
     @property
-    def unproven_applications(self) -> list[str]:
+    def oidc_proof_warnings(self) -> list[str]:
         """A warning for each OIDC listener on which a user may pass as an application."""
         return [
-            application_tokens.warning(name, few(sorted(item.applications)))
+            application_tokens.missing_proof_warning(name, abbreviate(sorted(item.applications)))
             for name, item in self.listeners.items()
             if item.provider
             and item.applications
-            and not application_tokens.is_sufficient(item.provider.proof, item.provider.claim)
+            and not application_tokens.is_proof_sufficient(
+                item.provider.effective_proof, item.provider.claim
+            )
         ]
 
     @property
-    def ways_in(self) -> frozenset[tuple[object, ...]]:
+    def shared_listener_settings(self) -> frozenset[tuple[object, ...]]:
         """The parts of kafka_listeners that must be equal on all brokers, in a comparable form."""
         return frozenset(
             (
@@ -612,11 +621,11 @@ class KafkaSettings(ServiceSettings):
             for name, item in self.listeners.items()
         )
 
-    def _added(self, name: str) -> Entrance:
+    def _resolve_listener(self, name: str) -> ClientListener:
         item = self.listeners[name]
         host, _, port = item.advertised.replace("{id}", str(self.broker_id)).partition(":")
         ways = item.auth.split("+")
-        return Entrance(
+        return ClientListener(
             name, item.port, "certificate" in ways, "scram" in ways, host, int(port or item.port),
             item.names, item.issuers, item.provider, item.people, item.applications,
             item.key_exchange == "hybrid",
@@ -632,7 +641,7 @@ class KafkaSettings(ServiceSettings):
         return list(dict.fromkeys((BROKER_PRINCIPAL, ADMIN_PRINCIPAL, *self.super_users)))
 
 
-def _advertised_twice(hosts: Mapping[str, KafkaSettings]) -> list[str]:
+def _find_duplicate_addresses(hosts: Mapping[str, KafkaSettings]) -> list[str]:
     """Return one message per advertised address that two listeners share.
 
     Clients must reach each broker individually, and a broker refuses to start with another's
@@ -641,7 +650,7 @@ def _advertised_twice(hosts: Mapping[str, KafkaSettings]) -> list[str]:
     owner: dict[tuple[str, int], str] = {}
     messages = []
     for host, settings in hosts.items():
-        for listener in settings.entrances:
+        for listener in settings.client_listeners:
             address, label = (
                 (listener.advertised_name, listener.advertised_port),
                 f"{host} ({listener.name})",
@@ -675,19 +684,19 @@ _CLUSTER_WIDE = (
 
 def problems(hosts: Mapping[str, KafkaSettings]) -> list[str]:
     """Return one message per conflict between the brokers' settings."""
-    messages = duplicates(hosts, "broker_id")
+    messages = find_duplicate_values(hosts, "broker_id")
     messages += [
         f"kafka_{field} differs between {who}: set it once for the group brokers"
-        for field, who in disagreements(hosts, _CLUSTER_WIDE).items()
+        for field, who in find_differing_settings(hosts, _CLUSTER_WIDE).items()
     ]
     messages += [
         f"kafka_listeners differs between {who}: only 'advertised' and 'names' may differ between "
         "brokers"
-        for who in disagreements(hosts, ["ways_in"]).values()
+        for who in find_differing_settings(hosts, ["ways_in"]).values()
     ]
-    messages += _advertised_twice(hosts)
+    messages += _find_duplicate_addresses(hosts)
     if any(item.rack for item in hosts.values()):
-        messages += missing_racks({name: item.broker_rack for name, item in hosts.items()})
+        messages += find_missing_racks({name: item.broker_rack for name, item in hosts.items()})
     factor = max((item.default_replication_factor for item in hosts.values()), default=0)
     old_broker_count = max(
         (len(item.joins.brokers) for item in hosts.values() if item.joins), default=0

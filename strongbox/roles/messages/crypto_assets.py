@@ -7,38 +7,47 @@ from functools import cache, partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, Key, KeyKind
+from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, KeyAsset, KeyKind
 from strongbox.compliance.cryptoperiods import DATES_SETTING
-from strongbox.operator_io.text import few
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.clients.client_bundle import SIGNING_KEY
-from strongbox.roles.custody.backend import certificates
-from strongbox.roles.custody.inventory_entries import Use, age_key, kms_key, vault_key
+from strongbox.roles.custody.backend import read_pem_setting
+from strongbox.roles.custody.inventory_entries import (
+    InventoryKeyUse,
+    make_age_key_entry,
+    make_kms_key_entry,
+    make_vault_key_entry,
+)
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.custody.vault.client import VaultClient
-from strongbox.roles.custody.vault.settings import token
+from strongbox.roles.custody.vault.settings import read_vault_token
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.messages.settings import MessagesSettings
 
 _TOKEN_FILE = "~/.vault-token"  # noqa: S105
 
 
-def message_keys(settings: MessagesSettings, custody: CustodySettings, ask: bool) -> Iterator[Key]:
+def list_message_keys(
+    settings: MessagesSettings, custody: CustodySettings, ask: bool
+) -> Iterator[KeyAsset]:
     """Yield key inventory entries for the topics' keys.
 
     Only the first key of a topic encrypts, so only that one has a cryptoperiod.
 
     :param ask: whether to query the key services for the keys' dates.
     """
-    client = cache(partial(_vault_client, settings, custody))
+    client = cache(partial(_make_vault_client, settings, custody))
     encrypting = {topic.keys[0] for topic in settings.topics.values()}
     for key in dict.fromkeys(key for topic in settings.topics.values() for key in topic.keys):
-        topics = few([name for name, topic in settings.topics.items() if key in topic.keys])
-        use = Use("message key", f"wraps the data keys of {topics}", KeyKind.MESSAGE, ask)
+        topics = abbreviate([name for name, topic in settings.topics.items() if key in topic.keys])
+        use = InventoryKeyUse(
+            "message key", f"wraps the data keys of {topics}", KeyKind.MESSAGE, ask
+        )
         if key not in encrypting:
-            use = Use("message key", f"only unwraps data keys of {topics}")
-        yield from _of_key(settings, key, use, client)
+            use = InventoryKeyUse("message key", f"only unwraps data keys of {topics}")
+        yield from _entries_for_key(settings, key, use, client)
     if settings.topics:
-        yield Key(
+        yield KeyAsset(
             id="message-data-keys",
             name="data keys",
             purpose="encrypt records; each writer takes a new one within 30 hours",
@@ -50,16 +59,16 @@ def message_keys(settings: MessagesSettings, custody: CustodySettings, ask: bool
         )
 
 
-def _of_key(
-    settings: MessagesSettings, key: str, use: Use, client: Callable[[], VaultClient]
-) -> Iterator[Key]:
+def _entries_for_key(
+    settings: MessagesSettings, key: str, use: InventoryKeyUse, client: Callable[[], VaultClient]
+) -> Iterator[KeyAsset]:
     """Yield the key inventory entries for one message key: with age, one for each recipient."""
     scheme, _, name = key.partition(":")
     if scheme == "aws-kms":
-        yield kms_key(use, name, settings.aws_endpoint)
+        yield make_kms_key_entry(use, name, settings.aws_endpoint)
     elif scheme == "vault":
         path = f"{settings.vault_namespace.strip('/')}/{name}".lstrip("/")
-        yield vault_key(use, path, _vault_address(settings), client)
+        yield make_vault_key_entry(use, path, _vault_url_without_login(settings), client)
     else:
         rotation = (
             "have each reader create an identity with `python -m strongbox_messages reader FILE`, "
@@ -69,33 +78,33 @@ def _of_key(
             "are deleted"
         )
         for recipient in settings.age_recipients[name]:
-            yield age_key(use, recipient, "messages_age_recipients", rotation)
+            yield make_age_key_entry(use, recipient, "messages_age_recipients", rotation)
 
 
-def _vault_address(settings: MessagesSettings) -> str:
+def _vault_url_without_login(settings: MessagesSettings) -> str:
     """Return Vault's address without a user name and password, which a report must not show."""
     url = urlsplit(settings.vault_address)
     return url._replace(netloc=url.netloc.rpartition("@")[2]).geturl().rstrip("/")
 
 
-def _vault_client(settings: MessagesSettings, custody: CustodySettings) -> VaultClient:
+def _make_vault_client(settings: MessagesSettings, custody: CustodySettings) -> VaultClient:
     """Return a Vault client with the operator's login: the applications' token is not available
     here.
     """
-    address = _vault_address(settings)
+    address = _vault_url_without_login(settings)
     if address == custody.vault_address.rstrip("/"):
         return custody.vault_client()
-    login = partial(token, _TOKEN_FILE, "write a token to that file")
-    ca = certificates(settings.vault_ca_file, "messages_vault_ca_file")
+    login = partial(read_vault_token, _TOKEN_FILE, "write a token to that file")
+    ca = read_pem_setting(settings.vault_ca_file, "messages_vault_ca_file")
     return VaultClient(address, login, ca, "messages_vault_")
 
 
-def writer_keys(
+def list_writer_signing_keys(
     settings: MessagesSettings,
     folder: Path,
     commands: Mapping[str, str],
     connectors: Mapping[str, str],
-) -> Iterator[Key]:
+) -> Iterator[KeyAsset]:
     """Yield key inventory entries for the signing keys that readers accept.
 
     A writer signs with its newest key.
@@ -105,7 +114,7 @@ def writer_keys(
     :param connectors: connector -> the directory of its secrets on the workers.
     """
     for writer in sorted({name for topic in settings.topics.values() for name in topic.writers}):
-        dates = signing_keys.dates(folder, writer)
+        dates = signing_keys.read_signing_key_dates(folder, writer)
         command = commands.get(writer, f"strongbox client -i INVENTORY {writer}")
         location = "client bundle"
         rotation = f"delete {SIGNING_KEY} from the bundle, if it is here, then run `{command}`"
@@ -116,9 +125,9 @@ def writer_keys(
                 "run `pyinfra INVENTORY deploys/connectors.py`. Readers refuse its new records "
                 "until they have new settings: see `strongbox help key-inventory`"
             )
-        for index, public in enumerate(signing_keys.accepted(folder, writer)):
-            key_id = signing_keys.key_id(public)
-            yield Key(
+        for index, public in enumerate(signing_keys.list_accepted_public_keys(folder, writer)):
+            key_id = signing_keys.signing_key_id(public)
+            yield KeyAsset(
                 id=key_id,
                 name=f"{'former ' if index else ''}signing key of {writer}",
                 purpose="still accepted by readers" if index else "signs encrypted records",

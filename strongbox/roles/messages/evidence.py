@@ -9,10 +9,10 @@ import hashlib
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
-from strongbox.compliance.checks import Judgement, Observed, counted
-from strongbox.engine.fact_cache import Question, recall
-from strongbox.engine.operations import known
-from strongbox.operator_io.text import few
+from strongbox.compliance.checks import CheckResult, PassEvidence, count_with_noun
+from strongbox.engine.fact_cache import HostQuery, get_cached
+from strongbox.engine.operations import require_fact
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.messages.facts import NULL, NewestMessages
 from strongbox.roles.messages.settings import MessagesSettings
 
@@ -24,24 +24,28 @@ _FLAGS_AT, _TEXTS_AT = 6, 23
 Samples = Sequence[tuple[str, bytes]]
 
 
-def sample(name: str, settings: MessagesSettings, folder: str) -> Samples:
+def sample_recent_records(name: str, settings: MessagesSettings, folder: str) -> Samples:
     """Read recent records of the declared topics on the named broker.
 
     :param folder: the broker's temporary directory.
     """
     topics = "|".join(settings.topics).replace(".", "[.]").replace("*", ".*")
     arguments = {"topics": topics, "most": SAMPLES, "folder": folder}
-    return known(recall(Question(NewestMessages, arguments), name), "the newest messages")
+    return require_fact(
+        get_cached(HostQuery(NewestMessages, arguments), name), "the newest messages"
+    )
 
 
-def deviations(name: str, settings: MessagesSettings, folder: str) -> list[str]:
+def check_sampled_records(name: str, settings: MessagesSettings, folder: str) -> list[str]:
     """Sample records on the named broker, and return a line for each deviation from the
     declaration.
     """
-    return judged(settings, sample(name, settings, folder))
+    return find_record_deviations(settings, sample_recent_records(name, settings, folder))
 
 
-def evaluate(settings: MessagesSettings, messages: Samples, others: Iterable[str]) -> Judgement:
+def evaluate_message_encryption(
+    settings: MessagesSettings, messages: Samples, others: Iterable[str]
+) -> CheckResult:
     """Return the result of the message encryption check for sampled records.
 
     Tombstones and plaintext records do not count as evidence of encryption.
@@ -50,24 +54,28 @@ def evaluate(settings: MessagesSettings, messages: Samples, others: Iterable[str
     """
     off = [
         f"messages_topics: {topic}: clear_until = {day!r}"
-        for topic, day in plaintext_allowed(settings).items()
+        for topic, day in topics_allowing_plaintext(settings).items()
     ]
     # A pattern may not match a topic yet, but a topic that is declared by name should exist.
     if not messages and all(name.endswith("*") for name in settings.topics):
-        off.append(f"messages_topics matches no topic with records ({few([*settings.topics])})")
+        off.append(
+            f"messages_topics matches no topic with records ({abbreviate([*settings.topics])})"
+        )
     encrypted = [topic for topic, value in messages if value.startswith(_MAGIC)]
     evidence = (
-        f"{counted(len(encrypted), 'encrypted record')} from {few(sorted({*encrypted}))}, one per "
-        "sampled partition"
+        f"{count_with_noun(len(encrypted), 'encrypted record')} from "
+        f"{abbreviate(sorted({*encrypted}))}, one per sampled partition"
         if encrypted
-        else f"no record with a value could be sampled from {few([*settings.topics])}"
+        else f"no record with a value could be sampled from {abbreviate([*settings.topics])}"
     )
-    if plain := sorted(topic for topic in others if settings.of(topic) is None):
-        evidence += f"; declared topics without message encryption: {few(plain)}"
-    return Judgement(judged(settings, messages), Observed(len(encrypted), evidence), off=off)
+    if plain := sorted(topic for topic in others if settings.find_declaration(topic) is None):
+        evidence += f"; declared topics without message encryption: {abbreviate(plain)}"
+    return CheckResult(
+        find_record_deviations(settings, messages), PassEvidence(len(encrypted), evidence), off=off
+    )
 
 
-def plaintext_allowed(settings: MessagesSettings) -> dict[str, str]:
+def topics_allowing_plaintext(settings: MessagesSettings) -> dict[str, str]:
     """Return ``clear_until`` of each topic whose readers still accept unencrypted records."""
     today = str(datetime.now(UTC).date())
     return {
@@ -77,13 +85,13 @@ def plaintext_allowed(settings: MessagesSettings) -> dict[str, str]:
     }
 
 
-def judged(settings: MessagesSettings, messages: Samples) -> list[str]:
+def find_record_deviations(settings: MessagesSettings, messages: Samples) -> list[str]:
     """Return one line for each way in which a topic's sampled records deviate from the
     declaration.
     """
     findings: dict[str, None] = {}
     for topic, value in messages:
-        declared = settings.of(topic)
+        declared = settings.find_declaration(topic)
         if declared is None or value == NULL.encode():
             continue
         if not value.startswith(_MAGIC):
@@ -95,7 +103,9 @@ def judged(settings: MessagesSettings, messages: Samples) -> list[str]:
                 findings[line] = None
             continue
         heads = {
-            _texts(settings.domain, settings.origin(topic), writer, *key.split(":", 1)): key
+            _encode_length_prefixed(
+                settings.domain, settings.source_topic(topic), writer, *key.split(":", 1)
+            ): key
             for writer in declared.writers
             for key in declared.keys
         }
@@ -109,7 +119,9 @@ def judged(settings: MessagesSettings, messages: Samples) -> list[str]:
                 "producer, or declare both in messages_topics"
             )
             findings[line] = None
-        elif not value.startswith(_key_version(settings, heads[head]), _TEXTS_AT + len(head)):
+        elif not value.startswith(
+            _expected_key_version(settings, heads[head]), _TEXTS_AT + len(head)
+        ):
             line = (
                 f"topic {topic} has a recent message for other recipients than {heads[head]} has "
                 "in messages_age_recipients: give its writers new client bundles; an idle "
@@ -119,14 +131,14 @@ def judged(settings: MessagesSettings, messages: Samples) -> list[str]:
     return list(findings)
 
 
-def _key_version(settings: MessagesSettings, key: str) -> bytes:
+def _expected_key_version(settings: MessagesSettings, key: str) -> bytes:
     """Return the expected version field for an age key, or b"" for a key that a service rotates."""
     scheme, _, name = key.partition(":")
     if scheme != "age":
         return b""
     recipients = "\n".join(sorted(set(settings.age_recipients[name])))
-    return _texts(hashlib.sha256(recipients.encode()).hexdigest()[:16])
+    return _encode_length_prefixed(hashlib.sha256(recipients.encode()).hexdigest()[:16])
 
 
-def _texts(*texts: str) -> bytes:
+def _encode_length_prefixed(*texts: str) -> bytes:
     return b"".join(bytes([len(text)]) + text.encode() for text in texts)

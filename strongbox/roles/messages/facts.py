@@ -7,14 +7,14 @@ import base64
 from pyinfra.api.command import StringCommand
 from typing_extensions import override
 
-from strongbox.engine.facts import END, Fact, shell_words
+from strongbox.engine.facts import END, SentinelFact, quote_shell_words
 
 NULL = "strongbox-null"
 # Kafka's tools unpack libraries, so they get a tmpfs: verification must not change a host. Reading
 # starts two offsets before the end, as the last may be a transaction marker instead of a message.
 # The formatter is configured by a file: 4.4 warns on standard output about the options for that,
 # and 3.9 lacks the newer ones. get-offsets fails if there is no topic at all.
-_NEWEST = f"""
+_SAMPLE_SCRIPT = f"""
 mount -t tmpfs -o mode=1777 tmpfs "$3" || exit 0
 (umask 022; printf '%s\\n' line.separator= null.literal={NULL} >"$3/printed") || exit 0
 if first=$(kafka-cli get-offsets --time earliest 2>"$3/said") && last=$(kafka-cli get-offsets) ||
@@ -36,7 +36,7 @@ echo; echo {END}; fi
 """
 
 
-class NewestMessages(Fact[list[tuple[str, bytes]]]):
+class NewestMessages(SentinelFact[list[tuple[str, bytes]]]):
     """Fact: the topic and first bytes of a recent message in each of some random partitions.
 
     + topics: a regular expression for the topic names
@@ -45,7 +45,7 @@ class NewestMessages(Fact[list[tuple[str, bytes]]]):
 
     @override
     def command(self, topics: str, most: int, folder: str) -> StringCommand:
-        argv = shell_words([_NEWEST, "sh", topics, str(most), folder])
+        argv = quote_shell_words([_SAMPLE_SCRIPT, "sh", topics, str(most), folder])
         return StringCommand("unshare --mount sh -c", *argv)
 
     def read(self, lines: list[str]) -> list[tuple[str, bytes]] | None:

@@ -7,23 +7,23 @@ from collections.abc import Mapping, Sequence
 from strongbox.roles.messages.settings import MessagesSettings
 
 KEY_FILE = "strongbox.writer.key.file"
-_NONE, _OVER = "none", "1970-01-01"
-_OF_SCHEME = {
+_NONE, _PAST_DATE = "none", "1970-01-01"
+_FIELDS_BY_SCHEME = {
     "age": ("age_identity_file",),
     "aws-kms": ("aws_endpoint",),
     "vault": ("vault_address", "vault_token_file", "vault_ca_file", "vault_namespace"),
 }
 
 
-def written(settings: MessagesSettings, name: str) -> list[str]:
+def topics_written_by(settings: MessagesSettings, name: str) -> list[str]:
     return [topic for topic, item in settings.topics.items() if name in item.writers]
 
 
-def read(settings: MessagesSettings, name: str) -> list[str]:
+def topics_read_by(settings: MessagesSettings, name: str) -> list[str]:
     return [topic for topic, item in settings.topics.items() if name in item.readers]
 
 
-def properties(
+def build_message_properties(
     settings: MessagesSettings, name: str, key_file: str, accepted: Mapping[str, Sequence[str]]
 ) -> dict[str, str]:
     """Return one application's settings for the encryption libraries; empty if it has no topics.
@@ -32,8 +32,8 @@ def properties(
     :param accepted: writer -> its public keys. If no writer of a topic has one, readers get no list
         of its writers, and their library refuses to read the topic.
     """
-    writes, reads = written(settings, name), read(settings, name)
-    result = _headers(settings, reads)
+    writes, reads = topics_written_by(settings, name), topics_read_by(settings, name)
+    result = _header_properties(settings, reads)
     if skipped := [session for topic in reads for session in settings.topics[topic].skip_sessions]:
         result["strongbox.skip.sessions"] = ",".join(dict.fromkeys(skipped))
     if writes and name in settings.join_secret_files:
@@ -53,17 +53,17 @@ def properties(
             result |= {f"strongbox.renamed.{mirror}": topic for mirror in declared.mirrors}
         if topic in reads and declared.clear_until:
             result[f"strongbox.clear.until.{topic}"] = declared.clear_until
-        for field in (field for key in keys for field in _OF_SCHEME[key.partition(":")[0]]):
+        for field in (field for key in keys for field in _FIELDS_BY_SCHEME[key.partition(":")[0]]):
             value = getattr(settings, field)
             if value and (topic in reads or field != "age_identity_file"):
                 result[f"strongbox.{field.replace('_', '.')}"] = value
-    result |= _exclusions(settings, result, writes)
+    result |= _pattern_exclusions(settings, result, writes)
     if writes:
         result |= {"strongbox.writer": name, KEY_FILE: key_file}
     return {"strongbox.domain": settings.domain, **dict(sorted(result.items()))} if result else {}
 
 
-def _headers(settings: MessagesSettings, reads: Sequence[str]) -> dict[str, str]:
+def _header_properties(settings: MessagesSettings, reads: Sequence[str]) -> dict[str, str]:
     """Return the properties that list the record headers that a reader needs.
 
     If all its topics agree, this is the single property that libraries of every release understand.
@@ -78,7 +78,7 @@ def _headers(settings: MessagesSettings, reads: Sequence[str]) -> dict[str, str]
     }
 
 
-def _exclusions(
+def _pattern_exclusions(
     settings: MessagesSettings, given: Mapping[str, str], writes: Sequence[str]
 ) -> dict[str, str]:
     """Return properties that keep an application's topic patterns off separately declared topics.
@@ -101,7 +101,7 @@ def _exclusions(
             exclusions[f"strongbox.writers.{topic}"] = _NONE
         elif inherits("clear.until", topic) and f"strongbox.writers.{topic}" in given:
             # An older library would otherwise apply the pattern's date.
-            exclusions[f"strongbox.clear.until.{topic}"] = _OVER
+            exclusions[f"strongbox.clear.until.{topic}"] = _PAST_DATE
         for mirror in declared.mirrors:
             is_read = f"strongbox.renamed.{mirror}" in given  # which overrides a pattern
             if inherits("keys", mirror) and (not is_read or {*patterns(mirror)} & {*writes}):
@@ -109,5 +109,5 @@ def _exclusions(
     return exclusions
 
 
-def render(properties: Mapping[str, str]) -> bytes:
+def render_message_properties(properties: Mapping[str, str]) -> bytes:
     return "".join(f"{name} = {value}\n" for name, value in properties.items()).encode()

@@ -10,39 +10,41 @@ from typing import Any
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.backend import certificates
-from strongbox.roles.custody.mute_aws_logs import quiet
+from strongbox.roles.custody.backend import read_pem_setting
+from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.custody.vault.client import VaultClient, VaultError
-from strongbox.roles.custody.vault.settings import token
+from strongbox.roles.custody.vault.settings import read_vault_token
 from strongbox.roles.messages.settings import MessagesSettings
 
 _KEYS = "strongbox messages keys -i INVENTORY '*'"
 
 
-class DisablingError(OperatorError):
+class KeyDisableError(OperatorError):
     """A message key cannot be disabled. The one-line message names the fix."""
 
 
-def find(settings: MessagesSettings, key: str, version: int, token_file: str) -> ServedKey:
+def find_key_to_disable(
+    settings: MessagesSettings, key: str, version: int, token_file: str
+) -> ServedKey:
     """Look up a message key in AWS KMS or Vault, and return an object that can disable it.
 
     :param version: the last key version to disable, or 0 for all.
     """
     scheme, _, key_id = key.partition(":")
     if scheme == "age":
-        raise DisablingError(
+        raise KeyDisableError(
             f"{key} cannot be disabled, as its readers hold the age identities: once `{_KEYS}` "
             "shows it in no topic, delete every copy of those identities"
         )
     if scheme == "vault":
-        return VaultKey(settings, key_id, version, token_file)
+        return VaultKeyDisabler(settings, key_id, version, token_file)
     if version:
-        raise DisablingError("AWS KMS disables all versions of a key together: omit VERSION")
-    return KmsKey(key_id, settings.aws_endpoint)
+        raise KeyDisableError("AWS KMS disables all versions of a key together: omit VERSION")
+    return KmsKeyDisabler(key_id, settings.aws_endpoint)
 
 
-class KmsKey:
+class KmsKeyDisabler:
     """Disables a message key in AWS KMS, with all its versions.
 
     :ivar newest: whether the version that currently encrypts is disabled too.
@@ -51,24 +53,24 @@ class KmsKey:
     newest = True
 
     def __init__(self, arn: str, endpoint: str) -> None:
-        self._arn, self._region = arn, aws_kms.region_of(arn)
-        with self._asking("DescribeKey"):
-            self._kms = aws_kms.client(self._region, endpoint)
+        self._arn, self._region = arn, aws_kms.region_from_arn(arn)
+        with self._translate_errors("DescribeKey"):
+            self._kms = aws_kms.get_kms_client(self._region, endpoint)
             self._found = self._kms.describe_key(KeyId=arn)["KeyMetadata"]
         state = self._found["KeyState"]
         if state not in {"Enabled", "Disabled"}:
-            raise DisablingError(
+            raise KeyDisableError(
                 f"{arn} cannot be disabled, as it is in state {state}: only an enabled key can; "
                 f"check it with `aws kms describe-key --region {self._region} --key-id {arn}`"
             )
 
-    def ends(self, version: str) -> bool:
+    def disables_version(self, version: str) -> bool:
         """Return whether `disable` affects the given key version: always, with KMS."""
         return True
 
     def disable(self) -> list[str]:
         """Disable the key, and return notes for the operator, one per line."""
-        with self._asking("DisableKey"):
+        with self._translate_errors("DisableKey"):
             self._kms.disable_key(KeyId=self._found["KeyId"])
         related = self._found.get("MultiRegionConfiguration", {})
         others = [related.get("PrimaryKey", {}), *related.get("ReplicaKeys", [])]
@@ -83,8 +85,8 @@ class KmsKey:
         ]
 
     @contextmanager
-    def _asking(self, action: str) -> Iterator[None]:
-        """Re-raise errors from a KMS request as `DisablingError`, with the AWS libraries' logging
+    def _translate_errors(self, action: str) -> Iterator[None]:
+        """Re-raise errors from a KMS request as `KeyDisableError`, with the AWS libraries' logging
         muted.
         """
         from botocore.exceptions import ClientError
@@ -98,17 +100,17 @@ class KmsKey:
             ),
         }
         try:
-            with quiet():
+            with mute_aws_logging():
                 yield
         except Exception as error:  # credential providers raise errors of their own
             code = type(error).__name__
             if isinstance(error, ClientError):
                 code = str(error.response.get("Error", {}).get("Code", ""))
             remedy = remedies.get(code, "check the credentials, the network and the key's state")
-            raise DisablingError(f"kms:{action} with {self._arn}: {code}: {remedy}") from None
+            raise KeyDisableError(f"kms:{action} with {self._arn}: {code}: {remedy}") from None
 
 
-class VaultKey:
+class VaultKeyDisabler:
     """Disables a Vault transit key up to a version, by raising its ``min_decryption_version``."""
 
     def __init__(
@@ -122,36 +124,36 @@ class VaultKey:
             f"`vault write {self._path}/config min_decryption_version=OLDEST_VERSION_TO_KEEP`"
         )
         if not settings.vault_address:
-            raise DisablingError(f"messages_vault_address is not set: set it, or, {manual_steps}")
+            raise KeyDisableError(f"messages_vault_address is not set: set it, or, {manual_steps}")
         # A local Vault Agent on the applications' machines may not run on this machine.
         self._else = f"; or, {manual_steps}" if settings.vault_address.startswith("http:") else ""
         try:
-            ca_certificates = certificates(settings.vault_ca_file, "messages_vault_ca_file")
+            ca_certificates = read_pem_setting(settings.vault_ca_file, "messages_vault_ca_file")
         except CustodyError as error:
-            raise DisablingError(
+            raise KeyDisableError(
                 f"{error}. The file is needed on this machine too, at the same path as on the "
                 "applications' machines"
             ) from None
         self._client = VaultClient(
             settings.vault_address.rstrip("/"),
-            lambda: token(token_file, "name another file with --token-file"),
+            lambda: read_vault_token(token_file, "name another file with --token-file"),
             ca_certificates,
         )
-        key_info = self._ask()
+        key_info = self._request_key_endpoint()
         self._latest, self._least = (
             int(key_info["latest_version"]),
             key_info["min_decryption_version"],
         )
         self._least_written = key_info["min_encryption_version"]
         if version > self._latest:
-            raise DisablingError(
+            raise KeyDisableError(
                 f"{key_id} has no version {version}: the latest is {self._latest}; give that "
                 "VERSION or an earlier one"
             )
         self._last = version or self._latest
         self.newest = self._last == self._latest
 
-    def ends(self, version: str) -> bool:
+    def disables_version(self, version: str) -> bool:
         """Return whether `disable` affects the given key version. One that is not a number counts
         too.
         """
@@ -160,17 +162,19 @@ class VaultKey:
     def disable(self) -> list[str]:
         if self.newest:
             # Rotate first: Vault's newest key version cannot be disabled.
-            self._ask("/rotate", {})
+            self._request_key_endpoint("/rotate", {})
         min_version = str(max(self._last + 1, self._least))
         body = {"min_decryption_version": min_version}
         if self._least_written:
             body["min_encryption_version"] = str(max(int(min_version), self._least_written))
-        self._ask("/config", body)
+        self._request_key_endpoint("/config", body)
         return [f"to undo it: vault write {self._path}/config min_decryption_version={self._least}"]
 
-    def _ask(self, what: str = "", body: dict[str, str] | None = None) -> dict[str, Any]:
+    def _request_key_endpoint(
+        self, what: str = "", body: dict[str, str] | None = None
+    ) -> dict[str, Any]:
         try:
-            return self._client.ask(self._path + what, body)
+            return self._client.send_request(self._path + what, body)
         except VaultError as refusal:
             remedies = {
                 403: (
@@ -180,10 +184,10 @@ class VaultKey:
                 404: "there is no such key: check the key's name against messages_topics",
             }
             reason = remedies.get(refusal.status, f"Vault refused the request ({refusal})")
-            raise DisablingError(f"{self._path}{what}: {reason}") from None
+            raise KeyDisableError(f"{self._path}{what}: {reason}") from None
         except CustodyError as error:
             text = str(error).replace("custody_", "messages_")
-            raise DisablingError(f"{text}{self._else}") from None
+            raise KeyDisableError(f"{text}{self._else}") from None
 
 
-ServedKey = KmsKey | VaultKey
+ServedKey = KmsKeyDisabler | VaultKeyDisabler

@@ -5,15 +5,22 @@ from __future__ import annotations
 from base64 import b64encode
 from collections.abc import Callable, Sequence
 
-from strongbox.roles.custody.kms_policy import CONTEXT, Policy, check_role, key_statement
-from strongbox.roles.custody.vault.policy import path
+from strongbox.roles.custody.kms_policy import (
+    CONTEXT,
+    Policy,
+    build_key_policy_statement,
+    check_role_arn,
+)
+from strongbox.roles.custody.vault.policy import render_transit_rule
 from strongbox.roles.messages.settings import MessagesSettings
 
 # Lets the libraries look up when their token expires.
-_LOOK_AT_OWN = 'path "auth/token/lookup-self" {\n  capabilities = ["read"]\n}\n'
+_LOOKUP_SELF_RULE = 'path "auth/token/lookup-self" {\n  capabilities = ["read"]\n}\n'
 
 
-def kms(settings: MessagesSettings, role: Callable[[str, str], str]) -> dict[str, list[Policy]]:
+def build_message_kms_statements(
+    settings: MessagesSettings, role: Callable[[str, str], str]
+) -> dict[str, list[Policy]]:
     """Return the policy statements that each KMS message key needs, by the key's ARN.
 
     :param role: returns an application's IAM role, given a key's ARN and the application's name.
@@ -22,7 +29,7 @@ def kms(settings: MessagesSettings, role: Callable[[str, str], str]) -> dict[str
     # not, as each has its own exclusions.
     topics: dict[str, dict[tuple[str, ...], list[str]]] = {}
     for topic, declared in settings.topics.items():
-        for arn in _keys(declared.keys, "aws-kms"):
+        for arn in _key_ids_with_scheme(declared.keys, "aws-kms"):
             # Writers get all keys, because they do not all switch to a new key at once.
             for names, action in (
                 (declared.writers, "GenerateDataKey"),
@@ -36,14 +43,19 @@ def kms(settings: MessagesSettings, role: Callable[[str, str], str]) -> dict[str
         statements = by_key.setdefault(arn, [])
         for (action, _, *roles), topic_names in shared.items():
             for role_arn in roles:
-                check_role(role_arn)
+                check_role_arn(role_arn)
             if roles:
-                sid, condition = f"Messages{len(statements) + 1}", _only(settings, topic_names)
-                statements.append(key_statement(sid, roles, (f"kms:{action}",), condition))
+                sid, condition = (
+                    f"Messages{len(statements) + 1}",
+                    _topic_condition(settings, topic_names),
+                )
+                statements.append(
+                    build_key_policy_statement(sid, roles, (f"kms:{action}",), condition)
+                )
     return by_key
 
 
-def vault(settings: MessagesSettings) -> dict[str, str]:
+def build_message_vault_policies(settings: MessagesSettings) -> dict[str, str]:
     """Return the text of a Vault policy for each application.
 
     Vault refuses parameters that a policy does not list. That rules out batch requests, which could
@@ -51,7 +63,7 @@ def vault(settings: MessagesSettings) -> dict[str, str]:
     """
     paths: dict[str, dict[tuple[str, str], list[str]]] = {}
     for topic, declared in settings.topics.items():
-        for key in _keys(declared.keys, "vault"):
+        for key in _key_ids_with_scheme(declared.keys, "vault"):
             for applications, action in (
                 (declared.writers, "encrypt"),
                 (declared.readers, "decrypt"),
@@ -61,30 +73,35 @@ def vault(settings: MessagesSettings) -> dict[str, str]:
                     rules.setdefault((action, key), []).append(topic)
     return {
         application: "".join(
-            (_LOOK_AT_OWN, *(_path(settings, *path, topics) for path, topics in rules.items()))
+            (
+                _LOOKUP_SELF_RULE,
+                *(_render_topic_rule(settings, *path, topics) for path, topics in rules.items()),
+            )
         )
         for application, rules in paths.items()
     }
 
 
-def _path(settings: MessagesSettings, action: str, key: str, topics: Sequence[str]) -> str:
+def _render_topic_rule(
+    settings: MessagesSettings, action: str, key: str, topics: Sequence[str]
+) -> str:
     """Return the Vault policy block that allows an action with a key for the given topics only."""
     # A denial always wins in Vault, so a pattern that covers one of the application's own topics is
     # not denied.
     others = [
         name
         for name in settings.topics
-        if any(_has(topic, name) for topic in topics)
-        and not any(own == name or _has(name, own) for own in topics)
+        if any(_matches_pattern(topic, name) for topic in topics)
+        and not any(own == name or _matches_pattern(name, own) for own in topics)
     ]
     data, denied = (
-        [item for name in names for item in _contexts(settings.domain, name)]
+        [item for name in names for item in _associated_data_values(settings.domain, name)]
         for names in (topics, others)
     )
-    return f"{path(action, key, data, denied)}\n"
+    return f"{render_transit_rule(action, key, data, denied)}\n"
 
 
-def _contexts(domain: str, topic: str) -> list[str]:
+def _associated_data_values(domain: str, topic: str) -> list[str]:
     """Return the associated data, or globs for it, that the libraries send for a topic or pattern.
 
     The data is `DOMAIN/TOPIC` in base64, which encodes three bytes as four characters. A pattern's
@@ -100,15 +117,15 @@ def _contexts(domain: str, topic: str) -> list[str]:
     )
 
 
-def _keys(keys: tuple[str, ...], scheme: str) -> list[str]:
+def _key_ids_with_scheme(keys: tuple[str, ...], scheme: str) -> list[str]:
     return [key.removeprefix(f"{scheme}:") for key in keys if key.startswith(f"{scheme}:")]
 
 
-def _has(pattern: str, name: str) -> bool:
+def _matches_pattern(pattern: str, name: str) -> bool:
     return pattern.endswith("*") and name.startswith(pattern[:-1])
 
 
-def _only(settings: MessagesSettings, topics: Sequence[str]) -> Policy:
+def _topic_condition(settings: MessagesSettings, topics: Sequence[str]) -> Policy:
     """Return the KMS policy condition that restricts a statement to the domain and given topics.
 
     :param topics: topic names, or one pattern.
@@ -119,7 +136,7 @@ def _only(settings: MessagesSettings, topics: Sequence[str]) -> Policy:
         return {"StringEquals": equal | {f"{CONTEXT}:topic": value}}
     # Like the libraries, exclude topics that have a more specific declaration.
     more_specific = [
-        name for name in settings.topics if name != topics[0] and _has(topics[0], name)
+        name for name in settings.topics if name != topics[0] and _matches_pattern(topics[0], name)
     ]
     condition = {"StringEquals": equal, "StringLike": {f"{CONTEXT}:topic": value}}
     return condition | (

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from strongbox.compliance.checks import Check, Judgement, RoleClaim, switched_off
+from strongbox.compliance.checks import Check, CheckResult, RoleCheck, disabled_check
 from strongbox.compliance.crypto_assets import Asset, KeyKind
-from strongbox.engine.host_role import Part
-from strongbox.roles.messages.crypto_assets import message_keys, writer_keys
-from strongbox.roles.messages.evidence import evaluate, sample
+from strongbox.engine.host_role import HostRole
+from strongbox.roles.messages.crypto_assets import list_message_keys, list_writer_signing_keys
+from strongbox.roles.messages.evidence import evaluate_message_encryption, sample_recent_records
 from strongbox.roles.tls.pki import issued_certificates
 
 MESSAGES = Check(
@@ -21,17 +21,17 @@ MESSAGES = Check(
 _UNUSED = replace(MESSAGES, serves=("PCI 3.5.1.2",))
 
 
-class Messages(Part):
+class Messages(HostRole):
     checks = (MESSAGES,)
 
     @property
-    def claims(self) -> Iterable[RoleClaim]:
+    def claims(self) -> Iterable[RoleCheck]:
         # One broker can read all topics.
         if not self.here.is_first_broker:
             return ()
         if not self.here.cluster.messages.topics:
-            return (switched_off(_UNUSED, "messages_topics is not set"),)
-        return (RoleClaim(MESSAGES, self._check),)
+            return (disabled_check(_UNUSED, "messages_topics is not set"),)
+        return (RoleCheck(MESSAGES, self._check),)
 
     @property
     def assets(self) -> Iterator[Asset]:
@@ -39,14 +39,21 @@ class Messages(Part):
         if not (self.here.lists_cluster_assets and cluster.messages.topics):
             return
         ask = KeyKind.MESSAGE in self.here.cryptoperiods.days
-        yield from message_keys(cluster.messages, self.here.node.custody, ask)
-        folder = cluster.authority_folder
-        commands = {item.principal: item.command for item in issued_certificates.load(folder)}
+        yield from list_message_keys(cluster.messages, self.here.node.custody, ask)
+        folder = cluster.ca_folder
+        commands = {
+            item.principal: item.command
+            for item in issued_certificates.load_identity_records(folder)
+        }
         issued = folder / issued_certificates.FOLDER
-        yield from writer_keys(cluster.messages, issued, commands, self.here.connector_secrets)
+        yield from list_writer_signing_keys(
+            cluster.messages, issued, commands, self.here.connector_secrets
+        )
 
-    def _check(self) -> Judgement:
+    def _check(self) -> CheckResult:
         """Sample recent records on this broker and check that they are encrypted as declared."""
         cluster = self.here.cluster
-        messages = sample(self.here.name, cluster.messages, self.here.running.layout.tmp)
-        return evaluate(cluster.messages, messages, cluster.access.topics)
+        messages = sample_recent_records(
+            self.here.name, cluster.messages, self.here.service_host.layout.tmp
+        )
+        return evaluate_message_encryption(cluster.messages, messages, cluster.access.topics)

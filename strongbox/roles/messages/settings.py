@@ -29,13 +29,13 @@ _LOOPBACK = {"127.0.0.1", "::1", "localhost"}
 _TEXT = re.compile(r"[!-\[\]-~]*")  # needs no escaping in a properties file
 
 
-def _name(value: str) -> str:
+def _validate_name(value: str) -> str:
     if not re.fullmatch(rf"{_NAME}{{1,64}}", value):
         raise ValueError(f"{value!r} must be 1 to 64 letters, digits, '.', '_' or '-'")
     return value
 
 
-def key_name(value: str) -> str:
+def validate_message_key_name(value: str) -> str:
     scheme, _, key_id = value.partition(":")
     if scheme not in _KEYS:
         raise ValueError("a key must begin with age:, aws-kms: or vault:")
@@ -45,7 +45,7 @@ def key_name(value: str) -> str:
     return value
 
 
-def _day(value: str) -> str:
+def _validate_date(value: str) -> str:
     try:
         is_valid = not value or str(date.fromisoformat(value)) == value
     except ValueError:
@@ -55,16 +55,16 @@ def _day(value: str) -> str:
     return value
 
 
-def _text(value: str) -> str:
+def _validate_property_text(value: str) -> str:
     if not _TEXT.fullmatch(value):
         raise ValueError("must be printable ASCII without spaces or backslashes")
     return value
 
 
-def _url(value: str) -> str:
+def _validate_url(value: str) -> str:
     """Accept an https URL, or an http URL for localhost, where an agent may listen."""
     try:
-        url = urlsplit(_text(value))
+        url = urlsplit(_validate_property_text(value))
         safe = url.scheme == "https" or (url.scheme == "http" and url.hostname in _LOOPBACK)
         usable = safe and url.hostname and url.port != 0
     except ValueError:
@@ -74,7 +74,7 @@ def _url(value: str) -> str:
     return value
 
 
-def _mirror(value: str) -> str:
+def _validate_mirror_topic(value: str) -> str:
     if not _TOPIC.fullmatch(value) or value.endswith("*"):
         raise ValueError(
             f"{value!r} is not a full topic name, such as source.orders: write the mirrored "
@@ -83,7 +83,7 @@ def _mirror(value: str) -> str:
     return value
 
 
-def _session(value: str) -> str:
+def _validate_session_id(value: str) -> str:
     if not re.fullmatch(r"[0-9a-f]{32}", value):
         raise ValueError(
             f"{value!r} is not a session ID: copy its 32 hex digits from a reader's log"
@@ -91,8 +91,8 @@ def _session(value: str) -> str:
     return value
 
 
-Name = Annotated[str, AfterValidator(_name)]
-Url = Annotated[str, AfterValidator(_url)]
+Name = Annotated[str, AfterValidator(_validate_name)]
+Url = Annotated[str, AfterValidator(_validate_url)]
 
 
 class EncryptedTopic(Settings):
@@ -100,7 +100,7 @@ class EncryptedTopic(Settings):
     names.
     """
 
-    keys: tuple[Annotated[str, AfterValidator(key_name)], ...] = Field(
+    keys: tuple[Annotated[str, AfterValidator(validate_message_key_name)], ...] = Field(
         min_length=1,
         strict=False,
         description="Keys of the topic, each `age:NAME`, `aws-kms:ARN` or `vault:MOUNT/NAME`. "
@@ -114,11 +114,11 @@ class EncryptedTopic(Settings):
     readers: tuple[Name, ...] = Field(
         strict=False, description="Applications that consume the topic."
     )
-    clear_until: Annotated[str, AfterValidator(_day)] = Field(
+    clear_until: Annotated[str, AfterValidator(_validate_date)] = Field(
         default="",
         description="Last day on which readers accept unencrypted records, such as 2027-03-31.",
     )
-    mirrors: tuple[Annotated[str, AfterValidator(_mirror)], ...] = Field(
+    mirrors: tuple[Annotated[str, AfterValidator(_validate_mirror_topic)], ...] = Field(
         default=(),
         strict=False,
         description="Other names under which MirrorMaker stores the topic.",
@@ -129,7 +129,7 @@ class EncryptedTopic(Settings):
         description="Record headers that the application's own deserializer needs. Brokers can "
         "change headers.",
     )
-    skip_sessions: tuple[Annotated[str, AfterValidator(_session)], ...] = Field(
+    skip_sessions: tuple[Annotated[str, AfterValidator(_validate_session_id)], ...] = Field(
         default=(),
         strict=False,
         description="Sessions whose records readers refuse instead of waiting for their key: "
@@ -146,7 +146,7 @@ class MessagesSettings(RoleSettings):
         description="Topics whose messages applications encrypt end to end, by name. A trailing "
         "`*` matches a prefix. See `strongbox help messages`.",
     )
-    domain: Annotated[str, AfterValidator(lambda value: value and _name(value))] = Field(
+    domain: Annotated[str, AfterValidator(lambda value: value and _validate_name(value))] = Field(
         default="",
         description="Name of the environment, such as production. Readers refuse messages from "
         "another domain, so clusters that mirror each other need the same one. Default: "
@@ -185,7 +185,7 @@ class MessagesSettings(RoleSettings):
         description="Path, on the applications' machines, of the CA certificates that verify "
         "Vault's TLS certificate. Default: the system's trust store.",
     )
-    vault_namespace: Annotated[str, AfterValidator(_text)] = Field(
+    vault_namespace: Annotated[str, AfterValidator(_validate_property_text)] = Field(
         default="", description="Namespace of the transit engine, for Vault Enterprise."
     )
 
@@ -210,7 +210,7 @@ class MessagesSettings(RoleSettings):
                     )
                 full.add(mirror)
             for scheme, _, key_id in (key.partition(":") for key in topic.keys):
-                if missing := self._missing(scheme, key_id, topic):
+                if missing := self._describe_missing_setting(scheme, key_id, topic):
                     raise ValueError(
                         f"{missing}, as topic {name} has the key {scheme}:{key_id}: set it (see "
                         "`strongbox help messages`)"
@@ -223,23 +223,23 @@ class MessagesSettings(RoleSettings):
             )
         return self
 
-    def of(self, topic: str) -> EncryptedTopic | None:
+    def find_declaration(self, topic: str) -> EncryptedTopic | None:
         """Return a topic's declaration, by exact name or else by the longest pattern; None without
         one.
 
         A mirrored topic has the declaration of its source topic.
         """
-        topic = self.origin(topic)
+        topic = self.source_topic(topic)
         names = (topic, *(f"{topic[:end]}*" for end in range(len(topic), 0, -1)))
         return next((self.topics[name] for name in names if name in self.topics), None)
 
-    def origin(self, topic: str) -> str:
+    def source_topic(self, topic: str) -> str:
         """Return the name of the topic that *topic* mirrors, or *topic* itself if it is not a
         mirror.
         """
         return next((name for name, item in self.topics.items() if topic in item.mirrors), topic)
 
-    def _missing(self, scheme: str, key_id: str, topic: EncryptedTopic) -> str:
+    def _describe_missing_setting(self, scheme: str, key_id: str, topic: EncryptedTopic) -> str:
         if scheme == "age" and not self.age_recipients.get(key_id):
             return (
                 f"messages_age_recipients: an entry {key_id!r} with the readers' public keys is "

@@ -2,8 +2,8 @@
 
 A private key is stored only in its writer's bundle. ``writer-NAME.pem`` on the operator's machine
 lists the public keys that readers accept, newest first; it holds no secret and is committed. The
-manifest of the ``clients`` CA authenticates these keys: callers sign a key into it before `record`,
-and check what `accepted` returns against it.
+manifest of the ``clients`` CA authenticates these keys: callers sign a key into it before
+`add_accepted_key`, and check what `list_accepted_public_keys` returns against it.
 """
 
 from __future__ import annotations
@@ -22,36 +22,41 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
-from strongbox.compliance.crypto_assets import short_id
+from strongbox.compliance.crypto_assets import make_asset_id
 from strongbox.operator_io import atomic_write
-from strongbox.operator_io.text import decode
-from strongbox.roles.tls.pki.writer_keys import SigningKeyError, as_text, load, path_of
+from strongbox.operator_io.text import decode_text
+from strongbox.roles.tls.pki.writer_keys import (
+    SigningKeyError,
+    encode_writer_public_key,
+    load_writer_public_keys,
+    writer_keys_path,
+)
 
 _Keys = Sequence[ec.EllipticCurvePublicKey]
 
 
-def new() -> bytes:
+def generate_signing_key() -> bytes:
     key = ec.generate_private_key(ec.SECP256R1())
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
-def record(folder: Path, writer: str, private: bytes) -> None:
+def add_accepted_key(folder: Path, writer: str, private: bytes) -> None:
     """Add the public half of a writer's private key to the keys that readers accept."""
-    recorded = load(folder, writer)
-    if missing := _missing(recorded, writer, private):
+    recorded = load_writer_public_keys(folder, writer)
+    if missing := _public_key_if_new(recorded, writer, private):
         folder.mkdir(mode=0o755, exist_ok=True)
         spki = PublicFormat.SubjectPublicKeyInfo
         data = (item.public_bytes(Encoding.PEM, spki) for item in (*missing, *recorded))
-        atomic_write.write(path_of(folder, writer), b"".join(data), 0o644)
+        atomic_write.write_atomically(writer_keys_path(folder, writer), b"".join(data), 0o644)
 
 
-def key_id(public: str) -> str:
-    """Return the key inventory's ID for a public key from `accepted`."""
-    return short_id("signing", public)
+def signing_key_id(public: str) -> str:
+    """Return the key inventory's ID for a public key from `list_accepted_public_keys`."""
+    return make_asset_id("signing", public)
 
 
-def dates(folder: Path, writer: str) -> dict[str, datetime.date]:
-    """Return the recorded creation date of each of a writer's keys, by `key_id`."""
+def read_signing_key_dates(folder: Path, writer: str) -> dict[str, datetime.date]:
+    """Return the recorded creation date of each of a writer's keys, by `signing_key_id`."""
     try:
         stored = json.loads(dates_path(folder, writer).read_bytes())
         return {key: datetime.date.fromisoformat(day) for key, day in stored.items()}
@@ -59,11 +64,14 @@ def dates(folder: Path, writer: str) -> dict[str, datetime.date]:
         return {}  # the keys are then of unknown age
 
 
-def record_date(folder: Path, writer: str, private: bytes, day: datetime.date) -> None:
+def record_signing_key_date(folder: Path, writer: str, private: bytes, day: datetime.date) -> None:
     """Record the creation date of a newly generated signing key."""
-    all_dates = {**dates(folder, writer), key_id(public_key(writer, private)): day}
+    all_dates = {
+        **read_signing_key_dates(folder, writer),
+        signing_key_id(derive_public_signing_key(writer, private)): day,
+    }
     text = json.dumps(all_dates, indent=1, default=str)
-    atomic_write.write(dates_path(folder, writer), f"{text}\n".encode(), 0o644)
+    atomic_write.write_atomically(dates_path(folder, writer), f"{text}\n".encode(), 0o644)
 
 
 def dates_path(folder: Path, writer: str) -> Path:
@@ -71,28 +79,28 @@ def dates_path(folder: Path, writer: str) -> Path:
 
 
 def is_recorded(folder: Path, writer: str, private: bytes) -> bool:
-    return not _missing(load(folder, writer), writer, private)
+    return not _public_key_if_new(load_writer_public_keys(folder, writer), writer, private)
 
 
-def accepted(folder: Path, writer: str, coming: bytes | None = None) -> list[str]:
+def list_accepted_public_keys(folder: Path, writer: str, coming: bytes | None = None) -> list[str]:
     """Return a writer's recorded public keys, newest first, in the format of ``strongbox.writers``.
 
     :param coming: a private key that is about to be recorded. Its public key is included.
     """
-    recorded = load(folder, writer)
-    missing = () if coming is None else _missing(recorded, writer, coming)
-    return [as_text(key) for key in (*missing, *recorded)]
+    recorded = load_writer_public_keys(folder, writer)
+    missing = () if coming is None else _public_key_if_new(recorded, writer, coming)
+    return [encode_writer_public_key(key) for key in (*missing, *recorded)]
 
 
-def public_key(writer: str, private: bytes) -> str:
+def derive_public_signing_key(writer: str, private: bytes) -> str:
     """Return the public half of a private signing key, in the format of ``strongbox.writers``."""
-    return as_text(_missing((), writer, private)[0])
+    return encode_writer_public_key(_public_key_if_new((), writer, private)[0])
 
 
-def _missing(known: _Keys, writer: str, private: bytes) -> _Keys:
+def _public_key_if_new(known: _Keys, writer: str, private: bytes) -> _Keys:
     """Return a list with the public half of a private key, or an empty list if *known* has it."""
     try:
-        key = load_pem_private_key(decode(private).encode(), None)
+        key = load_pem_private_key(decode_text(private).encode(), None)
     except (ValueError, TypeError):
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey) or key.curve.name != "secp256r1":
@@ -101,4 +109,8 @@ def _missing(known: _Keys, writer: str, private: bytes) -> _Keys:
             "restore its writer.pem (in its client bundle or, for a connector, on the workers), or "
             "delete that file to get a new key, for which its readers need new settings"
         )
-    return [] if as_text(key.public_key()) in map(as_text, known) else [key.public_key()]
+    return (
+        []
+        if encode_writer_public_key(key.public_key()) in map(encode_writer_public_key, known)
+        else [key.public_key()]
+    )

@@ -4,18 +4,23 @@ disabled.
 
 from __future__ import annotations
 
-from strongbox.engine.operations import installed_archive, managed_paths
-from strongbox.roles.metrics.files import UNIT, MetricsHost, folders, wanted
+from strongbox.engine.operations import ensure_archive_installed, ensure_paths
+from strongbox.roles.metrics.files import (
+    UNIT,
+    MetricsHost,
+    exporter_directory_paths,
+    render_exporter_files,
+)
 from strongbox.roles.metrics.operations import (
-    exporter_absent,
+    check_metrics_port_free,
+    ensure_exporter_running,
     exporter_installed,
-    exporter_runs,
-    refuse_taken_port,
+    remove_exporter_config,
 )
 from strongbox.services.systemd import reload_command
 
 
-def install(node: MetricsHost | None, root: str) -> None:
+def set_up_metrics(node: MetricsHost | None, root: str) -> None:
     """Install and configure node_exporter, or remove its configuration if *node* is None.
 
     Call this before the monitored service starts.
@@ -24,30 +29,30 @@ def install(node: MetricsHost | None, root: str) -> None:
     """
     if node:
         install_exporter(node)
-    configure(node, root)
+    configure_exporter(node, root)
 
 
 def install_exporter(node: MetricsHost) -> None:
     """Install the node_exporter program, which needs no volume."""
-    refuse_taken_port(node)
+    check_metrics_port_free(node)
     exporter_installed(name="Metrics: install node_exporter", packages=node.packages)
     if node.archive:
-        installed_archive(name="Metrics: node_exporter archive", archive=node.archive)
+        ensure_archive_installed(name="Metrics: node_exporter archive", archive=node.archive)
 
 
-def configure(node: MetricsHost | None, root: str) -> None:
+def configure_exporter(node: MetricsHost | None, root: str) -> None:
     """Write node_exporter's configuration and units, or remove them if metrics are disabled."""
     if node is None:
-        exporter_absent(name="Metrics: disabled", folders=folders(root))
+        remove_exporter_config(name="Metrics: disabled", folders=exporter_directory_paths(root))
         return
-    managed_paths(
+    ensure_paths(
         name="Metrics: configuration and units",
-        wanted=wanted(node),
+        wanted=render_exporter_files(node),
         after=[reload_command(UNIT)],
     )
 
 
-def show(node: MetricsHost | None) -> None:
+def start_exporter(node: MetricsHost | None) -> None:
     """Start node_exporter if metrics are enabled. Call this once the host has its certificate."""
     if node:
-        exporter_runs(name="Metrics: start node_exporter", node=node)
+        ensure_exporter_running(name="Metrics: start node_exporter", node=node)

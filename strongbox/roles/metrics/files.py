@@ -10,16 +10,16 @@ from pathlib import Path
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.metrics.settings import MetricsSettings
-from strongbox.services.java_service import templates
-from strongbox.system.archive import Archive, resolve
-from strongbox.system.distros import Need
+from strongbox.services.java_service import load_role_templates
+from strongbox.system.archive import Archive, resolve_archive
+from strongbox.system.distros import PackageNeed
 
-PACKAGES = (Need.EXPORTER, Need.BUS)
+PACKAGES = (PackageNeed.EXPORTER, PackageNeed.BUS)
 PROGRAM = "/usr/bin/prometheus-node-exporter"
 #: The unit that the distribution's package ships.
 PLAINTEXT_UNIT = "prometheus-node-exporter.service"
 UNIT = "host-metrics"
-LOOK = "/usr/local/lib/strongbox-certificates.py"
+CERTIFICATE_METRICS_SCRIPT = "/usr/local/lib/strongbox-certificates.py"
 _CONFIG = f"/etc/strongbox/{UNIT}.yml"
 _UNITS = "/etc/systemd/system"
 _PATHS = {
@@ -31,8 +31,8 @@ _PATHS = {
         (f"{UNIT}.service", _UNITS),
     )
 }
-PATHS = (LOOK, *_PATHS.values())
-_TEMPLATES = templates(Path(__file__).parent / "templates")
+PATHS = (CERTIFICATE_METRICS_SCRIPT, *_PATHS.values())
+_TEMPLATES = load_role_templates(Path(__file__).parent / "templates")
 
 
 @dataclass(frozen=True)
@@ -56,11 +56,11 @@ class MetricsHost:
     @property
     def archive(self) -> Archive | None:
         """The node_exporter release archive to install instead of a package, if one is declared."""
-        return exporter(self.settings)
+        return resolve_exporter_archive(self.settings)
 
     @property
     def packages(self) -> Sequence[str]:
-        return (Need.BUS,) if self.archive else PACKAGES
+        return (PackageNeed.BUS,) if self.archive else PACKAGES
 
     @property
     def program(self) -> str:
@@ -69,39 +69,39 @@ class MetricsHost:
     @property
     def store(self) -> str:
         """The path of the exporter's keystore, without a suffix."""
-        return f"{folders(self.root)[0]}/exporter"
+        return f"{exporter_directory_paths(self.root)[0]}/exporter"
 
     @property
-    def told(self) -> str:
+    def textfile_directory(self) -> str:
         """The directory whose metrics node_exporter's textfile collector serves."""
-        return folders(self.root)[1]
+        return exporter_directory_paths(self.root)[1]
 
 
-def exporter(settings: MetricsSettings) -> Archive | None:
+def resolve_exporter_archive(settings: MetricsSettings) -> Archive | None:
     """Return the node_exporter archive that the settings declare, or None.
 
     :raises ArchiveError: if the archive or its digest cannot be found.
     """
     source, digest = settings.archive, settings.archive_sha512
-    return resolve(source, digest, holds="node_exporter") if source else None
+    return resolve_archive(source, digest, holds="node_exporter") if source else None
 
 
-def folders(root: str) -> tuple[str, str]:
+def exporter_directory_paths(root: str) -> tuple[str, str]:
     """Return the exporter's keystore directory and textfile directory, below the
     service's *root*.
     """
     return f"{root}/exporter", f"{root}/metrics"
 
 
-def directories(host: MetricsHost) -> list[ManagedDirectory]:
+def exporter_directories(host: MetricsHost) -> list[ManagedDirectory]:
     owners = ("root", host.service)
     return [
         ManagedDirectory(path, owner, host.service, "750")
-        for path, owner in zip(folders(host.root), owners, strict=True)
+        for path, owner in zip(exporter_directory_paths(host.root), owners, strict=True)
     ]
 
 
-def command(host: MetricsHost) -> str:
+def exporter_command(host: MetricsHost) -> str:
     """Return the shell command that runs node_exporter. Further options can be appended."""
     collectors = ("cpu", "diskstats", "filesystem", "loadavg", "meminfo", "netdev", "time")
     return " ".join((
@@ -111,16 +111,20 @@ def command(host: MetricsHost) -> str:
         f"--web.listen-address=:{host.port} $tls={_CONFIG} --collector.disable-defaults",
         *(f"--collector.{name}" for name in collectors),
         f'--collector.systemd "--collector.systemd.unit-include={host.service}[.]service"',
-        f"--collector.textfile --collector.textfile.directory={host.told}",
+        f"--collector.textfile --collector.textfile.directory={host.textfile_directory}",
     ))  # fmt: skip
 
 
-def wanted(host: MetricsHost) -> list[ManagedFile]:
-    template_vars = {**vars(host), "store": host.store, "told": host.told}
-    template_vars |= {"command": command(host), "visible": folders(host.root), "look": LOOK}
+def render_exporter_files(host: MetricsHost) -> list[ManagedFile]:
+    template_vars = {**vars(host), "store": host.store, "told": host.textfile_directory}
+    template_vars |= {
+        "command": exporter_command(host),
+        "visible": exporter_directory_paths(host.root),
+        "look": CERTIFICATE_METRICS_SCRIPT,
+    }
     script = (Path(__file__).parent / "host/certificates.py").read_bytes()
     return [
-        ManagedFile(LOOK, script, "root", "root", "644"),
+        ManagedFile(CERTIFICATE_METRICS_SCRIPT, script, "root", "root", "644"),
         *(
             ManagedFile(
                 path,

@@ -10,13 +10,13 @@ from typing import Any
 import yaml
 
 from strongbox.roles.tls.pki.profiles import EXPORTER_NAME
-from strongbox.services.java_service import templates
+from strongbox.services.java_service import load_role_templates
 
 _HERE = Path(__file__).parent / "templates"
 _WIDTH, _HEIGHT = 8, 7  # of a panel, on Grafana's 24 columns
 
 
-def files(cluster: str, hosts: Mapping[str, str], place: str) -> dict[str, bytes]:
+def render_monitoring_files(cluster: str, hosts: Mapping[str, str], place: str) -> dict[str, bytes]:
     """Return the Prometheus configuration, targets, alert rules and Grafana dashboard, by file
     name.
 
@@ -27,21 +27,21 @@ def files(cluster: str, hosts: Mapping[str, str], place: str) -> dict[str, bytes
         {"targets": [target], "labels": {"cluster": cluster, "service": service}}
         for target, service in hosts.items()
     ]
-    template = templates(_HERE).get_template("prometheus.yml.j2")
+    template = load_role_templates(_HERE).get_template("prometheus.yml.j2")
     config = template.render(place=place, server_name=EXPORTER_NAME)
     return {
         "prometheus.yml": config.encode(),
-        "targets.json": _json(targets),
+        "targets.json": _encode_json(targets),
         "rules.yml": (_HERE / "rules.yml").read_bytes(),
-        "dashboard.json": _json(dashboard()),
+        "dashboard.json": _encode_json(build_grafana_dashboard()),
     }
 
 
-def _json(data: object) -> bytes:
+def _encode_json(data: object) -> bytes:
     return (json.dumps(data, indent=1) + "\n").encode()
 
 
-def dashboard() -> dict[str, Any]:
+def build_grafana_dashboard() -> dict[str, Any]:
     """Return a Grafana dashboard that works for any cluster, which the viewer selects."""
     panels = yaml.safe_load((_HERE / "dashboard.yaml").read_text())
     source = {"type": "prometheus", "uid": "${source}"}
@@ -59,11 +59,11 @@ def dashboard() -> dict[str, Any]:
                  "query": 'label_values(up{job="kafka-strongbox"}, cluster)'},
             ]
         },
-        "panels": [_panel(number, source, panel) for number, panel in enumerate(panels)],
+        "panels": [_build_panel(number, source, panel) for number, panel in enumerate(panels)],
     }  # fmt: skip
 
 
-def _panel(number: int, source: Mapping[str, str], panel: Sequence[str]) -> dict[str, Any]:
+def _build_panel(number: int, source: Mapping[str, str], panel: Sequence[str]) -> dict[str, Any]:
     title, unit, legend, query = panel
     row, column = divmod(number, 24 // _WIDTH)
     return {

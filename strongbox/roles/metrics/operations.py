@@ -9,29 +9,29 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine import fact_cache
-from strongbox.engine.fact_cache import Question, recall
+from strongbox.engine.fact_cache import HostQuery, get_cached
 from strongbox.engine.operations import (
     Commands,
-    base_question,
-    changing,
-    install_command,
-    known,
-    observed,
-    refuse,
-    settled,
+    host_error,
+    install_packages_command,
+    make_prerequisites_query,
+    observe_paths,
+    read_confirmed,
+    report_change,
+    require_fact,
 )
-from strongbox.engine.plan import Kind
+from strongbox.engine.plan import PathKind
 from strongbox.roles.metrics.files import PACKAGES, PATHS, PLAINTEXT_UNIT, UNIT, MetricsHost
-from strongbox.roles.metrics.host.exporter import Exporter, exporter
-from strongbox.services.systemd import BESIDE_S, start_commands
+from strongbox.roles.metrics.host.exporter import ExporterState, probe_exporter
+from strongbox.services.systemd import HELPER_START_TIMEOUT_S, start_unit_commands
 
 _LISTENS = "grep -qsi ':{port:04X} 0*:0000 0A ' /proc/net/tcp /proc/net/tcp6"
 
 
-def refuse_taken_port(node: MetricsHost) -> None:
+def check_metrics_port_free(node: MetricsHost) -> None:
     """Refuse the run, during planning, if another process listens on metrics_port."""
-    if known(recall(question(node)), "the state of metrics_port").taken:
-        raise refuse(
+    if require_fact(get_cached(make_exporter_probe(node)), "the state of metrics_port").taken:
+        raise host_error(
             f"metrics_port: another process listens on {node.port} (see `ss -ltnp 'sport = "
             f"{node.port}'`): choose another port. Nothing was changed"
         )
@@ -43,52 +43,61 @@ def exporter_installed(packages: Sequence[str] = PACKAGES) -> Commands:
 
     + packages: node_exporter and its dependencies
     """
-    packages, _ = settled(base_question(packages, ()), "installed packages", any)
+    packages, _ = read_confirmed(make_prerequisites_query(packages, ()), "installed packages", any)
     if not packages:
         host.noop("node_exporter is installed")
         return
-    changing(f"install {' and '.join(packages)}, with the packaged node_exporter unit masked")
+    report_change(f"install {' and '.join(packages)}, with the packaged node_exporter unit masked")
     yield StringCommand(f"systemctl mask --quiet {PLAINTEXT_UNIT}")
-    yield StringCommand(install_command(packages))
+    yield StringCommand(install_packages_command(packages))
 
 
 @operation()
-def exporter_runs(node: MetricsHost) -> Commands:
+def ensure_exporter_running(node: MetricsHost) -> Commands:
     """Enable node_exporter, and restart it unless it is running with its current unit file.
 
     + node: the host's metrics configuration, for the port
     """
-    state = settled(question(node), "the state of node_exporter", lambda seen: not _is_right(seen))
-    if _is_right(state):
+    state = read_confirmed(
+        make_exporter_probe(node),
+        "the state of node_exporter",
+        lambda seen: not _is_enabled_and_current(seen),
+    )
+    if _is_enabled_and_current(state):
         host.noop(f"metrics are served on port {node.port}")
         return
-    changing(f"serve metrics on port {node.port}")
+    report_change(f"serve metrics on port {node.port}")
     listens = _LISTENS.format(port=node.port)
-    yield from start_commands(UNIT, "restart", listens, BESIDE_S, f"see journalctl -u {UNIT}")
+    yield from start_unit_commands(
+        UNIT, "restart", listens, HELPER_START_TIMEOUT_S, f"see journalctl -u {UNIT}"
+    )
 
 
-def _is_right(seen: Exporter) -> bool:
+def _is_enabled_and_current(seen: ExporterState) -> bool:
     return seen.enabled and seen.current
 
 
-def question(node: MetricsHost) -> Question[Exporter]:
+def make_exporter_probe(node: MetricsHost) -> HostQuery[ExporterState]:
     """Return the probe of whether node_exporter runs as declared and whether its port is free."""
-    file, not_installed = f"/etc/systemd/system/{UNIT}.service", Exporter(False, False, taken=False)
-    return fact_cache.question(exporter, UNIT, file, node.port, blank=not_installed)
+    file, not_installed = (
+        f"/etc/systemd/system/{UNIT}.service",
+        ExporterState(False, False, taken=False),
+    )
+    return fact_cache.make_probe(probe_exporter, UNIT, file, node.port, blank=not_installed)
 
 
 @operation()
-def exporter_absent(folders: Sequence[str]) -> Commands:
+def remove_exporter_config(folders: Sequence[str]) -> Commands:
     """Stop node_exporter and remove its units and files. The package stays, with its unit masked.
 
     + folders: its keystore directory and textfile directory
     """
     paths = [*PATHS, *folders]
-    states = observed(paths)  # may include other paths
-    if all(states[path].kind is Kind.ABSENT for path in paths):
+    states = observe_paths(paths)  # may include other paths
+    if all(states[path].kind is PathKind.ABSENT for path in paths):
         host.noop("metrics are disabled")
         return
-    changing("stop node_exporter and remove its configuration")
+    report_change("stop node_exporter and remove its configuration")
     yield StringCommand(
         f"systemctl disable --now --quiet {UNIT}.service; rm -rf {' '.join(paths)}; "
         "systemctl daemon-reload"

@@ -8,18 +8,22 @@ from typing import Any
 
 from pyinfra import logger
 
-from strongbox.compliance.checks import Check, CouldNotLook, RoleClaim
-from strongbox.engine.fact_cache import Question
-from strongbox.engine.host_role import Part
+from strongbox.compliance.checks import Check, InspectionError, RoleCheck
+from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.host_role import HostRole
 from strongbox.engine.listener import Listener
-from strongbox.engine.operations import base_question, once, refuse_unknown_packages
+from strongbox.engine.operations import (
+    make_prerequisites_query,
+    once_per_run,
+    require_available_packages,
+)
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.metrics import deploy, files
 from strongbox.roles.metrics.files import MetricsHost
-from strongbox.roles.metrics.operations import question, refuse_taken_port
-from strongbox.roles.tls.certificates import Store
+from strongbox.roles.metrics.operations import check_metrics_port_free, make_exporter_probe
+from strongbox.roles.tls.certificates import StoreSpec
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.store_state import found, spread
+from strongbox.roles.tls.store_state import get_initial_stores, jitter_renew_fraction
 
 IDENTITY = Check(
     "metrics.identity",
@@ -32,7 +36,7 @@ _DROP_HOST_SANS = (
 )
 
 
-class Metrics(Part):
+class Metrics(HostRole):
     checks = (IDENTITY,)
     _has_exporter = False
 
@@ -50,7 +54,7 @@ class Metrics(Part):
             service=node.unit,
             root=self.here.root,
             mounts=guard.mounts if guard else (),
-            renew_fraction=spread(node.tls.renew_fraction, node.common.hostname),
+            renew_fraction=jitter_renew_fraction(node.tls.renew_fraction, node.common.hostname),
             settings=node.metrics,
         )
 
@@ -63,26 +67,32 @@ class Metrics(Part):
             self._has_exporter = True
 
     def install(self) -> None:
-        (deploy.configure if self._has_exporter else deploy.install)(self.host, self.here.root)
+        (deploy.configure_exporter if self._has_exporter else deploy.set_up_metrics)(
+            self.host, self.here.root
+        )
 
     def start(self) -> None:
-        if self.here.name not in self.here.idle:
-            deploy.show(self.host)
-        if self.host and not self.host.settings.drop_host_sans and self._host_sans():
+        if self.here.name not in self.here.idle_controllers:
+            deploy.start_exporter(self.host)
+        if self.host and not self.host.settings.drop_host_sans and self._find_host_sans():
             warning = (
                 "node_exporter's certificates keep their host's name, so that Prometheus can still "
                 f"scrape, but can be used to impersonate the host's service: {_DROP_HOST_SANS}"
             )
-            once("node_exporter has host SANs", partial(logger.warning, warning))
+            once_per_run("node_exporter has host SANs", partial(logger.warning, warning))
 
-    def _host_sans(self) -> list[str]:
+    def _find_host_sans(self) -> list[str]:
         """Return the host's names and addresses that are SANs of node_exporter's current
         certificate.
         """
         assert self.host is not None
-        current = found(self.here.certificates).stores[self.host.store].leaf
+        current = get_initial_stores(self.here.certificates).stores[self.host.store].leaf
         common = self.here.node.common
-        return profiles.sans_among(current, (common.hostname, *common.addresses)) if current else []
+        return (
+            profiles.find_matching_sans(current, (common.hostname, *common.addresses))
+            if current
+            else []
+        )
 
     @property
     def accounts(self) -> Iterable[str]:
@@ -90,22 +100,22 @@ class Metrics(Part):
 
     @property
     def folders(self) -> Iterable[ManagedDirectory]:
-        return files.directories(self.host) if self.host else ()
+        return files.exporter_directories(self.host) if self.host else ()
 
     @property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
-        return [*self.folders, *files.wanted(self.host)] if self.host else ()
+        return [*self.folders, *files.render_exporter_files(self.host)] if self.host else ()
 
     @property
     def looked_at(self) -> Iterable[str]:
         program = self.host.program if self.host else files.PROGRAM
-        return *files.PATHS, program, *files.folders(self.here.root)
+        return *files.PATHS, program, *files.exporter_directory_paths(self.here.root)
 
     @property
-    def questions(self) -> Iterable[Question[Any]]:
+    def questions(self) -> Iterable[HostQuery[Any]]:
         if self.host is None:
             return ()
-        return question(self.host), base_question(self.host.packages, ())
+        return make_exporter_probe(self.host), make_prerequisites_query(self.host.packages, ())
 
     @property
     def obstacles(self) -> Iterable[Callable[[], object]]:
@@ -113,18 +123,20 @@ class Metrics(Part):
             return ()
         # These packages are installed separately from the others, after a unit is masked.
         return (
-            partial(refuse_unknown_packages, self.host.packages),
-            partial(refuse_taken_port, self.host),
+            partial(require_available_packages, self.host.packages),
+            partial(check_metrics_port_free, self.host),
         )
 
     @property
-    def stores(self) -> Mapping[str, Store]:
+    def stores(self) -> Mapping[str, StoreSpec]:
         if self.host is None:
             return {}
         common = self.here.node.common
         keep_host_sans = not self.host.settings.drop_host_sans
-        spec = profiles.exporter(common.cluster, common.hostname, common.addresses, keep_host_sans)
-        return {self.host.store: Store(spec, pem=True)}
+        spec = profiles.node_exporter_cert_spec(
+            common.cluster, common.hostname, common.addresses, keep_host_sans
+        )
+        return {self.host.store: StoreSpec(spec, pem=True)}
 
     @property
     def listeners(self) -> Iterable[Listener]:
@@ -133,21 +145,21 @@ class Metrics(Part):
         return (Listener(self.host.port, "https", "cluster", server_name=profiles.EXPORTER_NAME),)
 
     @property
-    def claims(self) -> Iterable[RoleClaim]:
+    def claims(self) -> Iterable[RoleCheck]:
         if self.host is None:
             return ()
-        return (RoleClaim(IDENTITY, self._impersonates, "no SAN names the host"),)
+        return (RoleCheck(IDENTITY, self._impersonates, "no SAN names the host"),)
 
     def _impersonates(self) -> list[str]:
         """Return a finding if node_exporter's certificate could be used to impersonate the host's
         service.
         """
         assert self.host is not None
-        if found(self.here.certificates).stores[self.host.store].leaf is None:
-            raise CouldNotLook(
+        if get_initial_stores(self.here.certificates).stores[self.host.store].leaf is None:
+            raise InspectionError(
                 "node_exporter has no readable certificate: run deploys/site.py to issue one"
             )
-        if names := self._host_sans():
+        if names := self._find_host_sans():
             return [
                 f"node_exporter's certificate is valid for {', '.join(names)}: {_DROP_HOST_SANS}"
             ]

@@ -7,7 +7,7 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field
 
 from strongbox.engine.settings import Port, RoleSettings
-from strongbox.system.archive import check_digest, check_source
+from strongbox.system.archive import validate_archive_source, validate_digest_setting
 
 
 class MetricsSettings(RoleSettings):
@@ -19,13 +19,13 @@ class MetricsSettings(RoleSettings):
         "monitoring with Prometheus. It uses mTLS 1.3 and requires a certificate from the "
         "`cluster` CA. If not set, no metrics are served. See `strongbox help metrics`.",
     )
-    archive: Annotated[str, AfterValidator(check_source)] | None = Field(
+    archive: Annotated[str, AfterValidator(validate_archive_source)] | None = Field(
         default=None,
         description="Official release archive of node_exporter, for distributions that do not "
         "package it: a path on the operator's machine, or an https URL that each host downloads. "
         "See `strongbox help metrics`.",
     )
-    archive_sha512: Annotated[str, AfterValidator(check_digest)] | None = Field(
+    archive_sha512: Annotated[str, AfterValidator(validate_digest_setting)] | None = Field(
         default=None,
         description="SHA-512 checksum of metrics_archive: 128 hex digits, or a file in the format "
         "of sha512sum. Default: the checksum file next to the archive.",

@@ -7,31 +7,45 @@ from collections.abc import Callable
 from pyinfra import host, logger
 
 from strongbox.engine.operations import Commands, barrier
-from strongbox.roles.migration.facts import EnsembleState
-from strongbox.roles.migration.operations import copied_anew, left_to_brokers, proven, told
-from strongbox.roles.migration.plan import Phase, Standing, goal, status, unproven
+from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.roles.migration.operations import (
+    force_zookeeper_resync,
+    remove_migration_state,
+    require_migration_state,
+    wait_until_phase_complete,
+)
+from strongbox.roles.migration.plan import (
+    MigrationPhase,
+    MigrationStatus,
+    explain_incomplete_phase,
+    format_migration_status,
+    next_migration_phase,
+)
 from strongbox.roles.migration.settings import MigrateSettings
 from strongbox.services import lifecycle
-from strongbox.services.kafka_node import Ensemble
+from strongbox.services.kafka_node import ZookeeperAccess
 
 
-def next_phase(standing: Callable[[], Standing], settings: MigrateSettings) -> Phase:
+def choose_migration_phase(
+    standing: Callable[[], MigrationStatus], settings: MigrateSettings
+) -> MigrationPhase:
     """Log the migration's status, and return the phase that this run will reach on all hosts."""
 
-    def find() -> Phase | str:
+    def find() -> MigrationPhase | str:
         current = standing()
-        target = goal(current, settings.back, settings.finalise)
-        is_resumed = target is current.phase and unproven(current)
+        target = next_migration_phase(current, settings.back, settings.finalise)
+        is_resumed = target is current.phase and explain_incomplete_phase(current)
         logger.info(
-            f"{current.name}: {status(current)}{'. This run finishes it' if is_resumed else ''}"
+            f"{current.name}: "
+            f"{format_migration_status(current)}{'. This run finishes it' if is_resumed else ''}"
         )
         return target
 
-    return lifecycle.next_phase(find)
+    return lifecycle.decide_next_phase(find)
 
 
-def copy_anew(
-    restart: Callable[[], Commands] | None, ensemble: Ensemble | None, timeout_s: float
+def resync_zookeeper_metadata(
+    restart: Callable[[], Commands] | None, ensemble: ZookeeperAccess | None, timeout_s: float
 ) -> None:
     """Have the controllers write all metadata to ZooKeeper before a rollback. Call on every host.
 
@@ -41,12 +55,12 @@ def copy_anew(
     :param restart: restarts the active controller; set only on its host.
     """
     if restart and ensemble:
-        observed = host.get_fact(EnsembleState, ask=ensemble.ask_command("look"))
-        copied_anew(
+        observed = host.get_fact(ZookeeperMigrationFact, ask=ensemble.admin_command("look"))
+        force_zookeeper_resync(
             name="ZooKeeper: sync metadata from the controllers",
             restart=restart,
             ensemble=ensemble,
-            before=told(observed).epoch,
+            before=require_migration_state(observed).epoch,
             timeout_s=timeout_s,
         )
     barrier(
@@ -54,7 +68,7 @@ def copy_anew(
     )
 
 
-def leave(ensemble: Ensemble | None) -> None:
+def return_control_to_brokers(ensemble: ZookeeperAccess | None) -> None:
     """Remove KRaft's state from ZooKeeper, so that a broker becomes the controller.
 
     Call on every host once all controllers are stopped.
@@ -62,19 +76,21 @@ def leave(ensemble: Ensemble | None) -> None:
     :param ensemble: set only on the host that connects to ZooKeeper.
     """
     if ensemble:
-        left_to_brokers(name="ZooKeeper: remove the migration state", ensemble=ensemble)
+        remove_migration_state(name="ZooKeeper: remove the migration state", ensemble=ensemble)
     barrier(
         name="wait for all hosts: a broker is the controller", label="a broker is the controller"
     )
 
 
-def prove(asks: bool, standing: Callable[[], Standing], timeout_s: float) -> None:
+def wait_for_migration_phase(
+    asks: bool, standing: Callable[[], MigrationStatus], timeout_s: float
+) -> None:
     """Wait until the migration's current phase is complete. Call on every host at the end of a run.
 
     :param asks: True on the one host that polls the status.
     """
     if asks:
-        proven(
+        wait_until_phase_complete(
             name="Migration: wait until the phase is complete",
             standing=standing,
             timeout_s=timeout_s,

@@ -7,11 +7,11 @@ import json
 from pyinfra.api.command import StringCommand
 from typing_extensions import override
 
-from strongbox.engine.facts import END, Fact
-from strongbox.roles.migration.plan import Known
+from strongbox.engine.facts import END, SentinelFact
+from strongbox.roles.migration.plan import ZookeeperMigrationState
 
 
-class EnsembleState(Fact[Known | str]):
+class ZookeeperMigrationFact(SentinelFact[ZookeeperMigrationState | str]):
     """The migration state stored in ZooKeeper, or an error message if it could not be read.
 
     + ask: the shell command that runs ``ask_zookeeper.py`` with ``look``; it must not hang
@@ -21,6 +21,10 @@ class EnsembleState(Fact[Known | str]):
     def command(self, ask: str) -> StringCommand:
         return StringCommand(f"{ask} 2>&1; echo {END}")
 
-    def read(self, lines: list[str]) -> Known | str:
+    def read(self, lines: list[str]) -> ZookeeperMigrationState | str:
         last_line = lines[-1] if lines else "no answer in time"
-        return Known(**json.loads(last_line)) if last_line.startswith("{") else last_line
+        return (
+            ZookeeperMigrationState(**json.loads(last_line))
+            if last_line.startswith("{")
+            else last_line
+        )

@@ -11,45 +11,49 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.operations import Commands, changing, known, refuse
+from strongbox.engine.operations import Commands, host_error, report_change, require_fact
 from strongbox.engine.wait_status import waiting_for
-from strongbox.roles.migration.facts import EnsembleState
-from strongbox.roles.migration.plan import Known, Standing, unproven
-from strongbox.services.kafka_node import Ensemble
-from strongbox.services.lifecycle import complete
+from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.roles.migration.plan import (
+    MigrationStatus,
+    ZookeeperMigrationState,
+    explain_incomplete_phase,
+)
+from strongbox.services.kafka_node import ZookeeperAccess
+from strongbox.services.lifecycle import wait_for_phase
 
 
-def told(seen: Known | str | None) -> Known:
+def require_migration_state(seen: ZookeeperMigrationState | str | None) -> ZookeeperMigrationState:
     """Return the migration state that was read from ZooKeeper, or raise the reason why it
     was not.
     """
     if isinstance(seen, str):
-        raise refuse(
+        raise host_error(
             f"ZooKeeper does not answer, so nothing was changed here: {seen}; run deploys/site.py "
             "to configure and start what is missing"
         )
-    return known(seen, "the migration state in ZooKeeper")
+    return require_fact(seen, "the migration state in ZooKeeper")
 
 
 @operation()
-def left_to_brokers(ensemble: Ensemble) -> Commands:
+def remove_migration_state(ensemble: ZookeeperAccess) -> Commands:
     """Remove the KRaft controllers' state from ZooKeeper, so that a broker becomes the controller.
 
     + ensemble: the addresses and credentials with which this host reaches ZooKeeper
     """
-    observed = host.get_fact(EnsembleState, ask=ensemble.ask_command("look"))
+    observed = host.get_fact(ZookeeperMigrationFact, ask=ensemble.admin_command("look"))
     # A new cluster's ZooKeeper is not running yet during planning.
-    if state.is_executing or isinstance(observed, Known):
-        if not told(observed).left:
+    if state.is_executing or isinstance(observed, ZookeeperMigrationState):
+        if not require_migration_state(observed).left:
             host.noop("ZooKeeper has no migration state")
             return
-        changing("remove the KRaft migration state from ZooKeeper")
-    yield StringCommand(ensemble.ask_command("leave"))
+        report_change("remove the KRaft migration state from ZooKeeper")
+    yield StringCommand(ensemble.admin_command("leave"))
 
 
 @operation()
-def copied_anew(
-    restart: Callable[[], Commands], ensemble: Ensemble, before: int, timeout_s: float
+def force_zookeeper_resync(
+    restart: Callable[[], Commands], ensemble: ZookeeperAccess, before: int, timeout_s: float
 ) -> Commands:
     """Restart the active controller, so that the next one writes all missing metadata to ZooKeeper.
 
@@ -58,11 +62,11 @@ def copied_anew(
     + before: the controller epoch of the last write to ZooKeeper, as of planning
     + timeout_s: the total time to wait for the write
     """
-    changing("restart the active controller, so that ZooKeeper has all metadata")
+    report_change("restart the active controller, so that ZooKeeper has all metadata")
     if not state.is_executing:
         yield from restart()
         return
-    query = ensemble.ask_command("look")
+    query = ensemble.admin_command("look")
     # A controller that had to write a missing topic fails on that write until it is restarted
     # again.
     for _ in range(2):
@@ -70,7 +74,10 @@ def copied_anew(
         deadline = time.monotonic() + timeout_s / 2
         with waiting_for("the active controller to write its metadata to ZooKeeper"):
             while time.monotonic() < deadline:
-                if told(host.get_fact(EnsembleState, ask=query)).epoch > before:
+                if (
+                    require_migration_state(host.get_fact(ZookeeperMigrationFact, ask=query)).epoch
+                    > before
+                ):
                     return
                 gevent.sleep(1)
     raise OperationError(
@@ -80,10 +87,14 @@ def copied_anew(
 
 
 @operation()
-def proven(standing: Callable[[], Standing], timeout_s: float) -> Commands:
+def wait_until_phase_complete(
+    standing: Callable[[], MigrationStatus], timeout_s: float
+) -> Commands:
     """Wait until the migration's current phase is complete.
 
     + standing: returns the migration's current status
     + timeout_s: how long to wait
     """
-    yield from complete._inner(problem=lambda: unproven(standing()), timeout_s=timeout_s)
+    yield from wait_for_phase._inner(
+        problem=lambda: explain_incomplete_phase(standing()), timeout_s=timeout_s
+    )

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from strongbox.engine import plan
 
 
-class Phase(plan.Phase):
+class MigrationPhase(plan.ProcedurePhase):
     """A phase of the migration from ZooKeeper to KRaft. All but the last can be rolled back."""
 
     ZOOKEEPER = (
@@ -29,30 +29,32 @@ class Phase(plan.Phase):
 PROPERTIES = ("process.roles", "broker.id", "zookeeper.metadata.migration.enable")
 
 
-def configured(properties: Mapping[str, str]) -> Phase:
+def node_migration_phase(properties: Mapping[str, str]) -> MigrationPhase:
     """Return the migration phase that a broker's or controller's properties are written for."""
     hybrid = PROPERTIES[2] in properties
     match properties.get("process.roles"):
         case "controller":
-            return Phase.CONTROLLERS if hybrid else Phase.FINAL
+            return MigrationPhase.CONTROLLERS if hybrid else MigrationPhase.FINAL
         case "broker":
-            return Phase.KRAFT
-    return Phase.HYBRID if hybrid else Phase.ZOOKEEPER
+            return MigrationPhase.KRAFT
+    return MigrationPhase.HYBRID if hybrid else MigrationPhase.ZOOKEEPER
 
 
-def present(controllers: Collection[Phase], brokers: Collection[Phase]) -> Phase:
+def cluster_migration_phase(
+    controllers: Collection[MigrationPhase], brokers: Collection[MigrationPhase]
+) -> MigrationPhase:
     """Return the cluster's phase from those of its nodes; after a killed run, the furthest counts.
 
     A rollback to ZooKeeper begins by removing the controllers' configurations: once all are gone,
     it can only be finished, not reversed. Brokers that run in KRaft mode cannot roll back that way.
     """
-    furthest = max(brokers, default=Phase.ZOOKEEPER)
+    furthest = max(brokers, default=MigrationPhase.ZOOKEEPER)
     if controllers:
         return max(furthest, *controllers)
-    return Phase.ZOOKEEPER if furthest <= Phase.HYBRID else Phase.FINAL
+    return MigrationPhase.ZOOKEEPER if furthest <= MigrationPhase.HYBRID else MigrationPhase.FINAL
 
 
-def needs_zookeeper(found: Collection[Phase], is_lost: bool = False) -> bool:
+def needs_zookeeper(found: Collection[MigrationPhase], is_lost: bool = False) -> bool:
     """Return whether the nodes' phases show that a cluster with controllers still needs ZooKeeper.
 
     Without ZooKeeper, the controllers would end the migration at their next restart, even with
@@ -61,12 +63,15 @@ def needs_zookeeper(found: Collection[Phase], is_lost: bool = False) -> bool:
     :param is_lost: the operator wants to end it that way, which is safe once all brokers run in
         KRaft mode.
     """
-    needing = {Phase.ZOOKEEPER if is_lost else Phase.CONTROLLERS, Phase.HYBRID}
+    needing = {
+        MigrationPhase.ZOOKEEPER if is_lost else MigrationPhase.CONTROLLERS,
+        MigrationPhase.HYBRID,
+    }
     return bool(needing & {*found})
 
 
 @dataclass(frozen=True)
-class Known:
+class ZookeeperMigrationState:
     """The state of the migration to KRaft, as stored in ZooKeeper.
 
     :param left: KRaft controllers have stored any state there.
@@ -86,7 +91,7 @@ class Known:
 
 
 @dataclass(frozen=True)
-class Standing:
+class MigrationStatus:
     """The observed progress of a cluster's migration to KRaft.
 
     :param name: the cluster's name.
@@ -96,59 +101,59 @@ class Standing:
     """
 
     name: str
-    phase: Phase
-    known: Known
+    phase: MigrationPhase
+    known: ZookeeperMigrationState
     unsettled: Sequence[str]
     brokers: Collection[int]
     serves: bool = True
 
 
-def unproven(of: Standing) -> str:
+def explain_incomplete_phase(of: MigrationStatus) -> str:
     """Return why the migration's current phase is not complete; empty if it is."""
     zookeeper = of.known
     if of.unsettled:
         return f"{', '.join(of.unsettled)}: not ready with the configuration of this phase"
-    if of.phase is Phase.ZOOKEEPER and zookeeper.left:
+    if of.phase is MigrationPhase.ZOOKEEPER and zookeeper.left:
         return "ZooKeeper still has the KRaft migration state"
-    if of.phase is Phase.HYBRID and not (zookeeper.copied and zookeeper.decides):
+    if of.phase is MigrationPhase.HYBRID and not (zookeeper.copied and zookeeper.decides):
         return "the controllers have not copied ZooKeeper's metadata yet: see their server.log"
-    if of.phase is Phase.KRAFT and zookeeper.brokers:
+    if of.phase is MigrationPhase.KRAFT and zookeeper.brokers:
         return f"brokers {', '.join(map(str, zookeeper.brokers))} are still connected to ZooKeeper"
     return ""
 
 
-def configured_for(phase: Phase, brokers: Collection[Phase]) -> str:
+def describe_configured_phase(phase: MigrationPhase, brokers: Collection[MigrationPhase]) -> str:
     """Describe the phase that the hosts are configured for, which may not be complete yet."""
-    if phase is not Phase.ZOOKEEPER:
+    if phase is not MigrationPhase.ZOOKEEPER:
         return f"the hosts are configured for run {phase.value} of 4 of the migration to KRaft"
     if any(brokers):
         return "the rollback to ZooKeeper was begun and is not complete"
     return phase.meaning
 
 
-def status(of: Standing) -> str:
+def format_migration_status(of: MigrationStatus) -> str:
     """Return a line that says whether the configured migration phase is complete."""
-    problem = unproven(of)
-    if of.phase is Phase.ZOOKEEPER:
+    problem = explain_incomplete_phase(of)
+    if of.phase is MigrationPhase.ZOOKEEPER:
         return f"not ready for run 1: {problem}" if problem else "ready for run 1"
     if problem:
         return f"run {of.phase.value} was begun and is not complete: {problem}"
     return f"run {of.phase.value} is complete: {of.phase.meaning}"
 
 
-def goal(of: Standing, back: bool, finalise: str) -> Phase | str:
+def next_migration_phase(of: MigrationStatus, back: bool, finalise: str) -> MigrationPhase | str:
     """Return the migration phase that this run should reach, or the reason why it cannot proceed.
 
     A phase that a killed run began is finished first.
     """
     phase, zookeeper = of.phase, of.known
     if back:
-        return _before(of)
-    if of.unsettled or (phase is Phase.ZOOKEEPER and zookeeper.left):
+        return _rollback_phase(of)
+    if of.unsettled or (phase is MigrationPhase.ZOOKEEPER and zookeeper.left):
         return phase
-    if problem := unproven(of):
+    if problem := explain_incomplete_phase(of):
         return problem
-    if phase is Phase.FINAL:
+    if phase is MigrationPhase.FINAL:
         return phase
     if not of.serves:
         return (
@@ -157,7 +162,7 @@ def goal(of: Standing, back: bool, finalise: str) -> Phase | str:
             "broker. If a topic has too few `replicas` in access_topics, declare more and run "
             "deploys/move_partitions.py"
         )
-    if zookeeper.passwords and phase < Phase.HYBRID:
+    if zookeeper.passwords and phase < MigrationPhase.HYBRID:
         return (
             f"the dynamic configuration of brokers {', '.join(zookeeper.passwords)} contains a "
             "password, which the controllers would store in clear text: remove it with sudo "
@@ -170,23 +175,27 @@ def goal(of: Standing, back: bool, finalise: str) -> Phase | str:
             "inventory, and the controllers would wait for them: add them to the inventory, or "
             "stop them"
         )
-    if phase is Phase.KRAFT and finalise != of.name:
+    if phase is MigrationPhase.KRAFT and finalise != of.name:
         return (
             "the last step cannot be undone: when applications have run well for long enough, add "
             f"--data migrate_finalise={of.name}"
         )
-    return Phase(phase + 1)
+    return MigrationPhase(phase + 1)
 
 
-def _before(of: Standing) -> Phase | str:
+def _rollback_phase(of: MigrationStatus) -> MigrationPhase | str:
     """Return the phase to roll back to, or the reason why a rollback is impossible."""
-    if of.phase is Phase.FINAL:
+    if of.phase is MigrationPhase.FINAL:
         return (
             "rollback is no longer possible: the migration is finalised, and ZooKeeper's metadata "
             "is outdated"
         )
-    if of.phase is Phase.KRAFT:
-        return Phase.HYBRID
+    if of.phase is MigrationPhase.KRAFT:
+        return MigrationPhase.HYBRID
     # After a killed run, brokers that are not connected to ZooKeeper yet would be cut off.
     disconnected = set(of.brokers) - set(of.known.brokers)
-    return Phase.HYBRID if of.phase is Phase.HYBRID and disconnected else Phase.ZOOKEEPER
+    return (
+        MigrationPhase.HYBRID
+        if of.phase is MigrationPhase.HYBRID and disconnected
+        else MigrationPhase.ZOOKEEPER
+    )

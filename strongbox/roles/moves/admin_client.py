@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from strongbox.protocol.bootstrap import TRIED
+from strongbox.protocol.bootstrap import REACH_TOPIC_PREFIX
 from strongbox.protocol.kafka_api import (
     ALTER_CONFIGS,
     BROKER,
@@ -19,73 +19,74 @@ from strongbox.protocol.kafka_api import (
     OF_TOPIC,
     TOPIC,
     UNKNOWN_TOPIC,
-    Api,
-    Ask,
-    Folder,
-    FrameError,
-    Setting,
-    alter_configs,
-    configs,
-    configs_of,
-    describe_cluster,
-    describe_configs,
-    describe_log_dirs,
-    folders,
-    metadata,
-    refusal,
+    ConfigEntry,
+    KafkaApi,
+    LogDir,
+    ProtocolError,
+    Transport,
+    alter_configs_request,
+    describe_configs_request,
+    describe_log_dirs_request,
+    metadata_request,
+    parse_config_entries,
+    parse_configs_by_resource,
+    parse_log_dirs,
+    parse_metadata,
+    response_error,
 )
-from strongbox.roles.moves.plan import Broker, Copies, Name
+from strongbox.roles.moves.plan import BrokerCapacity, ReplicaSet, TopicPartition
 
 T = TypeVar("T")
 Settings = Mapping[str, str | None]
 _TIMEOUT_MS = 20_000
-_AT_ONCE = 200
-_MOST = 1000  # a controller rejects a request with more than 10,000 changes
+_TOPICS_PER_REQUEST = 200
+_PARTITIONS_PER_REQUEST = 1000  # a controller rejects a request with more than 10,000 changes
 _INVALID_CONFIG, _NOT_MOVING, _NOT_THERE_YET, _NOT_REGISTERED = 40, 85, 9, 102
 _CORDONED = "cordoned.log.dirs"
 # These decide whether acknowledged messages can be lost, and are declared for all brokers alike.
-SAFETY = {"min.insync.replicas", "unclean.leader.election.enable"}
+DURABILITY_SETTINGS = {"min.insync.replicas", "unclean.leader.election.enable"}
 # message.format.version has no effect any more, and was removed in Kafka 4.
-_NOT_KEPT = {*SAFETY, "message.format.version"}
+_NOT_PRESERVED = {*DURABILITY_SETTINGS, "message.format.version"}
 # The replication throttle settings of brokers and of topics.
 _RATES = (
     "leader.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 )
-_HELD_BACK = "leader.replication.throttled.replicas"
+_THROTTLED_REPLICAS = "leader.replication.throttled.replicas"
 _NAMES = "topics:[name:string partitions:[int32]]?"
-_REASSIGN = Api(
+_REASSIGN = KafkaApi(
     45, 0, "timeout_ms:int32 topics:[name:string partitions:[number:int32 replicas:[int32]?]]",
     f"{DELAY} {ERROR} topics:[name:string partitions:[number:int32 {ERROR}]]", flexible=True,
 )  # fmt: skip
-_REASSIGNMENTS = Api(
+_REASSIGNMENTS = KafkaApi(
     46, 0, f"timeout_ms:int32 {_NAMES}",
     f"{DELAY} {ERROR} topics:[name:string partitions:["
     "number:int32 replicas:[int32] adding:[int32] removing:[int32]]]",
     flexible=True,
 )  # fmt: skip
-_ELECT = Api(
+_ELECT = KafkaApi(
     43, 1, f"kind:int8 {_NAMES} timeout_ms:int32",
     f"{DELAY} error:int16 topics:[name:string partitions:[number:int32 {ERROR}]]",
 )  # fmt: skip
-_TO_DISKS = Api(
+_TO_DISKS = KafkaApi(
     34, 1, "disks:[path:string topics:[name:string partitions:[int32]]]",
     f"{DELAY} topics:[name:string partitions:[number:int32 error:int16]]",
 )  # fmt: skip
-_REGISTERED = Api(
+_REGISTERED = KafkaApi(
     60, 2, "operations:bool of:int8 fenced:bool",
     f"{DELAY} {ERROR} of:int8 cluster:string controller:int32 "
     "brokers:[id:int32 host:string port:int32 rack:string? fenced:bool] operations:int32",
     flexible=True,
 )  # fmt: skip
-_UNREGISTER = Api(64, 0, "id:int32", f"{DELAY} {ERROR}", flexible=True)
+_UNREGISTER = KafkaApi(64, 0, "id:int32", f"{DELAY} {ERROR}", flexible=True)
 
 
 @dataclass(frozen=True)
-class Relay:
+class BrokerRelay:
     """Sends Kafka requests to brokers through a relay program on one broker's host.
 
-    :param run: runs the program `roles.moves.host.relay` with the given stdin, and returns its output.
+    :param run: runs the program `roles.moves.host.relay` with the given stdin, and returns its
+        output.
     :param servers: ``host:port`` of every broker, including those that are down.
     :param old: some brokers may be older than Kafka 3.3, in an adopted cluster.
     """
@@ -94,7 +95,7 @@ class Relay:
     servers: Sequence[str]
     old: bool = False
 
-    def ask(self, frames: Mapping[str, Sequence[bytes]]) -> dict[str, list[bytes] | str]:
+    def send_requests(self, frames: Mapping[str, Sequence[bytes]]) -> dict[str, list[bytes] | str]:
         """Send the request frames, and return each server's responses or an error message."""
         encoded = {
             server: [base64.b64encode(frame).decode() for frame in requests]
@@ -107,49 +108,51 @@ class Relay:
             for server, result in json.loads(self.run(json.dumps(encoded))).items()
         }
 
-    def to(self, server: str) -> Ask:
+    def transport_to(self, server: str) -> Transport:
         """Return a function that sends one request to *server* and returns the response."""
-        return lambda frame: self.answers({server: [frame]})[0]
+        return lambda frame: self.require_responses({server: [frame]})[0]
 
-    def answers(self, frames: Mapping[str, Sequence[bytes]]) -> list[bytes]:
+    def require_responses(self, frames: Mapping[str, Sequence[bytes]]) -> list[bytes]:
         """Send the request frames, and return the responses of all servers as one list.
 
         :raises FrameError: if a server does not respond.
         """
-        results = self.ask(frames).values()
+        results = self.send_requests(frames).values()
         if problems := [item for item in results if isinstance(item, str)]:
-            raise _no_answer(problems)
+            raise _make_no_response_error(problems)
         return [
             answer for responses in results for answer in responses if isinstance(answer, bytes)
         ]
 
-    def disks(self, servers: Iterable[str]) -> dict[str, list[Folder]]:
+    def fetch_log_dirs(self, servers: Iterable[str]) -> dict[str, list[LogDir]]:
         """Return each server's log directories with their partitions.
 
         :raises FrameError: if a server does not report them.
         """
-        responses = self.ask({server: [describe_log_dirs()] for server in servers})
+        responses = self.send_requests(
+            {server: [describe_log_dirs_request()] for server in servers}
+        )
         log_dirs = {
-            server: folders(response[0])
+            server: parse_log_dirs(response[0])
             for server, response in responses.items()
             if not isinstance(response, str)
         }
         if failed := [server for server in responses if server not in log_dirs]:
             if not self.old:
-                raise _no_answer(responses[server] for server in failed)
+                raise _make_no_response_error(responses[server] for server in failed)
             # Old brokers close the connection on a request version that they do not know.
-            old_responses = self.answers(
-                {server: [describe_log_dirs(old=True)] for server in failed}
+            old_responses = self.require_responses(
+                {server: [describe_log_dirs_request(old=True)] for server in failed}
             )
             log_dirs |= {
-                server: folders(response, old=True)
+                server: parse_log_dirs(response, old=True)
                 for server, response in zip(failed, old_responses, strict=True)
             }
         return log_dirs
 
 
 @dataclass(frozen=True)
-class Seen:
+class ObservedAssignment:
     """The cluster's live brokers, replica assignment and reassignments in progress.
 
     :param addresses: ``host:port`` of the live brokers, by ID.
@@ -167,77 +170,83 @@ class Seen:
     addresses: Mapping[int, str]
     controller: str
     racks: Mapping[int, str] = field(default_factory=dict)
-    folders: Mapping[int, Sequence[Folder]] = field(default_factory=dict)
-    partitions: Mapping[Name, Copies] = field(default_factory=dict)
-    leaders: Mapping[Name, int] = field(default_factory=dict)
-    moving: Mapping[Name, Sequence[int]] = field(default_factory=dict)
-    leaving: Mapping[Name, Sequence[int]] = field(default_factory=dict)
+    folders: Mapping[int, Sequence[LogDir]] = field(default_factory=dict)
+    partitions: Mapping[TopicPartition, ReplicaSet] = field(default_factory=dict)
+    leaders: Mapping[TopicPartition, int] = field(default_factory=dict)
+    moving: Mapping[TopicPartition, Sequence[int]] = field(default_factory=dict)
+    leaving: Mapping[TopicPartition, Sequence[int]] = field(default_factory=dict)
     tries: Mapping[str, bool] = field(default_factory=dict)
 
     @property
-    def brokers(self) -> dict[int, Broker]:
+    def brokers(self) -> dict[int, BrokerCapacity]:
         """The capacity and rack of each live broker. An unreported capacity counts as the
         average.
         """
         sizes = {id_: sum(it.total for it in self.folders[id_]) for id_ in self.addresses}
         reported = [*filter(None, sizes.values())]
         average = sum(reported) // len(reported) if reported else 1
-        return {id_: Broker(size or average, self.racks.get(id_)) for id_, size in sizes.items()}
+        return {
+            id_: BrokerCapacity(size or average, self.racks.get(id_)) for id_, size in sizes.items()
+        }
 
 
-def _no_answer(reasons: Iterable[object]) -> FrameError:
+def _make_no_response_error(reasons: Iterable[object]) -> ProtocolError:
     """Return the error for brokers that did not respond.
 
     :param reasons: one per server, beginning with its address.
     """
-    return FrameError(
+    return ProtocolError(
         f"no answer from {'; '.join(map(str, reasons))}. Check that Kafka is running and reachable "
         "there, then run again"
     )
 
 
-def look(relay: Relay) -> Seen:
+def fetch_assignment(relay: BrokerRelay) -> ObservedAssignment:
     """Query the brokers for the replica assignment, partition sizes and running reassignments.
 
     :raises FrameError: if the brokers could not report them.
     """
-    responses = relay.ask({server: [describe_cluster([])] for server in relay.servers}).values()
-    answers = [metadata(item[0]) for item in responses if not isinstance(item, str)]
+    responses = relay.send_requests(
+        {server: [metadata_request([])] for server in relay.servers}
+    ).values()
+    answers = [parse_metadata(item[0]) for item in responses if not isinstance(item, str)]
     if not answers:
-        raise _no_answer(responses)
+        raise _make_no_response_error(responses)
     # One that has just started may know less than the others.
     best_metadata = max(answers, key=lambda item: len(item.brokers))
     addresses = best_metadata.brokers
     controller = addresses.get(best_metadata.controller)
     if controller is None:
-        raise FrameError(
+        raise ProtocolError(
             "there is no active controller: check that the KRaft controllers or ZooKeeper are "
             "running, then run again"
         )
     # Read reassignments first: one that finished in between would seem to have too many replicas.
-    moving, leaving = under_way(relay.to(controller))
-    full_metadata = metadata(relay.to(controller)(describe_cluster()))
-    dirs_by_server = relay.disks(addresses.values())
+    moving, leaving = list_reassignments(relay.transport_to(controller))
+    full_metadata = parse_metadata(relay.transport_to(controller)(metadata_request()))
+    dirs_by_server = relay.fetch_log_dirs(addresses.values())
     disks = {id_: dirs_by_server[server] for id_, server in addresses.items()}
-    sizes = largest(folder.partitions for log_dirs in disks.values() for folder in log_dirs)
+    sizes = largest_replica_sizes(
+        folder.partitions for log_dirs in disks.values() for folder in log_dirs
+    )
     if sizes and not full_metadata.partitions:
-        raise FrameError(
+        raise ProtocolError(
             f"{controller} has not received the partitions' metadata yet: wait until it has "
             "started, then run again"
         )
     partitions, leaders, test_topics = {}, {}, {}
     for item in full_metadata.partitions:
-        if item.topic.startswith(TRIED):
+        if item.topic.startswith(REACH_TOPIC_PREFIX):
             test_topics[item.topic] = {*item.replicas} <= addresses.keys()
             continue
-        name = Name(item.topic, item.number)
+        name = TopicPartition(item.topic, item.number)
         removing = leaving.get(name, ())
         replicas = tuple(broker for broker in item.replicas if broker not in removing)
-        partitions[name] = Copies(replicas, sizes.get(name, 0))
+        partitions[name] = ReplicaSet(replicas, sizes.get(name, 0))
         if item.leader >= 0:
             leaders[name] = item.leader
     moving = {name: new for name, new in moving.items() if name in partitions}  # skip deleted ones
-    return Seen(
+    return ObservedAssignment(
         addresses,
         controller,
         best_metadata.racks,
@@ -250,7 +259,9 @@ def look(relay: Relay) -> Seen:
     )
 
 
-def largest(copies: Iterable[Mapping[tuple[str, int], int]]) -> dict[tuple[str, int], int]:
+def largest_replica_sizes(
+    copies: Iterable[Mapping[tuple[str, int], int]],
+) -> dict[tuple[str, int], int]:
     """Return the size in bytes of each partition's largest replica."""
     sizes: dict[tuple[str, int], int] = {}
     for replica_sizes in copies:
@@ -259,12 +270,14 @@ def largest(copies: Iterable[Mapping[tuple[str, int], int]]) -> dict[tuple[str, 
     return sizes
 
 
-def under_way(ask: Ask) -> tuple[dict[Name, list[int]], dict[Name, list[int]]]:
+def list_reassignments(
+    ask: Transport,
+) -> tuple[dict[TopicPartition, list[int]], dict[TopicPartition, list[int]]]:
     """Return the replicas being added and those being removed, by partition in reassignment."""
     reassignments = {
-        Name(topic["name"], item["number"]): item
+        TopicPartition(topic["name"], item["number"]): item
         for topic in _REASSIGNMENTS(ask, _TIMEOUT_MS, None)["topics"]
-        if not topic["name"].startswith(TRIED)
+        if not topic["name"].startswith(REACH_TOPIC_PREFIX)
         for item in topic["partitions"]
     }
     adding, removing = (
@@ -274,22 +287,26 @@ def under_way(ask: Ask) -> tuple[dict[Name, list[int]], dict[Name, list[int]]]:
     return adding, removing
 
 
-def reassign(ask: Ask, goal: Mapping[Name, Sequence[int] | None]) -> None:
+def alter_reassignments(
+    ask: Transport, goal: Mapping[TopicPartition, Sequence[int] | None]
+) -> None:
     """Start reassigning partitions to the given replicas; None cancels a partition's reassignment.
 
     :raises FrameError: if the controller refuses one.
     """
-    for topics in _by_topic(goal):
+    for topics in _batch_partitions_by_topic(goal):
         assignments = [
-            (topic, [(number, goal[Name(topic, number)]) for number in numbers])
+            (topic, [(number, goal[TopicPartition(topic, number)]) for number in numbers])
             for topic, numbers in topics
         ]
         for topic in _REASSIGN(ask, _TIMEOUT_MS, assignments)["topics"]:
             for item in topic["partitions"]:
-                _passes(item, f"{topic['name']}-{item['number']}", _NOT_MOVING)
+                _raise_unless_tolerated(item, f"{topic['name']}-{item['number']}", _NOT_MOVING)
 
 
-def to_disks(relay: Relay, seen: Seen, goal: Mapping[int, Mapping[Name, str]]) -> None:
+def alter_replica_log_dirs(
+    relay: BrokerRelay, seen: ObservedAssignment, goal: Mapping[int, Mapping[TopicPartition, str]]
+) -> None:
     """Move replicas to the given log directories of their brokers.
 
     A broker remembers the directory for a replica that it does not have yet.
@@ -298,105 +315,120 @@ def to_disks(relay: Relay, seen: Seen, goal: Mapping[int, Mapping[Name, str]]) -
     """
     frames = {}
     for broker, places in goal.items():
-        by_path: dict[str, list[Name]] = {}
+        by_path: dict[str, list[TopicPartition]] = {}
         for name, path in places.items():
             by_path.setdefault(path, []).append(name)
         frames[seen.addresses[broker]] = [
-            _TO_DISKS.frame([(path, topics)])
+            _TO_DISKS.encode_request([(path, topics)])
             for path, names in by_path.items()
-            for topics in _by_topic(names)
+            for topics in _batch_partitions_by_topic(names)
         ]
-    for answer in relay.answers(frames):
-        for topic in _TO_DISKS.read(answer)["topics"]:
+    for answer in relay.require_responses(frames):
+        for topic in _TO_DISKS.parse_response(answer)["topics"]:
             for item in topic["partitions"]:
-                _passes(item, f"{topic['name']}-{item['number']}", _NOT_THERE_YET)
+                _raise_unless_tolerated(item, f"{topic['name']}-{item['number']}", _NOT_THERE_YET)
 
 
-def elect(ask: Ask, names: Iterable[Name]) -> None:
+def elect_preferred_leaders(ask: Transport, names: Iterable[TopicPartition]) -> None:
     """Make each partition's first replica its leader, where possible."""
-    for topics in _by_topic(names):
+    for topics in _batch_partitions_by_topic(names):
         _ELECT(ask, 0, topics, _TIMEOUT_MS)
 
 
-def _by_topic(names: Iterable[Name]) -> Iterator[Sequence[tuple[str, list[int]]]]:
+def _batch_partitions_by_topic(
+    names: Iterable[TopicPartition],
+) -> Iterator[Sequence[tuple[str, list[int]]]]:
     """Yield request-sized batches of partitions, each grouped by topic."""
-    for batch in _some(sorted(names), _MOST):
+    for batch in _split_into_batches(sorted(names), _PARTITIONS_PER_REQUEST):
         topics: dict[str, list[int]] = {}
         for name in batch:
             topics.setdefault(name.topic, []).append(name.number)
         yield [*topics.items()]
 
 
-def _some(items: Sequence[T], most: int = _AT_ONCE) -> Iterator[Sequence[T]]:
+def _split_into_batches(
+    items: Sequence[T], most: int = _TOPICS_PER_REQUEST
+) -> Iterator[Sequence[T]]:
     for first in range(0, len(items), most):
         yield items[first : first + most]
 
 
-def _passes(found: Mapping[str, Any], of: str, *passing: int) -> None:
+def _raise_unless_tolerated(found: Mapping[str, Any], of: str, *passing: int) -> None:
     """Raise FrameError for a response's error, unless it is in *passing* or the topic was
     deleted.
     """
-    problem = refusal(found, f" for {of}")
+    problem = response_error(found, f" for {of}")
     if problem and problem.code not in (*passing, UNKNOWN_TOPIC):
         raise problem
 
 
-def set_topics(ask: Ask, changes: Mapping[str, Settings]) -> None:
+def alter_topic_configs(ask: Transport, changes: Mapping[str, Settings]) -> None:
     """Change topic settings; a value of None resets a setting to the broker default.
 
     :raises FrameError: if a change is refused.
     """
-    for batch in _some([*changes.items()]):
-        for item in ALTER_CONFIGS.read(ask(alter_configs(TOPIC, dict(batch))))["items"]:
-            _passes(item, item["name"])
+    for batch in _split_into_batches([*changes.items()]):
+        for item in ALTER_CONFIGS.parse_response(ask(alter_configs_request(TOPIC, dict(batch))))[
+            "items"
+        ]:
+            _raise_unless_tolerated(item, item["name"])
 
 
-def _set_brokers(relay: Relay, seen: Seen, changes: Mapping[int, Settings], *passing: int) -> None:
+def _alter_broker_configs(
+    relay: BrokerRelay, seen: ObservedAssignment, changes: Mapping[int, Settings], *passing: int
+) -> None:
     """Change the dynamic settings of live brokers, with one request to each broker."""
     frames = {
-        seen.addresses[id_]: [alter_configs(BROKER, {str(id_): settings})]
+        seen.addresses[id_]: [alter_configs_request(BROKER, {str(id_): settings})]
         for id_, settings in changes.items()
         if id_ in seen.addresses
     }
-    for answer in relay.answers(frames):
-        for item in ALTER_CONFIGS.read(answer)["items"]:
-            _passes(item, f"broker {item['name']}", *passing)
+    for answer in relay.require_responses(frames):
+        for item in ALTER_CONFIGS.parse_response(answer)["items"]:
+            _raise_unless_tolerated(item, f"broker {item['name']}", *passing)
 
 
-def _brokers_with(relay: Relay, seen: Seen, setting: str) -> list[int]:
+def _find_brokers_with_setting(
+    relay: BrokerRelay, seen: ObservedAssignment, setting: str
+) -> list[int]:
     """Return the IDs of the brokers on which this setting is set dynamically."""
     frames = {
-        server: [describe_configs(BROKER, str(id_), setting=setting)]
+        server: [describe_configs_request(BROKER, str(id_), setting=setting)]
         for id_, server in seen.addresses.items()
     }
-    return [int(name) for name in _with_own(relay.answers(frames), OF_BROKER)]
+    return [
+        int(name) for name in _resources_with_override(relay.require_responses(frames), OF_BROKER)
+    ]
 
 
-def _with_own(answers: Iterable[bytes], source: int) -> list[str]:
+def _resources_with_override(answers: Iterable[bytes], source: int) -> list[str]:
     """Return the brokers or topics in DescribeConfigs responses that have a value from *source*."""
     return [
         name
-        for name, settings in _described(answers)
+        for name, settings in _parse_config_responses(answers)
         # A setting that the broker does not know also has a value, but it is not disclosed.
         if any(item.value != "" and item.source == source for item in settings)
     ]
 
 
-def _described(answers: Iterable[bytes]) -> Iterator[tuple[str, list[Setting]]]:
+def _parse_config_responses(answers: Iterable[bytes]) -> Iterator[tuple[str, list[ConfigEntry]]]:
     """Yield each broker or topic with its settings, skipping topics that were deleted meanwhile.
 
     :raises FrameError: for any other error in the responses.
     """
     for answer in answers:
-        for name, settings in configs_of(answer).items():
-            if not isinstance(settings, FrameError):
+        for name, settings in parse_configs_by_resource(answer).items():
+            if not isinstance(settings, ProtocolError):
                 yield name, settings
             elif settings.code != UNKNOWN_TOPIC:
                 raise settings
 
 
-def hold_back(
-    relay: Relay, seen: Seen, goal: Mapping[Name, Sequence[int]], bytes_a_second: int
+def set_replication_throttle(
+    relay: BrokerRelay,
+    seen: ObservedAssignment,
+    goal: Mapping[TopicPartition, Sequence[int]],
+    bytes_a_second: int,
 ) -> None:
     """Limit the rate at which each broker sends the reassigned partitions to new replicas.
 
@@ -412,13 +444,14 @@ def hold_back(
             f"{name.number}:{id_}" for id_ in sorted(replica_ids)
         )
     rates = dict.fromkeys(_RATES, str(bytes_a_second))
-    _set_brokers(relay, seen, dict.fromkeys(seen.addresses, rates))
-    set_topics(relay.to(seen.controller), {
-        topic: {_HELD_BACK: _listed(replicas)} for topic, replicas in topics.items()
+    _alter_broker_configs(relay, seen, dict.fromkeys(seen.addresses, rates))
+    alter_topic_configs(relay.transport_to(seen.controller), {
+        topic: {_THROTTLED_REPLICAS: _format_throttled_replicas(replicas)} for topic,
+        replicas in topics.items()
     })  # fmt: skip
 
 
-def _listed(replicas: Sequence[str]) -> str:
+def _format_throttled_replicas(replicas: Sequence[str]) -> str:
     """Return the value of the throttled replicas setting, or ``*`` if the list is too
     long for it.
     """
@@ -426,7 +459,9 @@ def _listed(replicas: Sequence[str]) -> str:
     return text if len(text) < 1 << 15 else "*"
 
 
-def taken_from_brokers(relay: Relay, seen: Seen, topics: Collection[str]) -> dict[str, Settings]:
+def find_settings_to_preserve(
+    relay: BrokerRelay, seen: ObservedAssignment, topics: Collection[str]
+) -> dict[str, Settings]:
     """Return the overrides that the topics need to keep their settings after a move.
 
     These are settings that a topic inherits from broker defaults which differ between brokers. The
@@ -434,10 +469,12 @@ def taken_from_brokers(relay: Relay, seen: Seen, topics: Collection[str]) -> dic
     """
     if not topics:
         return {}
-    any_topic = describe_configs(TOPIC, min(topics), synonyms=True)
-    answers = relay.answers({server: [any_topic] for server in seen.addresses.values()})
-    defaults = [{item.name: item.of_broker for item in configs(answer)} for answer in answers]
-    common = set.intersection(*({*some} for some in defaults)) - _NOT_KEPT
+    any_topic = describe_configs_request(TOPIC, min(topics), synonyms=True)
+    answers = relay.require_responses({server: [any_topic] for server in seen.addresses.values()})
+    defaults = [
+        {item.name: item.of_broker for item in parse_config_entries(answer)} for answer in answers
+    ]
+    common = set.intersection(*({*some} for some in defaults)) - _NOT_PRESERVED
     differing = {name for name in common if len({some[name] for some in defaults}) > 1}
     if not differing:
         return {}
@@ -446,11 +483,13 @@ def taken_from_brokers(relay: Relay, seen: Seen, topics: Collection[str]) -> dic
         if name.topic in topics:
             by_leader.setdefault(id_, set()).add(name.topic)
     frames = {
-        seen.addresses[id_]: [describe_configs(TOPIC, *some) for some in _some(sorted(names))]
+        seen.addresses[id_]: [
+            describe_configs_request(TOPIC, *some) for some in _split_into_batches(sorted(names))
+        ]
         for id_, names in by_leader.items()
     }
     overrides: dict[str, dict[str, str | None]] = {}
-    for topic, settings in _described(relay.answers(frames)):
+    for topic, settings in _parse_config_responses(relay.require_responses(frames)):
         topic_overrides = overrides.setdefault(topic, {})
         for item in settings:
             if item.name in differing and item.source != OF_TOPIC:
@@ -461,7 +500,7 @@ def taken_from_brokers(relay: Relay, seen: Seen, topics: Collection[str]) -> dic
 
 
 @dataclass(frozen=True)
-class LeftOver:
+class LeftoverThrottles:
     """The brokers and topics that still have a replication throttle, and the cordoned brokers."""
 
     brokers: Sequence[int]
@@ -469,43 +508,53 @@ class LeftOver:
     closed: Sequence[int]
 
 
-def left_over(relay: Relay, seen: Seen) -> LeftOver:
+def find_leftover_throttles(relay: BrokerRelay, seen: ObservedAssignment) -> LeftoverThrottles:
     names = sorted({name.topic for name in seen.partitions})
-    requests = [describe_configs(TOPIC, *batch, setting=_HELD_BACK) for batch in _some(names)]
-    return LeftOver(
-        _brokers_with(relay, seen, _RATES[0]),
-        _with_own(relay.answers({seen.controller: requests}), OF_TOPIC),
-        _brokers_with(relay, seen, _CORDONED),
+    requests = [
+        describe_configs_request(TOPIC, *batch, setting=_THROTTLED_REPLICAS)
+        for batch in _split_into_batches(names)
+    ]
+    return LeftoverThrottles(
+        _find_brokers_with_setting(relay, seen, _RATES[0]),
+        _resources_with_override(relay.require_responses({seen.controller: requests}), OF_TOPIC),
+        _find_brokers_with_setting(relay, seen, _CORDONED),
     )
 
 
-def let_go(relay: Relay, seen: Seen, found: LeftOver) -> None:
-    """Remove the replication throttle that `hold_back` set on brokers and topics."""
-    _set_brokers(relay, seen, dict.fromkeys(found.brokers, dict.fromkeys(_RATES)))
-    set_topics(relay.to(seen.controller), {topic: {_HELD_BACK: None} for topic in found.topics})
+def clear_replication_throttle(
+    relay: BrokerRelay, seen: ObservedAssignment, found: LeftoverThrottles
+) -> None:
+    """Remove the replication throttle that `set_replication_throttle` set on brokers and topics."""
+    _alter_broker_configs(relay, seen, dict.fromkeys(found.brokers, dict.fromkeys(_RATES)))
+    alter_topic_configs(
+        relay.transport_to(seen.controller),
+        {topic: {_THROTTLED_REPLICAS: None} for topic in found.topics},
+    )
 
 
-def close(relay: Relay, seen: Seen, brokers: Iterable[int], closed: bool = True) -> None:
+def set_brokers_cordoned(
+    relay: BrokerRelay, seen: ObservedAssignment, brokers: Iterable[int], closed: bool = True
+) -> None:
     """Cordon brokers, so that they get no new partitions, or uncordon them.
 
     This has no effect before metadata version 4.3.
     """
     settings = {_CORDONED: "*" if closed else None}
-    _set_brokers(relay, seen, dict.fromkeys(brokers, settings), _INVALID_CONFIG)
+    _alter_broker_configs(relay, seen, dict.fromkeys(brokers, settings), _INVALID_CONFIG)
 
 
-def registered(relay: Relay) -> set[int]:
+def fetch_registered_brokers(relay: BrokerRelay) -> set[int]:
     """Return the IDs of the brokers registered with the controllers, including those that
     are down.
     """
-    ask = relay.to(look(relay).controller)
+    ask = relay.transport_to(fetch_assignment(relay).controller)
     return {item["id"] for item in _REGISTERED(ask, False, BROKERS, True)["brokers"]}
 
 
-def unregister(ask: Ask, broker: int) -> None:
+def unregister_broker(ask: Transport, broker: int) -> None:
     """Unregister a stopped broker from the KRaft controllers, if it is still registered."""
     try:
         _UNREGISTER(ask, broker)
-    except FrameError as error:
+    except ProtocolError as error:
         if error.code != _NOT_REGISTERED:
             raise

@@ -9,98 +9,103 @@ from functools import partial
 
 import gevent
 
-from strongbox.protocol.bootstrap import TRIED
+from strongbox.protocol.bootstrap import REACH_TOPIC_PREFIX
 from strongbox.protocol.kafka_api import (
     CREATE_TOPICS,
     DELAY,
-    Api,
-    Ask,
-    FrameError,
-    describe_cluster,
-    metadata,
-    refusal,
+    KafkaApi,
+    ProtocolError,
+    Transport,
+    metadata_request,
+    parse_metadata,
+    response_error,
 )
 from strongbox.roles.moves import admin_client
-from strongbox.roles.moves.admin_client import Relay, look
-from strongbox.roles.moves.executor import patiently
-from strongbox.roles.moves.move_assessment import Wanted
-from strongbox.roles.moves.plan import Name
+from strongbox.roles.moves.admin_client import BrokerRelay, fetch_assignment
+from strongbox.roles.moves.executor import retry_broker_request
+from strongbox.roles.moves.move_assessment import DesiredPlacement
+from strongbox.roles.moves.plan import TopicPartition
 
 _TIMEOUT_MS = 20_000
-_TRY_S, _GOES_S = 60.0, 10.0  # an empty partition replicates in a moment
-_NEVER = 73  # a Kafka error code
+_TRY_S, _DELETE_TIMEOUT_S = 60.0, 10.0  # an empty partition replicates in a moment
+_TOPIC_DELETION_DISABLED = 73  # a Kafka error code
 # Request versions that Kafka 2.4 supports.
 _CREATE = replace(CREATE_TOPICS, version=5)
-_DELETE = Api(
+_DELETE = KafkaApi(
     20, 4, "names:[string] timeout_ms:int32", f"{DELAY} items:[name:string error:int16]",
     flexible=True,
 )  # fmt: skip
 
 
-def reach(relay: Relay, wanted: Wanted) -> Iterator[str]:
+def replicate_test_topic(relay: BrokerRelay, wanted: DesiredPlacement) -> Iterator[str]:
     """Have every broker replicate an empty test partition from every other broker.
 
     :raises FrameError: naming the brokers that cannot reach each other.
     """
-    observed = patiently(partial(look, relay))
+    observed = retry_broker_request(partial(fetch_assignment, relay))
     ask, addresses, ids = (
-        relay.to(observed.controller),
+        relay.transport_to(observed.controller),
         observed.addresses,
         sorted(observed.addresses),
     )
-    _take_out(ask, *observed.tries)
-    topic = f"{TRIED}{time.time():.0f}"
-    _delete(ask, topic)  # only to test that topic deletion is enabled
+    _clean_up_test_topics(ask, *observed.tries)
+    topic = f"{REACH_TOPIC_PREFIX}{time.time():.0f}"
+    _request_topic_deletion(ask, topic)  # only to test that topic deletion is enabled
     placed = [(at, [id_]) for at, id_ in enumerate(ids)]
     for item in _CREATE(ask, [(topic, -1, -1, placed, [])], _TIMEOUT_MS, False)["items"]:
-        if problem := refusal(item, f" for topic {topic}"):
+        if problem := response_error(item, f" for topic {topic}"):
             raise problem
     # The first replica leads each partition; all other brokers fetch from it.
-    goal = {Name(topic, at): (id_, *({*ids} - {id_})) for at, id_ in enumerate(ids)}
-    patiently(lambda: admin_client.reassign(ask, goal))
+    goal = {TopicPartition(topic, at): (id_, *({*ids} - {id_})) for at, id_ in enumerate(ids)}
+    retry_broker_request(lambda: admin_client.alter_reassignments(ask, goal))
     deadline = time.monotonic() + _TRY_S
-    while unreachable := _apart(ask, topic, ids):
+    while unreachable := _find_missing_followers(ask, topic, ids):
         if time.monotonic() > deadline:
-            raise FrameError(
+            raise ProtocolError(
                 "; ".join(
-                    f"{wanted.called(others)} cannot reach {addresses[id_]}"
+                    f"{wanted.format_broker_names(others)} cannot reach {addresses[id_]}"
                     for id_, others in unreachable.items()
                 )
                 + ": check DNS and the firewall on these brokers, and run again"
             )
         gevent.sleep(1)
-    _take_out(ask, topic)
+    _clean_up_test_topics(ask, topic)
     yield "all brokers reach each other"
 
 
-def _take_out(ask: Ask, *topics: str) -> None:
+def _clean_up_test_topics(ask: Transport, *topics: str) -> None:
     """Cancel the topics' reassignments and delete the topics, waiting briefly until they are gone.
 
     Kafka may delete them only later, when one of their brokers comes back.
     """
-    deadline = time.monotonic() + _GOES_S
+    deadline = time.monotonic() + _DELETE_TIMEOUT_S
     while time.monotonic() < deadline:
-        remaining = metadata(ask(describe_cluster(topics))).partitions
+        remaining = parse_metadata(ask(metadata_request(topics))).partitions
         if not remaining:
             return
         # Kafka does not delete a topic while it is being reassigned.
-        admin_client.reassign(ask, {Name(item.topic, item.number): None for item in remaining})
-        _delete(ask, *topics)
+        admin_client.alter_reassignments(
+            ask, {TopicPartition(item.topic, item.number): None for item in remaining}
+        )
+        _request_topic_deletion(ask, *topics)
         gevent.sleep(1)
 
 
-def _delete(ask: Ask, *topics: str) -> None:
-    if any(item["error"] == _NEVER for item in _DELETE(ask, topics, _TIMEOUT_MS)["items"]):
-        raise FrameError(
+def _request_topic_deletion(ask: Transport, *topics: str) -> None:
+    if any(
+        item["error"] == _TOPIC_DELETION_DISABLED
+        for item in _DELETE(ask, topics, _TIMEOUT_MS)["items"]
+    ):
+        raise ProtocolError(
             "the connectivity test needs a temporary topic, but topic deletion is disabled: set "
             "delete.topic.enable=true on the old brokers, restart them, and run again"
         )
 
 
-def _apart(ask: Ask, topic: str, ids: list[int]) -> dict[int, list[int]]:
+def _find_missing_followers(ask: Transport, topic: str, ids: list[int]) -> dict[int, list[int]]:
     """Return, by leader, the brokers that are not in the ISR of its test partition."""
     isr_by_partition = {
-        item.number: item.isr for item in metadata(ask(describe_cluster([topic]))).partitions
+        item.number: item.isr for item in parse_metadata(ask(metadata_request([topic]))).partitions
     }
     missing = {id_: sorted({*ids} - {*isr_by_partition.get(at, ())}) for at, id_ in enumerate(ids)}
     return {id_: others for id_, others in missing.items() if others}

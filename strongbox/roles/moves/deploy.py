@@ -6,17 +6,24 @@ from collections.abc import Mapping
 
 from pyinfra import host
 
-from strongbox.engine.operations import barrier, in_run, refuse
-from strongbox.roles.moves.move_assessment import Wanted
-from strongbox.roles.moves.operations import cancelled, forgotten, moved, reached, relay, stopped
+from strongbox.engine.operations import barrier, host_error, is_in_limit
+from strongbox.roles.moves.move_assessment import DesiredPlacement
+from strongbox.roles.moves.operations import (
+    cancel_all_reassignments,
+    make_broker_relay,
+    reassign_partitions,
+    run_connectivity_test,
+    stop_and_disable_service,
+    unregister_drained_brokers,
+)
 
 
-def reach(wanted: Wanted, questions: Mapping[str, str]) -> None:
+def check_broker_connectivity(wanted: DesiredPlacement, questions: Mapping[str, str]) -> None:
     """Test that every broker can replicate from every other one. Call on every host."""
     if host.name == (relay_host := next(iter(questions))):
-        reached(
+        run_connectivity_test(
             name="Kafka: test connectivity between brokers",
-            ask=relay(relay_host, questions[relay_host]),
+            ask=make_broker_relay(relay_host, questions[relay_host]),
             wanted=wanted,
         )
     barrier(
@@ -25,44 +32,52 @@ def reach(wanted: Wanted, questions: Mapping[str, str]) -> None:
     )
 
 
-def forget(wanted: Wanted, questions: Mapping[str, str]) -> None:
+def unregister_removed_brokers(wanted: DesiredPlacement, questions: Mapping[str, str]) -> None:
     """Unregister the decommissioned brokers. Call on every host once they are stopped."""
     if host.name == (relay_host := next(iter(questions))):
-        broker_relay = relay(relay_host, questions[relay_host])
-        forgotten(name="Kafka: unregister removed brokers", ask=broker_relay, wanted=wanted)
+        broker_relay = make_broker_relay(relay_host, questions[relay_host])
+        unregister_drained_brokers(
+            name="Kafka: unregister removed brokers", ask=broker_relay, wanted=wanted
+        )
 
 
-def move(wanted: Wanted, questions: Mapping[str, str], cancel: bool = False) -> None:
+def move_partitions_and_drain(
+    wanted: DesiredPlacement, questions: Mapping[str, str], cancel: bool = False
+) -> None:
     """Reassign partitions, then stop and unregister the drained brokers. Call on every host.
 
     :param questions: by host, the JSON with which the relay program there connects to the brokers.
     :param cancel: only cancel the reassignments in progress.
     """
     to_remove = set[str]() if wanted.old else {wanted.names[id_] for id_ in wanted.off}
-    relay_host = next((name for name in questions if in_run(name) and name not in to_remove), None)
+    relay_host = next(
+        (name for name in questions if is_in_limit(name) and name not in to_remove), None
+    )
     if relay_host is None:
-        raise refuse(
+        raise host_error(
             "the run needs at least one broker that stays in the cluster, to send the requests: "
             "check --limit, --exclude and move_off"
         )
-    if left_out := [name for name in to_remove if name in questions and not in_run(name)]:
-        raise refuse(
+    if left_out := [name for name in to_remove if name in questions and not is_in_limit(name)]:
+        raise host_error(
             f"{', '.join(left_out)} is being removed, so it must be in the run: check --limit and "
             "--exclude"
         )
-    broker_relay = relay(relay_host, questions[relay_host])
+    broker_relay = make_broker_relay(relay_host, questions[relay_host])
     if host.name == relay_host:
         if cancel:
-            cancelled(name="Kafka: cancel partition reassignments", ask=broker_relay)
+            cancel_all_reassignments(name="Kafka: cancel partition reassignments", ask=broker_relay)
         else:
-            moved(name="Kafka: reassign partitions", ask=broker_relay, wanted=wanted)
+            reassign_partitions(name="Kafka: reassign partitions", ask=broker_relay, wanted=wanted)
     if cancel or not to_remove:
         return
     barrier(name="wait for all hosts: partitions have moved", label="partitions have moved")
     if host.name in to_remove:
-        stopped(name="Kafka: stop drained brokers", unit="kafka")
+        stop_and_disable_service(name="Kafka: stop drained brokers", unit="kafka")
     barrier(
         name="wait for all hosts: drained brokers are stopped", label="drained brokers are stopped"
     )
     if host.name == relay_host:
-        forgotten(name="Kafka: unregister removed brokers", ask=broker_relay, wanted=wanted)
+        unregister_drained_brokers(
+            name="Kafka: unregister removed brokers", ask=broker_relay, wanted=wanted
+        )

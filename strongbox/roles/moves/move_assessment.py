@@ -10,14 +10,27 @@ from functools import cached_property
 
 import gevent
 
-from strongbox.operator_io.text import few
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.moves import admin_client
-from strongbox.roles.moves.admin_client import LeftOver, Relay, Seen, Settings, largest, look
-from strongbox.roles.moves.plan import Copies, Name, copying, on_disks, plan
+from strongbox.roles.moves.admin_client import (
+    BrokerRelay,
+    LeftoverThrottles,
+    ObservedAssignment,
+    Settings,
+    fetch_assignment,
+    largest_replica_sizes,
+)
+from strongbox.roles.moves.plan import (
+    ReplicaSet,
+    TopicPartition,
+    find_added_replicas,
+    plan_log_dirs,
+    plan_replica_placement,
+)
 
 MIB, GIB = 1 << 20, 1 << 30
 _SAMPLE_S = 5.0
-_KEPT_FREE = 0.1  # of a broker's disks
+_MIN_FREE_FRACTION = 0.1  # of a broker's disks
 _SHOWN = 10
 NO_LEADER = (
     "all brokers with an in-sync replica are down: start one of them, or accept the loss of the "
@@ -26,7 +39,7 @@ NO_LEADER = (
 
 
 @dataclass(frozen=True)
-class Wanted:
+class DesiredPlacement:
     """The constraints and limits that a partition reassignment must meet.
 
     :param names: the hosts of all declared brokers, by ID.
@@ -58,24 +71,28 @@ class Wanted:
     even: bool = True
     old: Collection[int] = ()
 
-    def called(self, ids: Iterable[int]) -> str:
+    def format_broker_names(self, ids: Iterable[int]) -> str:
         return ", ".join(self.names.get(id_, f"broker {id_}") for id_ in sorted(ids))
 
-    def counts(self, seen: Seen) -> dict[Name, int]:
+    def replication_factors(self, seen: ObservedAssignment) -> dict[TopicPartition, int]:
         """Return each partition's target replica count, not counting `beside` brokers."""
         factors = {}
         for name, partition in seen.partitions.items():
-            current = len(self._own(partition.replicas)) or min(len(partition.replicas), self.most)
+            current = len(self._regular_replicas(partition.replicas)) or min(
+                len(partition.replicas), self.most
+            )
             factors[name] = self.copies.get(name.topic, max(self.least, current))
         return factors
 
-    def _own(self, replicas: Sequence[int]) -> tuple[int, ...]:
+    def _regular_replicas(self, replicas: Sequence[int]) -> tuple[int, ...]:
         """Return the replicas; if `beside` is set, without those and undeclared brokers."""
         if not self.beside:
             return (*replicas,)
         return tuple(id_ for id_ in replicas if id_ in self.names and id_ not in self.beside)
 
-    def goal(self, seen: Seen, stay: Collection[str] = ()) -> dict[Name, tuple[int, ...]]:
+    def compute_target_replicas(
+        self, seen: ObservedAssignment, stay: Collection[str] = ()
+    ) -> dict[TopicPartition, tuple[int, ...]]:
         """Return the target replica list of each partition that must change.
 
         :param stay: topics whose leaders must not change for the sake of balance.
@@ -85,11 +102,13 @@ class Wanted:
         if not eligible:
             return {}
         regular = {
-            name: Copies(self._own(item.replicas), item.size)
+            name: ReplicaSet(self._regular_replicas(item.replicas), item.size)
             for name, item in seen.partitions.items()
         }
         planned = {name: item.replicas for name, item in regular.items()}
-        planned |= plan(regular, eligible, self.counts(seen), self.even, stay)
+        planned |= plan_replica_placement(
+            regular, eligible, self.replication_factors(seen), self.even, stay
+        )
         keep = {*self.beside} - {*self.off}
         goal = {
             name: (*new, *(id_ for id_ in seen.partitions[name].replicas if id_ in keep))
@@ -103,7 +122,7 @@ class Wanted:
 
 
 @dataclass(frozen=True)
-class Outlook:
+class MoveAssessment:
     """A planned reassignment, with the cluster state that it is based on.
 
     :param goal: the target replicas of the partitions that change.
@@ -112,25 +131,27 @@ class Outlook:
     :param settings: the overrides that topics need, as their new brokers have other defaults.
     """
 
-    wanted: Wanted
-    seen: Seen
-    goal: Mapping[Name, Sequence[int]]
-    left: LeftOver
-    written: Mapping[Name, float] = field(default_factory=dict)
+    wanted: DesiredPlacement
+    seen: ObservedAssignment
+    goal: Mapping[TopicPartition, Sequence[int]]
+    left: LeftoverThrottles
+    written: Mapping[TopicPartition, float] = field(default_factory=dict)
     settings: Mapping[str, Settings] = field(default_factory=dict)
 
     @cached_property
-    def copies(self) -> dict[Name, list[int]]:
+    def added_replicas(self) -> dict[TopicPartition, list[int]]:
         """For each partition to be copied, the brokers that get a new replica."""
-        return copying(self.goal, self.seen.partitions)
+        return find_added_replicas(self.goal, self.seen.partitions)
 
     @cached_property
-    def comes(self) -> Counter[int]:
+    def incoming_bytes(self) -> Counter[int]:
         """The bytes that each broker will receive, including reassignments in progress."""
-        return size_of(self.seen, [*self.copies.items(), *self.seen.moving.items()])
+        return sum_bytes_by_broker(
+            self.seen, [*self.added_replicas.items(), *self.seen.moving.items()]
+        )
 
     @cached_property
-    def places(self) -> dict[int, dict[Name, str]]:
+    def target_log_dirs(self) -> dict[int, dict[TopicPartition, str]]:
         """By broker, the log directory for each replica that is new or changes disks.
 
         Only brokers with several disks are listed, and none of an adopted cluster.
@@ -140,33 +161,39 @@ class Outlook:
             disks = [item for item in disks if item.total]  # a failed disk reports no size
             if len(disks) > 1 and id_ not in self.wanted.old:
                 incoming = {
-                    name: partitions[name].size for name, new in self.copies.items() if id_ in new
+                    name: partitions[name].size
+                    for name, new in self.added_replicas.items()
+                    if id_ in new
                 }
                 outgoing = {name for name, replicas in self.goal.items() if id_ not in replicas}
-                by_broker[id_] = on_disks(disks, incoming, outgoing)
+                by_broker[id_] = plan_log_dirs(disks, incoming, outgoing)
         return {id_: places for id_, places in by_broker.items() if places}
 
     @property
-    def lasts_s(self) -> float:
+    def min_duration_s(self) -> float:
         """The minimum time in seconds that the copying takes at the throttled rate."""
         sent, rate = Counter[int](), self.wanted.rate
-        for name, new in self.copies.items():
+        for name, new in self.added_replicas.items():
             sent[self.seen.leaders.get(name, 0)] += len(new) * self.seen.partitions[name].size
         # New writes use up part of the throttled rate.
         partition_times = (
-            len(self.copies[name]) * self.seen.partitions[name].size
-            / max(1, rate - len(self.copies[name]) * write_rate)
+            len(self.added_replicas[name]) * self.seen.partitions[name].size
+            / max(1, rate - len(self.added_replicas[name]) * write_rate)
             for name, write_rate in self.written.items()
         )  # fmt: skip
-        return max(max([*self.comes.values(), *sent.values(), 0]) / rate, *partition_times, 0)
+        return max(
+            max([*self.incoming_bytes.values(), *sent.values(), 0]) / rate, *partition_times, 0
+        )
 
     @property
-    def is_due(self) -> bool:
+    def has_pending_moves(self) -> bool:
         """Whether any reassignment or move between disks is planned or in progress."""
-        return bool(self.goal or self.seen.moving or self.places)
+        return bool(self.goal or self.seen.moving or self.target_log_dirs)
 
 
-def size_of(seen: Seen, comes: Iterable[tuple[Name, Sequence[int]]]) -> Counter[int]:
+def sum_bytes_by_broker(
+    seen: ObservedAssignment, comes: Iterable[tuple[TopicPartition, Sequence[int]]]
+) -> Counter[int]:
     """Return the total partition size per broker, for pairs of a partition and its brokers."""
     totals = Counter[int]()
     for name, broker_ids in comes:
@@ -175,51 +202,58 @@ def size_of(seen: Seen, comes: Iterable[tuple[Name, Sequence[int]]]) -> Counter[
     return totals
 
 
-def outlook(relay: Relay, wanted: Wanted) -> Outlook:
+def assess_reassignment(relay: BrokerRelay, wanted: DesiredPlacement) -> MoveAssessment:
     """Query the cluster, and plan the reassignment that reaches the desired placement.
 
     :raises FrameError: if the brokers could not be queried.
     """
-    observed = look(relay)
-    leftovers, pinned_topics = admin_client.left_over(relay, observed), frozenset[str]()
+    observed = fetch_assignment(relay)
+    leftovers, pinned_topics = (
+        admin_client.find_leftover_throttles(relay, observed),
+        frozenset[str](),
+    )
     while True:
-        assessment = Outlook(wanted, observed, wanted.goal(observed, pinned_topics), leftovers)
+        assessment = MoveAssessment(
+            wanted, observed, wanted.compute_target_replicas(observed, pinned_topics), leftovers
+        )
         # A new leader's defaults could change a topic's retention. Kafka's internal topics were
         # created with the settings that they need.
         topics = {
             name.topic
             for name, new in assessment.goal.items()
-            if (name in assessment.copies or new[0] != observed.leaders.get(name))
+            if (name in assessment.added_replicas or new[0] != observed.leaders.get(name))
             and not name.topic.startswith("__")
         }
-        settings = admin_client.taken_from_brokers(relay, observed, topics)
+        settings = admin_client.find_settings_to_preserve(relay, observed, topics)
         # Keep the leaders of topics whose leaders already have different defaults, if nothing is
         # copied.
         differ = {topic for topic, values in settings.items() if None in values.values()}
-        newly_pinned = differ - {name.topic for name in assessment.copies} - pinned_topics
+        newly_pinned = differ - {name.topic for name in assessment.added_replicas} - pinned_topics
         if not newly_pinned:
-            written = _written(relay, assessment) if assessment.copies else {}
+            written = _sample_write_rates(relay, assessment) if assessment.added_replicas else {}
             return replace(assessment, written=written, settings=settings)
         pinned_topics |= newly_pinned
 
 
-def _written(relay: Relay, found: Outlook) -> dict[Name, float]:
+def _sample_write_rates(relay: BrokerRelay, found: MoveAssessment) -> dict[TopicPartition, float]:
     """Measure the growth, in bytes per second, of each partition to be copied.
 
     A partition whose old segments are deleted during the sample may seem not to grow.
     """
     began = time.monotonic()
     gevent.sleep(_SAMPLE_S)
-    log_dirs = relay.disks(found.seen.addresses.values())
-    sizes = largest(folder.partitions for dirs in log_dirs.values() for folder in dirs)
+    log_dirs = relay.fetch_log_dirs(found.seen.addresses.values())
+    sizes = largest_replica_sizes(
+        folder.partitions for dirs in log_dirs.values() for folder in dirs
+    )
     seconds = time.monotonic() - began
     return {
         name: max(0, sizes.get(name, 0) - found.seen.partitions[name].size) / seconds
-        for name in found.copies
+        for name in found.added_replicas
     }
 
 
-def problems(found: Outlook) -> list[str]:
+def find_reassignment_problems(found: MoveAssessment) -> list[str]:
     """Return the reasons, each with its fix, why the planned reassignment must not start."""
     wanted, observed = found.wanted, found.seen
     off = {*wanted.off}
@@ -230,14 +264,17 @@ def problems(found: Outlook) -> list[str]:
         if old := down & {*wanted.old}:
             down, start, give_up = old, "start it", "remove it from kafka_joins"
         return [
-            f"{wanted.called(down)}: Kafka is not running: {start} or, if the broker is lost, "
-            f"{give_up}"
+            f"{wanted.format_broker_names(down)}: Kafka is not running: {start} or, if the broker "
+            f"is lost, {give_up}"
         ]
-    stay, counts = len(observed.addresses.keys() - off - {*wanted.beside}), wanted.counts(observed)
+    stay, counts = (
+        len(observed.addresses.keys() - off - {*wanted.beside}),
+        wanted.replication_factors(observed),
+    )
     if large := sorted({name.topic for name, count in counts.items() if count > stay}):
         return [
-            f"{few(large)}: {stay} brokers would be left for {max(counts.values())} replicas: keep "
-            "more brokers, or declare fewer replicas in access_topics"
+            f"{abbreviate(large)}: {stay} brokers would be left for {max(counts.values())} "
+            "replicas: keep more brokers, or declare fewer replicas in access_topics"
         ]
     if undeclared := observed.addresses.keys() - wanted.names.keys():
         declare = "declare it and, to remove it from the cluster, name it in --data move_off=HOST"
@@ -247,49 +284,51 @@ def problems(found: Outlook) -> list[str]:
             )
             declare = f"add {brokers_} to 'brokers' in kafka_joins"
         return [
-            f"{wanted.called(undeclared)} is in the cluster, but not in the inventory: {declare}"
+            f"{wanted.format_broker_names(undeclared)} is in the cluster, but not in the "
+            f"inventory: {declare}"
         ]
     lines = []
     if (closed := {*found.left.closed} - off) and not wanted.old:
         lines.append(
-            f"{wanted.called(closed)}: is cordoned (cordoned.log.dirs) and gets no partitions: use "
-            "--data move_off=HOST to remove it, or --data move_cancel=True to keep it"
+            f"{wanted.format_broker_names(closed)}: is cordoned (cordoned.log.dirs) and gets no "
+            "partitions: use --data move_off=HOST to remove it, or --data move_cancel=True to keep it"
         )
-    if leaderless := sorted({*found.copies, *observed.moving} - observed.leaders.keys()):
-        lines.append(f"{few(leaderless)}: {NO_LEADER}")
+    if leaderless := sorted({*found.added_replicas, *observed.moving} - observed.leaders.keys()):
+        lines.append(f"{abbreviate(leaderless)}: {NO_LEADER}")
     # The leader sends every write to each new replica.
-    sent = {name: rate * len(found.copies[name]) for name, rate in found.written.items()}
+    sent = {name: rate * len(found.added_replicas[name]) for name, rate in found.written.items()}
     if slow := sorted(name for name, rate in sent.items() if rate >= wanted.rate):
         needed = max(sent[name] for name in slow)
         lines.append(
-            f"{few(slow)}: the new replicas must take {needed / MIB:.1f} MiB/s of writes, and "
-            "would never catch up at this throttle: use --data "
+            f"{abbreviate(slow)}: the new replicas must take {needed / MIB:.1f} MiB/s of writes, "
+            "and would never catch up at this throttle: use --data "
             f"move_throughput_mib={round(2 * needed / MIB) + 1}"
         )
     removed = [
         (name, [id_ for id_ in observed.partitions[name].replicas if id_ not in new])
         for name, new in found.goal.items()
     ]
-    outgoing_bytes = size_of(observed, removed)
-    for id_, size in sorted(found.comes.items()):
+    outgoing_bytes = sum_bytes_by_broker(observed, removed)
+    for id_, size in sorted(found.incoming_bytes.items()):
         total = sum(item.total for item in observed.folders.get(id_, ()))
         free = sum(item.free for item in observed.folders.get(id_, ()))
         size -= sum(
             copied
             for item in observed.folders.get(id_, ())
             for key, copied in item.partitions.items()
-            if id_ in observed.moving.get(Name(*key), ())
+            if id_ in observed.moving.get(TopicPartition(*key), ())
         )
         # An outgoing replica frees its space only once it is fully copied. Old Kafka releases
         # report no disk size.
         if (
             total
-            and free - size < _KEPT_FREE * total
+            and free - size < _MIN_FREE_FRACTION * total
             and (size > outgoing_bytes[id_] or size > free)
         ):
             lines.append(
-                f"{wanted.called([id_])}: too little disk space: it would receive {_gib(size)}, "
-                f"and {_gib(free)} of {_gib(total)} are free: give it larger disks, or add a broker"
+                f"{wanted.format_broker_names([id_])}: too little disk space: it would receive "
+                f"{_format_size(size)}, and {_format_size(free)} of {_format_size(total)} are free: give it larger "
+                "disks, or add a broker"
             )
     lines += [
         f"{topic}: its brokers have different defaults for {name}: declare the right value in "
@@ -307,36 +346,43 @@ def problems(found: Outlook) -> list[str]:
     return lines
 
 
-def told(found: Outlook) -> list[str]:
+def format_reassignment_plan(found: MoveAssessment) -> list[str]:
     """Return the lines that summarise the planned reassignment for the operator."""
-    lines, copies = [], found.copies
+    lines, copies = [], found.added_replicas
     if found.seen.moving:
-        lines.append(f"already being reassigned: {counted(len(found.seen.moving))}")
+        lines.append(f"already being reassigned: {format_partition_count(len(found.seen.moving))}")
     if copies:
-        size, duration = _gib(sum(found.comes.values())), _time(found.lasts_s)
+        size, duration = (
+            _format_size(sum(found.incoming_bytes.values())),
+            _format_duration(found.min_duration_s),
+        )
         lines.append(
-            f"to other brokers: {counted(len(copies))}, {size} to copy in about {duration} "
-            f"(move_throughput_mib {found.wanted.rate // MIB})"
+            f"to other brokers: {format_partition_count(len(copies))}, {size} to copy in about "
+            f"{duration} (move_throughput_mib {found.wanted.rate // MIB})"
         )
     if others := found.goal.keys() - copies.keys():
-        lines.append(f"to another leader, or with fewer replicas: {counted(len(others))}")
-    if shifted := [name for id_ in found.places for name in shifts(found, id_)]:
-        lines.append(f"to another disk of the same broker: {counted(len(shifted))}")
+        lines.append(
+            f"to another leader, or with fewer replicas: {format_partition_count(len(others))}"
+        )
+    if shifted := [name for id_ in found.target_log_dirs for name in find_disk_moves(found, id_)]:
+        lines.append(f"to another disk of the same broker: {format_partition_count(len(shifted))}")
     lines += [
         f"{topic} keeps {name} = {value} as an override, as its new brokers have another default"
         for topic, settings in found.settings.items()
         for name, value in settings.items()
     ]
-    return lines + _by_broker(found)
+    return lines + _format_broker_changes(found)
 
 
-def shifts(found: Outlook, broker: int) -> dict[Name, str]:
+def find_disk_moves(found: MoveAssessment, broker: int) -> dict[TopicPartition, str]:
     """Return the target directory of each replica that moves between the broker's disks."""
-    incoming = {name for name, new in found.copies.items() if broker in new}
-    return {name: path for name, path in found.places[broker].items() if name not in incoming}
+    incoming = {name for name, new in found.added_replicas.items() if broker in new}
+    return {
+        name: path for name, path in found.target_log_dirs[broker].items() if name not in incoming
+    }
 
 
-def _by_broker(found: Outlook) -> list[str]:
+def _format_broker_changes(found: MoveAssessment) -> list[str]:
     """Return a line with partitions and bytes before and after for the brokers that change most."""
     observed = found.seen
     before = [(name, item.replicas) for name, item in observed.partitions.items()]
@@ -345,26 +391,26 @@ def _by_broker(found: Outlook) -> list[str]:
         Counter(id_ for _, replicas in assignment for id_ in replicas)
         for assignment in (before, after)
     ]
-    size = [size_of(observed, assignment) for assignment in (before, after)]
+    size = [sum_bytes_by_broker(observed, assignment) for assignment in (before, after)]
     changed = [id_ for id_ in {*count[0], *count[1]} if count[0][id_] != count[1][id_]]
     changed.sort(key=lambda id_: (-abs(size[0][id_] - size[1][id_]), id_))
     more = [f"and {len(changed) - _SHOWN} more brokers"] if len(changed) > _SHOWN else []
     return [
-        f"{found.wanted.called([id_])}: {counted(count[0][id_])} with {_gib(size[0][id_])}, then "
-        f"{count[1][id_]} with {_gib(size[1][id_])}"
+        f"{found.wanted.format_broker_names([id_])}: {format_partition_count(count[0][id_])} with "
+        f"{_format_size(size[0][id_])}, then {count[1][id_]} with {_format_size(size[1][id_])}"
         for id_ in changed[:_SHOWN]
     ] + more
 
 
-def counted(number: int) -> str:
+def format_partition_count(number: int) -> str:
     return f"{number} partition{'' if number == 1 else 's'}"
 
 
-def _gib(size: float) -> str:
+def _format_size(size: float) -> str:
     return f"{size / GIB:.1f} GiB" if size >= GIB / 10 else f"{size / MIB:.0f} MiB"
 
 
-def _time(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     if seconds < 90:
         return f"{max(1, round(seconds))} s"
     return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"

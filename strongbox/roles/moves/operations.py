@@ -17,40 +17,40 @@ from pyinfra.api.operation import operation
 from strongbox.engine import bundler
 from strongbox.engine.operations import (
     Commands,
-    Unanswered,
-    changing,
-    lock_lost,
-    run_hidden,
-    showing_changes,
+    NoResponseError,
+    is_lock_lost,
+    is_reporting_changes,
+    report_change,
+    run_unlogged,
 )
-from strongbox.protocol.kafka_api import FrameError
+from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.roles.moves import admin_client, executor, move_assessment
-from strongbox.roles.moves.admin_client import Relay
-from strongbox.roles.moves.connectivity import reach
-from strongbox.roles.moves.move_assessment import Wanted
+from strongbox.roles.moves.admin_client import BrokerRelay
+from strongbox.roles.moves.connectivity import replicate_test_topic
+from strongbox.roles.moves.move_assessment import DesiredPlacement
 
 _RELAY = Path(__file__).parent / "host/relay.py"
 _LIMIT_S = 300
 
 
-def relay(name: str, question: str) -> Relay:
+def make_broker_relay(name: str, question: str) -> BrokerRelay:
     """Return a relay that sends Kafka requests through the named host."""
-    command = bundler.command(_RELAY, _LIMIT_S, question)
+    command = bundler.bundled_program_command(_RELAY, _LIMIT_S, question)
 
     def run(frames: str) -> str:
         try:
-            return run_hidden(inventory.get_host(name), command, frames)
-        except Unanswered as error:
-            raise FrameError(
+            return run_unlogged(inventory.get_host(name), command, frames)
+        except NoResponseError as error:
+            raise ProtocolError(
                 f"{name} could not query the brokers: {error}. Check that host and the SSH "
                 "connection to it, then run again"
             ) from None
 
     query = json.loads(question)
-    return Relay(run, query["servers"], old=not query["keystore"])
+    return BrokerRelay(run, query["servers"], old=not query["keystore"])
 
 
-def _carry_out(state: Any, host: Any, lines: Callable[[], Iterator[str]]) -> bool:
+def _run_and_log_progress(state: Any, host: Any, lines: Callable[[], Iterator[str]]) -> bool:
     """Run a generator and log each line that it yields; return False on an error or a lost lock.
 
     For FunctionCommand: pyinfra passes ``state`` and ``host`` by these names, and takes False as a
@@ -59,56 +59,58 @@ def _carry_out(state: Any, host: Any, lines: Callable[[], Iterator[str]]) -> boo
     try:
         for line in lines():
             host.log(line)
-            if lock_lost(host):
-                raise FrameError(
+            if is_lock_lost(host):
+                raise ProtocolError(
                     "this run's lock is gone, so another run may be active: make sure that none "
                     "is, then run again"
                 )
-    except FrameError as error:
+    except ProtocolError as error:
         host.log(str(error), logger.error)
         return False
     return True
 
 
 @operation()
-def moved(ask: Relay, wanted: Wanted) -> Commands:
+def reassign_partitions(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
     """Reassign partitions, so that the brokers' load is even and decommissioned ones are empty."""
     try:
-        assessment = executor.patiently(
-            partial(move_assessment.outlook, ask, wanted), executor.DIES_S
+        assessment = executor.retry_broker_request(
+            partial(move_assessment.assess_reassignment, ask, wanted), executor.FAILURE_DETECTION_S
         )
-    except FrameError as error:
+    except ProtocolError as error:
         raise OperationError(
             f"the brokers could not report the partition assignment: {error}"
         ) from None
-    if refused := move_assessment.problems(assessment):
+    if refused := move_assessment.find_reassignment_problems(assessment):
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))
-    if not (assessment.is_due or assessment.left.brokers or assessment.left.topics):
+    if not (assessment.has_pending_moves or assessment.left.brokers or assessment.left.topics):
         host.noop("no partition needs to be reassigned")
         return
-    if showing_changes():
-        for line in move_assessment.told(assessment):
+    if is_reporting_changes():
+        for line in move_assessment.format_reassignment_plan(assessment):
             logger.info(f"{host.print_prefix}{line}")
-    changing("move partitions")
-    yield FunctionCommand(_carry_out, (partial(executor.move, ask, assessment),), {})
+    report_change("move partitions")
+    yield FunctionCommand(
+        _run_and_log_progress, (partial(executor.execute_reassignment, ask, assessment),), {}
+    )
 
 
 @operation()
-def reached(ask: Relay, wanted: Wanted) -> Commands:
+def run_connectivity_test(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
     """Test that every broker can replicate from every other one."""
-    changing("replicate an empty test partition from each broker to all others")
-    yield FunctionCommand(_carry_out, (partial(reach, ask, wanted),), {})
+    report_change("replicate an empty test partition from each broker to all others")
+    yield FunctionCommand(_run_and_log_progress, (partial(replicate_test_topic, ask, wanted),), {})
 
 
 @operation()
-def cancelled(ask: Relay) -> Commands:
+def cancel_all_reassignments(ask: BrokerRelay) -> Commands:
     """Cancel all partition reassignments in progress."""
-    changing("cancel the reassignments in progress")
-    yield FunctionCommand(_carry_out, (partial(executor.cancel, ask),), {})
+    report_change("cancel the reassignments in progress")
+    yield FunctionCommand(_run_and_log_progress, (partial(executor.cancel_and_clean_up, ask),), {})
 
 
 @operation()
-def stopped(unit: str) -> Commands:
+def stop_and_disable_service(unit: str) -> Commands:
     """Stop and disable the systemd service of a decommissioned host."""
     is_off_command = (
         f"found=$(systemctl show -p ActiveState -p UnitFileState {unit}) && "
@@ -119,17 +121,19 @@ def stopped(unit: str) -> Commands:
     ]:
         host.noop("the service is stopped")
         return
-    changing("stop and disable the service")
+    report_change("stop and disable the service")
     yield StringCommand(f"systemctl disable --quiet --now {unit}.service")
 
 
 @operation()
-def forgotten(ask: Relay, wanted: Wanted) -> Commands:
+def unregister_drained_brokers(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
     """Remove the drained and stopped brokers from the cluster."""
     if wanted.registers:
-        with suppress(FrameError):  # Kafka 3.9 cannot list registered brokers
-            if admin_client.registered(ask).isdisjoint(wanted.off):
+        with suppress(ProtocolError):  # Kafka 3.9 cannot list registered brokers
+            if admin_client.fetch_registered_brokers(ask).isdisjoint(wanted.off):
                 host.noop("the brokers are already unregistered")
                 return
-    changing(f"remove {wanted.called(wanted.off)} from the cluster")
-    yield FunctionCommand(_carry_out, (partial(executor.forget, ask, wanted),), {})
+    report_change(f"remove {wanted.format_broker_names(wanted.off)} from the cluster")
+    yield FunctionCommand(
+        _run_and_log_progress, (partial(executor.remove_stopped_brokers, ask, wanted),), {}
+    )

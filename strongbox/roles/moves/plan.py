@@ -9,17 +9,17 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import NamedTuple
 
-from strongbox.protocol.kafka_api import Folder
+from strongbox.protocol.kafka_api import LogDir
 
 # An imbalance below this fraction of a broker's share, or these bytes, is not worth copying for.
 TOLERATED, LITTLE = 0.1, 16 << 20
 _PASSES, _AT_ONCE_S = 20, 60
-_WORTH_ONE = 0.6  # at a gap of half a partition, a move only reverses the imbalance
+_MIN_WORTHWHILE_GAP = 0.6  # at a gap of half a partition, a move only reverses the imbalance
 #: Moves one item of at most the given amount from source to target; returns whether it found one.
 Move = Callable[[int, int, float], bool]
 
 
-class Name(NamedTuple):
+class TopicPartition(NamedTuple):
     """A topic name and partition number."""
 
     topic: str
@@ -30,7 +30,7 @@ class Name(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Copies:
+class ReplicaSet:
     """A partition's replicas and size.
 
     :param replicas: the broker IDs, the preferred leader first. During a reassignment, the target
@@ -43,7 +43,7 @@ class Copies:
 
 
 @dataclass(frozen=True)
-class Broker:
+class BrokerCapacity:
     """A broker's disk capacity and rack, as inputs to replica placement.
 
     :param capacity: the bytes of its disks; a larger broker gets a larger share.
@@ -53,13 +53,13 @@ class Broker:
     rack: str | None = None
 
 
-def plan(
-    partitions: Mapping[Name, Copies],
-    brokers: Mapping[int, Broker],
-    copies: Mapping[Name, int] | None = None,
+def plan_replica_placement(
+    partitions: Mapping[TopicPartition, ReplicaSet],
+    brokers: Mapping[int, BrokerCapacity],
+    copies: Mapping[TopicPartition, int] | None = None,
     even: bool = True,
     stay: Collection[str] = (),
-) -> dict[Name, tuple[int, ...]]:
+) -> dict[TopicPartition, tuple[int, ...]]:
     """Return the new replica list of each partition whose replicas, or their order, must change.
 
     :param brokers: the brokers that may hold replicas; replicas on any other are moved.
@@ -67,12 +67,14 @@ def plan(
     :param even: whether to balance bytes, replicas and leaders across the brokers.
     :param stay: topics whose leaders change only if their replicas move.
     """
-    planner = _Placing(partitions, brokers, stay)
+    planner = _PlacementPlanner(partitions, brokers, stay)
     for name in sorted(partitions, key=lambda name: (-partitions[name].size, name)):
-        planner.complete(name, (copies or {}).get(name, len(partitions[name].replicas)))
+        planner.fix_replica_set(name, (copies or {}).get(name, len(partitions[name].replicas)))
     for _ in range(_PASSES if even else 0):
         # One kind of move can make another possible, so repeat until nothing moves.
-        if not any([planner.even_bytes(), planner.even_count(), planner.even_leaders()]):
+        if not any(
+            [planner.balance_bytes(), planner.balance_replica_counts(), planner.balance_leaders()]
+        ):
             break
     return {
         name: tuple(replicas)
@@ -81,9 +83,9 @@ def plan(
     }
 
 
-def copying(
-    goal: Mapping[Name, Sequence[int]], partitions: Mapping[Name, Copies]
-) -> dict[Name, list[int]]:
+def find_added_replicas(
+    goal: Mapping[TopicPartition, Sequence[int]], partitions: Mapping[TopicPartition, ReplicaSet]
+) -> dict[TopicPartition, list[int]]:
     """Return, for each partition that gains replicas, the brokers that do not have it yet."""
     added = {
         name: [broker for broker in replicas if broker not in partitions[name].replicas]
@@ -92,14 +94,14 @@ def copying(
     return {name: brokers for name, brokers in added.items() if brokers}
 
 
-def next_moves(
-    left: Mapping[Name, Sequence[int]],
-    partitions: Mapping[Name, Copies],
-    moving: Mapping[Name, Sequence[int]],
+def select_next_reassignments(
+    left: Mapping[TopicPartition, Sequence[int]],
+    partitions: Mapping[TopicPartition, ReplicaSet],
+    moving: Mapping[TopicPartition, Sequence[int]],
     rate: int,
-    written: Mapping[Name, float] | None = None,
-    leaders: Mapping[Name, int] = MappingProxyType({}),
-) -> list[Name]:
+    written: Mapping[TopicPartition, float] | None = None,
+    leaders: Mapping[TopicPartition, int] = MappingProxyType({}),
+) -> list[TopicPartition]:
     """Return the partitions whose reassignment should start now.
 
     Few run at a time, as each partition has extra, out-of-sync replicas until it is done. A broker
@@ -114,7 +116,7 @@ def next_moves(
     """
     busy = Counter[tuple[str, int]]()
 
-    def load(name: Name, brokers: Sequence[int]) -> dict[tuple[str, int], int]:
+    def load(name: TopicPartition, brokers: Sequence[int]) -> dict[tuple[str, int], int]:
         """Return a move's load on each broker, in millionths of a broker's allowed load."""
         size = partitions[name].size if name in partitions else 0
         write_rate = (written or {}).get(name, 0)
@@ -125,7 +127,7 @@ def next_moves(
     for name, brokers in moving.items():
         if name not in left:  # a planned move replaces the one in progress
             busy.update(load(name, brokers))
-    selected, added = [], copying(left, partitions)
+    selected, added = [], find_added_replicas(left, partitions)
     for name in left:
         added_load = load(name, added[name]) if name in added else {}
         if all(
@@ -136,13 +138,13 @@ def next_moves(
     return selected
 
 
-class _Placing:
+class _PlacementPlanner:
     """A replica assignment that is being planned, with the resulting load on each broker."""
 
     def __init__(
         self,
-        partitions: Mapping[Name, Copies],
-        brokers: Mapping[int, Broker],
+        partitions: Mapping[TopicPartition, ReplicaSet],
+        brokers: Mapping[int, BrokerCapacity],
         stay: Collection[str] = (),
     ) -> None:
         self.brokers, self.stay = brokers, stay
@@ -152,68 +154,72 @@ class _Placing:
         self.count = dict.fromkeys(brokers, 0)
         for name, replicas in self.replicas.items():
             for broker in replicas:
-                self._carries(broker, name, 1)
+                self._adjust_load(broker, name, 1)
         self.racks = {item.rack for item in brokers.values()}
         self.whole = sum(self.bytes.values()) or 1
         self.copies = sum(self.count.values()) or 1
         capacity = sum(item.capacity for item in brokers.values())
         self.share = {id_: item.capacity / capacity for id_, item in brokers.items()}
 
-    def _carries(self, broker: int, name: Name, more: int) -> None:
+    def _adjust_load(self, broker: int, name: TopicPartition, more: int) -> None:
         if broker in self.brokers:
             self.bytes[broker] += more * self.size[name]
             self.count[broker] += more
 
-    def complete(self, name: Name, copies: int) -> None:
+    def fix_replica_set(self, name: TopicPartition, copies: int) -> None:
         """Give a partition *copies* replicas, all on eligible brokers and in as many racks as
         possible.
         """
         replicas = self.replicas[name]
         while len(replicas) > copies and len(replicas) > 1:
-            self._put(name, max(replicas[1:], key=lambda broker: self._is_spared(broker, replicas)))
+            self._replace_replica(
+                name, max(replicas[1:], key=lambda broker: self._removal_priority(broker, replicas))
+            )
         for broker in [*replicas]:
             if broker not in self.brokers:
-                self._put(name, broker, self._best(replicas, without=broker))
-        while len(replicas) < copies and (new := self._best(replicas)) is not None:
-            self._put(name, None, new)
+                self._replace_replica(name, broker, self._choose_broker(replicas, without=broker))
+        while len(replicas) < copies and (new := self._choose_broker(replicas)) is not None:
+            self._replace_replica(name, None, new)
         for broker in reversed([*replicas]):
-            racks = Counter(self._rack(item) for item in replicas)
+            racks = Counter(self._get_rack(item) for item in replicas)
             if len(racks) == min(len(replicas), len(self.racks)):
                 break
-            if racks[self._rack(broker)] > 1:
-                self._put(name, broker, self._best(replicas, without=broker))
+            if racks[self._get_rack(broker)] > 1:
+                self._replace_replica(name, broker, self._choose_broker(replicas, without=broker))
 
-    def _rack(self, broker: int) -> str | None:
+    def _get_rack(self, broker: int) -> str | None:
         return self.brokers[broker].rack if broker in self.brokers else None
 
-    def _is_spared(self, broker: int, replicas: Sequence[int]) -> tuple[bool, int, float]:
+    def _removal_priority(self, broker: int, replicas: Sequence[int]) -> tuple[bool, int, float]:
         """Return a sort key that is highest for the replica to drop first.
 
         The order is: an ineligible broker, a shared rack, the fullest broker.
         """
         if broker not in self.brokers:
             return True, 0, 0
-        same_rack = sum(self._rack(item) == self._rack(broker) for item in replicas)
-        return False, same_rack, self._fullness(broker)
+        same_rack = sum(self._get_rack(item) == self._get_rack(broker) for item in replicas)
+        return False, same_rack, self._relative_load(broker)
 
-    def _fullness(self, broker: int) -> float:
+    def _relative_load(self, broker: int) -> float:
         """Return a broker's load, in bytes and replicas, relative to its fair share."""
         load = self.bytes[broker] / self.whole + self.count[broker] / self.copies
         return load / self.share[broker]
 
-    def _best(self, replicas: Sequence[int], without: int | None = None) -> int | None:
+    def _choose_broker(self, replicas: Sequence[int], without: int | None = None) -> int | None:
         """Return the best broker for another replica: in an unused rack if possible, and least
         loaded.
         """
-        racks = {self._rack(item) for item in replicas if item != without}
+        racks = {self._get_rack(item) for item in replicas if item != without}
         free = self.brokers.keys() - {*replicas}
         return min(
             free,
-            key=lambda id_: (self.brokers[id_].rack in racks, self._fullness(id_), id_),
+            key=lambda id_: (self.brokers[id_].rack in racks, self._relative_load(id_), id_),
             default=None,
         )
 
-    def _put(self, name: Name, old: int | None, new: int | None = None) -> None:
+    def _replace_replica(
+        self, name: TopicPartition, old: int | None, new: int | None = None
+    ) -> None:
         """Replace replica *old* with *new* at the same position; None for either adds or removes
         one.
         """
@@ -222,33 +228,35 @@ class _Placing:
         replicas[at : at + 1] = [] if new is None else [new]
         for broker, more in ((old, -1), (new, 1)):
             if broker is not None:
-                self._carries(broker, name, more)
+                self._adjust_load(broker, name, more)
 
-    def _candidates(self, old: int, new: int) -> Collection[Name]:
+    def _movable_partitions(self, old: int, new: int) -> Collection[TopicPartition]:
         """Return the partitions worth trying to move from broker *old* to broker *new*.
 
         Between racks, only partitions with fewer replicas than racks qualify: trying all takes too
         long in a large cluster.
         """
-        return self.size if self._rack(old) == self._rack(new) else self.some_racks
+        return self.size if self._get_rack(old) == self._get_rack(new) else self.some_racks
 
-    def _may_go(self, name: Name, old: int, new: int) -> bool:
+    def _can_move_replica(self, name: TopicPartition, old: int, new: int) -> bool:
         replicas = self.replicas[name]
         if new in replicas:
             return False
-        others = {self._rack(item) for item in replicas if item != old}
-        return self._rack(new) == self._rack(old) or self._rack(new) not in others
+        others = {self._get_rack(item) for item in replicas if item != old}
+        return self._get_rack(new) == self._get_rack(old) or self._get_rack(new) not in others
 
-    def _fair(self, whole: int, least: float) -> tuple[dict[int, float], dict[int, float]]:
+    def _shares_and_tolerances(
+        self, whole: int, least: float
+    ) -> tuple[dict[int, float], dict[int, float]]:
         """Return each broker's fair share of *whole*, and its tolerated deviation, at least
         *least*.
         """
         shares = {id_: share * whole for id_, share in self.share.items()}
         return shares, {id_: max(least, TOLERATED * share) for id_, share in shares.items()}
 
-    def _held(self) -> dict[int, list[tuple[int, Name]]]:
+    def _index_replicas_by_broker(self) -> dict[int, list[tuple[int, TopicPartition]]]:
         """Return each broker's partitions sorted by size, and refresh ``some_racks``."""
-        by_broker: dict[int, list[tuple[int, Name]]] = {id_: [] for id_ in self.brokers}
+        by_broker: dict[int, list[tuple[int, TopicPartition]]] = {id_: [] for id_ in self.brokers}
         self.some_racks = {
             name for name, replicas in self.replicas.items() if len(replicas) < len(self.racks)
         }
@@ -260,17 +268,17 @@ class _Placing:
             items.sort()
         return by_broker
 
-    def even_bytes(self) -> int:
+    def balance_bytes(self) -> int:
         """Move replicas to balance the brokers' disk usage, and return the number of moves.
 
         Each move takes the largest partition that overshoots neither broker's share, or else the
         smallest that helps.
         """
-        shares, slack = self._fair(sum(self.bytes.values()), LITTLE)
-        by_broker = self._held()
+        shares, slack = self._shares_and_tolerances(sum(self.bytes.values()), LITTLE)
+        by_broker = self._index_replicas_by_broker()
 
         def move(source: int, target: int, half: float) -> bool:
-            if not (candidates := self._candidates(source, target)):
+            if not (candidates := self._movable_partitions(source, target)):
                 return False
             excess = self.bytes[source] - shares[source]
             lack = shares[target] - self.bytes[target]
@@ -280,24 +288,24 @@ class _Placing:
                 size, name = items[at]
                 if size > half:
                     return False
-                if size and name in candidates and self._may_go(name, source, target):
+                if size and name in candidates and self._can_move_replica(name, source, target):
                     insort(by_broker[target], items.pop(at))
-                    self._put(name, source, target)
+                    self._replace_replica(name, source, target)
                     return True
             return False
 
-        return _level(self.bytes, shares, slack, move)
+        return _balance_greedily(self.bytes, shares, slack, move)
 
-    def even_count(self) -> int:
+    def balance_replica_counts(self) -> int:
         """Move the smallest partitions to balance replica counts, and return the number
         of moves.
         """
-        shares, slack = self._fair(sum(self.bytes.values()), LITTLE)
-        by_broker = self._held()
+        shares, slack = self._shares_and_tolerances(sum(self.bytes.values()), LITTLE)
+        by_broker = self._index_replicas_by_broker()
 
         def move(source: int, target: int, half: float) -> bool:
-            candidates = self._candidates(source, target)
-            if half < _WORTH_ONE or not candidates:
+            candidates = self._movable_partitions(source, target)
+            if half < _MIN_WORTHWHILE_GAP or not candidates:
                 return False
             for at, (size, name) in enumerate(by_broker[source]):
                 if (
@@ -305,17 +313,19 @@ class _Placing:
                     or self.bytes[source] - size < shares[source] - slack[source]
                 ) and size:
                     return False
-                if name in candidates and self._may_go(name, source, target):
+                if name in candidates and self._can_move_replica(name, source, target):
                     insort(by_broker[target], by_broker[source].pop(at))
-                    self._put(name, source, target)
+                    self._replace_replica(name, source, target)
                     return True
             return False
 
-        return _level(self.count, *self._fair(sum(self.count.values()), 1), move)
+        return _balance_greedily(
+            self.count, *self._shares_and_tolerances(sum(self.count.values()), 1), move
+        )
 
-    def even_leaders(self) -> int:
+    def balance_leaders(self) -> int:
         """Reorder replicas to balance the preferred leaders, and return the number of changes."""
-        led_by: dict[int, list[Name]] = {id_: [] for id_ in self.brokers}
+        led_by: dict[int, list[TopicPartition]] = {id_: [] for id_ in self.brokers}
         leading = dict.fromkeys(self.brokers, 0)
         for name, replicas in self.replicas.items():
             if replicas and replicas[0] in led_by:
@@ -324,7 +334,7 @@ class _Placing:
                     led_by[replicas[0]].append(name)
 
         def move(source: int, target: int, half: float) -> bool:
-            if half < _WORTH_ONE:
+            if half < _MIN_WORTHWHILE_GAP:
                 return False
             for at, name in enumerate(led_by[source]):
                 replicas = self.replicas[name]
@@ -337,10 +347,10 @@ class _Placing:
                     return True
             return False
 
-        return _level(leading, *self._fair(len(self.replicas), 1), move)
+        return _balance_greedily(leading, *self._shares_and_tolerances(len(self.replicas), 1), move)
 
 
-def _level(
+def _balance_greedily(
     has: Mapping[int, int], shares: Mapping[int, float], slack: Mapping[int, float], move: Move
 ) -> int:
     """Call *move* from the most to the least loaded broker until all are balanced or nothing moves.
@@ -377,9 +387,11 @@ def _level(
     return moved
 
 
-def on_disks(
-    disks: Sequence[Folder], new: Mapping[Name, int], gone: Collection[Name] = ()
-) -> dict[Name, str]:
+def plan_log_dirs(
+    disks: Sequence[LogDir],
+    new: Mapping[TopicPartition, int],
+    gone: Collection[TopicPartition] = (),
+) -> dict[TopicPartition, str]:
     """Return the log directory for each new replica of a broker, and for each that changes disks.
 
     :param new: the size in bytes of each incoming replica.
@@ -387,19 +399,19 @@ def on_disks(
     """
     disks = sorted(disks, key=lambda disk: disk.path)
     existing = {
-        Name(*key): Copies((at,), size)
+        TopicPartition(*key): ReplicaSet((at,), size)
         for at, disk in enumerate(disks)
         for key, size in disk.partitions.items()
         if key not in gone
     }
-    incoming = {name: Copies((), size) for name, size in new.items()}
-    planner = _Placing(
-        existing | incoming, {at: Broker(disk.total) for at, disk in enumerate(disks)}
+    incoming = {name: ReplicaSet((), size) for name, size in new.items()}
+    planner = _PlacementPlanner(
+        existing | incoming, {at: BrokerCapacity(disk.total) for at, disk in enumerate(disks)}
     )
     for name in sorted(new, key=lambda name: (-new[name], name)):
         usage = [(planner.bytes[at] + new[name]) / disk.total for at, disk in enumerate(disks)]
-        planner._put(name, None, usage.index(min(usage)))
-    planner.even_bytes()
+        planner._replace_replica(name, None, usage.index(min(usage)))
+    planner.balance_bytes()
     return {
         name: disks[at].path
         for name, (at,) in planner.replicas.items()

@@ -5,14 +5,14 @@ from __future__ import annotations
 import datetime
 from collections.abc import Callable, Sequence
 
-from strongbox.compliance.checks import CouldNotLook
-from strongbox.engine.fact_cache import Question, recall
-from strongbox.engine.operations import known, system
+from strongbox.compliance.checks import InspectionError
+from strongbox.engine.fact_cache import HostQuery, get_cached
+from strongbox.engine.operations import host_distro, require_fact
 from strongbox.roles.patches import plan
-from strongbox.roles.patches.facts import Updates, UpdatesState
+from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
 
 
-class Missing:
+class OverdueUpdatesCheck:
     """The check that no security update has been pending on a host for too long.
 
     :param java: the Java launcher of the host's service.
@@ -26,32 +26,39 @@ class Missing:
         self.name, self.days, self.before = name, days, before
         self.arguments = {"java": java, "unit": unit}
 
-    def updates(self) -> Updates:
-        arguments = {**self.arguments, "manager": system(self.name).manager.name}
-        question = Question(UpdatesState, arguments)
-        return known(recall(question, self.name), f"the pending updates of {self.name}")
+    def get_pending_updates(self) -> PendingUpdates:
+        arguments = {**self.arguments, "manager": host_distro(self.name).manager.name}
+        question = HostQuery(PendingUpdatesFact, arguments)
+        return require_fact(get_cached(question, self.name), f"the pending updates of {self.name}")
 
-    def since(self) -> dict[datetime.date, list[str]]:
+    def group_by_first_reported(self) -> dict[datetime.date, list[str]]:
         """Return the pending security updates, grouped by the date on which they were first
         reported.
         """
         today = datetime.datetime.now(datetime.UTC).date()
-        return plan.missing(self.updates().for_security, self.before(), today)
+        return plan.group_updates_by_date(
+            self.get_pending_updates().security_packages, self.before(), today
+        )
 
-    def wrong(self) -> list[str]:
+    def find_overdue_updates(self) -> list[str]:
         """Return a finding if a security update has been pending for longer than allowed.
 
         :raises CouldNotLook: if no known update is overdue, but the list may be incomplete.
         """
-        pending, today = self.since(), datetime.datetime.now(datetime.UTC).date()
+        pending, today = self.group_by_first_reported(), datetime.datetime.now(datetime.UTC).date()
         if any((today - day).days > self.days for day in pending):
-            return [f"not installed within {self.days} days: {plan.told(pending)}"]
-        if problem := self.updates().problem:
-            raise CouldNotLook(
+            return [
+                f"not installed within {self.days} days: {plan.format_pending_updates(pending)}"
+            ]
+        if problem := self.get_pending_updates().problem:
+            raise InspectionError(
                 f"the list of pending updates may be incomplete: {problem}; check that the host "
                 "can reach its package repositories"
             )
         return []
 
-    def seen(self) -> str:
-        return plan.told(self.since()) or "no security update is missing"
+    def describe_pending_updates(self) -> str:
+        return (
+            plan.format_pending_updates(self.group_by_first_reported())
+            or "no security update is missing"
+        )

@@ -11,14 +11,14 @@ from pyinfra.api.command import StringCommand
 from typing_extensions import override
 
 from strongbox.engine import bundler
-from strongbox.engine.facts import END, Fact
+from strongbox.engine.facts import END, SentinelFact
 
 _PROGRAM = Path(__file__).parent / "host/updates.py"
 _LIMIT_S = 1800
 
 
 @dataclass(frozen=True)
-class Updates:
+class PendingUpdates:
     """A host's pending package updates, and whether it needs a reboot or a service restart.
 
     :param packages: the packages that an upgrade would update or newly install.
@@ -37,12 +37,12 @@ class Updates:
     security: Sequence[str] | None = None
 
     @property
-    def for_security(self) -> Sequence[str]:
+    def security_packages(self) -> Sequence[str]:
         """The security updates; all updates if the repositories do not mark them."""
         return self.packages if self.security is None else self.security
 
 
-class UpdatesState(Fact[Updates]):
+class PendingUpdatesFact(SentinelFact[PendingUpdates]):
     """The pyinfra fact that reports a host's pending updates.
 
     + java: the Java launcher
@@ -53,7 +53,9 @@ class UpdatesState(Fact[Updates]):
     @override
     def command(self, java: str, unit: str, manager: str) -> StringCommand:
         argv = (unit, manager, java) if manager else (unit,)
-        return StringCommand(f"{bundler.command(_PROGRAM, _LIMIT_S, *argv)} && echo {END}")
+        return StringCommand(
+            f"{bundler.bundled_program_command(_PROGRAM, _LIMIT_S, *argv)} && echo {END}"
+        )
 
-    def read(self, lines: list[str]) -> Updates:
-        return Updates(**json.loads(lines[0]))
+    def read(self, lines: list[str]) -> PendingUpdates:
+        return PendingUpdates(**json.loads(lines[0]))

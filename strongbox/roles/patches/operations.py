@@ -16,26 +16,26 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
 from strongbox.engine import session
-from strongbox.engine.fact_cache import Question, ask
+from strongbox.engine.fact_cache import HostQuery, query_uncached
 from strongbox.engine.operations import (
     Commands,
-    Unanswered,
-    changing,
-    known,
-    once,
-    run_hidden,
-    showing_changes,
-    system,
+    NoResponseError,
+    host_distro,
+    is_reporting_changes,
+    once_per_run,
+    report_change,
+    require_fact,
+    run_unlogged,
 )
-from strongbox.operator_io.text import few
-from strongbox.roles.patches.facts import Updates, UpdatesState
-from strongbox.services.restart_rounds import Rounds
+from strongbox.operator_io.text import abbreviate
+from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
+from strongbox.services.restart_rounds import BatchSchedule
 
 _BOOTS_S, _AGAIN_S = 1800.0, 3.0  # large machines test their memory before they boot
 
 
 @dataclass(frozen=True)
-class PatchedHost:
+class PatchTarget:
     """A host to patch, with the safety checks for stopping its service.
 
     :param unit: the host's systemd service.
@@ -52,38 +52,40 @@ class PatchedHost:
     check: Callable[[], None]
     opens: Callable[[], Commands]
 
-    def updates(self, whole: bool = True) -> Updates:
+    def fetch_pending_updates(self, whole: bool = True) -> PendingUpdates:
         """Query the host for its pending updates now, without the cache.
 
         :param whole: also list the packages, which takes a while.
         """
-        manager = system().manager.name if whole else ""
-        probe = Question(UpdatesState, {"java": self.java, "unit": self.unit, "manager": manager})
-        return known(ask(probe, host.name), "the pending updates")
+        manager = host_distro().manager.name if whole else ""
+        probe = HostQuery(
+            PendingUpdatesFact, {"java": self.java, "unit": self.unit, "manager": manager}
+        )
+        return require_fact(query_uncached(probe, host.name), "the pending updates")
 
 
-def _planned(node: PatchedHost) -> Updates:
+def _get_planned_updates(node: PatchTarget) -> PendingUpdates:
     """Return the host's pending updates as of planning; queried once per run."""
-    return once(f"updates of {host.name}", node.updates)
+    return once_per_run(f"updates of {host.name}", node.fetch_pending_updates)
 
 
-def _reboots(node: PatchedHost, found: Updates) -> bool:
-    has_kernel_update = any(map(system().manager.kernels.match, found.packages))
+def _needs_reboot(node: PatchTarget, found: PendingUpdates) -> bool:
+    has_kernel_update = any(map(host_distro().manager.kernels.match, found.packages))
     return bool(node.reboot or found.kernel or has_kernel_update)
 
 
-def patch(node: PatchedHost) -> None:
+def check_patching_is_safe(node: PatchTarget) -> None:
     """Refuse the run if patching must stop a service that can never be stopped safely.
 
     Call on every host, before any host is changed.
     """
-    updates = _planned(node)
-    if _reboots(node, updates) or updates.java or updates.stale:
+    updates = _get_planned_updates(node)
+    if _needs_reboot(node, updates) or updates.java or updates.stale:
         node.check()
 
 
 @operation()
-def patched(node: PatchedHost) -> Commands:
+def install_updates(node: PatchTarget) -> Commands:
     """Install all updates on one host, and reboot it if there is a new kernel.
 
     The service is stopped for a reboot, and if its Java or libraries change. Afterwards the volumes
@@ -91,55 +93,56 @@ def patched(node: PatchedHost) -> Commands:
 
     + node: the host and its safety checks
     """
-    planned = _planned(node)
-    if showing_changes() and planned.problem:
+    planned = _get_planned_updates(node)
+    if is_reporting_changes() and planned.problem:
         host.log(
             f"the list of pending updates may be incomplete: {planned.problem}", logger.warning
         )
-    reboots = _reboots(node, planned)
+    reboots = _needs_reboot(node, planned)
     if not (planned.packages or reboots or planned.stale):
         host.noop("it is up to date")
         return
     if planned.packages:
-        changing(f"update {few(planned.packages)}")
+        report_change(f"update {abbreviate(planned.packages)}")
     if reboots:
-        changing(f"reboot{f' into {planned.kernel}' if planned.kernel else ''}")
+        report_change(f"reboot{f' into {planned.kernel}' if planned.kernel else ''}")
     elif planned.java or planned.stale:
-        changing(f"restart {node.unit}: its Java or libraries changed")
+        report_change(f"restart {node.unit}: its Java or libraries changed")
     if not state.is_executing:
         yield StringCommand("true")  # planning only needs to know that something changes
         return
-    manager = system().manager
+    manager = host_distro().manager
     stop, is_java = StringCommand(f"systemctl stop {node.unit}.service"), False
     if planned.packages:
         # Download while the service still runs, as this may take long or fail.
         yield StringCommand(manager.fetch_updates())
         # The pending updates may have changed since the run began.
-        current = node.updates()
-        reboots = reboots or _reboots(node, current)
+        current = node.fetch_pending_updates()
+        reboots = reboots or _needs_reboot(node, current)
         if is_java := planned.java or current.java:
             if reboots:  # do not stop a service whose volumes would stay locked
                 yield from node.opens()
             node.gate()  # last, as a key service may take long to answer
             yield stop
         yield StringCommand(manager.update())
-    current = node.updates(whole=False)
+    current = node.fetch_pending_updates(whole=False)
     if reboots or current.kernel:
         yield from node.opens()
         if not is_java:
             node.gate()
         yield stop
-        yield FunctionCommand(_reboot, (), {})
+        yield FunctionCommand(_reboot_and_reconnect, (), {})
     elif current.stale:
         node.gate()
         yield stop
 
 
 @operation()
-def patched_in_batch(
-    node: PatchedHost, rounds: Rounds, step: int, resume: Callable[[], Commands]
+def install_updates_in_batch(
+    node: PatchTarget, rounds: BatchSchedule, step: int, resume: Callable[[], Commands]
 ) -> Commands:
-    """Install updates and reboot as `patched` does, together with the other hosts of a batch.
+    """Install updates and reboot as `install_updates` does, together with the other hosts of a
+    batch.
 
     Each host resumes its service within this step. A failure on one host ends the run after the
     step, and must not leave the others down.
@@ -147,36 +150,38 @@ def patched_in_batch(
     + step: the number of the batch in *rounds*
     + resume: opens the volumes, starts the service and waits until it is ready
     """
-    if host.name not in rounds.batch(step):
+    if host.name not in rounds.hosts_in_step(step):
         host.noop("other hosts are patched in this step")
         return
     # --retry repeats the operation, and must not reboot a broker that is recovering its logs.
-    finished = once("patched hosts", set[str])
+    finished = once_per_run("patched hosts", set[str])
     if host.name not in finished:
-        yield from patched._inner(replace(node, gate=partial(rounds.gate, step)))
+        yield from install_updates._inner(
+            replace(node, gate=partial(rounds.require_safe_to_stop, step))
+        )
     if state.is_executing:
         finished.add(host.name)
         yield from resume()
 
 
-def _reboot(state: Any, host: Any) -> bool:
+def _reboot_and_reconnect(state: Any, host: Any) -> bool:
     """Reboot the host, wait until SSH works again, and resume the session; return False on failure.
 
     For FunctionCommand: pyinfra passes ``state`` and ``host`` by these names.
     """
-    old_boot_id, deadline = _boot(host), time.monotonic() + _BOOTS_S
+    old_boot_id, deadline = _read_boot_id(host), time.monotonic() + _BOOTS_S
     if not old_boot_id:
         host.log("the host does not respond, so it was not rebooted: run again", logger.error)
         return False
-    _run(host, "systemctl reboot")
+    _run_ignoring_failure(host, "systemctl reboot")
     while time.monotonic() < deadline:
         gevent.sleep(_AGAIN_S)
         host.connector.disconnect()
         host.connected = False
         host.connect(show_errors=False)
-        if host.connected and _boot(host) not in ("", old_boot_id):
+        if host.connected and _read_boot_id(host) not in ("", old_boot_id):
             try:
-                session.resume(host)
+                session.relock_after_reboot(host)
             except PyinfraError as error:
                 host.log(str(error), logger.error)
                 return False
@@ -189,12 +194,12 @@ def _reboot(state: Any, host: Any) -> bool:
     return False
 
 
-def _boot(host: Any) -> str:
+def _read_boot_id(host: Any) -> str:
     """Return the kernel's boot ID, which changes with each boot; empty if it cannot be read."""
-    return _run(host, "cat /proc/sys/kernel/random/boot_id")
+    return _run_ignoring_failure(host, "cat /proc/sys/kernel/random/boot_id")
 
 
-def _run(host: Any, command: str) -> str:
-    with suppress(Unanswered):
-        return run_hidden(host, command).strip()
+def _run_ignoring_failure(host: Any, command: str) -> str:
+    with suppress(NoResponseError):
+        return run_unlogged(host, command).strip()
     return ""

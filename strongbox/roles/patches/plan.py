@@ -9,12 +9,13 @@ from collections.abc import Iterable, Mapping, Sequence
 _SINCE = re.compile(r"missing since (\d{4}-\d\d-\d\d): ([^;]+)")
 
 
-def missing(
+def group_updates_by_date(
     updates: Iterable[str], before: Sequence[str], today: datetime.date
 ) -> dict[datetime.date, list[str]]:
     """Group pending packages by the date of the first report that named them.
 
-    :param before: the host's text from the latest report with a result, in the format of `told`.
+    :param before: the host's text from the latest report with a result, in the format of
+        `format_pending_updates`.
     """
     first_reported = {
         name: datetime.date.fromisoformat(day)
@@ -27,6 +28,8 @@ def missing(
     return dict(sorted(by_date.items()))
 
 
-def told(found: Mapping[datetime.date, Sequence[str]]) -> str:
-    """Format pending packages by date for a report. `missing` parses this text in later runs."""
+def format_pending_updates(found: Mapping[datetime.date, Sequence[str]]) -> str:
+    """Format pending packages by date for a report. `group_updates_by_date` parses this text in
+    later runs.
+    """
     return "; ".join(f"missing since {day}: {', '.join(names)}" for day, names in found.items())

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from strongbox.compliance.checks import Check, RoleClaim, switched_off
-from strongbox.engine.host_role import Part
-from strongbox.roles.patches.evidence import Missing
+from strongbox.compliance.checks import Check, RoleCheck, disabled_check
+from strongbox.engine.host_role import HostRole
+from strongbox.roles.patches.evidence import OverdueUpdatesCheck
 
 UPDATES = Check(
     "host.updates",
@@ -17,17 +17,19 @@ UPDATES = Check(
 )
 
 
-class Patches(Part):
+class Patches(HostRole):
     """Adds the check for overdue security updates to each host, if patch_within_days is set."""
 
     checks = (UPDATES,)
 
     @property
-    def claims(self) -> Iterator[RoleClaim]:
+    def claims(self) -> Iterator[RoleCheck]:
         days = self.here.node.patch.within_days
         if days:
-            before = partial(self.here.said_before, UPDATES.id)
-            check = Missing(self.here.name, self.here.java, self.here.node.unit, days, before)
-            yield RoleClaim(UPDATES, check.wrong, check.seen)
+            before = partial(self.here.previous_evidence, UPDATES.id)
+            check = OverdueUpdatesCheck(
+                self.here.name, self.here.java, self.here.node.unit, days, before
+            )
+            yield RoleCheck(UPDATES, check.find_overdue_updates, check.describe_pending_updates)
         else:
-            yield switched_off(UPDATES, "patch_within_days is not set")
+            yield disabled_check(UPDATES, "patch_within_days is not set")

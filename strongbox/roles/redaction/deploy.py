@@ -5,8 +5,8 @@ before the services.
 from __future__ import annotations
 
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.operations import installed_redactor
+from strongbox.roles.redaction.operations import ensure_redactor_installed
 
 
-def install(redactor: Redactor, java: str, libs: str) -> None:
-    installed_redactor(name="Logs: redactor", redactor=redactor, java=java, libs=libs)
+def install_log_redactor(redactor: Redactor, java: str, libs: str) -> None:
+    ensure_redactor_installed(name="Logs: redactor", redactor=redactor, java=java, libs=libs)

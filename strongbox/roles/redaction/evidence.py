@@ -4,23 +4,23 @@ from __future__ import annotations
 
 import datetime
 
-from strongbox.compliance.checks import Observed
-from strongbox.engine.fact_cache import question, recall
-from strongbox.engine.operations import known
-from strongbox.roles.redaction.host.logs import Log, logs
+from strongbox.compliance.checks import PassEvidence
+from strongbox.engine.fact_cache import get_cached, make_probe
+from strongbox.engine.operations import require_fact
+from strongbox.roles.redaction.host.logs import LogHistory, probe_log_history
 from strongbox.roles.redaction.settings import RedactionSettings
 
 
-def _seen(name: str, folder: str) -> dict[str, Log]:
-    probe = question(logs, folder, blank=dict[str, Log]())
-    return known(recall(probe, name), f"the age of the logs on {name}")
+def _get_log_history(name: str, folder: str) -> dict[str, LogHistory]:
+    probe = make_probe(probe_log_history, folder, blank=dict[str, LogHistory]())
+    return require_fact(get_cached(probe, name), f"the age of the logs on {name}")
 
 
-def _day(log: Log) -> datetime.date:
+def _get_oldest_line_date(log: LogHistory) -> datetime.date:
     return datetime.datetime.fromtimestamp(log.since, datetime.UTC).date()
 
 
-def too_short(name: str, folder: str, settings: RedactionSettings) -> list[str]:
+def find_short_log_retention(name: str, folder: str, settings: RedactionSettings) -> list[str]:
     """Return one line for each log from which rotation has removed lines within
     ``redaction_log_days``.
 
@@ -30,15 +30,17 @@ def too_short(name: str, folder: str, settings: RedactionSettings) -> list[str]:
         settings.log_days
     )
     return [
-        f"{log} begins on {_day(history)}, and older lines were removed: it must cover "
-        f"{settings.log_days} days, so raise redaction_log_files or redaction_log_file_mib"
-        for log, history in sorted(_seen(name, folder).items())
-        if history.closed >= settings.log_files and _day(history) > required_start
+        f"{log} begins on {_get_oldest_line_date(history)}, and older lines were removed: it must "
+        f"cover {settings.log_days} days, so raise redaction_log_files or redaction_log_file_mib"
+        for log, history in sorted(_get_log_history(name, folder).items())
+        if history.closed >= settings.log_files and _get_oldest_line_date(history) > required_start
     ]
 
 
-def reach(name: str, folder: str) -> Observed:
+def describe_log_coverage(name: str, folder: str) -> PassEvidence:
     """Describe the date on which each of the host's logs begins."""
-    histories = sorted(_seen(name, folder).items())
-    summary = ", ".join(f"{log} begins on {_day(history)}" for log, history in histories)
-    return Observed(len(histories), summary or "all logs are empty")
+    histories = sorted(_get_log_history(name, folder).items())
+    summary = ", ".join(
+        f"{log} begins on {_get_oldest_line_date(history)}" for log, history in histories
+    )
+    return PassEvidence(len(histories), summary or "all logs are empty")

@@ -17,14 +17,14 @@ from functools import cached_property
 from pathlib import Path
 from typing import Literal
 
-from strongbox.roles.redaction.rules import Rule, marked
+from strongbox.roles.redaction.rules import RedactionRule, parse_marked_example
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.services.log4j import Log4j2, RedactedLog
+from strongbox.services.log4j import RedactedLog4j2Config, RedactedLogConfig
 
 BASE = "/opt/strongbox/classes"
 # The most verbose level at which each of these loggers and its children may write, even if it is
 # changed at run time. More verbose levels log whole requests or settings.
-PINNED = {
+LOGGER_LEVEL_LIMITS = {
     "kafka.request.logger": "WARN",
     "kafka.controller": "INFO",
     "kafka.server.KafkaApis": "INFO",
@@ -37,8 +37,8 @@ PINNED = {
     "org.apache.zookeeper.common.ZKConfig": "WARN",
 }
 # By log4j major version: Kafka 4 uses log4j 2 and has renamed some loggers.
-_PINNED = {
-    1: PINNED,
+_LEVEL_LIMITS_BY_LOG4J = {
+    1: LOGGER_LEVEL_LIMITS,
     2: {
         "kafka.request.logger": "WARN",
         "kafka.server.KafkaApis": "INFO",
@@ -95,7 +95,7 @@ class Redactor:
     :param worker: the host is a Kafka Connect worker, whose REST port needs additional classes.
     """
 
-    rules: tuple[Rule, ...]
+    rules: tuple[RedactionRule, ...]
     log4j: Literal[1, 2] = 1
     worker: bool = False
 
@@ -104,36 +104,41 @@ class Redactor:
         """The SHA-256 of the sources, scripts, rules and logger level limits that decide what is
         masked.
         """
-        parts = [*self._files.values(), _java_rules(self.rules, self._pinned, "").encode()]
+        parts = [
+            *self._source_files.values(),
+            _render_rules_java(self.rules, self._logger_level_limits, "").encode(),
+        ]
         return hashlib.sha256(b"\0".join(parts)).hexdigest()
 
     @property
-    def _files(self) -> dict[str, bytes]:
-        return _files(self.log4j) | (_of_workers(self.log4j) if self.worker else {})
+    def _source_files(self) -> dict[str, bytes]:
+        return _read_sources_and_scripts(self.log4j) | (
+            _read_connect_sources(self.log4j) if self.worker else {}
+        )
 
     @property
-    def _pinned(self) -> Mapping[str, str]:
-        return _PINNED[self.log4j]
+    def _logger_level_limits(self) -> Mapping[str, str]:
+        return _LEVEL_LIMITS_BY_LOG4J[self.log4j]
 
     @property
     def directory(self) -> str:
         return f"{BASE}/{self.digest[:16]}"
 
-    def archive(self) -> bytes:
+    def build_source_archive(self) -> bytes:
         """Return a tar archive of the redactor's Java sources and scripts."""
-        rules = _java_rules(self.rules, self._pinned, self.digest).encode()
+        rules = _render_rules_java(self.rules, self._logger_level_limits, self.digest).encode()
         buffer = io.BytesIO()
         with tarfile.open(fileobj=buffer, mode="w") as tar:
-            for name, content in {**self._files, f"{_SOURCES}/Rules.java": rules}.items():
+            for name, content in {**self._source_files, f"{_SOURCES}/Rules.java": rules}.items():
                 entry = tarfile.TarInfo(name)
                 # Top-level files are scripts, and must be executable.
                 entry.size, entry.mode = len(content), 0o644 if "/" in name else 0o755
                 tar.addfile(entry, io.BytesIO(content))
         return buffer.getvalue()
 
-    def install_command(self, java: str, libs: str) -> str:
+    def build_install_command(self, java: str, libs: str) -> str:
         """Return the shell command, for root, that compiles and installs the redactor from
-        `archive`, in base64 on stdin.
+        `build_source_archive`, in base64 on stdin.
 
         The directory appears only after the classes have compiled and passed their redaction
         self-test.
@@ -147,22 +152,22 @@ class Redactor:
             more="".join(f" {libs}/{name}*.jar" for name in _OF_WORKERS if self.worker),
         )
 
-    def log_of(self, unit: str, settings: RedactionSettings) -> RedactedLog:
+    def make_log_config(self, unit: str, settings: RedactionSettings) -> RedactedLogConfig:
         """Return the log4j configuration with which the service *unit* logs through this
         redactor.
         """
-        config_class = RedactedLog if self.log4j == 1 else Log4j2
+        config_class = RedactedLogConfig if self.log4j == 1 else RedactedLog4j2Config
         return config_class(
             unit,
             self.directory,
             self.digest,
-            self._pinned,
+            self._logger_level_limits,
             settings.log_file_mib,
             settings.log_files,
         )
 
 
-def _files(log4j: int) -> dict[str, bytes]:
+def _read_sources_and_scripts(log4j: int) -> dict[str, bytes]:
     folders = (_JAVA / "redaction", _JAVA / f"redaction/log4j{log4j}")
     sources = {path.name: path.read_bytes() for item in folders for path in item.glob("*.java")}
     scripts = sorted((_HERE / "scripts").glob("*.sh"))
@@ -181,7 +186,7 @@ def _files(log4j: int) -> dict[str, bytes]:
     }
 
 
-def _of_workers(log4j: int) -> dict[str, bytes]:
+def _read_connect_sources(log4j: int) -> dict[str, bytes]:
     sources = {}
     for path in sorted(_JAVA.glob("connect/*.java")):
         content = path.read_bytes()
@@ -191,11 +196,13 @@ def _of_workers(log4j: int) -> dict[str, bytes]:
     return sources
 
 
-def _java_rules(rules: Sequence[Rule], pinned: Mapping[str, str], digest: str) -> str:
+def _render_rules_java(
+    rules: Sequence[RedactionRule], pinned: Mapping[str, str], digest: str
+) -> str:
     hidden = []
     for rule in rules:
         for example in rule.hides:
-            text, secrets = marked(example)
+            text, secrets = parse_marked_example(example)
             hidden += [(rule.name, text, secret) for secret in secrets]
     tables: dict[str, Sequence[tuple[str, ...]]] = {
         "PATTERNS": [(rule.name, rule.pattern) for rule in rules],

@@ -8,13 +8,13 @@ from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.operations import Commands, changing, observed
-from strongbox.engine.plan import Kind
+from strongbox.engine.operations import Commands, observe_paths, report_change
+from strongbox.engine.plan import PathKind
 from strongbox.roles.redaction.files import Redactor
 
 
 @operation()
-def installed_redactor(redactor: Redactor, java: str, libs: str) -> Commands:
+def ensure_redactor_installed(redactor: Redactor, java: str, libs: str) -> Commands:
     """Compile the log redactor on the host, test its rules and install it. If a step fails, nothing
     is installed.
 
@@ -23,10 +23,11 @@ def installed_redactor(redactor: Redactor, java: str, libs: str) -> Commands:
     target = redactor.directory
     # The directory appears by one rename after all tests have passed, so if it exists, it is
     # correct.
-    if observed([target])[target].kind is Kind.DIRECTORY:
+    if observe_paths([target])[target].kind is PathKind.DIRECTORY:
         host.noop(f"{target} is installed")
         return
-    changing(f"install {len(redactor.rules)} redaction rules into {target}")
+    report_change(f"install {len(redactor.rules)} redaction rules into {target}")
     yield StringCommand(
-        redactor.install_command(java, libs), _stdin=base64.b64encode(redactor.archive()).decode()
+        redactor.build_install_command(java, libs),
+        _stdin=base64.b64encode(redactor.build_source_archive()).decode(),
     )

@@ -5,31 +5,31 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from strongbox.compliance.checks import Check, RoleClaim, switched_off
-from strongbox.engine.host_role import Part
+from strongbox.compliance.checks import Check, RoleCheck, disabled_check
+from strongbox.engine.host_role import HostRole
 from strongbox.roles.redaction import evidence
 
-KEPT = Check(
+LOGS_RETAINED = Check(
     "logs.kept",
     "Log rotation has removed no line that is younger than redaction_log_days",
     ("PCI 10.5.1", "AU-11"),
 )
 
 
-class Logs(Part):
+class Logs(HostRole):
     """The redaction role on a host, which contributes the check of log retention."""
 
-    checks = (KEPT,)
+    checks = (LOGS_RETAINED,)
 
     @property
-    def claims(self) -> Iterator[RoleClaim]:
+    def claims(self) -> Iterator[RoleCheck]:
         settings = self.here.node.redaction
         if settings.log_days:
-            log_location = self.here.name, self.here.running.layout.logs
-            yield RoleClaim(
-                KEPT,
-                partial(evidence.too_short, *log_location, settings),
-                partial(evidence.reach, *log_location),
+            log_location = self.here.name, self.here.service_host.layout.logs
+            yield RoleCheck(
+                LOGS_RETAINED,
+                partial(evidence.find_short_log_retention, *log_location, settings),
+                partial(evidence.describe_log_coverage, *log_location),
             )
         else:
-            yield switched_off(KEPT, "redaction_log_days is not set")
+            yield disabled_check(LOGS_RETAINED, "redaction_log_days is not set")

@@ -17,7 +17,7 @@ import yaml
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 from pydantic_core import ErrorDetails
 
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 
 MASK = "********"
 DEFAULT = Path(__file__).parent / "rules.yaml"
@@ -32,11 +32,11 @@ _ORDINARY = (
 )
 
 
-class RuleError(ValueError):
+class RedactionRuleError(ValueError):
     """The redaction rules are invalid. The message has one line for each problem."""
 
 
-class Rule(BaseModel):
+class RedactionRule(BaseModel):
     r"""A log redaction rule: each match of *pattern* is masked, except for its first group.
 
     :param pattern: a regular expression in the syntax that Python and Java share; classes such as
@@ -53,22 +53,22 @@ class Rule(BaseModel):
     spares: tuple[str, ...] = ()
 
     @cached_property
-    def _compiled(self) -> re.Pattern[str]:
+    def _compiled_pattern(self) -> re.Pattern[str]:
         return re.compile(self.pattern, re.ASCII)
 
     def mask(self, text: str) -> str:
-        if not self._compiled.groups:
-            return self._compiled.sub(MASK, text)
-        return self._compiled.sub(lambda found: (found[1] or "") + MASK, text)
+        if not self._compiled_pattern.groups:
+            return self._compiled_pattern.sub(MASK, text)
+        return self._compiled_pattern.sub(lambda found: (found[1] or "") + MASK, text)
 
-    def problem(self) -> str:
+    def find_problem(self) -> str:
         """Test the rule against its examples and ordinary log lines. Return why it is invalid, or
         an empty string.
         """
         if not self.hides or not self.spares:
             return "needs at least one test example in 'hides' and one in 'spares'"
         try:
-            pattern = self._compiled
+            pattern = self._compiled_pattern
         except re.error as error:
             return f"does not compile as a regular expression: {error}"
         for ordinary in ("", *_ORDINARY):
@@ -78,7 +78,7 @@ class Rule(BaseModel):
                     "pattern more specific"
                 )
         for example in self.hides:
-            text, secrets = marked(example)
+            text, secrets = parse_marked_example(example)
             if not secrets or min(map(len, secrets)) < _LEAST_SECRET:
                 return (
                     f"needs « and » around {_LEAST_SECRET} characters or more of {example!r}, to "
@@ -95,24 +95,24 @@ class Rule(BaseModel):
         return ""
 
 
-def marked(example: str) -> tuple[str, list[str]]:
+def parse_marked_example(example: str) -> tuple[str, list[str]]:
     """Return a test example without its « » marks, and the secrets that they enclose."""
     return _SECRET.sub(r"\1", example), _SECRET.findall(example)
 
 
-def redact(text: str, rules: Iterable[Rule]) -> str:
+def redact_log_text(text: str, rules: Iterable[RedactionRule]) -> str:
     """Return the text with all rules applied, as the redactor on the hosts would write it."""
     for rule in rules:
         text = rule.mask(text)
     return text
 
 
-def load(more: Path | None = None) -> tuple[Rule, ...]:
+def load_redaction_rules(more: Path | None = None) -> tuple[RedactionRule, ...]:
     """Return the default redaction rules, followed by those in the YAML file *more*.
 
     :raises RuleError: if a file or a rule is invalid.
     """
-    rules = [*_read(DEFAULT), *(_read(more) if more else ())]
+    rules = [*_read_rules_file(DEFAULT), *(_read_rules_file(more) if more else ())]
     problems = [f"rule {rule.name!r} {problem}" for rule in rules if (problem := rule.problem())]
     counts = Counter(rule.name for rule in rules).items()
     problems += [
@@ -121,31 +121,31 @@ def load(more: Path | None = None) -> tuple[Rule, ...]:
         if count > 1
     ]
     if problems:
-        raise RuleError("\n".join(f"{more or DEFAULT}: {problem}" for problem in problems))
+        raise RedactionRuleError("\n".join(f"{more or DEFAULT}: {problem}" for problem in problems))
     return tuple(rules)
 
 
-def _read(path: Path) -> list[Rule]:
+def _read_rules_file(path: Path) -> list[RedactionRule]:
     try:
-        content = yaml.safe_load(decode(path.read_bytes()))
+        content = yaml.safe_load(decode_text(path.read_bytes()))
     except OSError as error:
-        raise RuleError(
+        raise RedactionRuleError(
             f"{path}: {error.strerror}: name a readable YAML file of rules (see `strongbox help "
             "log-redaction`)"
         ) from None
     except (yaml.YAMLError, ValueError) as error:
         message = " ".join(str(error).split()).replace('in "<unicode string>",', "at")
-        raise RuleError(
+        raise RedactionRuleError(
             f"{path}: {message}: correct the YAML (see `strongbox help log-redaction`)"
         ) from None
     try:
-        return TypeAdapter(list[Rule]).validate_python(content)
+        return TypeAdapter(list[RedactionRule]).validate_python(content)
     except ValidationError as error:
-        problems = [f"{path}: {_described(item, content)}" for item in error.errors()]
-        raise RuleError("\n".join(problems)) from None
+        problems = [f"{path}: {_format_validation_error(item, content)}" for item in error.errors()]
+        raise RedactionRuleError("\n".join(problems)) from None
 
 
-def _described(problem: ErrorDetails, content: Any) -> str:
+def _format_validation_error(problem: ErrorDetails, content: Any) -> str:
     """Return a pydantic validation error as one line, with the name of the rule in *content* that
     caused it.
     """

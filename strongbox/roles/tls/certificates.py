@@ -13,7 +13,7 @@ from strongbox.roles.tls.settings import TlsSettings
 
 
 @dataclass(frozen=True)
-class Store:
+class StoreSpec:
     """The declaration of one keystore on a host, and of its truststore.
 
     :param listeners: the listeners that present its certificate.
@@ -49,20 +49,20 @@ class HostCertificates:
     java: str
     settings: TlsSettings
     owner: str
-    stores: Mapping[str, Store]
+    stores: Mapping[str, StoreSpec]
 
-    def type_of(self, base: str) -> StoreType:
+    def get_store_type(self, base: str) -> StoreType:
         if self.stores[base].pkcs12:
             return StoreType.PKCS12
         return StoreType.PEM if self.stores[base].pem else self.settings.store_type
 
-    def signed_outside(self, base: str) -> bool:
+    def is_externally_signed(self, base: str) -> bool:
         """Whether an external CA issues the store's certificate."""
         store = self.stores[base]
-        return self.settings.signed_outside(store.spec.authority) and not store.kafka_client
+        return self.settings.uses_external_ca(store.spec.authority) and not store.kafka_client
 
-    def paths(self, base: str) -> StorePaths:
-        return keystores.paths(base, self.type_of(base))
+    def get_store_paths(self, base: str) -> StorePaths:
+        return keystores.build_store_paths(base, self.get_store_type(base))
 
     @property
     def pem(self) -> list[str]:

@@ -11,19 +11,19 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import SignatureAlgorithmOID
 
-from strongbox.compliance.checks import CouldNotLook
-from strongbox.compliance.crypto_assets import Algorithm, Asset, Certificate, KeyKind
-from strongbox.engine.host_role import Part
+from strongbox.compliance.checks import InspectionError
+from strongbox.compliance.crypto_assets import Algorithm, Asset, CertificateAsset, KeyKind
+from strongbox.engine.host_role import HostRole
 from strongbox.roles.tls import store_diff
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.expiry_report import RENEW
-from strongbox.roles.tls.facts import HostStores
-from strongbox.roles.tls.key_services.reference import PLACES
+from strongbox.roles.tls.facts import ObservedHostStores
+from strongbox.roles.tls.key_services.reference import KEY_SERVICE_LABELS
 from strongbox.roles.tls.key_services.settings import KeyServiceSettings
 from strongbox.roles.tls.pki import authority, issued_certificates
-from strongbox.roles.tls.pki.authority import Authorities, Authority, Stage
-from strongbox.roles.tls.pki.profiles import common_name
-from strongbox.roles.tls.store_state import found
+from strongbox.roles.tls.pki.authority import CertificateAuthority, ClusterCas, RotationStage
+from strongbox.roles.tls.pki.profiles import get_common_name
+from strongbox.roles.tls.store_state import get_initial_stores
 
 _CURVES = {"secp256r1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521"}
 _SIGNATURES = {
@@ -33,14 +33,16 @@ _SIGNATURES = {
 }
 
 
-def ca_key_place(ca: Authority) -> str:
+def describe_ca_key_location(ca: CertificateAuthority) -> str:
     """Return where a CA's private key is stored."""
     if not ca.reference:
         return f"CA directory, {ca.key_path.name}"
-    return f"key {ca.reference.name} in {PLACES[ca.reference.kind]}"
+    return f"key {ca.reference.name} in {KEY_SERVICE_LABELS[ca.reference.kind]}"
 
 
-def ca_key_protection(ca: Authority, declared: Sequence[KeyServiceSettings] = ()) -> str:
+def describe_ca_key_protection(
+    ca: CertificateAuthority, declared: Sequence[KeyServiceSettings] = ()
+) -> str:
     """Describe how a CA's private key is protected, without contacting a key service.
 
     The `ca_key_check` module verifies the protection.
@@ -48,20 +50,20 @@ def ca_key_protection(ca: Authority, declared: Sequence[KeyServiceSettings] = ()
     if not ca.reference:
         return "the CA passphrase (age, scrypt)"
     access = "PIN" if ca.reference.kind == "pkcs11" else "policies"
-    return f"the {access} of {ca.reference.place(declared)}"
+    return f"the {access} of {ca.reference.describe_location(declared)}"
 
 
-def certificate_asset(
+def make_certificate_asset(
     certificate: x509.Certificate, name: str, purpose: str, place: str, protection: str
-) -> Certificate:
+) -> CertificateAsset:
     """Build the key inventory's entry for a certificate.
 
     Every certificate is issued for a new key, so its notBefore date is also the key's creation
     date.
     """
-    algorithm, bits = _key_algorithm(certificate)
+    algorithm, bits = _key_algorithm_and_bits(certificate)
     signature = certificate.signature_algorithm_oid
-    return Certificate(
+    return CertificateAsset(
         id=f"x509-{certificate.fingerprint(hashes.SHA256()).hex()}",
         name=name,
         purpose=purpose,
@@ -79,7 +81,7 @@ def certificate_asset(
     )
 
 
-def _key_algorithm(certificate: x509.Certificate) -> tuple[str, int]:
+def _key_algorithm_and_bits(certificate: x509.Certificate) -> tuple[str, int]:
     try:
         key = certificate.public_key()
     except (UnsupportedAlgorithm, ValueError):
@@ -92,16 +94,19 @@ def _key_algorithm(certificate: x509.Certificate) -> tuple[str, int]:
     return _SIGNATURES.get(oid, oid.dotted_string), 0
 
 
-def of_stores(
-    certificates: HostCertificates, seen: HostStores, authorities: Authorities, protection: str
-) -> Iterator[Certificate]:
+def list_keystore_assets(
+    certificates: HostCertificates,
+    seen: ObservedHostStores,
+    authorities: ClusterCas,
+    protection: str,
+) -> Iterator[CertificateAsset]:
     """Yield inventory entries for each keystore's certificate and the external CAs in its chain and
     truststore.
 
     :param protection: describes how the keystore files are protected.
     :raises CouldNotLook: after the last entry, if a keystore could not be read.
     """
-    own_cas, unreadable = authorities.known(), []
+    own_cas, unreadable = authorities.all_certificates(), []
     for base, store in certificates.stores.items():
         observed, name = seen.stores[base], base.rpartition("/")[2]
         if observed.leaf is None:
@@ -109,50 +114,55 @@ def of_stores(
             continue
         ports = ", ".join(str(listener.port) for listener in store.listeners)
         purpose = f"TLS on port {ports}" if ports else "TLS"
-        path = certificates.paths(base).keystore
+        path = certificates.get_store_paths(base).keystore
         yield replace(
-            certificate_asset(observed.leaf, f"certificate {name}", purpose, path, protection),
+            make_certificate_asset(observed.leaf, f"certificate {name}", purpose, path, protection),
             kind=KeyKind.CERTIFICATE,
             rotation=f"{RENEW} --data rotate=leaf --data rotate_ca={store.spec.authority}",
         )
         for ca in (*observed.chain[1:], *observed.trusted):
             if ca not in own_cas:
-                label = f"external CA {common_name(ca.subject)}"
+                label = f"external CA {get_common_name(ca.subject)}"
                 use = "trusted CA" if ca in observed.trusted else "intermediate CA"
-                asset = certificate_asset(ca, label, use, f"store {name}", "its owner")
+                asset = make_certificate_asset(ca, label, use, f"store {name}", "its owner")
                 yield replace(asset, material="public-key")
     if unreadable:
-        raise CouldNotLook(f"keystore {', '.join(unreadable)} is missing or cannot be read")
+        raise InspectionError(f"keystore {', '.join(unreadable)} is missing or cannot be read")
 
 
-def of_authorities(
-    authorities: Authorities, services: Sequence[KeyServiceSettings] = ()
-) -> Iterator[Certificate]:
+def list_ca_assets(
+    authorities: ClusterCas, services: Sequence[KeyServiceSettings] = ()
+) -> Iterator[CertificateAsset]:
     """Yield an inventory entry for each CA generation that is not retired."""
-    for ca in authorities.all():
-        if ca.stage is not Stage.RETIRED:
-            asset = certificate_asset(
+    for ca in authorities.all_generations():
+        if ca.stage is not RotationStage.RETIRED:
+            asset = make_certificate_asset(
                 ca.certificate, f"CA {ca.name} g{ca.generation}", "signs certificates",
-                ca_key_place(ca), ca_key_protection(ca, services),
+                describe_ca_key_location(ca), describe_ca_key_protection(ca, services),
             )  # fmt: skip
             rotation = f"{RENEW} --data rotate=ca --data rotate_ca={ca.name}"
-            if authorities.replacing(ca.name):  # with rotate=ca, a repeated run would start another
+            if authorities.is_rotating(
+                ca.name
+            ):  # with rotate=ca, a repeated run would start another
                 rotation = f"run `{RENEW}`, which finishes its rotation or lists what it waits for"
             yield replace(asset, is_on_host=False, kind=KeyKind.CA, rotation=rotation)
 
 
-def of_clients(authorities: Authorities) -> Iterator[Certificate]:
+def list_client_cert_assets(authorities: ClusterCas) -> Iterator[CertificateAsset]:
     """Yield an inventory entry for the newest certificate of each client bundle."""
-    for client in issued_certificates.load(authorities.folder):
+    for client in issued_certificates.load_identity_records(authorities.folder):
         if client.has_certificate:
             name = f"client certificate {client.principal} {client.listener}".strip()
-            asset = certificate_asset(
+            asset = make_certificate_asset(
                 client.certificate, name, "mTLS client", "client bundle", "its holder"
             )
-            if not any(store_diff.signed_by(client.certificate, ca) for ca in authorities.known()):
+            if not any(
+                store_diff.is_issued_by(client.certificate, ca)
+                for ca in authorities.all_certificates()
+            ):
                 error = (
-                    f"its record in {authorities.folder / issued_certificates.FOLDER} is not from a CA of "
-                    f"this cluster: restore that file, or run `{client.command}`"
+                    f"its record in {authorities.folder / issued_certificates.FOLDER} is not from "
+                    f"a CA of this cluster: restore that file, or run `{client.command}`"
                 )
                 asset = replace(asset, created=None, date_error=error, is_observed=False)
             yield replace(
@@ -160,7 +170,7 @@ def of_clients(authorities: Authorities) -> Iterator[Certificate]:
             )
 
 
-class CertificateAssets(Part):
+class CertificateAssets(HostRole):
     """Contributes a host's certificates to the key inventory; one host also lists CAs and
     clients.
     """
@@ -168,10 +178,12 @@ class CertificateAssets(Part):
     @property
     def assets(self) -> Iterator[Asset]:
         certificates = self.here.certificates
-        authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
+        authorities = authority.load_cluster_cas(
+            certificates.settings.authority_dir, certificates.cluster
+        )
         if self.here.lists_cluster_assets:
-            yield from of_authorities(authorities, certificates.settings.ca_key_services)
-            yield from of_clients(authorities)
-        yield from of_stores(
-            certificates, found(certificates), authorities, self.here.file_protection
+            yield from list_ca_assets(authorities, certificates.settings.ca_key_services)
+            yield from list_client_cert_assets(authorities)
+        yield from list_keystore_assets(
+            certificates, get_initial_stores(certificates), authorities, self.here.file_protection
         )

@@ -12,23 +12,29 @@ from pyinfra import host, state
 from pyinfra.api.command import FileUploadCommand, FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.operations import Commands, known, once, refuse, stop_run
+from strongbox.engine.operations import (
+    Commands,
+    fail_operation,
+    host_error,
+    once_per_run,
+    require_fact,
+)
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import SigningRequest
 from strongbox.roles.tls.pki import external_ca, external_signer, keystores
-from strongbox.roles.tls.pki.external_ca import External
-from strongbox.roles.tls.pki.external_signer import SignerAwayError, SignerError
+from strongbox.roles.tls.pki.external_ca import ExternalCaExchange
+from strongbox.roles.tls.pki.external_signer import SignerError, SignerUnavailableError
 from strongbox.roles.tls.pki.keys import KeyType, spki_sha256
 from strongbox.roles.tls.pki.profiles import LeafSpec
-from strongbox.roles.tls.plan import Decision, decide, judged
-from strongbox.roles.tls.store_diff import StoreWanted, minute, renewed_from
+from strongbox.roles.tls.plan import StoreDecision, decide_store_action, validate_signed_response
+from strongbox.roles.tls.store_diff import DesiredStore, format_certificate_time, renewal_due_time
 
 _SIGNING = RLock()
 
 
-def have_signed(
-    certificates: HostCertificates, base: str, decision: Decision
-) -> Generator[StringCommand | FunctionCommand | FileUploadCommand, None, Decision]:
+def sign_with_external_signer(
+    certificates: HostCertificates, base: str, decision: StoreDecision
+) -> Generator[StringCommand | FunctionCommand | FileUploadCommand, None, StoreDecision]:
     """Have the external signer sign a store's CSR, yielding any host commands, and return the
     updated decision.
 
@@ -40,14 +46,14 @@ def have_signed(
         decision.wanted,
         certificates.settings.external_signer,
     )
-    exchange, failed = desired.external, unsigned()
+    exchange, failed = desired.external, get_signing_failures()
     assert exchange is not None and signer_settings is not None
     store_ref, unchanged = (certificates.name, base), replace(decision, issue=False, request=False)
     if store_ref in failed:  # earlier in this run
         return unchanged
     if decision.request:
-        yield from ask(base, desired.spec, exchange, not observed.asked)
-        exchange = exchange.of(base.rpartition("/")[2])
+        yield from create_host_csr(base, desired.spec, exchange, not observed.pending_key_sha256)
+        exchange = exchange.load_for_store(base.rpartition("/")[2])
         public_key = spki_sha256(x509.load_pem_x509_csr(exchange.request))
         observed = replace(observed, new_spki_sha256=public_key)
     signer_env = {
@@ -58,40 +64,41 @@ def have_signed(
     try:
         # One host at a time: some signers lock a folder.
         with _SIGNING:
-            days = certificates.settings.external_days
-            sign = once(
-                f"signer for {days} days", lambda: external_signer.of(signer_settings, days)
+            days = certificates.settings.external_lifetime_days
+            sign = once_per_run(
+                f"signer for {days} days",
+                lambda: external_signer.make_external_signer(signer_settings, days),
             )
-            if outages := once("signer away", list[SignerAwayError]):
+            if outages := once_per_run("signer away", list[SignerUnavailableError]):
                 raise outages[0]
             try:
                 exchange = replace(exchange, answer=sign(exchange.request, signer_env))
-            except SignerAwayError as error:
+            except SignerUnavailableError as error:
                 outages.append(error)
                 raise
         signed_at = datetime.datetime.now(datetime.UTC)
-        chain, problem = judged(observed, desired, exchange, signed_at)
+        chain, problem = validate_signed_response(observed, desired, exchange, signed_at)
         if not chain:
             cause = "it is for another key" if exchange.answer else "it is empty"
             raise SignerError(
                 f"the signer's response is not used, as {problem or cause}. The signer is set "
                 "in tls_external_signer; see `strongbox help external-ca` for what it must return"
             )
-        exchange = external_ca.write_answer(exchange, chain)
-        if note := shorter_lifetime(chain[0], desired):
+        exchange = external_ca.save_signed_chain(exchange, chain)
+        if note := describe_shortened_lifetime(chain[0], desired):
             host.log(f"{base}: {note}")
-        return decide(observed, replace(desired, external=exchange), signed_at)
+        return decide_store_action(observed, replace(desired, external=exchange), signed_at)
     except SignerError as error:
         failed[store_ref] = f"nothing new was signed: {error}"
-        if not (decision.usable and decision.old):
+        if not (decision.is_usable and decision.current_certificate):
             return replace(unchanged, waits=failed[store_ref])
-        end = f"{decision.old.not_valid_after_utc:%Y-%m-%d %H:%M} UTC"
+        end = f"{decision.current_certificate.not_valid_after_utc:%Y-%m-%d %H:%M} UTC"
         failed[store_ref] += f"; the current certificate expires on {end}"
         host.log(f"{base}: {failed[store_ref]}")
         return unchanged
 
 
-def shorter_lifetime(leaf: x509.Certificate, wanted: StoreWanted) -> str:
+def describe_shortened_lifetime(leaf: x509.Certificate, wanted: DesiredStore) -> str:
     """Return a notice if the external CA signed for less time than tls_leaf_days; otherwise an
     empty string.
     """
@@ -102,16 +109,19 @@ def shorter_lifetime(leaf: x509.Certificate, wanted: StoreWanted) -> str:
     return (
         f"the external CA signed for {round(lifetime / day, 1):g} days, not tls_leaf_days "
         f"({wanted.lifetime.days}): renewal is due from "
-        f"{minute(renewed_from(leaf, wanted.renew_fraction))}, and it expires on {minute(end)}"
+        f"{format_certificate_time(renewal_due_time(leaf, wanted.renew_fraction))}, and it expires "
+        f"on {format_certificate_time(end)}"
     )
 
 
-def ask(base: str, spec: LeafSpec, outside: External, make_key: bool) -> Commands:
+def create_host_csr(
+    base: str, spec: LeafSpec, outside: ExternalCaExchange, make_key: bool
+) -> Commands:
     """Have the host create a CSR, generating a new key first if *make_key*, and save it on the
     operator's machine.
     """
     if make_key:
-        path = keystores.new_key(base)
+        path = keystores.pending_key_path(base)
         key, new = QuoteString(path), QuoteString(f"{path}.strongbox-new")
         yield StringCommand(
             "umask 077 && rm -f", new, "&& openssl genpkey -quiet -algorithm",
@@ -119,12 +129,14 @@ def ask(base: str, spec: LeafSpec, outside: External, make_key: bool) -> Command
         )  # fmt: skip
     else:
         yield StringCommand(":")  # the host is unchanged, but a CSR is saved locally
-    request = known(host.get_fact(SigningRequest, base=base, spec=spec), f"the CSR for {base}")
+    request = require_fact(
+        host.get_fact(SigningRequest, base=base, spec=spec), f"the CSR for {base}"
+    )
     try:
-        external_ca.write_request(outside, request)
+        external_ca.save_csr(outside, request)
     except OSError as error:
-        raise refuse(
-            f"{outside.request_path}: {error.strerror}: the CSR was not saved; check permissions "
+        raise host_error(
+            f"{outside.csr_path}: {error.strerror}: the CSR was not saved; check permissions "
             "and free space, then run again"
         ) from None
 
@@ -135,24 +147,26 @@ _GENERATE = {
 }
 
 
-def unsigned() -> dict[tuple[str, str], str]:
+def get_signing_failures() -> dict[tuple[str, str], str]:
     """Return this run's mutable record of the external signer's failures, by host and store."""
-    return once("unsigned", dict)
+    return once_per_run("unsigned", dict)
 
 
 @operation()
-def all_are_signed(certificates: HostCertificates) -> Commands:
+def fail_on_unsigned_csrs(certificates: HostCertificates) -> Commands:
     """Fail the run if the external signer did not sign one of the host's CSRs.
 
     Otherwise an unattended run from a timer would hide the failure.
     """
     missing = {
-        base: reason for (name, base), reason in unsigned().items() if name == certificates.name
+        base: reason
+        for (name, base), reason in get_signing_failures().items()
+        if name == certificates.name
     }
     if state.is_executing and missing:
         reason = "; ".join(
             f"{base.rpartition('/')[2]}: {reason}" for base, reason in missing.items()
         )
-        yield FunctionCommand(stop_run, (reason,), {})
+        yield FunctionCommand(fail_operation, (reason,), {})
     else:
         host.noop("every certificate was signed")

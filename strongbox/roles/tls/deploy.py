@@ -7,33 +7,37 @@ from collections.abc import Collection, Mapping
 from pyinfra import logger
 from pyinfra.api.operation import operation
 
-from strongbox.compat.arguments import formerly
+from strongbox.compat.arguments import accepts_former_args
 from strongbox.engine.operations import Commands
-from strongbox.engine.session import options
+from strongbox.engine.session import get_run_options
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import trust_anchors
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.csr import all_are_signed
-from strongbox.roles.tls.facts import stores_question
+from strongbox.roles.tls.csr import fail_on_unsigned_csrs
+from strongbox.roles.tls.facts import make_stores_probe
 from strongbox.roles.tls.manifest_signing import sign_ca_directory
-from strongbox.roles.tls.operations import key_and_trust_stores, keyring, only_wanted
+from strongbox.roles.tls.operations import (
+    get_run_keyring,
+    key_and_trust_stores,
+    remove_obsolete_store_files,
+)
 from strongbox.roles.tls.pki import authority
-from strongbox.roles.tls.pki.authority import Authorities
-from strongbox.roles.tls.pki.manifest import Manifest
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.plan import Decision
+from strongbox.roles.tls.pki.authority import ClusterCas
+from strongbox.roles.tls.pki.manifest import CaManifest
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import StoreObservation
+from strongbox.roles.tls.store_diff import ObservedStore
 from strongbox.roles.tls.store_state import (
     CertificateError,
-    Reading,
-    found,
-    now,
-    reading,
-    strangers,
+    HostStorePlan,
+    find_ca_mismatches,
+    get_host_store_plan,
+    get_initial_stores,
+    get_run_time,
 )
 
-question = stores_question  # its former name
+question = make_stores_probe  # its former name
 
 
 def distribute_stores(certificates: HostCertificates) -> None:
@@ -43,15 +47,15 @@ def distribute_stores(certificates: HostCertificates) -> None:
     issued or the host gains a CA that nothing else authenticates. So a dry run, and a run that
     changes nothing, need no passphrase.
     """
-    before = reading(certificates)
-    refuse_strangers(certificates, before.seen.stores)
-    refuse_answers(certificates, before.decisions)
+    before = get_host_store_plan(certificates)
+    require_matching_ca_directory(certificates, before.seen.stores)
+    reject_unusable_external_certs(certificates, before.decisions)
     issuers = {
         decision.wanted.spec.authority
         for decision in before.decisions.values()
         if decision.issue and not decision.wanted.external
     }
-    open_keys(certificates, issuers)
+    open_ca_keys(certificates, issuers)
     sign_ca_directory(certificates)
     key_and_trust_stores(
         name="TLS: keys, certificates and truststores",
@@ -60,15 +64,21 @@ def distribute_stores(certificates: HostCertificates) -> None:
     )
 
 
-@formerly("name", "certificates", "seen")
-def refuse_strangers(certificates: HostCertificates, seen: Mapping[str, StoreObservation]) -> None:
+@accepts_former_args("name", "certificates", "seen")
+def require_matching_ca_directory(
+    certificates: HostCertificates, seen: Mapping[str, ObservedStore]
+) -> None:
     """Check that the CA directory on the operator's machine matches the CAs that the host uses.
 
     :raises CertificateError: if the directory belongs to another cluster, is a copy from before a
         CA rotation, or fails authentication.
     """
-    authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
-    for base, mismatch in strangers(certificates, seen, authorities, now()).items():
+    authorities = authority.load_cluster_cas(
+        certificates.settings.authority_dir, certificates.cluster
+    )
+    for base, mismatch in find_ca_mismatches(
+        certificates, seen, authorities, get_run_time()
+    ).items():
         if mismatch:
             raise CertificateError(
                 f"{certificates.name}: {base} {mismatch}: put the newest copy of this cluster's "
@@ -76,25 +86,33 @@ def refuse_strangers(certificates: HostCertificates, seen: Mapping[str, StoreObs
                 "here from another cluster, see `strongbox help rotation`. Nothing was changed on "
                 "any host"
             )
-    _authenticate(certificates, seen, authorities)
+    _authenticate_manifests(certificates, seen, authorities)
 
 
-def _authenticate(
-    certificates: HostCertificates, seen: trust_anchors.Seen, authorities: Authorities
-) -> list[Manifest]:
+def _authenticate_manifests(
+    certificates: HostCertificates,
+    seen: trust_anchors.ObservedStoresByPath,
+    authorities: ClusterCas,
+) -> list[CaManifest]:
     """Authenticate the manifests of the host's CAs, and return them.
 
     A dry run opens no CA key, and only warns about a CA that the host's trust anchors do not cover.
     """
     try:
-        manifests = trust_anchors.manifests(certificates, seen, authorities, now())
-        for ca_manifest, trusted in () if options().dry else manifests:
-            ca_manifest.prove(keyring(certificates.settings), trusted)
+        manifests = trust_anchors.load_manifests_with_anchors(
+            certificates, seen, authorities, get_run_time()
+        )
+        for ca_manifest, trusted in () if get_run_options().dry else manifests:
+            ca_manifest.authenticate(get_run_keyring(certificates.settings), trusted)
     except OperatorError as error:
         message = f"{certificates.name}: {error}. Nothing was changed on any host"
         raise CertificateError(message) from None
-    unproven = [ca for ca_manifest, trusted in manifests for ca in ca_manifest.unproven(trusted)]
-    for ca in unproven if options().dry and any(store.trusted for store in seen.values()) else ():
+    unproven = [
+        ca for ca_manifest, trusted in manifests for ca in ca_manifest.list_unauthenticated(trusted)
+    ]
+    for ca in (
+        unproven if get_run_options().dry and any(store.trusted for store in seen.values()) else ()
+    ):
         logger.warning(
             f"{certificates.name}: no CA that it trusts has signed {ca.path}: without --dry, the "
             "run is refused unless "
@@ -103,23 +121,31 @@ def _authenticate(
     return [ca_manifest for ca_manifest, _ in manifests]
 
 
-def proven_manifest(certificates: HostCertificates, name: AuthorityName) -> Manifest:
+def load_authenticated_manifest(certificates: HostCertificates, name: CaName) -> CaManifest:
     """Return the manifest of one of the host's CAs, authenticated with the host's stores as the
     trust anchor.
     """
-    authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
-    manifests = _authenticate(certificates, found(certificates).stores, authorities)
+    authorities = authority.load_cluster_cas(
+        certificates.settings.authority_dir, certificates.cluster
+    )
+    manifests = _authenticate_manifests(
+        certificates, get_initial_stores(certificates).stores, authorities
+    )
     return next(item for item in manifests if item.name is name)
 
 
-def open_signing_keys(certificates: HostCertificates, manifest: Manifest) -> None:
+def open_manifest_signing_keys(certificates: HostCertificates, manifest: CaManifest) -> None:
     """Decrypt the keys that sign a new entry of the manifest, before anything is changed."""
     if manifest.signed:
-        open_keys(certificates, [manifest.name], lost=[item.id for item in manifest.lost])
+        open_ca_keys(
+            certificates, [manifest.name], lost=[item.id for item in manifest.lost_key_generations]
+        )
 
 
-@formerly(name="certificates")
-def refuse_answers(certificates: HostCertificates | str, due: Mapping[str, Decision]) -> None:
+@accepts_former_args(name="certificates")
+def reject_unusable_external_certs(
+    certificates: HostCertificates | str, due: Mapping[str, StoreDecision]
+) -> None:
     """Raise CertificateError if a certificate returned by an external CA cannot be used."""
     name = certificates if isinstance(certificates, str) else certificates.name
     for base, decision in due.items():
@@ -129,10 +155,10 @@ def refuse_answers(certificates: HostCertificates | str, due: Mapping[str, Decis
             )
 
 
-@formerly("certificates", "cluster", "names", settings="certificates")
-def open_keys(
+@accepts_former_args("certificates", "cluster", "names", settings="certificates")
+def open_ca_keys(
     certificates: HostCertificates | TlsSettings,
-    names: Collection[AuthorityName],
+    names: Collection[CaName],
     *,
     cluster: str = "",
     lost: Collection[str] = (),
@@ -143,18 +169,21 @@ def open_keys(
 
     :param lost: IDs of CA generations to skip, because their keys are lost.
     """
-    if options().dry:
+    if get_run_options().dry:
         return
     if isinstance(certificates, TlsSettings):
         settings = certificates
     else:
         settings, cluster = certificates.settings, certificates.cluster
     try:
-        authorities = authority.load(settings.authority_dir, cluster)
+        authorities = authority.load_cluster_cas(settings.authority_dir, cluster)
         for name in names:
-            for ca in (authorities.current(name, now()), authorities.successor(name)):
+            for ca in (
+                authorities.get_host_issuer(name, get_run_time()),
+                authorities.get_pending_successor(name),
+            ):
                 if ca and ca.id not in lost:
-                    keyring(settings).key(ca)
+                    get_run_keyring(settings).get_private_key(ca)
     except OperatorError as error:
         raise CertificateError(f"{error}; nothing was changed on any host") from None
 
@@ -165,18 +194,18 @@ def remove_old_stores(certificates: HostCertificates) -> None:
     Call this only when no process uses the old files: a running one reads them again whenever it
     reconnects.
     """
-    before = reading(certificates)
-    other_stores_absent(name="TLS: remove old stores", certificates=certificates, before=before)
-    all_are_signed(name="TLS: every certificate was signed", certificates=certificates)
+    before = get_host_store_plan(certificates)
+    obsolete_stores_absent(name="TLS: remove old stores", certificates=certificates, before=before)
+    fail_on_unsigned_csrs(name="TLS: every certificate was signed", certificates=certificates)
 
 
 @operation()
-def other_stores_absent(certificates: HostCertificates, before: Reading) -> Commands:
+def obsolete_stores_absent(certificates: HostCertificates, before: HostStorePlan) -> Commands:
     """Remove the host's unused stores, and files that are not of their store's declared type."""
     decisions = before.decisions.items()
     old = {
-        base: certificates.type_of(base)
+        base: certificates.get_store_type(base)
         for base, decision in decisions
-        if decision.remove_left_over
+        if decision.has_other_type_files
     }
-    yield from only_wanted(old, before.seen.unused)
+    yield from remove_obsolete_store_files(old, before.seen.unused)

@@ -10,12 +10,12 @@ from enum import StrEnum
 from cryptography import x509
 
 from strongbox.engine.listener import Listener
-from strongbox.roles.tls.facts import Served, differences
-from strongbox.roles.tls.pki.authority import Authorities, Stage
-from strongbox.roles.tls.pki.issued_certificates import Identity
-from strongbox.roles.tls.pki.profiles import common_name
+from strongbox.roles.tls.facts import PortHandshake, describe_port_mismatch
+from strongbox.roles.tls.pki.authority import ClusterCas, RotationStage
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
+from strongbox.roles.tls.pki.profiles import get_common_name
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import StoreObservation, renewed_from, signed_by
+from strongbox.roles.tls.store_diff import ObservedStore, is_issued_by, renewal_due_time
 
 SITE = "pyinfra INVENTORY deploys/site.py"
 RENEW = "pyinfra INVENTORY deploys/rotate_certs.py"
@@ -24,7 +24,7 @@ RECOVER = f"{RENEW} --data rotate=recover"
 EXPIRED = f"{RENEW}, or when all have expired: --data rotate=recover"
 
 
-class Kind(StrEnum):
+class CertificateLocation(StrEnum):
     """Where a reported certificate was found: in a keystore, on a port, or as a CA's or a
     client's.
     """
@@ -36,14 +36,14 @@ class Kind(StrEnum):
 
 
 @dataclass(frozen=True)
-class Entry:
+class CertificateStatus:
     """One row of the certificate report: a certificate in one location.
 
     ``host`` is empty for a certificate on the operator's machine. ``renew_from`` is when its
     renewal is due. ``problem`` and ``remedy`` are empty if it is in order.
     """
 
-    kind: Kind
+    kind: CertificateLocation
     host: str
     name: str
     certificate: x509.Certificate | None
@@ -54,11 +54,11 @@ class Entry:
     @property
     def issuer(self) -> str:
         """The common name of the certificate's issuer; empty if there is no certificate."""
-        return common_name(self.certificate.issuer) if self.certificate else ""
+        return get_common_name(self.certificate.issuer) if self.certificate else ""
 
 
 @dataclass(frozen=True)
-class Overview:
+class CertificateReport:
     """The status of all of a cluster's certificates.
 
     ``unknown`` describes, by host, what could not be checked.
@@ -66,15 +66,15 @@ class Overview:
 
     cluster: str
     at: datetime.datetime
-    entries: tuple[Entry, ...] = ()
+    entries: tuple[CertificateStatus, ...] = ()
     unknown: Mapping[str, str] = field(default_factory=dict)
 
     @property
-    def problems(self) -> list[Entry]:
+    def entries_with_problems(self) -> list[CertificateStatus]:
         return [entry for entry in self.entries if entry.problem]
 
 
-def _time_problem(
+def _describe_validity_problem(
     certificate: x509.Certificate, renew_from: datetime.datetime, now: datetime.datetime
 ) -> str:
     if now > certificate.not_valid_after_utc:
@@ -84,18 +84,18 @@ def _time_problem(
     return "renewal is due" if now > renew_from else ""
 
 
-def of_stores(
+def report_keystore_certificates(
     host: str,
-    seen: Mapping[str, StoreObservation],
+    seen: Mapping[str, ObservedStore],
     fraction: float,
     now: datetime.datetime,
     strangers: Mapping[str, str],
     retired: Collection[x509.Certificate] = (),
-) -> Iterator[Entry]:
+) -> Iterator[CertificateStatus]:
     """Yield a report entry for the certificate in each of a host's keystores.
 
     :param fraction: renewal is due when less than this part of a certificate's lifetime remains.
-    :param strangers: the result of `stranger_of` for each store.
+    :param strangers: the result of `describe_ca_mismatch` for each store.
     """
     for base, store in seen.items():
         name = base.rpartition("/")[2]
@@ -103,43 +103,55 @@ def of_stores(
         if leaf is None:
             problem = "cannot be read" if store.keystore else "there is none"
             remedy = SITE
-            yield Entry(Kind.STORE, host, name, None, None, problem, remedy)
+            yield CertificateStatus(
+                CertificateLocation.STORE, host, name, None, None, problem, remedy
+            )
             continue
-        due = renewed_from(leaf, fraction)
-        problem = _time_problem(leaf, due, now)
+        due = renewal_due_time(leaf, fraction)
+        problem = _describe_validity_problem(leaf, due, now)
         remedy = EXPIRED if problem == "expired" else RENEW
-        if problem != "expired" and any(signed_by(leaf, item) for item in retired):
+        if problem != "expired" and any(is_issued_by(leaf, item) for item in retired):
             problem = "its CA was replaced"
         if strangers[base]:
             problem = strangers[base]
             remedy = "get the newest copy of the CA directory: strongbox help rotation"
-        yield Entry(Kind.STORE, host, name, leaf, due, problem, remedy if problem else "")
+        yield CertificateStatus(
+            CertificateLocation.STORE, host, name, leaf, due, problem, remedy if problem else ""
+        )
 
 
-def of_ports(
+def report_port_certificates(
     host: str,
-    seen: Mapping[str, StoreObservation],
+    seen: Mapping[str, ObservedStore],
     listeners: Iterable[tuple[str, Listener]],
-    served: Mapping[int, Served],
-) -> Iterator[Entry]:
-    """Yield a report entry for the certificate on each port that responded. `silent` lists the
-    other ports.
+    served: Mapping[int, PortHandshake],
+) -> Iterator[CertificateStatus]:
+    """Yield a report entry for the certificate on each port that responded.
+    `find_unresponsive_ports` lists the other ports.
 
     :param listeners: pairs of a store's base path and a listener that presents its certificate.
     """
     for base, listener in listeners:
         handshake = served.get(listener.port)
         if handshake is not None and handshake.leaf is not None:
-            problem = differences(served, listener, seen[base]).removeprefix(
+            problem = describe_port_mismatch(served, listener, seen[base]).removeprefix(
                 f"port {listener.port} "
             )
             name = f"{listener.port} {base.rpartition('/')[2]}"
-            yield Entry(
-                Kind.PORT, host, name, handshake.leaf, None, problem, RENEW if problem else ""
+            yield CertificateStatus(
+                CertificateLocation.PORT,
+                host,
+                name,
+                handshake.leaf,
+                None,
+                problem,
+                RENEW if problem else "",
             )
 
 
-def silent(listeners: Iterable[tuple[str, Listener]], served: Mapping[int, Served]) -> list[int]:
+def find_unresponsive_ports(
+    listeners: Iterable[tuple[str, Listener]], served: Mapping[int, PortHandshake]
+) -> list[int]:
     """Return the required ports that did not complete a TLS handshake."""
     responding = {port for port, handshake in served.items() if handshake.leaf}
     return [
@@ -149,34 +161,45 @@ def silent(listeners: Iterable[tuple[str, Listener]], served: Mapping[int, Serve
     ]
 
 
-def of_authorities(
-    authorities: Authorities, settings: TlsSettings, now: datetime.datetime
-) -> Iterator[Entry]:
+def report_ca_certificates(
+    authorities: ClusterCas, settings: TlsSettings, now: datetime.datetime
+) -> Iterator[CertificateStatus]:
     """Yield a report entry for each generation of the cluster's CAs that is not retired."""
-    for authority in authorities.all():
-        if authority.stage is Stage.RETIRED:
+    for authority in authorities.all_generations():
+        if authority.stage is RotationStage.RETIRED:
             continue
         name, certificate = authority.name, authority.certificate
-        due = _successor_due(certificate, settings)
-        problem = _time_problem(certificate, due, now)
-        if authority in authorities.replaced(name):
+        due = _ca_rotation_due_time(certificate, settings)
+        problem = _describe_validity_problem(certificate, due, now)
+        if authority in authorities.list_superseded(name):
             remedy = RENEW
         elif problem == "expired":
             remedy = RECOVER
         else:
             remedy = f"{RENEW} --data rotate=ca --data rotate_ca={name}"
         label = f"{name} g{authority.generation}"
-        yield Entry(Kind.AUTHORITY, "", label, certificate, due, problem, remedy if problem else "")
+        yield CertificateStatus(
+            CertificateLocation.AUTHORITY,
+            "",
+            label,
+            certificate,
+            due,
+            problem,
+            remedy if problem else "",
+        )
 
 
-def of_issuers(
+def report_external_client_cas(
     file: str, issuers: Sequence[x509.Certificate], settings: TlsSettings, now: datetime.datetime
-) -> Iterator[Entry]:
+) -> Iterator[CertificateStatus]:
     """Yield a report entry for each external CA that a listener trusts."""
     valid = any(now <= item.not_valid_after_utc for item in issuers)
     for certificate in issuers:
-        name, due = common_name(certificate.subject), _successor_due(certificate, settings)
-        problem = _time_problem(certificate, due, now)
+        name, due = (
+            get_common_name(certificate.subject),
+            _ca_rotation_due_time(certificate, settings),
+        )
+        problem = _describe_validity_problem(certificate, due, now)
         remedy = (
             f"put its successor into {file} beside it, then {SITE}; remove the old one once all "
             "applications have switched"
@@ -184,31 +207,54 @@ def of_issuers(
         if problem == "expired":
             action = "remove it from" if valid else "replace it by its successor in"
             remedy = f"{action} {file}, then {SITE}"
-        yield Entry(Kind.AUTHORITY, "", name, certificate, due, problem, remedy if problem else "")
+        yield CertificateStatus(
+            CertificateLocation.AUTHORITY,
+            "",
+            name,
+            certificate,
+            due,
+            problem,
+            remedy if problem else "",
+        )
 
 
-def _successor_due(certificate: x509.Certificate, settings: TlsSettings) -> datetime.datetime:
+def _ca_rotation_due_time(
+    certificate: x509.Certificate, settings: TlsSettings
+) -> datetime.datetime:
     """Return when a CA should be replaced.
 
     That is once it is due for renewal, and expires too soon to issue certificates of the full
     lifetime.
     """
     shortens = certificate.not_valid_after_utc - datetime.timedelta(days=settings.leaf_days)
-    return max(shortens, renewed_from(certificate, settings.renew_fraction))
+    return max(shortens, renewal_due_time(certificate, settings.renew_fraction))
 
 
-def of_identities(
-    issued: Sequence[Identity], authorities: Authorities, fraction: float, now: datetime.datetime
-) -> Iterator[Entry]:
+def report_client_certificates(
+    issued: Sequence[ClientIdentity],
+    authorities: ClusterCas,
+    fraction: float,
+    now: datetime.datetime,
+) -> Iterator[CertificateStatus]:
     """Yield a report entry for each client in the list of issued certificates."""
     for identity in issued:
         name = f"{identity.principal} {identity.listener}".rstrip()
         certificate = identity.certificate
         # A client without a certificate has the CA's in its record, which no renewal extends.
-        due = renewed_from(certificate, fraction) if identity.has_certificate else None
-        problem = _time_problem(certificate, due, now) if due else ""
-        issuing = authorities.newest(identity.authority, Stage.OFFERED, Stage.ISSUING)
-        if not problem and not signed_by(certificate, issuing.certificate):
+        due = renewal_due_time(certificate, fraction) if identity.has_certificate else None
+        problem = _describe_validity_problem(certificate, due, now) if due else ""
+        issuing = authorities.get_newest_at_stage(
+            identity.ca_name, RotationStage.OFFERED, RotationStage.ISSUING
+        )
+        if not problem and not is_issued_by(certificate, issuing.certificate):
             problem = "its CA is being replaced, or was replaced"
         remedy = f"{identity.command}, or --forget in place of --renew when it is no longer used"
-        yield Entry(Kind.IDENTITY, "", name, certificate, due, problem, remedy if problem else "")
+        yield CertificateStatus(
+            CertificateLocation.IDENTITY,
+            "",
+            name,
+            certificate,
+            due,
+            problem,
+            remedy if problem else "",
+        )

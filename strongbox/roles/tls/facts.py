@@ -20,57 +20,62 @@ from pyinfra import inventory
 from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import override
 
-from strongbox.compat.arguments import formerly
-from strongbox.engine.fact_cache import Question, question, read
-from strongbox.engine.facts import END, Fact, marked, shell_words
+from strongbox.compat.arguments import accepts_former_args
+from strongbox.engine.fact_cache import HostQuery, make_probe, read_before_change
+from strongbox.engine.facts import END, SentinelFact, lines_with_prefix, quote_shell_words
 from strongbox.engine.listener import Listener
-from strongbox.engine.operations import known
+from strongbox.engine.operations import require_fact
 from strongbox.engine.plan import PathState
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.host.stores import AskedStore, StoresThere, StoreThere, stores
+from strongbox.roles.tls.host.stores import HostStoresReport, StoreQuery, StoreReport, probe_stores
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.pki.external_ca import Chain
 from strongbox.roles.tls.pki.keystores import StoreError, StorePaths, StoreType
 from strongbox.roles.tls.pki.profiles import LeafSpec
-from strongbox.roles.tls.store_diff import StoreObservation, text_of
+from strongbox.roles.tls.store_diff import ObservedStore, format_san
 
-_ANSWER_S, _AGAIN_S = 5, 0.3  # a port's handshake timeout, and the pause between polls
+_HANDSHAKE_TIMEOUT_S, _POLL_INTERVAL_S = (
+    5,
+    0.3,
+)  # a port's handshake timeout, and the pause between polls
 
 
 @dataclass(frozen=True)
-class HostStores:
+class ObservedHostStores:
     """The contents of a host's stores by base path, and the owner and mode of each existing file.
 
     ``unused`` has the base paths of undeclared stores in the same directories.
     """
 
-    stores: Mapping[str, StoreObservation]
+    stores: Mapping[str, ObservedStore]
     files: Mapping[str, PathState]
     unused: Sequence[str] = ()
 
 
-def read_stores(there: StoresThere) -> HostStores:
+def parse_stores_report(there: HostStoresReport) -> ObservedHostStores:
     """Parse the PEM text in a host's report on its stores into certificates and key digests."""
     observed = {
-        base: StoreObservation(
+        base: ObservedStore(
             keystore=report.keystore,
-            chain=certificates(report.chain.encode()),
+            chain=parse_pem_or_empty(report.chain.encode()),
             key_spki_sha256=_spki_sha256(report.key),
             truststore=report.truststore,
-            trusted=certificates(report.trusted.encode()),
+            trusted=parse_pem_or_empty(report.trusted.encode()),
             left_over=report.left_over,
             new_spki_sha256=_spki_sha256(report.new_key),
             ca_signed=report.ca_signed,
         )
         for base, report in there.stores.items()
     }
-    return HostStores(observed, there.files, [base for base in there.all if base not in observed])
+    return ObservedHostStores(
+        observed, there.files, [base for base in there.all if base not in observed]
+    )
 
 
-def certificates(pem: bytes) -> Chain:
+def parse_pem_or_empty(pem: bytes) -> Chain:
     """Parse PEM certificates. Return an empty tuple if there are none or one is damaged."""
     try:
-        return keystores.read_pem(pem)
+        return keystores.parse_pem_certificates(pem)
     except StoreError:
         return ()
 
@@ -83,7 +88,7 @@ def _spki_sha256(pem: str) -> str:
     return hashlib.sha256(base64.b64decode(body)).hexdigest() if body else ""
 
 
-class ClockAhead(Fact[float]):
+class ClockOffset(SentinelFact[float]):
     """Fact: the seconds by which a host's clock is ahead of the operator's machine, negative if
     behind.
 
@@ -100,57 +105,65 @@ class ClockAhead(Fact[float]):
         return max(0.0, clock - time.time()) + min(0.0, clock - self.asked)
 
 
-CLOCK: Question[float] = Question(ClockAhead, {})
+CLOCK: HostQuery[float] = HostQuery(ClockOffset, {})
 
 
-def stores_question(certificates: HostCertificates) -> Question[StoresThere]:
+def make_stores_probe(certificates: HostCertificates) -> HostQuery[HostStoresReport]:
     """Build the probe for the certificates, trusted CAs and public keys in a host's stores."""
-    queries = {base: asdict(_asked(certificates, base)) for base in certificates.stores}
-    return question(
-        stores, queries, blank=StoresThere(dict.fromkeys(queries, StoreThere()), {}, [])
+    queries = {base: asdict(_make_store_query(certificates, base)) for base in certificates.stores}
+    return make_probe(
+        probe_stores, queries, blank=HostStoresReport(dict.fromkeys(queries, StoreReport()), {}, [])
     )
 
 
-def _asked(certificates: HostCertificates, base: str) -> AskedStore:
-    paths = certificates.paths(base)
+def _make_store_query(certificates: HostCertificates, base: str) -> StoreQuery:
+    paths = certificates.get_store_paths(base)
     (other,) = (
-        keystores.paths(base, store_type)
+        keystores.build_store_paths(base, store_type)
         for store_type in StoreType
-        if store_type is not certificates.type_of(base)
+        if store_type is not certificates.get_store_type(base)
     )
-    return AskedStore(
-        paths.keystore, paths.truststore, paths.password, keystores.new_key(base), [*other.all()]
+    return StoreQuery(
+        paths.keystore,
+        paths.truststore,
+        paths.password,
+        keystores.pending_key_path(base),
+        [*other.all_paths()],
     )
 
 
-@formerly("name", "certificates")
-def look(certificates: HostCertificates) -> HostStores:
+@accepts_former_args("name", "certificates")
+def fetch_current_stores(certificates: HostCertificates) -> ObservedHostStores:
     """Read the host's keystores and truststores now, bypassing the cache."""
     name = certificates.name
-    return read_stores(known(read(stores_question(certificates), name), f"the keystores on {name}"))
+    return parse_stores_report(
+        require_fact(
+            read_before_change(make_stores_probe(certificates), name), f"the keystores on {name}"
+        )
+    )
 
 
-class SigningRequest(Fact[bytes]):
+class SigningRequest(SentinelFact[bytes]):
     """Fact: a PKCS#10 CSR in PEM, which the host creates and signs with a store's new key."""
 
     @override
     def command(self, base: str, spec: LeafSpec) -> StringCommand:
-        names = map(text_of, spec.general_names)
+        names = map(format_san, spec.general_names)
         argv = [
-            "openssl", "req", "-new", "-sha256", "-key", keystores.new_key(base),
+            "openssl", "req", "-new", "-sha256", "-key", keystores.pending_key_path(base),
             "-subj", f"/O={spec.organization}/OU={spec.unit}/CN={spec.common_name}",
             "-addext", f"subjectAltName={','.join(names)}",
             "-addext", "keyUsage=critical,digitalSignature",
             "-addext", "extendedKeyUsage=serverAuth",
         ]  # fmt: skip
-        return StringCommand(*shell_words(argv), "| base64 -w0; echo; echo", END)
+        return StringCommand(*quote_shell_words(argv), "| base64 -w0; echo; echo", END)
 
     def read(self, lines: list[str]) -> bytes | None:
         return base64.b64decode("".join(lines)) or None
 
 
 @dataclass(frozen=True)
-class Served:
+class PortHandshake:
     """The result of a TLS handshake with one port.
 
     ``leaf`` is the presented certificate, None if the handshake did not complete. ``accepts`` has
@@ -163,7 +176,7 @@ class Served:
 
 
 # In TLS 1.3 a server lists the CAs that it accepts, from the truststore that it has loaded.
-_ASK = r"""
+_HANDSHAKE_SCRIPT = r"""
 ask() { # port, then what identifies the asker
 p=$1; shift
 said=$(timeout "$patience" openssl s_client -connect "$name:$p" -servername "$name" "$@" \
@@ -175,7 +188,7 @@ printf '%s\n' "$said" | sed -n 's/^[0-9]*[.][0-9.]*=/accepts '"$p"' &/p'
 }"""
 
 
-def _words(name: str) -> tuple[str, ...]:
+def _normalize_ca_name(name: str) -> tuple[str, ...]:
     """Reduce a CA's distinguished name to the sorted words of its values, for comparison.
 
     Programs differ in how they name, escape and order the attributes.
@@ -183,7 +196,7 @@ def _words(name: str) -> tuple[str, ...]:
     return tuple(sorted(re.findall(r"\w+", re.sub(r"(^|(?<!\\)[,+])[\w.]+=", " ", name))))
 
 
-class ServedState(Fact[dict[int, Served]]):
+class PortHandshakes(SentinelFact[dict[int, PortHandshake]]):
     """Fact: the certificate that each port presents and the CAs that it accepts, from ``openssl
     s_client``.
     """
@@ -196,29 +209,38 @@ class ServedState(Fact[dict[int, Served]]):
 
         + ports: each port with the keystore to present to it, or None
         """
-        calls = [part for port, keystore in ports for part in (f"\nask {port}", *_shown(keystore))]
+        calls = [
+            part
+            for port, keystore in ports
+            for part in (f"\nask {port}", *_client_cert_arguments(keystore))
+        ]
         return StringCommand(
-            f"patience={_ANSWER_S}; name={shlex.quote(hostname)}", _ASK, *calls, f"\necho {END}"
+            f"patience={_HANDSHAKE_TIMEOUT_S}; name={shlex.quote(hostname)}",
+            _HANDSHAKE_SCRIPT,
+            *calls,
+            f"\necho {END}",
         )
 
-    def read(self, lines: list[str]) -> dict[int, Served]:
+    def read(self, lines: list[str]) -> dict[int, PortHandshake]:
         handshakes = {}
-        for line in marked(lines, "leaf"):
+        for line in lines_with_prefix(lines, "leaf"):
             port, _, pem = line.partition(" ")
-            chain = certificates(base64.b64decode(pem))
-            accepts = marked(lines, f"accepts {port}")
-            handshakes[int(port)] = Served(next(iter(chain), None), frozenset(accepts))
+            chain = parse_pem_or_empty(base64.b64decode(pem))
+            accepts = lines_with_prefix(lines, f"accepts {port}")
+            handshakes[int(port)] = PortHandshake(next(iter(chain), None), frozenset(accepts))
         return handshakes
 
 
-def _shown(store: StorePaths | None) -> list[QuoteString]:
+def _client_cert_arguments(store: StorePaths | None) -> list[QuoteString]:
     if store is None:
         return []
     password = ["-pass", f"file:{store.password}"] if store.password else []
-    return shell_words(["-cert", store.keystore, "-key", store.keystore, *password])
+    return quote_shell_words(["-cert", store.keystore, "-key", store.keystore, *password])
 
 
-def differences(served: Mapping[int, Served], at: Listener, disk: StoreObservation) -> str:
+def describe_port_mismatch(
+    served: Mapping[int, PortHandshake], at: Listener, disk: ObservedStore
+) -> str:
     """Describe how a port's certificate or accepted CAs differ from the store on disk; empty if
     they match.
     """
@@ -229,55 +251,60 @@ def differences(served: Mapping[int, Served], at: Listener, disk: StoreObservati
         return f"port {at.port} presents a certificate whose files cannot be read"
     if handshake.leaf != disk.leaf:
         return f"port {at.port} presents a different certificate from the one on disk"
-    names = {_words(item.subject.rfc4514_string()) for item in disk.trusted}
-    if handshake.accepts and {*map(_words, handshake.accepts)} != names:
+    names = {_normalize_ca_name(item.subject.rfc4514_string()) for item in disk.trusted}
+    if handshake.accepts and {*map(_normalize_ca_name, handshake.accepts)} != names:
         return f"port {at.port} trusts different CAs from those on disk"
     return ""
 
 
-def served_question(
+def make_handshake_probe(
     certificates: HostCertificates, identified: bool = True
-) -> Question[dict[int, Served]]:
+) -> HostQuery[dict[int, PortHandshake]]:
     """Build the probe that makes a TLS handshake with each of the host's listeners.
 
     :param identified: whether to present the host's client certificates, which only the host itself
         can do.
     """
     ports = [
-        (listener.port, certificates.paths(base) if listener.for_peers and identified else None)
+        (
+            listener.port,
+            certificates.get_store_paths(base) if listener.for_peers and identified else None,
+        )
         for base, listener in certificates.listeners
     ]
-    return Question(ServedState, {"hostname": certificates.hostname, "ports": ports})
+    return HostQuery(PortHandshakes, {"hostname": certificates.hostname, "ports": ports})
 
 
-@formerly("name", "certificates", "asker")
-def served(certificates: HostCertificates, *, asker: str = "") -> dict[int, Served]:
+@accepts_former_args("name", "certificates", "asker")
+def fetch_port_handshakes(
+    certificates: HostCertificates, *, asker: str = ""
+) -> dict[int, PortHandshake]:
     """Return the result of a new TLS handshake with each of the host's listeners, by port.
 
     :param asker: another host to connect from, without a client certificate, if this one is
         unreachable over SSH.
     """
-    probe, name = served_question(certificates, identified=not asker), certificates.name
+    probe, name = make_handshake_probe(certificates, identified=not asker), certificates.name
     handshakes = inventory.get_host(asker or name).get_fact(probe.fact, **probe.arguments)
-    return known(handshakes, f"the certificates on the ports of {name}")
+    return require_fact(handshakes, f"the certificates on the ports of {name}")
 
 
-@formerly("name", "certificates", "patience_s")
-def differs_from_disk(certificates: HostCertificates, *, patience_s: float = 0) -> str:
+@accepts_former_args("name", "certificates", "patience_s")
+def find_port_mismatch(certificates: HostCertificates, *, patience_s: float = 0) -> str:
     """Return the first difference between the TLS state of the host's ports and its stores on disk;
     empty if none.
 
     :param patience_s: how long to wait for the ports to match.
     """
-    disk = look(certificates).stores
+    disk = fetch_current_stores(certificates).stores
     deadline = time.monotonic() + patience_s
     while True:
-        handshakes = served(certificates)
+        handshakes = fetch_port_handshakes(certificates)
         mismatches = (
-            differences(handshakes, listener, disk[base])
+            describe_port_mismatch(handshakes, listener, disk[base])
             for base, listener in certificates.listeners
         )
         mismatch = next(filter(None, mismatches), "")
         if not mismatch or time.monotonic() > deadline:
             return mismatch
-        gevent.sleep(_AGAIN_S)
+        gevent.sleep(_POLL_INTERVAL_S)

@@ -12,15 +12,21 @@ from pathlib import PurePosixPath
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.operation import operation
 
-from strongbox.engine.operations import Commands, changing, in_run, once, write_command
+from strongbox.engine.operations import (
+    Commands,
+    is_in_limit,
+    once_per_run,
+    report_change,
+    write_file_command,
+)
 from strongbox.engine.plan import ManagedFile
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.host.stores import CA_SIGNED
-from strongbox.roles.tls.operations import MODE, keyring
+from strongbox.roles.tls.operations import MODE, get_run_keyring
 from strongbox.roles.tls.pki import authority, manifest, passphrase
-from strongbox.roles.tls.pki.manifest import Manifest
-from strongbox.roles.tls.store_state import found, now
+from strongbox.roles.tls.pki.manifest import CaManifest
+from strongbox.roles.tls.store_state import get_initial_stores, get_run_time
 
 _RECORD = b"The CA directory of this cluster is signed. strongbox refuses an unsigned one.\n"
 
@@ -28,19 +34,19 @@ _RECORD = b"The CA directory of this cluster is signed. strongbox refuses an uns
 def sign_ca_directory(certificates: HostCertificates) -> None:
     """Sign an unsigned CA directory if this run can, and mark that on the host.
 
-    Call on every host, after `refuse_strangers`.
+    Call on every host, after `require_matching_ca_directory`.
     """
     signed_ca_directory(
         name="TLS: signed CA directory",
         certificates=certificates,
-        manifests=once("manifests", lambda: _manifests(certificates)),
-        recorded=any(store.ca_signed for store in found(certificates).stores.values()),
+        manifests=once_per_run("manifests", lambda: _load_all_manifests(certificates)),
+        recorded=any(store.ca_signed for store in get_initial_stores(certificates).stores.values()),
     )
 
 
 @operation()
 def signed_ca_directory(
-    certificates: HostCertificates, manifests: Sequence[Manifest], recorded: bool
+    certificates: HostCertificates, manifests: Sequence[CaManifest], recorded: bool
 ) -> Commands:
     """Sign the missing and outdated manifests, once for all hosts, then write the marker file on
     this host.
@@ -48,64 +54,78 @@ def signed_ca_directory(
     + manifests: as they were when the hosts were compared with the directory
     + recorded: whether the host already has the marker
     """
-    signed = once(
+    signed = once_per_run(
         f"CA directory signed, executing: {state.is_executing}",
-        lambda: _adopt(certificates, manifests),
+        lambda: _sign_missing_manifests(certificates, manifests),
     )
     folders = [PurePosixPath(it).parent for it in certificates.stores if it not in certificates.pem]
     if recorded or not signed or not folders:
         host.noop("nothing to record about the CA directory")
         return
-    changing("record that the CA directory is signed")
+    report_change("record that the CA directory is signed")
     path = str(folders[0] / CA_SIGNED)
-    yield write_command(ManagedFile(path, _RECORD, "root", certificates.owner, MODE))
+    yield write_file_command(ManagedFile(path, _RECORD, "root", certificates.owner, MODE))
 
 
-def _manifests(certificates: HostCertificates) -> list[Manifest]:
-    authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
-    return [manifest.load(authorities, name, now()) for name in authorities.generations]
+def _load_all_manifests(certificates: HostCertificates) -> list[CaManifest]:
+    authorities = authority.load_cluster_cas(
+        certificates.settings.authority_dir, certificates.cluster
+    )
+    return [
+        manifest.load_checked_manifest(authorities, name, get_run_time())
+        for name in authorities.generations
+    ]
 
 
-def _adopt(certificates: HostCertificates, manifests: Sequence[Manifest]) -> bool:
+def _sign_missing_manifests(
+    certificates: HostCertificates, manifests: Sequence[CaManifest]
+) -> bool:
     """Write the missing manifests, or only log them while planning. Return whether all CAs then
     have one.
 
     A failure is only a warning, as a run that issues nothing does not depend on the passphrase.
     """
     if state.is_executing:
-        sign_retirements(certificates)
+        sign_ca_retirements(certificates)
     unsigned = [item for item in manifests if not item.signed]
     # A host that --limit leaves out might know that the directory was signed before.
-    sees_all = all(map(in_run, inventory.hosts))
-    if not (sees_all and passphrase.is_available(certificates.settings.passphrase_source)):
+    sees_all = all(map(is_in_limit, inventory.hosts))
+    if not (
+        sees_all and passphrase.is_passphrase_available(certificates.settings.passphrase_source)
+    ):
         return not unsigned
-    keys = keyring(certificates.settings)
+    keys = get_run_keyring(certificates.settings)
     for item in unsigned:
         try:
-            entries = item.contents | item.outputs()
+            entries = item.required_entries | item.load_output_entries()
             if state.is_executing:
-                item.prove(keys).write(entries, map(keys.key, item.signers))
+                item.authenticate(keys).sign_and_write(
+                    entries, map(keys.get_private_key, item.signing_generations)
+                )
         except OperatorError as error:
             logger.warning(f"{item.path} was not created: {error}")
             return False
         status = "was signed (commit it)" if state.is_executing else "will be signed"
         logger.warning(
-            f"{item.path} {status}, taking on trust: {'; '.join(item.unsigned(entries))}"
+            f"{item.path} {status}, taking on trust: {'; '.join(item.describe_unsigned(entries))}"
         )
     return True
 
 
-def sign_retirements(certificates: HostCertificates) -> None:
+def sign_ca_retirements(certificates: HostCertificates) -> None:
     """Update the manifests that still list a retired CA generation as trusted, if the CA keys are
     available.
     """
-    if not authority.can_open_keys(certificates.settings):
+    if not authority.can_open_ca_keys(certificates.settings):
         return
-    for ca_manifest in _manifests(certificates):
+    for ca_manifest in _load_all_manifests(certificates):
         if ca_manifest.lists_retired_as_trusted:
             try:
-                manifest.update(
-                    ca_manifest.authorities, ca_manifest.name, keyring(certificates.settings), now()
+                manifest.update_ca_manifest(
+                    ca_manifest.authorities,
+                    ca_manifest.name,
+                    get_run_keyring(certificates.settings),
+                    get_run_time(),
                 )
             except OperatorError as error:
                 logger.warning(f"{ca_manifest.path} still lists a retired CA as trusted: {error}")

@@ -9,32 +9,36 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import forget
-from strongbox.engine.facts import shell_words
+from strongbox.engine.fact_cache import clear_fact_cache
+from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.operations import (
     Commands,
-    attributes_command,
-    changing,
-    once,
-    refuse,
+    fail_operation,
+    host_error,
+    is_reporting_changes,
+    once_per_run,
+    report_change,
+    set_attributes_command,
     show_diff,
-    showing_changes,
-    stop_run,
-    write_command,
+    write_file_command,
 )
-from strongbox.engine.plan import Kind, ManagedFile
+from strongbox.engine.plan import ManagedFile, PathKind
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import trust_anchors
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.csr import ask, have_signed
-from strongbox.roles.tls.facts import HostStores
+from strongbox.roles.tls.csr import create_host_csr, sign_with_external_signer
+from strongbox.roles.tls.facts import ObservedHostStores
 from strongbox.roles.tls.pki import authority, external_ca, keystores
-from strongbox.roles.tls.pki.authority import Authorities, AuthorityError, Keyring
+from strongbox.roles.tls.pki.authority import CaError, CaKeyring, ClusterCas
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.plan import Decision
+from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import summary, trust_summary, wanted_summary
-from strongbox.roles.tls.store_state import Reading, now
+from strongbox.roles.tls.store_diff import (
+    summarize_certificate,
+    summarize_desired_certificate,
+    summarize_truststore,
+)
+from strongbox.roles.tls.store_state import HostStorePlan, get_run_time
 
 MODE = "640"  # readable by the service's group, which has no other member
 
@@ -42,7 +46,7 @@ MODE = "640"  # readable by the service's group, which has no other member
 @operation()
 def key_and_trust_stores(
     certificates: HostCertificates,
-    read: Callable[[], Reading],
+    read: Callable[[], HostStorePlan],
     only_trust: bool = False,
     foreseen: bool | None = None,
     goes_on: bool = False,
@@ -70,46 +74,49 @@ def key_and_trust_stores(
     due = {
         base: item
         for base, item in reading.decisions.items()
-        if item.shut_out or (item.trust_differs if only_trust else item.writes or item.request)
+        if item.needs_immediate_reissue
+        or (item.trust_differs if only_trust else item.writes_truststore or item.request)
     }
     waits = {} if only_trust else dict(reading.decisions)
-    wrong_permissions = loose(reading.seen, certificates.owner)
+    wrong_permissions = find_wrong_store_permissions(reading.seen, certificates.owner)
     if not due and not wrong_permissions:
-        if blockers := _waiting(waits):
-            raise refuse(blockers)
+        if blockers := _report_pending_actions(waits):
+            raise host_error(blockers)
         host.noop(f"{description} are up to date")
         return
-    forget()
-    if showing_changes():
-        _show(reading.seen, due, wrong_permissions)
+    clear_fact_cache()
+    if is_reporting_changes():
+        _log_planned_changes(reading.seen, due, wrong_permissions)
     for path in wrong_permissions:
-        yield attributes_command(ManagedFile(path, b"", "root", certificates.owner, MODE))
+        yield set_attributes_command(ManagedFile(path, b"", "root", certificates.owner, MODE))
     if not state.is_executing:
         yield StringCommand(":")  # the rest needs CA keys, so it is not run while planning
         return
-    authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
+    authorities = authority.load_cluster_cas(
+        certificates.settings.authority_dir, certificates.cluster
+    )
     try:
-        _prove_new_trust(certificates, reading, authorities)
+        _authenticate_added_cas(certificates, reading, authorities)
         for base, planned in due.items():
             # A host whose certificate is rejected needs both stores at once: Kafka does not load a
             # truststore that rejects its own certificate.
-            with_key, decision = not only_trust or planned.shut_out, planned
-            if with_key and planned.to_sign:
-                decision = yield from have_signed(certificates, base, planned)
-                if decision.usable or not goes_on:
+            with_key, decision = not only_trust or planned.needs_immediate_reissue, planned
+            if with_key and planned.needs_external_signer:
+                decision = yield from sign_with_external_signer(certificates, base, planned)
+                if decision.is_usable or not goes_on:
                     waits[base] = decision
-            yield from _write_trust(certificates, base, decision, reading.seen)
+            yield from _write_truststore(certificates, base, decision, reading.seen)
             if with_key:
-                yield from _write_key(certificates, base, decision, authorities)
+                yield from _write_keystore_or_csr(certificates, base, decision, authorities)
     except OperatorError as error:
-        raise refuse(str(error)) from None
-    if blockers := _waiting(waits):
+        raise host_error(str(error)) from None
+    if blockers := _report_pending_actions(waits):
         # Stop only this host: the others must still write their CSRs.
-        yield FunctionCommand(stop_run, (blockers,), {})
+        yield FunctionCommand(fail_operation, (blockers,), {})
 
 
-def _prove_new_trust(
-    certificates: HostCertificates, reading: Reading, authorities: Authorities
+def _authenticate_added_cas(
+    certificates: HostCertificates, reading: HostStorePlan, authorities: ClusterCas
 ) -> None:
     """Authenticate the CAs that are added to truststores, as the CA directory may have changed
     during the run.
@@ -123,22 +130,27 @@ def _prove_new_trust(
     if not gained:
         return
     # The external roots are covered by the manifest, which is authenticated below.
-    known_cas = (*authorities.known(), *external_ca.roots(authorities.folder, now()))
-    if any(ca not in known_cas or ca in authorities.retired() for ca in gained):
-        raise AuthorityError(
+    known_cas = (
+        *authorities.all_certificates(),
+        *external_ca.read_external_roots(authorities.folder, get_run_time()),
+    )
+    if any(ca not in known_cas or ca in authorities.retired_certificates() for ca in gained):
+        raise CaError(
             f"{authorities.folder} changed during the run: find out who changed this CA directory "
             "(git status), then run again"
         )
-    keys = keyring(certificates.settings)
-    trust_anchors.prove(certificates, reading.seen.stores, authorities, now(), keys)
+    keys = get_run_keyring(certificates.settings)
+    trust_anchors.authenticate_host_cas(
+        certificates, reading.seen.stores, authorities, get_run_time(), keys
+    )
 
 
-def keyring(settings: TlsSettings) -> Keyring:
+def get_run_keyring(settings: TlsSettings) -> CaKeyring:
     """Return the run's shared CA keyring, so that each CA key is opened at most once."""
-    return once("keyring", lambda: Keyring.of(settings))
+    return once_per_run("keyring", lambda: CaKeyring.from_settings(settings))
 
 
-def loose(seen: HostStores, owner: str) -> list[str]:
+def find_wrong_store_permissions(seen: ObservedHostStores, owner: str) -> list[str]:
     """Return the paths of the store files whose owner, group or mode is wrong.
 
     Anything but a regular file is refused: changing a symlink's mode would change that of its
@@ -146,8 +158,8 @@ def loose(seen: HostStores, owner: str) -> list[str]:
     """
     paths = []
     for path, file in seen.files.items():
-        if file.kind is not Kind.FILE:
-            raise refuse(
+        if file.kind is not PathKind.FILE:
+            raise host_error(
                 f"{path} is a {file.kind.value}, but must be a regular file with a key or "
                 "truststore: inspect it and move it away by hand, then run again"
             )
@@ -156,64 +168,96 @@ def loose(seen: HostStores, owner: str) -> list[str]:
     return paths
 
 
-def _show(seen: HostStores, due: Mapping[str, Decision], untidy: Sequence[str]) -> None:
+def _log_planned_changes(
+    seen: ObservedHostStores, due: Mapping[str, StoreDecision], untidy: Sequence[str]
+) -> None:
     for path in untidy:
         item = seen.files[path]
         host.log(f"{path}: {item.owner}:{item.group} {item.mode} -> mode {MODE}")
     for base, decision in due.items():
-        how = ", to be signed by the external CA" if decision.request or decision.to_sign else ""
+        how = (
+            ", to be signed by the external CA"
+            if decision.request or decision.needs_external_signer
+            else ""
+        )
         host.log(f"{base}: {decision}{how}")
         if not state.config.DIFF:
             continue
-        if decision.issue and not decision.to_sign:
-            old = summary(decision.old) if decision.old else []
+        if decision.issue and not decision.needs_external_signer:
+            old = (
+                summarize_certificate(decision.current_certificate)
+                if decision.current_certificate
+                else []
+            )
             signed = decision.signed
-            new = summary(signed[0]) if signed else wanted_summary(decision.wanted, now())
+            new = (
+                summarize_certificate(signed[0])
+                if signed
+                else summarize_desired_certificate(decision.wanted, get_run_time())
+            )
             show_diff(base, old, new)
-        if decision.writes:
+        if decision.writes_truststore:
             store = decision.seen
             damaged = store.truststore and not store.trusted
-            old = ["unreadable"] if damaged else trust_summary(store.trusted)
-            show_diff(f"{base}-trust", old, trust_summary(decision.wanted.trusted))
+            old = ["unreadable"] if damaged else summarize_truststore(store.trusted)
+            show_diff(f"{base}-trust", old, summarize_truststore(decision.wanted.trusted))
 
 
-def _write_trust(
-    certificates: HostCertificates, base: str, decision: Decision, seen: HostStores
+def _write_truststore(
+    certificates: HostCertificates, base: str, decision: StoreDecision, seen: ObservedHostStores
 ) -> Commands:
     """Yield the commands that write the truststore if it is due, after any missing PKCS#12 password
     file.
     """
-    paths = certificates.paths(base)
+    paths = certificates.get_store_paths(base)
     if paths.password and paths.password not in seen.files:
-        yield _write(certificates, paths.password, keystores.new_password().encode())
-    if decision.writes:
-        content = keystores.truststore(certificates.type_of(base), decision.wanted.trusted)
-        convert = partial(keystores.trust_command, certificates.java, paths.password)
-        yield _write(certificates, paths.truststore, content, convert if paths.password else None)
+        yield _write_store_command(
+            certificates, paths.password, keystores.generate_store_password().encode()
+        )
+    if decision.writes_truststore:
+        content = keystores.encode_truststore_for_upload(
+            certificates.get_store_type(base), decision.wanted.trusted
+        )
+        convert = partial(keystores.truststore_import_command, certificates.java, paths.password)
+        yield _write_store_command(
+            certificates, paths.truststore, content, convert if paths.password else None
+        )
 
 
-def _write_key(
-    certificates: HostCertificates, base: str, decision: Decision, authorities: Authorities
+def _write_keystore_or_csr(
+    certificates: HostCertificates, base: str, decision: StoreDecision, authorities: ClusterCas
 ) -> Commands:
     """Yield the commands that write the keystore, or that create a CSR for the external CA."""
-    paths = certificates.paths(base)
+    paths = certificates.get_store_paths(base)
     desired, spec = decision.wanted, decision.wanted.spec
     if desired.external and decision.request:  # the CSR is signed manually
-        yield from ask(base, spec, desired.external, not decision.seen.asked)
+        yield from create_host_csr(
+            base, spec, desired.external, not decision.seen.pending_key_sha256
+        )
     elif decision.signed:
         # Combine the key that the host generated with the chain that the external CA signed.
-        key, content = keystores.new_key(base), keystores.pem_truststore(decision.signed)
-        convert = partial(keystores.certified_command, paths.password, key)
-        yield _write(certificates, paths.keystore, content, convert)
+        key, content = (
+            keystores.pending_key_path(base),
+            keystores.encode_pem_certificates(decision.signed),
+        )
+        convert = partial(keystores.assemble_keystore_command, paths.password, key)
+        yield _write_store_command(certificates, paths.keystore, content, convert)
         yield StringCommand("rm -f", QuoteString(key))
     elif decision.issue:
-        issuer, keys = authorities.current(spec.authority, now()), keyring(certificates.settings)
-        content = keystores.pem_keystore(keys.issue(spec, issuer, desired.lifetime, now()))
-        convert = partial(keystores.key_command, paths.password)
-        yield _write(certificates, paths.keystore, content, convert if paths.password else None)
+        issuer, keys = (
+            authorities.get_host_issuer(spec.authority, get_run_time()),
+            get_run_keyring(certificates.settings),
+        )
+        content = keystores.encode_pem_keystore(
+            keys.issue_certificate(spec, issuer, desired.lifetime, get_run_time())
+        )
+        convert = partial(keystores.pem_to_pkcs12_command, paths.password)
+        yield _write_store_command(
+            certificates, paths.keystore, content, convert if paths.password else None
+        )
 
 
-def _write(
+def _write_store_command(
     certificates: HostCertificates,
     path: str,
     content: bytes,
@@ -224,17 +268,19 @@ def _write(
     :param convert: returns the command line that turns the uploaded file into the store.
     """
     file = ManagedFile(path, content, "root", certificates.owner, MODE, secret=True)
-    return write_command(file, convert)
+    return write_file_command(file, convert)
 
 
-def _waiting(waits: Mapping[str, Decision]) -> str:
+def _report_pending_actions(waits: Mapping[str, StoreDecision]) -> str:
     """Report the actions that stores are waiting for, such as an external CA's signature.
 
     Those of usable stores are logged as warnings. The others block the host, and are returned as
     one message.
     """
-    messages = {f"{base}: {item.waits}": item.usable for base, item in waits.items() if item.waits}
-    if showing_changes():
+    messages = {
+        f"{base}: {item.waits}": item.is_usable for base, item in waits.items() if item.waits
+    }
+    if is_reporting_changes():
         for text, usable in messages.items():
             if usable:
                 host.log(text, logger.warning)
@@ -242,17 +288,17 @@ def _waiting(waits: Mapping[str, Decision]) -> str:
 
 
 @operation()
-def other_stores_absent(
+def wrong_type_stores_absent(
     bases: Sequence[str], store_type: StoreType, unused: Sequence[str] = ()
 ) -> Commands:
     """Remove the files of the given stores that are not of *store_type*.
 
     + unused: base paths of stores to remove completely
     """
-    yield from only_wanted(dict.fromkeys(bases, store_type), unused)
+    yield from remove_obsolete_store_files(dict.fromkeys(bases, store_type), unused)
 
 
-def only_wanted(old: Mapping[str, StoreType], unused: Sequence[str]) -> Commands:
+def remove_obsolete_store_files(old: Mapping[str, StoreType], unused: Sequence[str]) -> Commands:
     """Yield the commands that remove unused stores, and files of the wrong store type.
 
     :param old: the type to keep, by each store's base path.
@@ -262,13 +308,13 @@ def only_wanted(old: Mapping[str, StoreType], unused: Sequence[str]) -> Commands
         host.noop("there are no unused stores")
         return
     for base, kind in old.items():
-        changing(f"{base}: remove the files that are not {kind}")
-        yield _remove(base, [other for other in StoreType if other is not kind])
+        report_change(f"{base}: remove the files that are not {kind}")
+        yield _remove_store_command(base, [other for other in StoreType if other is not kind])
     for base in unused:
-        changing(f"{base}: remove the key and truststore, which nothing uses")
-        yield _remove(base, StoreType, keystores.new_key(base))
+        report_change(f"{base}: remove the key and truststore, which nothing uses")
+        yield _remove_store_command(base, StoreType, keystores.pending_key_path(base))
 
 
-def _remove(base: str, kinds: Iterable[StoreType], *more: str) -> StringCommand:
-    files = [path for kind in kinds for path in keystores.paths(base, kind).all()]
-    return StringCommand("rm -f", *shell_words([*files, *more]))
+def _remove_store_command(base: str, kinds: Iterable[StoreType], *more: str) -> StringCommand:
+    files = [path for kind in kinds for path in keystores.build_store_paths(base, kind).all_paths()]
+    return StringCommand("rm -f", *quote_shell_words([*files, *more]))

@@ -12,34 +12,38 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from strongbox.roles.tls.pki.external_ca import Chain, External, ExternalError
+from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError, ExternalCaExchange
 from strongbox.roles.tls.store_diff import (
-    IN_TIME,
-    Finding,
-    Reason,
-    StoreObservation,
-    StoreWanted,
-    leaf_findings,
-    minute,
-    signed_by,
-    trust_findings,
+    EARLY_RENEWAL_REASONS,
+    DesiredStore,
+    ObservedStore,
+    StoreChangeReason,
+    StoreDifference,
+    compare_keystore,
+    compare_truststore,
+    format_certificate_time,
+    is_issued_by,
 )
 
 # These reasons need no new key or certificate.
-_KEEPS_KEY = {Reason.TRUST_MISSING, Reason.TRUST_CHANGED, Reason.LEFT_OVER}
+_KEEPS_KEY = {
+    StoreChangeReason.TRUST_MISSING,
+    StoreChangeReason.TRUST_CHANGED,
+    StoreChangeReason.LEFT_OVER,
+}
 # With any of these reasons, the store cannot be used for a connection.
 _UNUSABLE = {
-    Reason.MISSING,
-    Reason.UNREADABLE,
-    Reason.KEY_MISMATCH,
-    Reason.EXPIRED,
-    Reason.NOT_YET_VALID,
-    Reason.TRUST_MISSING,
+    StoreChangeReason.MISSING,
+    StoreChangeReason.UNREADABLE,
+    StoreChangeReason.KEY_MISMATCH,
+    StoreChangeReason.EXPIRED,
+    StoreChangeReason.NOT_YET_VALID,
+    StoreChangeReason.TRUST_MISSING,
 }
 
 
 @dataclass(frozen=True)
-class Decision:
+class StoreDecision:
     """The planned action for one keystore and its truststore.
 
     :param issue: write a new key, certificate and truststore. With an external CA, install
@@ -50,9 +54,9 @@ class Decision:
     :param refused: the store waits because the external CA's response cannot be used.
     """
 
-    seen: StoreObservation
-    wanted: StoreWanted
-    findings: tuple[Finding, ...]
+    seen: ObservedStore
+    wanted: DesiredStore
+    findings: tuple[StoreDifference, ...]
     issue: bool
     signed: Chain = ()
     request: bool = False
@@ -60,87 +64,95 @@ class Decision:
     refused: bool = False
 
     @property
-    def old(self) -> x509.Certificate | None:
+    def current_certificate(self) -> x509.Certificate | None:
         """The certificate now in the keystore, or None if there is no readable one."""
-        return None if Reason.UNREADABLE in self.reasons else self.seen.leaf
+        return None if StoreChangeReason.UNREADABLE in self.reasons else self.seen.leaf
 
     @property
-    def to_sign(self) -> bool:
+    def needs_external_signer(self) -> bool:
         """Whether the external signer must be called before a certificate can be installed."""
         return self.issue and self.wanted.external is not None and not self.signed
 
     @property
-    def nothing_to_do(self) -> bool:
+    def is_up_to_date(self) -> bool:
         return not self.findings
 
     @property
-    def writes(self) -> bool:
+    def writes_truststore(self) -> bool:
         """Whether the truststore is written, with or without a new keystore."""
         return self.issue or self.trust_differs
 
     @property
     def trust_differs(self) -> bool:
-        return bool(self.reasons & {Reason.TRUST_MISSING, Reason.TRUST_CHANGED})
+        return bool(
+            self.reasons & {StoreChangeReason.TRUST_MISSING, StoreChangeReason.TRUST_CHANGED}
+        )
 
     @property
-    def remove_left_over(self) -> bool:
+    def has_other_type_files(self) -> bool:
         """Whether files of the other store type exist, to be deleted once the new ones are in
         place.
         """
-        return Reason.LEFT_OVER in self.reasons
+        return StoreChangeReason.LEFT_OVER in self.reasons
 
     @property
-    def usable(self) -> bool:
+    def is_usable(self) -> bool:
         """Whether the store works for connections as it is now, regardless of the planned
         action.
         """
         return not self.reasons & _UNUSABLE
 
     @property
-    def shut_out(self) -> bool:
+    def needs_immediate_reissue(self) -> bool:
         """Whether peers no longer accept the store's certificate, and a new one is to be issued."""
         trusted = self.wanted.trusted
         dropped = (
-            Reason.WRONG_ISSUER in self.reasons
-            and not self.wanted.trusts_outside
-            and not any(signed_by(leaf, item) for leaf in self.seen.chain[:1] for item in trusted)
+            StoreChangeReason.WRONG_ISSUER in self.reasons
+            and not self.wanted.trusts_external_cas
+            and not any(
+                is_issued_by(leaf, item) for leaf in self.seen.chain[:1] for item in trusted
+            )
         )
-        return self.issue and (dropped or not self.usable)
+        return self.issue and (dropped or not self.is_usable)
 
     @property
-    def reasons(self) -> frozenset[Reason]:
+    def reasons(self) -> frozenset[StoreChangeReason]:
         return frozenset(finding.reason for finding in self.findings)
 
     def __str__(self) -> str:
         return ", ".join(str(finding) for finding in self.findings) or "nothing to do"
 
 
-def decide(seen: StoreObservation, wanted: StoreWanted, now: datetime.datetime) -> Decision:
+def decide_store_action(
+    seen: ObservedStore, wanted: DesiredStore, now: datetime.datetime
+) -> StoreDecision:
     """Compare a store's observed and desired state, and return the action to take."""
-    wanted = replace(wanted, spec=wanted.spec.succeeding(seen.leaf))
-    findings = [*leaf_findings(seen, wanted, now), *trust_findings(seen, wanted)]
+    wanted = replace(wanted, spec=wanted.spec.for_renewal_of(seen.leaf))
+    findings = [*compare_keystore(seen, wanted, now), *compare_truststore(seen, wanted)]
     if seen.left_over:
-        findings.append(Finding(Reason.LEFT_OVER))
+        findings.append(StoreDifference(StoreChangeReason.LEFT_OVER))
     issue = any(finding.reason not in _KEEPS_KEY for finding in findings)
-    decision = Decision(seen, wanted, tuple(findings), issue)
+    decision = StoreDecision(seen, wanted, tuple(findings), issue)
     if wanted.external:
-        return _from_outside(decision, wanted.external, now)
+        return _decide_with_external_ca(decision, wanted.external, now)
     return decision
 
 
-def _from_outside(decision: Decision, external: External, now: datetime.datetime) -> Decision:
+def _decide_with_external_ca(
+    decision: StoreDecision, external: ExternalCaExchange, now: datetime.datetime
+) -> StoreDecision:
     """Adapt a decision to an external CA: install its response if usable, or else request a
     certificate if needed.
     """
     observed, desired, needed = decision.seen, decision.wanted, decision.issue
     decision = replace(decision, issue=False)
-    request, answer = external.request_path, external.answer_path
-    signed, problem = judged(observed, desired, external, now)
+    request, answer = external.csr_path, external.signed_chain_path
+    signed, problem = validate_signed_response(observed, desired, external, now)
     expects_certificate = bool(signed) or (needed and external.at_once)
     if (
         expects_certificate
-        and decision.usable
-        and (renewals := _unaware(observed, external, signed[-1:], now))
+        and decision.is_usable
+        and (renewals := _list_needed_bundle_renewals(observed, external, signed[-1:], now))
     ):
         what = f"{answer} is not used yet" if signed else "no signature is requested yet"
         return replace(
@@ -149,13 +161,18 @@ def _from_outside(decision: Decision, external: External, now: datetime.datetime
             "the renewed bundles, then run again",
         )
     if signed:
-        arrival = Finding(Reason.SIGNED, f"until {minute(signed[0].not_valid_after_utc)}")
+        arrival = StoreDifference(
+            StoreChangeReason.SIGNED,
+            f"until {format_certificate_time(signed[0].not_valid_after_utc)}",
+        )
         return replace(
             decision, findings=(*decision.findings, arrival), issue=True, signed=signed[:-1]
         )
     if not needed:
         return decision
-    if not observed.asked or not external.requests(observed.asked, desired.spec):
+    if not observed.pending_key_sha256 or not external.has_matching_csr(
+        observed.pending_key_sha256, desired.spec
+    ):
         problem, decision = "", replace(decision, request=True)
     if external.at_once:
         return replace(decision, issue=True)
@@ -171,8 +188,8 @@ def _from_outside(decision: Decision, external: External, now: datetime.datetime
     return replace(decision, waits=waits, refused=bool(problem))
 
 
-def judged(
-    seen: StoreObservation, wanted: StoreWanted, external: External, now: datetime.datetime
+def validate_signed_response(
+    seen: ObservedStore, wanted: DesiredStore, external: ExternalCaExchange, now: datetime.datetime
 ) -> tuple[Chain, str]:
     """Validate the external CA's response for the host's pending key, and return ``(chain,
     problem)``.
@@ -180,27 +197,29 @@ def judged(
     The chain includes the root, and is empty if the response is unusable. Both are empty if no
     response has arrived for that key.
     """
-    if not seen.asked or not external.answer:
+    if not seen.pending_key_sha256 or not external.answer:
         return (), ""
     try:
-        chain = external.answered(seen.asked)
+        chain = external.find_signed_chain(seen.pending_key_sha256)
         if not chain:
-            in_use = external.answered(seen.key_spki_sha256)
+            in_use = external.find_signed_chain(seen.key_spki_sha256)
             return (
                 (),
                 "" if in_use else "it is for another key than the one that the host generated",
             )
         # Check it as if it were already installed in the keystore.
-        candidate = replace(seen, keystore=True, chain=chain, key_spki_sha256=seen.asked)
-        findings = leaf_findings(candidate, wanted, now)
-        problems = [str(item) for item in findings if item.reason not in IN_TIME]
-        return ((), ", ".join(problems)) if problems else (external.verified(chain, now), "")
-    except ExternalError as error:
+        candidate = replace(
+            seen, keystore=True, chain=chain, key_spki_sha256=seen.pending_key_sha256
+        )
+        findings = compare_keystore(candidate, wanted, now)
+        problems = [str(item) for item in findings if item.reason not in EARLY_RENEWAL_REASONS]
+        return ((), ", ".join(problems)) if problems else (external.verify_chain(chain, now), "")
+    except ExternalCaError as error:
         return (), str(error)
 
 
-def _unaware(
-    seen: StoreObservation, external: External, root: Chain, now: datetime.datetime
+def _list_needed_bundle_renewals(
+    seen: ObservedStore, external: ExternalCaExchange, root: Chain, now: datetime.datetime
 ) -> list[str]:
     """Return the renewal commands of the applications that do not trust the new certificate's root.
 
@@ -209,15 +228,15 @@ def _unaware(
     roots = {*(root or external.roots)}
     try:
         # If the current certificate has that root, applications must already trust it.
-        if external.verified(seen.chain, now)[-1] in roots:
+        if external.verify_chain(seen.chain, now)[-1] in roots:
             return []
-    except ExternalError:
+    except ExternalCaError:
         pass
     return [item.command for item in external.identities if not roots & {*item.trusts}]
 
 
-def stranger_of(
-    store: StoreObservation,
+def describe_ca_mismatch(
+    store: ObservedStore,
     known: Collection[x509.Certificate],
     trusted: Sequence[x509.Certificate],
     outside: bool,
@@ -233,11 +252,11 @@ def stranger_of(
     """
     elsewhere = "which is not in the CA directory"
     issuers = (*known, *store.chain[1:])
-    if store.leaf and not outside and not any(signed_by(store.leaf, ca) for ca in issuers):
+    if store.leaf and not outside and not any(is_issued_by(store.leaf, ca) for ca in issuers):
         return f"was issued by {store.leaf.issuer.rfc4514_string()}, {elsewhere}"
-    ca_names = {_line(ca.subject) for ca in known}
+    ca_names = {_strip_generation(ca.subject) for ca in known}
     for ca in store.trusted:
-        if ca not in known and _line(ca.subject) in ca_names:
+        if ca not in known and _strip_generation(ca.subject) in ca_names:
             return f"trusts {ca.subject.rfc4514_string()}, {elsewhere}"
     # A truststore gains a new generation beside the older ones, and loses those only once they are
     # retired. Trusting one again might mean trusting a leaked key.
@@ -248,6 +267,6 @@ def stranger_of(
     return ""
 
 
-def _line(authority: x509.Name) -> str:
+def _strip_generation(authority: x509.Name) -> str:
     """Return a CA's subject as text, without the generation number."""
     return re.sub(r" g\d+(?=,|$)", "", authority.rfc4514_string())

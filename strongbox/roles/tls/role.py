@@ -7,20 +7,20 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from strongbox.compliance.checks import Check, Judgement, Observed, RoleClaim, counted
-from strongbox.engine.fact_cache import Question, recall
-from strongbox.engine.host_role import Part
-from strongbox.engine.operations import known, once
-from strongbox.engine.plan import Kind
-from strongbox.engine.session import options
+from strongbox.compliance.checks import Check, CheckResult, PassEvidence, RoleCheck, count_with_noun
+from strongbox.engine.fact_cache import HostQuery, get_cached
+from strongbox.engine.host_role import HostRole
+from strongbox.engine.operations import once_per_run, require_fact
+from strongbox.engine.plan import PathKind
+from strongbox.engine.session import get_run_options
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import trust_anchors
 from strongbox.roles.tls.ca_key_check import CA_KEYS, check_ca_keys
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.facts import CLOCK, stores_question
+from strongbox.roles.tls.facts import CLOCK, make_stores_probe
 from strongbox.roles.tls.operations import MODE
 from strongbox.roles.tls.pki import authority
-from strongbox.roles.tls.store_state import now, reading
+from strongbox.roles.tls.store_state import get_host_store_plan, get_run_time
 
 CERTIFICATES = Check(
     "stores.certificates",
@@ -37,28 +37,36 @@ CLOCKS = Check(
     "The host's clock is within 5 seconds, plus the query's round trip, of the verifying machine's",
     ("PCI 10.6.1", "SC-45"),
 )
-_IN_STEP_S = 5  # close enough to order events on different hosts
+_MAX_CLOCK_OFFSET_S = 5  # close enough to order events on different hosts
 
 
-def authentication_failures(certificates: HostCertificates, seen: trust_anchors.Seen) -> list[str]:
+def find_ca_directory_problems(
+    certificates: HostCertificates, seen: trust_anchors.ObservedStoresByPath
+) -> list[str]:
     """Return a finding for everything in the CA directory that the host's trusted CAs do not
     authenticate.
     """
-    authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
+    authorities = authority.load_cluster_cas(
+        certificates.settings.authority_dir, certificates.cluster
+    )
     try:
-        manifests = trust_anchors.manifests(certificates, seen, authorities, now())
+        manifests = trust_anchors.load_manifests_with_anchors(
+            certificates, seen, authorities, get_run_time()
+        )
         unproven = [
-            item for ca_manifest, trusted in manifests for item in ca_manifest.unproven(trusted)
+            item
+            for ca_manifest, trusted in manifests
+            for item in ca_manifest.list_unauthenticated(trusted)
         ]
         unsigned = [
             it
             for ca_manifest, _ in manifests
             if not ca_manifest.signed
-            for it in ca_manifest.foreign_keys.values()
+            for it in ca_manifest.external_key_entries.values()
         ]
     except OperatorError as error:
         return [str(error)]
-    keys = {item.key_path for item in authorities.all()}
+    keys = {item.key_path for item in authorities.all_generations()}
     stray = sorted(set(authorities.folder.glob("*.key.age")) - keys)
     stray += sorted(set(authorities.folder.glob("*.key.json")) - keys)
     return [
@@ -70,56 +78,62 @@ def authentication_failures(certificates: HostCertificates, seen: trust_anchors.
     ]
 
 
-class Certificates(Part):
+class Certificates(HostRole):
     """The host role that checks keystores, CA keys, key file permissions and the clock."""
 
     checks = (CERTIFICATES, CA_KEYS, KEY_FILES, CLOCKS)
 
     @property
-    def questions(self) -> Iterable[Question[Any]]:
-        return stores_question(self.here.certificates), CLOCK
+    def questions(self) -> Iterable[HostQuery[Any]]:
+        return make_stores_probe(self.here.certificates), CLOCK
 
     @property
-    def claims(self) -> Iterable[RoleClaim]:
+    def claims(self) -> Iterable[RoleCheck]:
         return (
-            RoleClaim(CERTIFICATES, self._certificates, self._stores_seen),
-            RoleClaim(CA_KEYS, self._ca_keys),
-            RoleClaim(KEY_FILES, self._files, self._files_seen),
-            RoleClaim(CLOCKS, self._clock, f"it differs by less than {_IN_STEP_S} seconds"),
+            RoleCheck(CERTIFICATES, self._check_certificates, self._count_checked_keystores),
+            RoleCheck(CA_KEYS, self._check_ca_keys),
+            RoleCheck(KEY_FILES, self._check_file_permissions, self._count_checked_files),
+            RoleCheck(
+                CLOCKS, self._check_clock, f"it differs by less than {_MAX_CLOCK_OFFSET_S} seconds"
+            ),
         )
 
-    def _certificates(self) -> list[str]:
-        plan = reading(self.here.certificates)
+    def _check_certificates(self) -> list[str]:
+        plan = get_host_store_plan(self.here.certificates)
         unused = [f"{base}: no declared service uses it" for base in plan.seen.unused]
         due = [
             f"{base}: {decision}"
             for base, decision in plan.decisions.items()
-            if not decision.nothing_to_do
+            if not decision.is_up_to_date
         ]
-        return authentication_failures(self.here.certificates, plan.seen.stores) + due + unused
+        return find_ca_directory_problems(self.here.certificates, plan.seen.stores) + due + unused
 
-    def _ca_keys(self) -> Judgement:
+    def _check_ca_keys(self) -> CheckResult:
         own = self.here.certificates
-        return once("CA keys", lambda: check_ca_keys(own.settings, own.cluster, options().dry))
+        return once_per_run(
+            "CA keys", lambda: check_ca_keys(own.settings, own.cluster, get_run_options().dry)
+        )
 
-    def _stores_seen(self) -> Observed:
-        count = len(reading(self.here.certificates).decisions)
-        return Observed(count, counted(count, "keystore"))
+    def _count_checked_keystores(self) -> PassEvidence:
+        count = len(get_host_store_plan(self.here.certificates).decisions)
+        return PassEvidence(count, count_with_noun(count, "keystore"))
 
-    def _files_seen(self) -> Observed:
-        count = len(reading(self.here.certificates).seen.files)
-        return Observed(count, f"owner and mode of {counted(count, 'file')} of keystores")
+    def _count_checked_files(self) -> PassEvidence:
+        count = len(get_host_store_plan(self.here.certificates).seen.files)
+        return PassEvidence(
+            count, f"owner and mode of {count_with_noun(count, 'file')} of keystores"
+        )
 
-    def _clock(self) -> list[str]:
-        ahead = known(recall(CLOCK, self.here.name), f"the clock of {self.here.name}")
-        if abs(ahead) < _IN_STEP_S:
+    def _check_clock(self) -> list[str]:
+        ahead = require_fact(get_cached(CLOCK, self.here.name), f"the clock of {self.here.name}")
+        if abs(ahead) < _MAX_CLOCK_OFFSET_S:
             return []
         return [f"its clock is {abs(ahead):.0f} seconds {'ahead' if ahead > 0 else 'behind'}"]
 
-    def _files(self) -> list[str]:
-        expected = (Kind.FILE, "root", self.here.certificates.owner, MODE)
+    def _check_file_permissions(self) -> list[str]:
+        expected = (PathKind.FILE, "root", self.here.certificates.owner, MODE)
         return [
             f"{path} is a {file.kind.value} of {file.owner}:{file.group} with mode {file.mode}"
-            for path, file in reading(self.here.certificates).seen.files.items()
+            for path, file in get_host_store_plan(self.here.certificates).seen.files.items()
             if (file.kind, file.owner, file.group, file.mode) != expected
         ]

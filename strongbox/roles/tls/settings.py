@@ -9,14 +9,14 @@ from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
-from strongbox.engine.settings import Hostname, RoleSettings, Settings, disagreements
-from strongbox.operator_io.secret_source import Source, command_words
+from strongbox.engine.settings import Hostname, RoleSettings, Settings, find_differing_settings
+from strongbox.operator_io.secret_source import SecretSource, parse_command_setting
 from strongbox.roles.custody.vault.settings import ADDRESS
-from strongbox.roles.tls.key_services.settings import KeyServiceSettings, refuse_shared_logins
+from strongbox.roles.tls.key_services.settings import KeyServiceSettings, reject_shared_credentials
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.tls.pki.passphrase import DEFAULT_VARIABLE
-from strongbox.roles.tls.pki.profiles import COMMON_NAME_LIMIT, AuthorityName
+from strongbox.roles.tls.pki.profiles import COMMON_NAME_LIMIT, CaName
 
 LONGEST_LEAF = 825  # days
 LONGEST_AUTHORITY = 7305  # days, twenty years
@@ -30,7 +30,9 @@ _WEAK_KEYS = {
 _OLD_STORES = {"jks": "JKS protects keys with a weak, proprietary scheme"}
 
 
-def _refusing(reasons: Mapping[str, str], choices: type[StrEnum]) -> BeforeValidator:
+def _make_rejecting_validator(
+    reasons: Mapping[str, str], choices: type[StrEnum]
+) -> BeforeValidator:
     """Return a validator that rejects the values in *reasons*, explaining why and listing the valid
     choices.
     """
@@ -45,7 +47,7 @@ def _refusing(reasons: Mapping[str, str], choices: type[StrEnum]) -> BeforeValid
     return BeforeValidator(check)
 
 
-def _leaf_days(value: int) -> int:
+def _validate_leaf_days(value: int) -> int:
     if value > LONGEST_LEAF:
         raise ValueError(
             f"{value} days is refused, as Kafka checks no CRLs and a stolen certificate works "
@@ -54,7 +56,7 @@ def _leaf_days(value: int) -> int:
     return value
 
 
-def _renew_fraction(value: float) -> float:
+def _validate_renew_fraction(value: float) -> float:
     if not 0.05 <= value <= 0.8:
         raise ValueError(
             "must be from 0.05 to 0.8: with less, certificates may expire before the next run; "
@@ -63,13 +65,13 @@ def _renew_fraction(value: float) -> float:
     return value
 
 
-def _not_empty(value: str | None) -> str | None:
+def _validate_not_blank(value: str | None) -> str | None:
     if value is not None and not value.strip():
         raise ValueError("is empty: set a path, or remove the setting")
     return value
 
 
-def _variable(value: str | None) -> str | None:
+def _validate_env_var_name(value: str | None) -> str | None:
     if value is not None and not value.replace("_", "a").isalnum():
         raise ValueError("is not the name of an environment variable: use letters, digits and '_'")
     return value
@@ -80,7 +82,7 @@ class ExternalSigner(Settings):
     engine.
     """
 
-    command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = Field(
+    command: Annotated[tuple[str, ...], BeforeValidator(parse_command_setting)] = Field(
         default=(),
         description="Command on the operator's machine that reads a CSR and prints the signed "
         "certificate. Set either this or `vault`.",
@@ -129,25 +131,27 @@ class ExternalSigner(Settings):
 class TlsSettings(RoleSettings):
     prefix: ClassVar[str] = "tls"
 
-    authority_dir: Annotated[str, AfterValidator(_not_empty)] = Field(
+    authority_dir: Annotated[str, AfterValidator(_validate_not_blank)] = Field(
         default="ca",
         validation_alias=AliasChoices("ca_dir", "authority_dir"),
         description="Directory on the operator's machine for the certificate authorities (CAs), "
         "with a subdirectory for each cluster. It holds certificates and encrypted private keys, "
         "and can be committed.",
     )
-    passphrase_file: Annotated[str | None, AfterValidator(_not_empty)] = Field(
+    passphrase_file: Annotated[str | None, AfterValidator(_validate_not_blank)] = Field(
         default=None,
         description="File on the operator's machine with the passphrase of the CA keys. Only its "
         "owner may have access. Set at most one of the three passphrase sources.",
     )
-    passphrase_command: Annotated[tuple[str, ...] | None, BeforeValidator(command_words)] = Field(
+    passphrase_command: Annotated[
+        tuple[str, ...] | None, BeforeValidator(parse_command_setting)
+    ] = Field(
         default=None,
         description="Command on the operator's machine that prints the passphrase of the CA keys, "
         "such as `pass show kafka/ca`: a list of words, or a string that is split as in a shell. "
         "It runs without a shell.",
     )
-    passphrase_env: Annotated[str | None, AfterValidator(_variable)] = Field(
+    passphrase_env: Annotated[str | None, AfterValidator(_validate_env_var_name)] = Field(
         default=None,
         description="Environment variable with the passphrase of the CA keys. It is removed from "
         "the environment once the settings are read. Default, if no source is set: "
@@ -170,7 +174,7 @@ class TlsSettings(RoleSettings):
         description="Whether passphrase-encrypted CA keys are still used although "
         "tls_ca_key_service is set. Needed until those CAs are retired.",
     )
-    key_type: Annotated[KeyType, _refusing(_WEAK_KEYS, KeyType)] = Field(
+    key_type: Annotated[KeyType, _make_rejecting_validator(_WEAK_KEYS, KeyType)] = Field(
         default=KeyType.EC_P256,
         strict=False,
         description="Algorithm of new keys: ECDSA P-256, which has faster handshakes, or RSA with "
@@ -183,18 +187,18 @@ class TlsSettings(RoleSettings):
         validation_alias=AliasChoices("ca_days", "authority_days"),
         description="Validity of a new CA certificate, in days.",
     )
-    leaf_days: Annotated[int, AfterValidator(_leaf_days)] = Field(
+    leaf_days: Annotated[int, AfterValidator(_validate_leaf_days)] = Field(
         default=365,
         ge=1,
         description=f"Validity of a new host or client certificate, 1 to {LONGEST_LEAF} days. A "
         "change applies from the next renewal.",
     )
-    renew_fraction: Annotated[float, AfterValidator(_renew_fraction)] = Field(
+    renew_fraction: Annotated[float, AfterValidator(_validate_renew_fraction)] = Field(
         default=1 / 3,
         description="A certificate is due for renewal when less than this fraction of its "
         "validity remains before it expires.",
     )
-    store_type: Annotated[StoreType, _refusing(_OLD_STORES, StoreType)] = Field(
+    store_type: Annotated[StoreType, _make_rejecting_validator(_OLD_STORES, StoreType)] = Field(
         default=StoreType.PEM,
         strict=False,
         description="Format of the keystores and truststores on the hosts: PEM, which has no "
@@ -240,12 +244,12 @@ class TlsSettings(RoleSettings):
                 f"({self.authority_days}): a certificate cannot outlive its CA, so lower the "
                 "first or raise the second"
             )
-        refuse_shared_logins(self.ca_key_services)
+        reject_shared_credentials(self.ca_key_services)
         return self
 
-    def signed_outside(self, authority: AuthorityName) -> bool:
+    def uses_external_ca(self, authority: CaName) -> bool:
         """Return whether an external CA issues host certificates in place of the named CA."""
-        return authority is AuthorityName.CLIENTS and self.client_issuer == "external"
+        return authority is CaName.CLIENTS and self.client_issuer == "external"
 
     @property
     def ca_key_services(self) -> tuple[KeyServiceSettings, ...]:
@@ -253,17 +257,17 @@ class TlsSettings(RoleSettings):
         return tuple(filter(None, (self.ca_key_service, *self.ca_old_key_services)))
 
     @property
-    def external_days(self) -> int | None:
+    def external_lifetime_days(self) -> int | None:
         """The lifetime to request from an external signer: tls_leaf_days if it is set, else None
         for the CA's default.
         """
         return self.leaf_days if "leaf_days" in self.model_fields_set else None
 
     @property
-    def passphrase_source(self) -> Source:
+    def passphrase_source(self) -> SecretSource:
         file, command = self.passphrase_file or "", self.passphrase_command or ()
         variable = "" if file or command else self.passphrase_env or DEFAULT_VARIABLE
-        return Source(file, command, variable)
+        return SecretSource(file, command, variable)
 
 
 # One machine signs for the whole cluster, so its hosts must agree on these.
@@ -286,7 +290,7 @@ def problems(hosts: Mapping[str, TlsSettings], hostnames: Mapping[str, str]) -> 
     :param hostnames: the name in each host's certificates.
     """
     errors = []
-    for field, who in disagreements(hosts, _CLUSTER_WIDE).items():
+    for field, who in find_differing_settings(hosts, _CLUSTER_WIDE).items():
         key = "tls_passphrase_*" if field == "passphrase_source" else TlsSettings.current_key(field)
         errors.append(
             f"{key} differs between {who}: set it once for the whole cluster, in group_data/all.py"

@@ -19,17 +19,22 @@ from strongbox.roles.tls.pki import keys, keystores
 from strongbox.roles.tls.pki.external_ca import (
     SERVER_PROFILE,
     Chain,
-    External,
-    ExternalError,
-    ca_powers,
+    ExternalCaError,
+    ExternalCaExchange,
+    describe_ca_capabilities,
 )
-from strongbox.roles.tls.pki.keystores import fingerprints
-from strongbox.roles.tls.pki.profiles import CLOCK_SKEW, LeafSpec, expiry, key_usage
+from strongbox.roles.tls.pki.keystores import certificate_fingerprints
+from strongbox.roles.tls.pki.profiles import (
+    CLOCK_SKEW,
+    LeafSpec,
+    build_key_usage,
+    compute_leaf_expiry,
+)
 
 E = TypeVar("E", bound=x509.ExtensionType)
 
 
-class Reason(Enum):
+class StoreChangeReason(Enum):
     """A reason to rewrite a keystore or truststore."""
 
     MISSING = "there is no keystore"
@@ -55,14 +60,14 @@ class Reason(Enum):
 
 
 # Reasons to renew early. They do not disqualify a certificate that an external CA has just signed.
-IN_TIME = {Reason.DUE, Reason.FORCED}
+EARLY_RENEWAL_REASONS = {StoreChangeReason.DUE, StoreChangeReason.FORCED}
 
 
 @dataclass(frozen=True)
-class Finding:
+class StoreDifference:
     """One difference between the observed and the desired contents of a store."""
 
-    reason: Reason
+    reason: StoreChangeReason
     detail: str = ""
 
     def __str__(self) -> str:
@@ -70,7 +75,7 @@ class Finding:
 
 
 @dataclass(frozen=True)
-class StoreObservation:
+class ObservedStore:
     """The observed contents of one keystore and its truststore on a host.
 
     :param keystore: whether a keystore of the declared type exists.
@@ -93,7 +98,7 @@ class StoreObservation:
     ca_signed: bool = False
 
     @property
-    def asked(self) -> str:
+    def pending_key_sha256(self) -> str:
         """The digest of the key that awaits an external CA's certificate; empty if none, or already
         in the keystore.
         """
@@ -106,7 +111,7 @@ class StoreObservation:
 
 
 @dataclass(frozen=True)
-class StoreWanted:
+class DesiredStore:
     """The desired contents of one keystore and its truststore.
 
     :param issuer: the certificate of the CA's issuing generation.
@@ -126,146 +131,172 @@ class StoreWanted:
     renew_fraction: float
     successors: tuple[x509.Certificate, ...] = ()
     renew_before: datetime.datetime | None = None
-    external: External | None = None
+    external: ExternalCaExchange | None = None
 
     @property
-    def trusts_outside(self) -> bool:
+    def trusts_external_cas(self) -> bool:
         """Whether the truststore holds external CAs instead of the cluster's own CA."""
         return self.issuer not in self.trusted
 
 
-def leaf_findings(
-    seen: StoreObservation, wanted: StoreWanted, now: datetime.datetime
-) -> list[Finding]:
+def compare_keystore(
+    seen: ObservedStore, wanted: DesiredStore, now: datetime.datetime
+) -> list[StoreDifference]:
     """Return the differences between a keystore's key and certificate and the desired ones."""
     if not seen.keystore:
-        return [Finding(Reason.MISSING)]
+        return [StoreDifference(StoreChangeReason.MISSING)]
     try:
         leaf, *chain = seen.chain
-        findings = list(_differences(leaf, chain, wanted, now))
+        findings = list(_compare_certificate(leaf, chain, wanted, now))
     # Extensions are parsed lazily, so a malformed certificate can fail during the comparison.
     except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension):
-        return [Finding(Reason.UNREADABLE)]
+        return [StoreDifference(StoreChangeReason.UNREADABLE)]
     if seen.key_spki_sha256 != keys.spki_sha256(leaf):
         detail = "" if seen.key_spki_sha256 else "the key cannot be read"
-        findings.insert(0, Finding(Reason.KEY_MISMATCH, detail))
+        findings.insert(0, StoreDifference(StoreChangeReason.KEY_MISMATCH, detail))
     return findings
 
 
-def _differences(
+def _compare_certificate(
     leaf: x509.Certificate,
     chain: Sequence[x509.Certificate],
-    wanted: StoreWanted,
+    wanted: DesiredStore,
     now: datetime.datetime,
-) -> Iterator[Finding]:
+) -> Iterator[StoreDifference]:
     if wanted.external:
-        yield from _differences_outside(leaf, chain, wanted, wanted.external, now)
+        yield from _compare_external_certificate(leaf, chain, wanted, wanted.external, now)
         return
     spec, issuer = wanted.spec, wanted.issuer
-    if not any(signed_by(leaf, item) for item in (issuer, *wanted.successors)):
+    if not any(is_issued_by(leaf, item) for item in (issuer, *wanted.successors)):
         # Only an externally signed certificate comes with a chain of CAs that are not in the CA
         # directory.
-        if any(signed_by(leaf, item) for item in (*wanted.known, *chain)):
-            yield Finding(Reason.WRONG_ISSUER, _change(leaf.issuer, issuer.subject))
+        if any(is_issued_by(leaf, item) for item in (*wanted.known, *chain)):
+            yield StoreDifference(
+                StoreChangeReason.WRONG_ISSUER, _format_name_change(leaf.issuer, issuer.subject)
+            )
         else:
-            yield Finding(Reason.FOREIGN, leaf.issuer.rfc4514_string())
+            yield StoreDifference(StoreChangeReason.FOREIGN, leaf.issuer.rfc4514_string())
     if chain:
-        yield Finding(Reason.CHAIN_CHANGED, f"{len(chain)} more than expected")
+        yield StoreDifference(StoreChangeReason.CHAIN_CHANGED, f"{len(chain)} more than expected")
     if leaf.subject != spec.subject:
-        yield Finding(Reason.SUBJECT_CHANGED, _change(leaf.subject, spec.subject))
-    have, want = _names(leaf), {text_of(item) for item in spec.general_names}
-    if have != want:
-        yield Finding(Reason.NAMES_CHANGED, _set_change(have, want))
-    if _usages(leaf) != set(spec.usages) or not _is_plain_leaf(leaf, spec):
-        yield Finding(
-            Reason.USAGE_CHANGED, f"{_usage_text(_usages(leaf))} -> {_usage_text(set(spec.usages))}"
+        yield StoreDifference(
+            StoreChangeReason.SUBJECT_CHANGED, _format_name_change(leaf.subject, spec.subject)
         )
-    key_type = keys.type_of(leaf.public_key())
+    have, want = _formatted_sans(leaf), {format_san(item) for item in spec.general_names}
+    if have != want:
+        yield StoreDifference(StoreChangeReason.NAMES_CHANGED, _format_set_change(have, want))
+    if _extended_key_usages(leaf) != set(spec.usages) or not _has_leaf_constraints(leaf, spec):
+        yield StoreDifference(
+            StoreChangeReason.USAGE_CHANGED,
+            f"{_format_usages(_extended_key_usages(leaf))} -> {_format_usages(set(spec.usages))}",
+        )
+    key_type = keys.detect_key_type(leaf.public_key())
     if key_type is not spec.key_type:
-        yield Finding(Reason.KEY_TYPE_CHANGED, f"{key_type or 'another'} -> {spec.key_type}")
-    yield from _time_findings(leaf, wanted, now)
+        yield StoreDifference(
+            StoreChangeReason.KEY_TYPE_CHANGED, f"{key_type or 'another'} -> {spec.key_type}"
+        )
+    yield from _check_validity_and_renewal(leaf, wanted, now)
 
 
-def _differences_outside(
+def _compare_external_certificate(
     leaf: x509.Certificate,
     chain: Sequence[x509.Certificate],
-    wanted: StoreWanted,
-    external: External,
+    wanted: DesiredStore,
+    external: ExternalCaExchange,
     now: datetime.datetime,
-) -> Iterator[Finding]:
+) -> Iterator[StoreDifference]:
     """Yield the problems of a certificate that an external CA is to issue.
 
     The subject and any additional SANs are ignored: external CAs set them freely, and nothing
     relies on them.
     """
-    problems = list(_time_findings(leaf, wanted, now))
-    if any(signed_by(leaf, item) for item in wanted.known):
+    problems = list(_check_validity_and_renewal(leaf, wanted, now))
+    if any(is_issued_by(leaf, item) for item in wanted.known):
         problems.append(
-            Finding(Reason.WRONG_ISSUER, f"{leaf.issuer.rfc4514_string()} -> external CA")
+            StoreDifference(
+                StoreChangeReason.WRONG_ISSUER, f"{leaf.issuer.rfc4514_string()} -> external CA"
+            )
         )
-    if missing := {text_of(item) for item in external.needed(wanted.spec)} - _names(leaf):
-        problems.append(Finding(Reason.NAMES_CHANGED, _set_change(set(), missing)))
-    if missing_usages := set(wanted.spec.usages) - _usages(leaf):
-        problems.append(Finding(Reason.USAGE_CHANGED, f"+{_usage_text(missing_usages)}"))
-    elif not _signs(leaf):
-        problems.append(Finding(Reason.USAGE_CHANGED, "+digitalSignature"))
-    if capabilities := ca_powers(leaf):
-        problems.append(Finding(Reason.IS_CA, f"{capabilities}; {SERVER_PROFILE}"))
+    if missing := {
+        format_san(item) for item in external.required_sans(wanted.spec)
+    } - _formatted_sans(leaf):
+        problems.append(
+            StoreDifference(StoreChangeReason.NAMES_CHANGED, _format_set_change(set(), missing))
+        )
+    if missing_usages := set(wanted.spec.usages) - _extended_key_usages(leaf):
+        problems.append(
+            StoreDifference(StoreChangeReason.USAGE_CHANGED, f"+{_format_usages(missing_usages)}")
+        )
+    elif not _allows_digital_signature(leaf):
+        problems.append(StoreDifference(StoreChangeReason.USAGE_CHANGED, "+digitalSignature"))
+    if capabilities := describe_ca_capabilities(leaf):
+        problems.append(
+            StoreDifference(StoreChangeReason.IS_CA, f"{capabilities}; {SERVER_PROFILE}")
+        )
     yield from problems
-    if {item.reason for item in problems} <= IN_TIME:
+    if {item.reason for item in problems} <= EARLY_RENEWAL_REASONS:
         try:
-            external.verified((leaf, *chain), now)
-        except ExternalError as error:
-            yield Finding(Reason.UNTRUSTED, str(error))
+            external.verify_chain((leaf, *chain), now)
+        except ExternalCaError as error:
+            yield StoreDifference(StoreChangeReason.UNTRUSTED, str(error))
 
 
-def _time_findings(
-    leaf: x509.Certificate, wanted: StoreWanted, now: datetime.datetime
-) -> Iterator[Finding]:
+def _check_validity_and_renewal(
+    leaf: x509.Certificate, wanted: DesiredStore, now: datetime.datetime
+) -> Iterator[StoreDifference]:
     start, end = leaf.not_valid_before_utc, leaf.not_valid_after_utc
     if now < start:
-        yield Finding(Reason.NOT_YET_VALID, f"from {minute(start)} on")
+        yield StoreDifference(
+            StoreChangeReason.NOT_YET_VALID, f"from {format_certificate_time(start)} on"
+        )
     if now > end:
-        yield Finding(Reason.EXPIRED, minute(end))
+        yield StoreDifference(StoreChangeReason.EXPIRED, format_certificate_time(end))
         return
-    due = now > renewed_from(leaf, wanted.renew_fraction)
+    due = now > renewal_due_time(leaf, wanted.renew_fraction)
     # Shortly before the CA expires, a new certificate would expire no later than this one.
-    if due and (wanted.external or expiry(wanted.issuer, wanted.lifetime, now) > end):
-        yield Finding(Reason.DUE, f"{(end - now).days} days left, until {minute(end)}")
+    if due and (wanted.external or compute_leaf_expiry(wanted.issuer, wanted.lifetime, now) > end):
+        yield StoreDifference(
+            StoreChangeReason.DUE,
+            f"{(end - now).days} days left, until {format_certificate_time(end)}",
+        )
     elif wanted.renew_before:
         # Each external CA backdates by another amount, so its certificates count from their start.
-        issued = start if wanted.external else issued_at(leaf)
+        issued = start if wanted.external else certificate_issue_time(leaf)
         if issued < wanted.renew_before:
-            yield Finding(Reason.FORCED)
+            yield StoreDifference(StoreChangeReason.FORCED)
 
 
-def trust_findings(seen: StoreObservation, wanted: StoreWanted) -> Iterator[Finding]:
+def compare_truststore(seen: ObservedStore, wanted: DesiredStore) -> Iterator[StoreDifference]:
     have = seen.trusted
     if not have:
-        yield Finding(Reason.TRUST_MISSING)
+        yield StoreDifference(StoreChangeReason.TRUST_MISSING)
         return
     # By fingerprint: PKCS#12 files differ in their salt each time they are written.
-    if fingerprints(have) != fingerprints(wanted.trusted):
+    if certificate_fingerprints(have) != certificate_fingerprints(wanted.trusted):
         before = {certificate.subject.rfc4514_string() for certificate in have}
         after = {certificate.subject.rfc4514_string() for certificate in wanted.trusted}
-        detail = _set_change(before, after) if before != after else "same subjects, different keys"
-        yield Finding(Reason.TRUST_CHANGED, detail)
+        detail = (
+            _format_set_change(before, after)
+            if before != after
+            else "same subjects, different keys"
+        )
+        yield StoreDifference(StoreChangeReason.TRUST_CHANGED, detail)
 
 
-def issued_at(leaf: x509.Certificate) -> datetime.datetime:
+def certificate_issue_time(leaf: x509.Certificate) -> datetime.datetime:
     """Return when a host certificate was issued: its notBefore plus the backdating for
     clock skew.
     """
     return leaf.not_valid_before_utc + CLOCK_SKEW
 
 
-def renewed_from(certificate: x509.Certificate, fraction: float) -> datetime.datetime:
+def renewal_due_time(certificate: x509.Certificate, fraction: float) -> datetime.datetime:
     """Return the time from which less than *fraction* of the certificate's lifetime remains."""
     end = certificate.not_valid_after_utc
     return end - (end - certificate.not_valid_before_utc) * fraction
 
 
-def signed_by(leaf: x509.Certificate, issuer: x509.Certificate) -> bool:
+def is_issued_by(leaf: x509.Certificate, issuer: x509.Certificate) -> bool:
     try:
         leaf.verify_directly_issued_by(issuer)
     except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
@@ -273,44 +304,46 @@ def signed_by(leaf: x509.Certificate, issuer: x509.Certificate) -> bool:
     return True
 
 
-def _extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
+def _find_extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
         return None
 
 
-def _is_plain_leaf(leaf: x509.Certificate, spec: LeafSpec) -> bool:
+def _has_leaf_constraints(leaf: x509.Certificate, spec: LeafSpec) -> bool:
     """Return whether the certificate is CA:FALSE and has exactly the key usage that strongbox
     issues.
     """
-    basic = _extension(leaf, x509.BasicConstraints)
+    basic = _find_extension(leaf, x509.BasicConstraints)
     # A wrong key type is reported separately, so compare with the usage for the actual key type.
-    own_type = keys.type_of(leaf.public_key()) or spec.key_type
+    own_type = keys.detect_key_type(leaf.public_key()) or spec.key_type
     plain = basic is not None and not basic.ca
-    return plain and _extension(leaf, x509.KeyUsage) == key_usage(own_type)
+    return plain and _find_extension(leaf, x509.KeyUsage) == build_key_usage(own_type)
 
 
-def _signs(leaf: x509.Certificate) -> bool:
+def _allows_digital_signature(leaf: x509.Certificate) -> bool:
     """Return whether the key usage allows signatures, as TLS 1.3 requires. No extension allows
     everything.
     """
-    usage = _extension(leaf, x509.KeyUsage)
+    usage = _find_extension(leaf, x509.KeyUsage)
     return usage is None or usage.digital_signature
 
 
-def _usages(certificate: x509.Certificate) -> set[x509.ObjectIdentifier]:
-    return set(_extension(certificate, x509.ExtendedKeyUsage) or ())
+def _extended_key_usages(certificate: x509.Certificate) -> set[x509.ObjectIdentifier]:
+    return set(_find_extension(certificate, x509.ExtendedKeyUsage) or ())
 
 
-def _names(certificate: x509.Certificate) -> set[str]:
-    return {text_of(item) for item in _extension(certificate, x509.SubjectAlternativeName) or ()}
+def _formatted_sans(certificate: x509.Certificate) -> set[str]:
+    return {
+        format_san(item) for item in _find_extension(certificate, x509.SubjectAlternativeName) or ()
+    }
 
 
 _KINDS: dict[type[x509.GeneralName], str] = {x509.DNSName: "DNS", x509.IPAddress: "IP"}
 
 
-def text_of(item: x509.GeneralName) -> str:
+def format_san(item: x509.GeneralName) -> str:
     return f"{_KINDS.get(type(item), type(item).__name__)}:{item.value}"
 
 
@@ -320,42 +353,42 @@ _USAGE_NAMES = {
 }
 
 
-def _usage_text(usages: set[x509.ObjectIdentifier]) -> str:
+def _format_usages(usages: set[x509.ObjectIdentifier]) -> str:
     names = (_USAGE_NAMES.get(usage, usage.dotted_string) for usage in usages)
     return "+".join(sorted(names, reverse=True)) or "none"
 
 
-def _change(before: x509.Name, after: x509.Name) -> str:
+def _format_name_change(before: x509.Name, after: x509.Name) -> str:
     return f"{before.rfc4514_string()} -> {after.rfc4514_string()}"
 
 
-def _set_change(before: set[str], after: set[str]) -> str:
+def _format_set_change(before: set[str], after: set[str]) -> str:
     signs = [f"+{item}" for item in sorted(after - before)]
     signs += [f"-{item}" for item in sorted(before - after)]
     return " ".join(signs)
 
 
-def minute(moment: datetime.datetime) -> str:
+def format_certificate_time(moment: datetime.datetime) -> str:
     return f"{moment:%Y-%m-%d %H:%M} UTC"
 
 
-def summary(certificate: x509.Certificate) -> list[str]:
+def summarize_certificate(certificate: x509.Certificate) -> list[str]:
     """Return a certificate's subject, issuer, SANs, usages, key type, expiry, serial and
     fingerprint as lines for a diff.
     """
     return [
         f"subject {certificate.subject.rfc4514_string()}",
         f"issuer {certificate.issuer.rfc4514_string()}",
-        f"SANs {' '.join(sorted(_names(certificate))) or 'none'}",
-        f"usages {_usage_text(_usages(certificate))}",
-        f"key {keys.type_of(certificate.public_key()) or 'another type'}",
-        f"expires {minute(certificate.not_valid_after_utc)}",
+        f"SANs {' '.join(sorted(_formatted_sans(certificate))) or 'none'}",
+        f"usages {_format_usages(_extended_key_usages(certificate))}",
+        f"key {keys.detect_key_type(certificate.public_key()) or 'another type'}",
+        f"expires {format_certificate_time(certificate.not_valid_after_utc)}",
         f"serial {certificate.serial_number:040x}",
-        f"sha256 {keystores.fingerprint(certificate)}",
+        f"sha256 {keystores.certificate_fingerprint(certificate)}",
     ]
 
 
-def wanted_summary(wanted: StoreWanted, now: datetime.datetime) -> list[str]:
+def summarize_desired_certificate(wanted: DesiredStore, now: datetime.datetime) -> list[str]:
     """Return diff lines for the certificate that would be issued now, which has no serial or
     fingerprint yet.
     """
@@ -363,19 +396,20 @@ def wanted_summary(wanted: StoreWanted, now: datetime.datetime) -> list[str]:
     return [
         f"subject {spec.subject.rfc4514_string()}",
         f"issuer {wanted.issuer.subject.rfc4514_string()}",
-        f"SANs {' '.join(sorted(text_of(item) for item in spec.general_names)) or 'none'}",
-        f"usages {_usage_text(set(spec.usages))}",
+        f"SANs {' '.join(sorted(format_san(item) for item in spec.general_names)) or 'none'}",
+        f"usages {_format_usages(set(spec.usages))}",
         f"key {spec.key_type}",
-        f"expires {minute(expiry(wanted.issuer, wanted.lifetime, now))}",
+        "expires "
+        f"{format_certificate_time(compute_leaf_expiry(wanted.issuer, wanted.lifetime, now))}",
         "serial (new)",
         "sha256 (new)",
     ]
 
 
-def trust_summary(certificates: Sequence[x509.Certificate]) -> list[str]:
+def summarize_truststore(certificates: Sequence[x509.Certificate]) -> list[str]:
     """Return one diff line for each trusted CA, sorted."""
     return sorted(
-        f"trusts {item.subject.rfc4514_string()} until {minute(item.not_valid_after_utc)} "
-        f"sha256 {keystores.fingerprint(item)}"
+        f"trusts {item.subject.rfc4514_string()} until "
+        f"{format_certificate_time(item.not_valid_after_utc)} sha256 {keystores.certificate_fingerprint(item)}"
         for item in certificates
     )

@@ -10,23 +10,28 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 from pyinfra import logger
 
-from strongbox.compat.arguments import formerly
-from strongbox.engine.fact_cache import recall
-from strongbox.engine.operations import known, once
+from strongbox.compat.arguments import accepts_former_args
+from strongbox.engine.fact_cache import get_cached
+from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.certificates import HostCertificates, Store
-from strongbox.roles.tls.facts import CLOCK, HostStores, read_stores, stores_question
+from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
+from strongbox.roles.tls.facts import (
+    CLOCK,
+    ObservedHostStores,
+    make_stores_probe,
+    parse_stores_report,
+)
 from strongbox.roles.tls.pki import authority, issued_certificates
 from strongbox.roles.tls.pki import external_ca as pki_external_ca
-from strongbox.roles.tls.pki.authority import Authorities
-from strongbox.roles.tls.pki.external_ca import Chain, ExternalError
-from strongbox.roles.tls.pki.profiles import CLOCK_SKEW, AuthorityName
-from strongbox.roles.tls.plan import Decision, decide, stranger_of
-from strongbox.roles.tls.store_diff import StoreObservation, StoreWanted, signed_by
+from strongbox.roles.tls.pki.authority import ClusterCas
+from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError
+from strongbox.roles.tls.pki.profiles import CLOCK_SKEW, CaName
+from strongbox.roles.tls.plan import StoreDecision, decide_store_action, describe_ca_mismatch
+from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore, is_issued_by
 
 ZERO = datetime.timedelta()
 # Smaller clock offsets get no warning: a busy host responds seconds late.
-_TELL_CLOCK = datetime.timedelta(seconds=30)
+_CLOCK_WARNING_OFFSET = datetime.timedelta(seconds=30)
 
 
 class CertificateError(OperatorError):
@@ -34,39 +39,47 @@ class CertificateError(OperatorError):
 
 
 @dataclass(frozen=True)
-class Reading:
+class HostStorePlan:
     """The observed state of a host's stores, and the decision for each, by base path."""
 
-    seen: HostStores
-    decisions: Mapping[str, Decision]
+    seen: ObservedHostStores
+    decisions: Mapping[str, StoreDecision]
 
 
-@formerly("name", "certificates")
-def reading(certificates: HostCertificates) -> Reading:
+@accepts_former_args("name", "certificates")
+def get_host_store_plan(certificates: HostCertificates) -> HostStorePlan:
     """Return the state of the host's stores before this run changed any, with the decision for
     each.
 
     It is computed once per run, as nothing else may write the stores.
     """
     name = f"stores of {certificates.name}"
-    return once(name, lambda: decided(certificates, found(certificates)))
+    return once_per_run(
+        name, lambda: plan_host_stores(certificates, get_initial_stores(certificates))
+    )
 
 
-@formerly("name", "certificates")
-def found(certificates: HostCertificates) -> HostStores:
+@accepts_former_args("name", "certificates")
+def get_initial_stores(certificates: HostCertificates) -> ObservedHostStores:
     """Return the host's keystores and truststores as they were before this run changed any.
 
     :raises CertificateError: if the host's clock is too far off for new certificates.
     """
-    return once(f"found on {certificates.name}", lambda: _found(certificates))
+    return once_per_run(
+        f"found on {certificates.name}", lambda: _read_stores_and_check_clock(certificates)
+    )
 
 
-def _found(certificates: HostCertificates) -> HostStores:
+def _read_stores_and_check_clock(certificates: HostCertificates) -> ObservedHostStores:
     name = certificates.name
-    report = known(recall(stores_question(certificates), name), f"the keystores on {name}")
-    observed = read_stores(report)
-    ahead = datetime.timedelta(seconds=round(known(recall(CLOCK, name), f"the clock of {name}")))
-    if abs(ahead) < _TELL_CLOCK:
+    report = require_fact(
+        get_cached(make_stores_probe(certificates), name), f"the keystores on {name}"
+    )
+    observed = parse_stores_report(report)
+    ahead = datetime.timedelta(
+        seconds=round(require_fact(get_cached(CLOCK, name), f"the clock of {name}"))
+    )
+    if abs(ahead) < _CLOCK_WARNING_OFFSET:
         return observed
     text = (
         f"{name}: its clock is {abs(ahead)} {'ahead of' if ahead > ZERO else 'behind'} this "
@@ -81,41 +94,43 @@ def _found(certificates: HostCertificates) -> HostStores:
     return observed
 
 
-def decided(
+def plan_host_stores(
     certificates: HostCertificates,
-    seen: HostStores,
-    renew_before: Mapping[AuthorityName, datetime.datetime] | None = None,
-) -> Reading:
+    seen: ObservedHostStores,
+    renew_before: Mapping[CaName, datetime.datetime] | None = None,
+) -> HostStorePlan:
     """Decide the action for each of a host's stores, given their observed state.
 
-    :param renew_before: see `wanted_stores`.
+    :param renew_before: see `build_desired_stores`.
     """
-    desired = wanted_stores(certificates, now(), renew_before).items()
-    return Reading(
+    desired = build_desired_stores(certificates, get_run_time(), renew_before).items()
+    return HostStorePlan(
         seen,
         {
-            base: decide(seen.stores[base], desired_store, _moment(seen.stores[base].leaf))
+            base: decide_store_action(
+                seen.stores[base], desired_store, _validity_check_time(seen.stores[base].leaf)
+            )
             for base, desired_store in desired
         },
     )
 
 
-def _moment(leaf: x509.Certificate | None) -> datetime.datetime:
+def _validity_check_time(leaf: x509.Certificate | None) -> datetime.datetime:
     """Return the time at which to check a certificate's validity.
 
-    This is the run's `now`, unless the certificate became valid since: some external signers do not
-    backdate.
+    This is the run's `get_run_time`, unless the certificate became valid since: some external
+    signers do not backdate.
     """
     if leaf is None:
-        return now()
-    return max(now(), min(leaf.not_valid_before_utc, datetime.datetime.now(datetime.UTC)))
+        return get_run_time()
+    return max(get_run_time(), min(leaf.not_valid_before_utc, datetime.datetime.now(datetime.UTC)))
 
 
-def wanted_stores(
+def build_desired_stores(
     certificates: HostCertificates,
     now: datetime.datetime,
-    renew_before: Mapping[AuthorityName, datetime.datetime] | None = None,
-) -> dict[str, StoreWanted]:
+    renew_before: Mapping[CaName, datetime.datetime] | None = None,
+) -> dict[str, DesiredStore]:
     """Return the desired state of each of a host's stores, based on the CA directory. Needs no
     passphrase.
 
@@ -123,47 +138,58 @@ def wanted_stores(
         not due.
     """
     settings = certificates.settings
-    authorities = authority.load(settings.authority_dir, certificates.cluster)
+    authorities = authority.load_cluster_cas(settings.authority_dir, certificates.cluster)
     folder, external_ca = authorities.folder, None
     if settings.client_issuer == "external":
-        issued = issued_certificates.load(folder)
+        issued = issued_certificates.load_identity_records(folder)
         has_signer = settings.external_signer is not None
-        external_ca = pki_external_ca.load(folder, certificates.hostname, issued, now, has_signer)
+        external_ca = pki_external_ca.load_external_ca_exchange(
+            folder, certificates.hostname, issued, now, has_signer
+        )
     # Externally signed certificates must still be recognised after a switch back to the cluster's
     # own CA.
-    issuers = (*authorities.known(), *(() if external_ca else pki_external_ca.roots(folder, now)))
+    issuers = (
+        *authorities.all_certificates(),
+        *(() if external_ca else pki_external_ca.read_external_roots(folder, now)),
+    )
     desired = {}
     for base, store in certificates.stores.items():
         spec, exchange = replace(store.spec, key_type=settings.key_type), None
-        if external_ca and certificates.signed_outside(base):
-            exchange = external_ca.of(base.rpartition("/")[2])
-            spec = exchange.asked_for(spec)
-        desired[base] = StoreWanted(
+        if external_ca and certificates.is_externally_signed(base):
+            exchange = external_ca.load_for_store(base.rpartition("/")[2])
+            spec = exchange.make_csr_spec(spec)
+        desired[base] = DesiredStore(
             spec=spec,
-            issuer=authorities.current(store.spec.authority, now).certificate,
+            issuer=authorities.get_host_issuer(store.spec.authority, now).certificate,
             known=issuers,
-            trusted=_trusted(store, authorities, now),
+            trusted=_desired_trusted_cas(store, authorities, now),
             lifetime=datetime.timedelta(days=settings.leaf_days),
-            renew_fraction=spread(settings.renew_fraction, certificates.hostname),
-            successors=authorities.successors(store.spec.authority),
+            renew_fraction=jitter_renew_fraction(settings.renew_fraction, certificates.hostname),
+            successors=authorities.get_successor_certificates(store.spec.authority),
             renew_before=(renew_before or {}).get(store.spec.authority),
             external=exchange,
         )
     return desired
 
 
-def _trusted(store: Store, authorities: Authorities, now: datetime.datetime) -> Chain:
+def _desired_trusted_cas(
+    store: StoreSpec, authorities: ClusterCas, now: datetime.datetime
+) -> Chain:
     """Return the CA certificates that a store's truststore should hold.
 
     :raises ExternalError: if a file of external CAs is unusable, or lists one of the cluster's own
         CAs.
     """
     if not store.issuers:
-        roots = pki_external_ca.roots(authorities.folder, now) if store.kafka_client else ()
-        return (*authorities.trusted(store.spec.authority, now), *roots)
-    external_cas = pki_external_ca.issuers(store.issuers)
-    if own := [ca for ca in external_cas if ca in authorities.known()]:
-        raise ExternalError(
+        roots = (
+            pki_external_ca.read_external_roots(authorities.folder, now)
+            if store.kafka_client
+            else ()
+        )
+        return (*authorities.trusted_certificates(store.spec.authority, now), *roots)
+    external_cas = pki_external_ca.read_external_client_cas(store.issuers)
+    if own := [ca for ca in external_cas if ca in authorities.all_certificates()]:
+        raise ExternalCaError(
             f"{store.issuers}: {own[0].subject.rfc4514_string()} is this cluster's own CA, whose "
             "certificates other listeners accept: remove its certificate from that file"
         )
@@ -171,7 +197,7 @@ def _trusted(store: Store, authorities: Authorities, now: datetime.datetime) -> 
     return tuple(ca for ca in external_cas if now <= ca.not_valid_after_utc) or external_cas
 
 
-def spread(fraction: float, hostname: str) -> float:
+def jitter_renew_fraction(fraction: float, hostname: str) -> float:
     """Reduce the renewal fraction by up to a tenth, depending on the host name.
 
     Certificates that were issued on the same day are then renewed on different days.
@@ -180,50 +206,50 @@ def spread(fraction: float, hostname: str) -> float:
     return fraction * (1 - share / 10)
 
 
-def now() -> datetime.datetime:
+def get_run_time() -> datetime.datetime:
     """Return the time by which renewals are decided, which is fixed for all hosts of a run."""
-    return once("now", lambda: datetime.datetime.now(datetime.UTC))
+    return once_per_run("now", lambda: datetime.datetime.now(datetime.UTC))
 
 
-@formerly("name", "certificates", "among")
-def stores_due(certificates: HostCertificates) -> bool:
+@accepts_former_args("name", "certificates", "among")
+def has_store_updates(certificates: HostCertificates) -> bool:
     """Return whether this run writes any store of the host's Java service."""
-    return any(item.writes for item in _of_service(certificates))
+    return any(item.writes_truststore for item in _java_service_decisions(certificates))
 
 
-@formerly("name", "certificates")
-def stores_usable(certificates: HostCertificates) -> bool:
+@accepts_former_args("name", "certificates")
+def has_usable_stores(certificates: HostCertificates) -> bool:
     """Return whether all stores of the host's Java service work for connections before this run."""
-    return all(item.usable for item in _of_service(certificates))
+    return all(item.is_usable for item in _java_service_decisions(certificates))
 
 
-def _of_service(certificates: HostCertificates) -> list[Decision]:
+def _java_service_decisions(certificates: HostCertificates) -> list[StoreDecision]:
     """Return the decisions for the stores of the host's Java service, leaving out other
     processes.
     """
-    decisions = reading(certificates).decisions.items()
+    decisions = get_host_store_plan(certificates).decisions.items()
     return [item for base, item in decisions if base not in certificates.pem]
 
 
-def strangers(
+def find_ca_mismatches(
     certificates: HostCertificates,
-    seen: Mapping[str, StoreObservation],
-    authorities: Authorities,
+    seen: Mapping[str, ObservedStore],
+    authorities: ClusterCas,
     now: datetime.datetime,
 ) -> dict[str, str]:
     """Return, for each store, any sign that the CA directory is another cluster's or outdated: see
-    `stranger_of`.
+    `describe_ca_mismatch`.
     """
     # An external root may have signed a host's certificate directly, before a switch back to the
     # cluster's own CA.
-    roots = pki_external_ca.roots(authorities.folder, now)
+    roots = pki_external_ca.read_external_roots(authorities.folder, now)
     return {
-        base: stranger_of(
+        base: describe_ca_mismatch(
             seen[base],
-            authorities.known(),
-            authorities.trusted(store.spec.authority, now),
-            certificates.signed_outside(base)
-            or any(signed_by(leaf, root) for leaf in seen[base].chain[:1] for root in roots),
+            authorities.all_certificates(),
+            authorities.trusted_certificates(store.spec.authority, now),
+            certificates.is_externally_signed(base)
+            or any(is_issued_by(leaf, root) for leaf in seen[base].chain[:1] for root in roots),
         )
         for base, store in certificates.stores.items()
     }

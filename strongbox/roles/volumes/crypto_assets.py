@@ -10,21 +10,21 @@ import datetime
 from collections.abc import Iterator
 from dataclasses import replace
 
-from strongbox.compliance.checks import CouldNotLook
+from strongbox.compliance.checks import InspectionError
 from strongbox.compliance.crypto_assets import (
     AES_256_GCM,
     AES_256_XTS,
     Algorithm,
-    Key,
+    KeyAsset,
     KeyKind,
-    short_id,
+    make_asset_id,
 )
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.roles.custody.protocol import KEY_BYTES
-from strongbox.roles.volumes.boot.files import KeyService
-from strongbox.roles.volumes.files import VolumeKeys
+from strongbox.roles.volumes.boot.files import BootUnlockConfig
+from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.keys import trust
-from strongbox.roles.volumes.luks2 import Header
+from strongbox.roles.volumes.luks2 import LuksHeader
 from strongbox.roles.volumes.pin import (
     CIPHER_KEY_BYTES,
     HeaderMismatchError,
@@ -39,14 +39,14 @@ _KINDS = {Purpose.VOLUME: KeyKind.MACHINE, Purpose.RECOVERY: KeyKind.RECOVERY}
 _RECOVERY_BITS = 256
 
 
-def luks_keys(volume: VolumeKeys, header: Header) -> Iterator[Key]:
+def list_luks_keys(volume: LuksVolume, header: LuksHeader) -> Iterator[KeyAsset]:
     """Yield an inventory entry for the volume key and for the key of each keyslot.
 
     :raises CouldNotLook: if the header is missing or not authentic.
     """
-    pin = _authentic_pin(volume, header)
-    yield Key(
-        id=short_id("volume", pin.volume_key),
+    pin = _verify_header_against_pin(volume, header)
+    yield KeyAsset(
+        id=make_asset_id("volume", pin.volume_key),
         name=f"volume key of {volume.volume}",
         purpose="encrypts the volume's data",
         place="LUKS2 header",
@@ -54,31 +54,31 @@ def luks_keys(volume: VolumeKeys, header: Header) -> Iterator[Key]:
         bits=CIPHER_KEY_BYTES * 8,
         protection="the keyslots",
         kind=KeyKind.VOLUME,
-        created=_date(pin, pin.volume_key),
+        created=_get_key_creation_date(pin, pin.volume_key),
         rotation="pyinfra INVENTORY deploys/reencrypt_volumes.py --data "
         f"volumes_reencrypt_confirm={volume.name}",
     )
     for purpose in Purpose:
         for index, token in enumerate(header.keys.bound(purpose)):
-            key = _keyslot_key(volume, header, pin, token)
+            key = _describe_keyslot_key(volume, header, pin, token)
             # After an interrupted rotation the former key still opens the volume.
             yield replace(key, name=f"former {key.name}") if index else key
-    for slot in sorted(header.keys.unknown):
+    for slot in sorted(header.keys.unknown_keyslots):
         if header.metadata["keyslots"][str(slot)]["type"] != "reencrypt":
-            yield Key(
-                id=short_id("keyslot", f"{volume.uuid} {slot}"),
+            yield KeyAsset(
+                id=make_asset_id("keyslot", f"{volume.uuid} {slot}"),
                 name=f"key of keyslot {slot} of {volume.volume}",
                 purpose="opens the volume",
                 place="unknown",
-                algorithm=_kdf(header, slot),
+                algorithm=_get_keyslot_kdf(header, slot),
                 protection="not managed by strongbox",
             )
 
 
-def backup_key(volume: VolumeKeys) -> Key:
+def describe_header_backup_key(volume: LuksVolume) -> KeyAsset:
     """Return the inventory entry for the key that encrypts the volume's header backup."""
-    return Key(
-        id=short_id("backup", volume.uuid),
+    return KeyAsset(
+        id=make_asset_id("backup", volume.uuid),
         name=f"header backup key of {volume.volume}",
         purpose="encrypts the header backup; each backup has a new one",
         place="key backups",
@@ -88,21 +88,21 @@ def backup_key(volume: VolumeKeys) -> Key:
     )
 
 
-def due_purposes(
-    volume: VolumeKeys, header: Header, periods: Cryptoperiods, today: datetime.date
+def find_keys_due_for_rotation(
+    volume: LuksVolume, header: LuksHeader, periods: Cryptoperiods, today: datetime.date
 ) -> frozenset[Purpose]:
     """Return which of the volume's keyslot keys (machine, recovery) are due for rotation."""
     try:
-        pin = _authentic_pin(volume, header)
-        current = filter(None, map(header.keys.current, Purpose))
-        keys = [_keyslot_key(volume, header, pin, token) for token in current]
-        due = {key.kind for key in keys if periods.is_due(key, today)}
-    except CouldNotLook:  # the rotation refuses this header, or pins it without dates
+        pin = _verify_header_against_pin(volume, header)
+        current = filter(None, map(header.keys.get_current_token, Purpose))
+        keys = [_describe_keyslot_key(volume, header, pin, token) for token in current]
+        due = {key.kind for key in keys if periods.is_rotation_due(key, today)}
+    except InspectionError:  # the rotation refuses this header, or pins it without dates
         due = {kind for kind in _KINDS.values() if kind in periods.days}
     return frozenset(purpose for purpose, kind in _KINDS.items() if kind in due)
 
 
-def _authentic_pin(volume: VolumeKeys, header: Header) -> Pin:
+def _verify_header_against_pin(volume: LuksVolume, header: LuksHeader) -> Pin:
     """Authenticate the LUKS header and return its pin. An unpinned header gets a pin computed from
     itself.
 
@@ -110,56 +110,58 @@ def _authentic_pin(volume: VolumeKeys, header: Header) -> Pin:
     """
     unlisted = f"the keys of volume {volume.volume!r} cannot be listed"
     if header.newest is None or header.newest.uuid != volume.uuid:
-        raise CouldNotLook(f"{unlisted}: {volume.device} does not have its LUKS header")
-    stored = trust.stored_pin(volume, header)
+        raise InspectionError(f"{unlisted}: {volume.device} does not have its LUKS header")
+    stored = trust.parse_stored_pin(volume, header)
     try:
         return check_header(header.metadata, stored) if stored else pin_of(header.metadata)
     except HeaderMismatchError as error:
-        raise CouldNotLook(f"{unlisted}: its LUKS header is not authentic: {error}") from None
+        raise InspectionError(f"{unlisted}: its LUKS header is not authentic: {error}") from None
 
 
-def _keyslot_key(volume: VolumeKeys, header: Header, pin: Pin, token: Token) -> Key:
+def _describe_keyslot_key(
+    volume: LuksVolume, header: LuksHeader, pin: Pin, token: Token
+) -> KeyAsset:
     """Return the inventory entry for the machine key or recovery key of a LUKS token."""
-    entry, kind = pin.entry(token.purpose, token.epoch), _KINDS[token.purpose]
+    entry, kind = pin.find_entry(token.purpose, token.epoch), _KINDS[token.purpose]
     assert entry is not None and token.slot is not None
     # A new disk starts again at epoch 1, but continues the epochs of the recovery keys.
     identity = entry.digest if token.wrapped else f"{volume.uuid} {token.epoch}"
-    return Key(
-        id=short_id(kind, identity),
+    return KeyAsset(
+        id=make_asset_id(kind, identity),
         name=f"{token.purpose.label} of {volume.volume}",
         purpose="opens the volume" if token.wrapped else "opens the volume in an emergency",
         place="LUKS2 token" if token.wrapped else "key backups, and any printed copy",
-        algorithm=_kdf(header, token.slot),
+        algorithm=_get_keyslot_kdf(header, token.slot),
         bits=KEY_BYTES * 8 if token.wrapped else _RECOVERY_BITS,
         protection=f"the wrapping key{f' ({token.wrapped.scheme})' if token.wrapped else ''}",
         kind=kind,
-        created=_date(pin, entry.identity),
+        created=_get_key_creation_date(pin, entry.identity),
         rotation=_ROTATE_DUE,
     )
 
 
-def _kdf(header: Header, slot: int) -> Algorithm:
+def _get_keyslot_kdf(header: LuksHeader, slot: int) -> Algorithm:
     kdf = header.metadata["keyslots"][str(slot)].get("kdf", {})
     name = "-".join(filter(None, (kdf.get("type", "unknown"), kdf.get("hash"))))
     return Algorithm(name.upper().replace("ARGON2ID", "Argon2id"), "kdf")
 
 
-def _date(pin: Pin, identity: str) -> datetime.date | None:
+def _get_key_creation_date(pin: Pin, identity: str) -> datetime.date | None:
     try:
         return datetime.date.fromisoformat(pin.created.get(identity, ""))
     except ValueError:
         return None
 
 
-def boot_credential(service: KeyService) -> Key:
+def describe_boot_credential(service: BootUnlockConfig) -> KeyAsset:
     """Return the inventory entry for the credential with which the host logs in to the key service
     at boot.
     """
-    return Key(
-        id=short_id("boot", service.host),
+    return KeyAsset(
+        id=make_asset_id("boot", service.host),
         name="host credential",
         purpose="authenticates the host to the key service at boot",
-        place=service.sealed,
+        place=service.sealed_credential_path,
         is_observed=False,
         algorithm=Algorithm(f"{service.custody.scheme} login", "other"),
         material="credential",

@@ -4,28 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from strongbox.engine.operations import managed_paths
+from strongbox.engine.operations import ensure_paths
 from strongbox.roles.volumes import files
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.operations import mounted_volumes, refuse_while_locked
+from strongbox.roles.volumes.operations import check_all_volumes_unlocked, ensure_volumes_mounted
 
 
-def provision(volumes: VolumesHost, hosts: Mapping[str, VolumesHost]) -> None:
+def provision_volumes(volumes: VolumesHost, hosts: Mapping[str, VolumesHost]) -> None:
     """Encrypt, open and mount the host's volumes, and install the start guard.
 
     Call this after packages are installed and before any directory is created on the volumes. It
     stops the run if an existing volume of any host is closed: other roles would treat its data as
     lost.
     """
-    refuse_while_locked(hosts)
+    check_all_volumes_unlocked(hosts)
     if volumes.settings.unencrypted:
         return
-    mounted_volumes(name="Volumes: encrypt, open and mount", volumes=volumes)
-    managed_paths(name="Volumes: install the start guard", wanted=files.wanted(volumes))
+    ensure_volumes_mounted(name="Volumes: encrypt, open and mount", volumes=volumes)
+    ensure_paths(
+        name="Volumes: install the start guard", wanted=files.render_start_guard_files(volumes)
+    )
 
 
-def unlock(volumes: VolumesHost) -> None:
+def unlock_volumes(volumes: VolumesHost) -> None:
     """Open and mount the host's existing volumes. Nothing is formatted."""
     if volumes.settings.unencrypted:
         return
-    mounted_volumes(name="Volumes: open and mount", volumes=volumes, set_up=False)
+    ensure_volumes_mounted(name="Volumes: open and mount", volumes=volumes, set_up=False)

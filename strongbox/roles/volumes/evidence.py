@@ -2,42 +2,47 @@
 
 from __future__ import annotations
 
-from strongbox.compliance.checks import Judgement, Observed
-from strongbox.engine.fact_cache import question, recall
-from strongbox.engine.host.commands import lines
-from strongbox.engine.operations import known
-from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
-from strongbox.roles.volumes.host.status import VERIFIED
-from strongbox.roles.volumes.keys.executor import ERRORS, keys_seen
-from strongbox.roles.volumes.keys.operations import header_deviations, observe
-from strongbox.roles.volumes.luks2 import Header
+from strongbox.compliance.checks import CheckResult, PassEvidence
+from strongbox.engine.fact_cache import get_cached, make_probe
+from strongbox.engine.host.commands import read_file_lines
+from strongbox.engine.operations import require_fact
+from strongbox.roles.volumes.files import LuksVolume, VolumesHost
+from strongbox.roles.volumes.host.status import EBS_VERIFIED_FILE
+from strongbox.roles.volumes.keys.executor import KEY_STEP_ERRORS, assess_volume_keys
+from strongbox.roles.volumes.keys.operations import find_header_deviations, observe_luks_headers
+from strongbox.roles.volumes.luks2 import LuksHeader
 
 
-def check_keys(name: str, host: VolumesHost) -> Judgement:
+def check_luks_keys(name: str, host: VolumesHost) -> CheckResult:
     """Compare each LUKS header and its key backups with the declaration. Unwraps no key."""
-    headers = observe(name, host)
+    headers = observe_luks_headers(name, host)
     findings = [
         f"volume {volume.volume!r}: {line}"
         for volume, header in headers.items()
-        for line in (*header_deviations(volume, header, host), *outdated(volume, header, host))
+        for line in (
+            *find_header_deviations(volume, header, host),
+            *find_outdated_wrapping(volume, header, host),
+        )
     ]
     names = ", ".join(volume.volume for volume in headers)
-    return Judgement(findings, Observed(len(headers), f"LUKS headers and key backups of {names}"))
+    return CheckResult(
+        findings, PassEvidence(len(headers), f"LUKS headers and key backups of {names}")
+    )
 
 
-def outdated(volume: VolumeKeys, header: Header, host: VolumesHost) -> list[str]:
+def find_outdated_wrapping(volume: LuksVolume, header: LuksHeader, host: VolumesHost) -> list[str]:
     """Report keys that are wrapped for other recipients, or under another key, than declared."""
     try:
-        tokens = keys_seen(volume, header, host.records).tokens
-    except ERRORS:
-        return []  # `header_deviations` reports it
+        tokens = assess_volume_keys(volume, header, host.records).tokens
+    except KEY_STEP_ERRORS:
+        return []  # `find_header_deviations` reports it
     findings, custody = [], host.custody()
     if not all(custody.is_current(token.wrapped) for token in tokens if token.wrapped):
         findings.append(
             "its machine key is not wrapped for the declared recipients or key, so former ones "
             "can still unwrap it: run deploys/rotate_volume_keys.py"
         )
-    if not host.records.is_current(volume.context("")):
+    if not host.records.is_current(volume.make_key_context("")):
         findings.append(
             "its key backups are not wrapped for the declared recipients or key: run `strongbox "
             "custody rewrap`, or after removing a recipient, deploys/rotate_volume_keys.py --data "
@@ -46,22 +51,22 @@ def outdated(volume: VolumeKeys, header: Header, host: VolumesHost) -> list[str]
     return findings
 
 
-def ebs_volumes(host: VolumesHost) -> list[str]:
+def list_ebs_volume_ids(host: VolumesHost) -> list[str]:
     """Return the ids of the volumes that only EBS encrypts."""
     return [item.ebs_volume for item in host.settings.layout.values() if item.encryption == "ebs"]
 
 
-def recorded_ebs_keys(name: str, host: VolumesHost) -> dict[str, str]:
+def read_recorded_ebs_keys(name: str, host: VolumesHost) -> dict[str, str]:
     """Return the KMS key that deploys/ebs.py recorded for each volume; empty if it has none."""
-    probe = question(lines, str(VERIFIED), blank=list[str]())
-    record = known(recall(probe, name), f"{VERIFIED} on {name}")
+    probe = make_probe(read_file_lines, str(EBS_VERIFIED_FILE), blank=list[str]())
+    record = require_fact(get_cached(probe, name), f"{EBS_VERIFIED_FILE} on {name}")
     recorded = dict(line.partition(" ")[::2] for line in record)
-    return {volume: recorded.get(volume, "") for volume in ebs_volumes(host)}
+    return {volume: recorded.get(volume, "") for volume in list_ebs_volume_ids(host)}
 
 
-def check_ebs_keys(name: str, host: VolumesHost, kms_key: str) -> Judgement:
+def check_ebs_keys(name: str, host: VolumesHost, kms_key: str) -> CheckResult:
     """Compare the KMS keys that deploys/ebs.py recorded on the host with ``ebs_kms_key``."""
-    keys = recorded_ebs_keys(name, host)
+    keys = read_recorded_ebs_keys(name, host)
     findings = [
         f"{volume} is encrypted with {key}, not with ebs_kms_key: run deploys/ebs_reencrypt.py"
         if key
@@ -70,4 +75,4 @@ def check_ebs_keys(name: str, host: VolumesHost, kms_key: str) -> Judgement:
         if not key or kms_key not in ("", key)
     ]
     summary = ", ".join(f"{volume} under {key}" for volume, key in keys.items())
-    return Judgement(findings, Observed(len(keys), summary))
+    return CheckResult(findings, PassEvidence(len(keys), summary))

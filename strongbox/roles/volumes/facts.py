@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from strongbox.engine.fact_cache import Question, question
+from strongbox.engine.fact_cache import HostQuery, make_probe
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.host.disk import Looked
-from strongbox.roles.volumes.host.status import volumes
+from strongbox.roles.volumes.host.disk import ObservedVolumes
+from strongbox.roles.volumes.host.status import probe_volumes
 
 
-def volumes_question(of: VolumesHost) -> Question[Looked]:
+def make_volumes_probe(of: VolumesHost) -> HostQuery[ObservedVolumes]:
     """Return the probe for each volume's device, its content and use, its open mapping and its
     mount point.
     """
-    targets = [(item.name, item.settings.device, item.mapping, item.mount) for item in of.wanted]
-    return question(volumes, targets, blank=Looked({}, blind=True))
+    targets = [
+        (item.name, item.settings.device, item.mapping, item.mount) for item in of.desired_volumes
+    ]
+    return make_probe(probe_volumes, targets, blank=ObservedVolumes({}, blind=True))

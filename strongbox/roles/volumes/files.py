@@ -9,21 +9,21 @@ from dataclasses import dataclass, field
 
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import Custody, KeyContext
 from strongbox.roles.volumes import plan, scripts
 from strongbox.roles.volumes.boot.files import SOCKET as KEY_SOCKET
 from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.pin import DECLARED
-from strongbox.roles.volumes.plan import MOUNT_OPTIONS, Wanted
+from strongbox.roles.volumes.plan import MOUNT_OPTIONS, DesiredVolume
 from strongbox.roles.volumes.settings import VolumesSettings
-from strongbox.system.distros import Need
+from strongbox.system.distros import PackageNeed
 
 GUARD = "/usr/local/libexec/strongbox/guard"
 
 
 @dataclass(frozen=True)
-class VolumeKeys:
+class LuksVolume:
     """Identifies one LUKS volume for key management: its cluster, host, name and device.
 
     :param host: the hostname, as used in the header's UUID and in the keys' encryption context.
@@ -46,7 +46,7 @@ class VolumeKeys:
         """The volume's name in messages and confirmation settings: ``HOST/VOLUME``."""
         return f"{self.host}/{self.volume}"
 
-    def context(self, purpose: str) -> KeyContext:
+    def make_key_context(self, purpose: str) -> KeyContext:
         """Return the encryption context that binds a wrapped key to this volume and to
         *purpose*.
         """
@@ -59,7 +59,8 @@ class VolumesHost:
 
     :param custody: returns the custody (key management) backend, which all hosts of a run share. It
         is contacted only to format or open a volume, or to change keys.
-    :param ours: a description of each volume of the cluster, by LUKS UUID; see `known_volumes`.
+    :param ours: a description of each volume of the cluster, by LUKS UUID; see
+        `describe_volumes_by_uuid`.
     :param unit: name of the service that stores its data on the volumes, such as ``kafka``.
     :param records_dir: directory on the operator's machine with recovery keys and header backups.
     """
@@ -75,16 +76,16 @@ class VolumesHost:
     cryptoperiods: Cryptoperiods = field(default_factory=Cryptoperiods)
 
     @property
-    def records(self) -> Records:
+    def records(self) -> KeyBackupStore:
         """The store of recovery keys and header backups on the operator's machine."""
-        return Records(self.records_dir, self.custody())
+        return KeyBackupStore(self.records_dir, self.custody())
 
     @property
-    def volumes(self) -> list[VolumeKeys]:
+    def volumes(self) -> list[LuksVolume]:
         """The host's LUKS volumes, sorted by name. Volumes that only EBS encrypts are left out."""
         confirmed = self.settings.header_confirm
         return [
-            VolumeKeys(
+            LuksVolume(
                 self.cluster, self.hostname, name, volume.device,
                 confirmed == f"{self.hostname}/{name}",
             )
@@ -93,14 +94,14 @@ class VolumesHost:
         ]  # fmt: skip
 
     @property
-    def wanted(self) -> list[Wanted]:
-        return plan.wanted(self.settings, self.cluster, self.hostname, self.base_dir)
+    def desired_volumes(self) -> list[DesiredVolume]:
+        return plan.list_desired_volumes(self.settings, self.cluster, self.hostname, self.base_dir)
 
-    def context(self, volume: str) -> KeyContext:
+    def make_machine_key_context(self, volume: str) -> KeyContext:
         return KeyContext(self.cluster, self.hostname, volume, "volume")
 
 
-def known_volumes(cluster: str, hosts: Mapping[str, VolumesSettings]) -> dict[str, str]:
+def describe_volumes_by_uuid(cluster: str, hosts: Mapping[str, VolumesSettings]) -> dict[str, str]:
     """Return a description of each volume of the cluster, by LUKS UUID.
 
     :param hosts: each host's settings, by ``common_hostname``.
@@ -112,25 +113,27 @@ def known_volumes(cluster: str, hosts: Mapping[str, VolumesSettings]) -> dict[st
     }
 
 
-def wanted(host: VolumesHost) -> list[ManagedDirectory | ManagedFile]:
+def render_start_guard_files(host: VolumesHost) -> list[ManagedDirectory | ManagedFile]:
     """Return the start guard script, the list of volumes that it checks, and their directories."""
     declared = "# Written by strongbox: KIND MOUNT-POINT MAPPING-OR-EBS-VOLUME\n"
-    for volume in host.wanted:
+    for volume in host.desired_volumes:
         kind, name = (
             ("luks", volume.mapping) if volume.is_luks else ("ebs", volume.settings.ebs_volume)
         )
         declared += f"{kind} {volume.mount} {name}\n"
-    declared += "".join(f"pinned {volume.mapping}\n" for volume in host.wanted if volume.is_luks)
+    declared += "".join(
+        f"pinned {volume.mapping}\n" for volume in host.desired_volumes if volume.is_luks
+    )
     return [
         ManagedDirectory("/usr/local/libexec", "root", "root", "755"),
         ManagedDirectory("/usr/local/libexec/strongbox", "root", "root", "755"),
-        ManagedFile(GUARD, scripts.guard(), "root", "root", "755"),
+        ManagedFile(GUARD, scripts.read_start_guard_script(), "root", "root", "755"),
         ManagedDirectory("/etc/strongbox", "root", "root", "755"),
         ManagedFile(DECLARED, declared.encode(), "root", "root", "600"),
     ]
 
 
-def crypttab(host: VolumesHost, rotational: Mapping[str, bool]) -> list[str]:
+def render_crypttab_lines(host: VolumesHost, rotational: Mapping[str, bool]) -> list[str]:
     """Return the crypttab lines for the volumes that the host unlocks at boot; none if the operator
     unlocks them.
 
@@ -144,22 +147,22 @@ def crypttab(host: VolumesHost, rotational: Mapping[str, bool]) -> list[str]:
     if host.settings.unlock != "boot":
         return []
     lines = []
-    for volume in host.wanted:
+    for volume in host.desired_volumes:
         if volume.is_luks:
-            flags = plan.flags(volume.settings, rotational[volume.name])
+            flags = plan.choose_dm_crypt_flags(volume.settings, rotational[volume.name])
             options = ",".join(("luks,_netdev,nofail,headless=true,x-initrd.attach", *flags))
             lines.append(f"{volume.mapping} {volume.settings.device} {KEY_SOCKET} {options}")
     return lines
 
 
-def fstab(host: VolumesHost) -> list[str]:
+def render_fstab_lines(host: VolumesHost) -> list[str]:
     """Return the fstab lines for the volumes that are mounted at boot.
 
     Volumes that the operator unlocks get no line, not even with ``noauto``: a unit with a directory
     on one would pull the mount in at boot, and fail when the device does not appear within 90 s.
     """
     lines = []
-    for volume in host.wanted:
+    for volume in host.desired_volumes:
         options = ",".join(sorted(MOUNT_OPTIONS))
         if not volume.is_luks:
             source = f"UUID={volume.uuid}"
@@ -174,7 +177,9 @@ def fstab(host: VolumesHost) -> list[str]:
     return lines
 
 
-def guard(host: VolumesHost, folders: Sequence[str]) -> tuple[tuple[str, ...], str]:
+def get_guard_mounts_and_command(
+    host: VolumesHost, folders: Sequence[str]
+) -> tuple[tuple[str, ...], str]:
     """Return the mount points that a systemd unit needs to write to *folders*, and its start guard
     command.
 
@@ -187,15 +192,15 @@ def guard(host: VolumesHost, folders: Sequence[str]) -> tuple[tuple[str, ...], s
         return (), ""
     mounts = [
         item.mount
-        for item in host.wanted
+        for item in host.desired_volumes
         if any(f"{folder}/".startswith(f"{item.mount}/") for folder in folders)
     ]
     return tuple(mounts), f"{GUARD} {' '.join(folders)}"
 
 
-def packages(settings: VolumesSettings) -> tuple[str, ...]:
+def list_volume_packages(settings: VolumesSettings) -> tuple[str, ...]:
     volumes = settings.layout.values()
     has_luks = any(item.encryption == "luks" for item in volumes)
-    needs = [Need.CRYPTSETUP, Need.DMSETUP] if has_luks else []
-    needs += [Need.XFS] if any(item.filesystem == "xfs" for item in volumes) else []
+    needs = [PackageNeed.CRYPTSETUP, PackageNeed.DMSETUP] if has_luks else []
+    needs += [PackageNeed.XFS] if any(item.filesystem == "xfs" for item in volumes) else []
     return tuple(needs)

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from strongbox.roles.volumes.token import KeysSeen, seen
+from strongbox.roles.volumes.token import ObservedVolumeKeys, seen
 
 HEADER = 4096
 #: The size of one header copy: cryptsetup's default, and all sizes that LUKS2 allows.
@@ -28,7 +28,7 @@ _UUID1_AT = 168  # in a LUKS1 header, 40 bytes
 
 
 @dataclass(frozen=True)
-class Luks:
+class LuksSummary:
     """The UUID, label, keys and damage of a device's LUKS header.
 
     :param torn: which copy is damaged, ``first`` or ``second``; cryptsetup uses the other.
@@ -37,32 +37,32 @@ class Luks:
 
     uuid: str
     label: str = ""
-    keys: KeysSeen = field(default_factory=KeysSeen)
+    keys: ObservedVolumeKeys = field(default_factory=ObservedVolumeKeys)
     torn: str = ""
     damaged: str = ""
 
 
-def read(head: bytes) -> Luks:
+def parse_luks_summary(head: bytes) -> LuksSummary:
     """Parse the first bytes of a device on which blkid found LUKS.
 
     :param head: twice `AREA` bytes, or twice the largest of `AREAS` to try every header size.
     """
     if head[:6] == _MAGIC[0] and head[6:8] == b"\x00\x01":
-        return Luks(_text(head[_UUID1_AT : _UUID1_AT + 40]))
+        return LuksSummary(_decode_c_string(head[_UUID1_AT : _UUID1_AT + 40]))
     sizes = AREAS if len(head) > 2 * AREA else [AREA]
-    candidates = (copies_of(head, size) for size in sizes)
-    copies = next((copies for copies in candidates if copies.newest), Header())
+    candidates = (parse_header_copies(head, size) for size in sizes)
+    copies = next((copies for copies in candidates if copies.newest), LuksHeader())
     first, second, newest = copies.first, copies.second, copies.newest
     if newest is None:
-        return Luks("", damaged="both copies of the LUKS2 header are damaged")
+        return LuksSummary("", damaged="both copies of the LUKS2 header are damaged")
     torn = "" if first and second else "second" if first else "first"
     differ = first and second and first.uuid != second.uuid
     damaged = "the two copies of the LUKS2 header belong to different volumes" if differ else ""
-    return Luks(newest.uuid, newest.label, copies.keys, torn, damaged)
+    return LuksSummary(newest.uuid, newest.label, copies.keys, torn, damaged)
 
 
 @dataclass(frozen=True)
-class Copy:
+class HeaderCopy:
     """One intact copy of a LUKS2 header."""
 
     sequence: int
@@ -72,7 +72,7 @@ class Copy:
 
 
 @dataclass(frozen=True)
-class Header:
+class LuksHeader:
     """Both copies of a device's LUKS2 header, with the host state that is needed to authenticate
     them.
 
@@ -86,8 +86,8 @@ class Header:
     """
 
     there: bool = False
-    first: Copy | None = None
-    second: Copy | None = None
+    first: HeaderCopy | None = None
+    second: HeaderCopy | None = None
     claimed: frozenset[str] = frozenset()
     digest: str = ""
     image: str = ""
@@ -98,18 +98,18 @@ class Header:
     declared: tuple[str, ...] = ()
 
     @property
-    def newest(self) -> Copy | None:
+    def newest(self) -> HeaderCopy | None:
         """The intact header copy with the highest sequence number, which cryptsetup uses."""
         whole = [copy for copy in (self.first, self.second) if copy is not None]
         return max(whole, key=lambda copy: copy.sequence, default=None)
 
     @property
-    def whole(self) -> bool:
+    def is_intact(self) -> bool:
         """Whether both header copies are intact and identical."""
         return self.first is not None and self.first == self.second
 
     @property
-    def repaired(self) -> Header:
+    def repaired_header(self) -> LuksHeader:
         """The header as it will be once cryptsetup has rewritten the damaged copy from the intact
         one.
 
@@ -128,7 +128,7 @@ class Header:
         return self.newest.metadata if self.newest else {}
 
     @property
-    def keys(self) -> KeysSeen:
+    def keys(self) -> ObservedVolumeKeys:
         """The keyslots and tokens in the header, without the state of the key backups."""
         return seen(self.metadata, self.image)
 
@@ -137,19 +137,21 @@ class Header:
         """The header's mandatory LUKS2 requirements, such as ``online-reencrypt-v2`` during a
         re-encryption.
         """
-        return requirements(self.metadata)
+        return get_mandatory_requirements(self.metadata)
 
 
-def requirements(metadata: Mapping[str, Any]) -> tuple[str, ...]:
+def get_mandatory_requirements(metadata: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(metadata.get("config", {}).get("requirements", {}).get("mandatory", ()))
 
 
-def copies_of(head: bytes, size: int = AREA) -> Header:
-    """Return a `Header` with only its two copies filled in. A damaged copy is None."""
-    return Header(first=copy_of(head[:size], 0), second=copy_of(head[size : 2 * size], 1))
+def parse_header_copies(head: bytes, size: int = AREA) -> LuksHeader:
+    """Return a `LuksHeader` with only its two copies filled in. A damaged copy is None."""
+    return LuksHeader(
+        first=parse_header_copy(head[:size], 0), second=parse_header_copy(head[size : 2 * size], 1)
+    )
 
 
-def copy_of(area: bytes, number: int) -> Copy | None:
+def parse_header_copy(area: bytes, number: int) -> HeaderCopy | None:
     """Parse the first (0) or second (1) header copy. Return None if its format or checksum is
     wrong.
     """
@@ -161,17 +163,17 @@ def copy_of(area: bytes, number: int) -> Copy | None:
         return None
     blank = area[:_CSUM_AT] + bytes(64) + area[_CSUM_AT + 64 :]
     try:
-        expected = hashlib.new(_text(algorithm), blank, usedforsecurity=False).digest()
-        metadata = _parsed(_text(area[HEADER:]))
+        expected = hashlib.new(_decode_c_string(algorithm), blank, usedforsecurity=False).digest()
+        metadata = _parse_json_strictly(_decode_c_string(area[HEADER:]))
         seen(metadata)
     except (AttributeError, TypeError, ValueError, RecursionError):
         return None
     if digest[: len(expected)] != expected or not isinstance(metadata, dict):
         return None
-    return Copy(sequence, _text(uuid), _text(label), metadata)
+    return HeaderCopy(sequence, _decode_c_string(uuid), _decode_c_string(label), metadata)
 
 
-def _parsed(text: str) -> Any:
+def _parse_json_strictly(text: str) -> Any:
     """Parse JSON, rejecting what cryptsetup would read differently: duplicate keys, and a NUL in a
     string.
     """
@@ -186,7 +188,7 @@ def _parsed(text: str) -> Any:
     return json.loads(text, object_pairs_hook=reject_duplicate_keys)
 
 
-def key_areas(metadata: Mapping[str, Any]) -> list[tuple[int, int]]:
+def list_backup_areas(metadata: Mapping[str, Any]) -> list[tuple[int, int]]:
     """Return the offset and size of each region that a header backup contains, in order.
 
     The last region is empty and marks the end. Malformed metadata is treated as having no keyslots.
@@ -202,19 +204,19 @@ def key_areas(metadata: Mapping[str, Any]) -> list[tuple[int, int]]:
     return [(0, 2 * AREA), *sorted(keyslot_areas), (2 * AREA + keyslots_size, 0)]
 
 
-def read_backup(image: bytes) -> Copy | None:
+def parse_header_backup(image: bytes) -> HeaderCopy | None:
     """Parse a header backup. Return None unless it is intact and has key material for
     each keyslot.
     """
-    copies = copies_of(image)
-    if not copies.whole:
+    copies = parse_header_copies(image)
+    if not copies.is_intact:
         return None
-    for at, size in key_areas(copies.metadata)[1:]:
+    for at, size in list_backup_areas(copies.metadata)[1:]:
         # Key material looks random, so many zero bytes mean that it is missing.
         if image[at : at + size].count(0) * 16 > size or len(image) < at + size:
             return None
     return copies.first
 
 
-def _text(raw: bytes) -> str:
+def _decode_c_string(raw: bytes) -> str:
     return raw.split(b"\0", 1)[0].decode(errors="replace")

@@ -11,33 +11,43 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat.arguments import formerly
-from strongbox.engine.fact_cache import Question, forget, read, recall
+from strongbox.compat.arguments import accepts_former_args
+from strongbox.engine.fact_cache import HostQuery, clear_fact_cache, get_cached, read_before_change
 from strongbox.engine.operations import (
     Commands,
-    known,
-    once,
-    refuse,
-    settled,
+    host_error,
+    is_reporting_changes,
+    once_per_run,
+    read_confirmed,
+    require_fact,
     show_diff,
-    showing_changes,
 )
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes import files, plan
-from strongbox.roles.volumes.facts import volumes_question
-from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
-from strongbox.roles.volumes.host.disk import CRYPTTAB, FSTAB, Looked, Seen
+from strongbox.roles.volumes.facts import make_volumes_probe
+from strongbox.roles.volumes.files import LuksVolume, VolumesHost
+from strongbox.roles.volumes.host.disk import CRYPTTAB, FSTAB, ObservedDisk, ObservedVolumes
 from strongbox.roles.volumes.keys import trust
-from strongbox.roles.volumes.keys.executor import Life
-from strongbox.roles.volumes.keys.runner import key_command
-from strongbox.roles.volumes.plan import Action, Step, VolumeRefusal, Wanted, Why
-from strongbox.roles.volumes.scripts import Script, key_line
+from strongbox.roles.volumes.keys.executor import KeyExecutor
+from strongbox.roles.volumes.keys.runner import make_key_action_command
+from strongbox.roles.volumes.plan import (
+    DesiredVolume,
+    VolumeAction,
+    VolumeRefusal,
+    VolumeStep,
+    VolumeStepReason,
+)
+from strongbox.roles.volumes.scripts import HostScript, encode_key_for_stdin
 from strongbox.roles.volumes.token import Token
 
 #: The steps for a volume, or the message that refuses it.
-Answer = list[Step] | str
-_WHY = {Why.EMPTY: "empty", Why.INTERRUPTED: "interrupted", Why.WIPE_CONFIRMED: "wipe"}
+StepsOrRefusal = list[VolumeStep] | str
+_WHY = {
+    VolumeStepReason.EMPTY: "empty",
+    VolumeStepReason.INTERRUPTED: "interrupted",
+    VolumeStepReason.WIPE_CONFIRMED: "wipe",
+}
 # cryptsetup's command-line option for each crypttab option.
 _OPEN_OPTIONS = {
     "discard": "--allow-discards",
@@ -51,73 +61,84 @@ _CLOSED = (
 )
 
 
-@formerly(keys="volumes")
-def question(volumes: VolumesHost) -> Question[Looked]:
-    return volumes_question(volumes)
+@accepts_former_args(keys="volumes")
+def make_volume_state_probe(volumes: VolumesHost) -> HostQuery[ObservedVolumes]:
+    return make_volumes_probe(volumes)
 
 
-def observe(volumes: VolumesHost) -> Looked:
+def observe_volumes(volumes: VolumesHost) -> ObservedVolumes:
     """Probe the current host and return the state of its volumes."""
-    return known(read(question(volumes)), "the state of the volumes")
+    return require_fact(
+        read_before_change(make_volume_state_probe(volumes)), "the state of the volumes"
+    )
 
 
-def _answers(volumes: VolumesHost, looked: Looked) -> dict[str, Answer]:
+def _plan_or_refuse_volumes(
+    volumes: VolumesHost, looked: ObservedVolumes
+) -> dict[str, StepsOrRefusal]:
     """Return the steps or the refusal message for each volume of a host, by volume name."""
     if looked.blind:
-        return {item.name: [Step(Action.LOOK, Why.NO_PYTHON)] for item in volumes.wanted}
-    wanted, confirmed = volumes.wanted, volumes.settings.wipe_confirm
-    disks = {item.name: looked.of(item.name) for item in wanted}
-    plans = plan.plan_host(wanted, disks, volumes.ours, looked.verified_ebs, confirmed)
-    results: dict[str, Answer] = {
+        return {
+            item.name: [VolumeStep(VolumeAction.LOOK, VolumeStepReason.NO_PYTHON)]
+            for item in volumes.desired_volumes
+        }
+    wanted, confirmed = volumes.desired_volumes, volumes.settings.wipe_confirm
+    disks = {item.name: looked.get_disk(item.name) for item in wanted}
+    plans = plan.plan_host_volumes(wanted, disks, volumes.ours, looked.verified_ebs, confirmed)
+    results: dict[str, StepsOrRefusal] = {
         name: str(item) if isinstance(item, VolumeRefusal) else item for name, item in plans.items()
     }
     for volume in volumes.volumes:
         steps, disk = results[volume.volume], disks[volume.volume]
         if isinstance(steps, list) and disk.luks and disk.luks.uuid == volume.uuid:
             try:
-                results[volume.volume] = _authenticated(volumes, volume, disk, steps)
+                results[volume.volume] = _authenticate_and_add_pinning(volumes, volume, disk, steps)
             except OperatorError as error:
                 results[volume.volume] = f"volume {volume.volume!r}: {error}"
     return results
 
 
-def _authenticated(
-    volumes: VolumesHost, volume: VolumeKeys, disk: Seen, steps: list[Step]
-) -> list[Step]:
+def _authenticate_and_add_pinning(
+    volumes: VolumesHost, volume: LuksVolume, disk: ObservedDisk, steps: list[VolumeStep]
+) -> list[VolumeStep]:
     """Authenticate a disk whose header has the volume's UUID, and return its steps, with a pinning
     step if needed.
 
     :raises OperatorError: if the header or the key backups are not authentic.
     """
-    if any(step.action is Action.FORMAT for step in steps):
-        trust.check_never_used(volume, disk.header, volumes.records)
-    elif trust.needs_adoption(volume, disk.header, volumes.records):
-        at = sum(step.action is Action.REPAIR for step in steps)
-        return [*steps[:at], Step(Action.PIN, Why.UNPINNED), *steps[at:]]
+    if any(step.action is VolumeAction.FORMAT for step in steps):
+        trust.check_volume_never_used(volume, disk.header, volumes.records)
+    elif trust.needs_first_pin(volume, disk.header, volumes.records):
+        at = sum(step.action is VolumeAction.REPAIR for step in steps)
+        return [*steps[:at], VolumeStep(VolumeAction.PIN, VolumeStepReason.UNPINNED), *steps[at:]]
     return steps
 
 
-def planned(volumes: VolumesHost, looked: Looked) -> dict[str, list[Step]]:
+def plan_volumes_or_stop(
+    volumes: VolumesHost, looked: ObservedVolumes
+) -> dict[str, list[VolumeStep]]:
     """Return the steps for each volume, by name. Stop the run if any volume is refused."""
-    results = _answers(volumes, looked)
+    results = _plan_or_refuse_volumes(volumes, looked)
     refusals = [result for result in results.values() if isinstance(result, str)]
     if refusals:
-        raise refuse("; ".join(refusals))
+        raise host_error("; ".join(refusals))
     return {name: result for name, result in results.items() if not isinstance(result, str)}
 
 
 Hosts = Mapping[str, VolumesHost]
 
 
-def refuse_while_locked(hosts: Hosts) -> None:
+def check_all_volumes_unlocked(hosts: Hosts) -> None:
     """Stop the run during planning if a volume of any host is closed or refused.
 
     Data on a closed volume must not be mistaken for lost data. All hosts are checked, even with
     ``--limit``: what may start on one host depends on the data of the others.
     """
     # All hosts probe their own volumes in parallel first; the results are then combined.
-    _answers_of(host.name, hosts)
-    answers = once("volumes", lambda: {name: _answers_of(name, hosts) for name in sorted(hosts)})
+    _get_cached_volume_plans(host.name, hosts)
+    answers = once_per_run(
+        "volumes", lambda: {name: _get_cached_volume_plans(name, hosts) for name in sorted(hosts)}
+    )
     refused = [
         f"{name}: {answer}"
         for name, by_volume in answers.items()
@@ -126,25 +147,25 @@ def refuse_while_locked(hosts: Hosts) -> None:
     ]
     if refused:
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))
-    locked = [name for name in sorted(hosts) if was_closed(name, hosts)]
+    locked = [name for name in sorted(hosts) if had_closed_volume(name, hosts)]
     if locked:
         raise OperationError(f"{', '.join(locked)}: {_CLOSED}")
 
 
-def was_closed(name: str, hosts: Hosts) -> bool:
+def had_closed_volume(name: str, hosts: Hosts) -> bool:
     """Return whether the named host had an existing but closed volume, or a refused one, when the
     run was planned.
     """
     return any(
         isinstance(answer, str) or plan.needs_unlocking(answer)
-        for answer in _answers_of(name, hosts).values()
+        for answer in _get_cached_volume_plans(name, hosts).values()
     )
 
 
-def deviations(name: str, hosts: Hosts) -> list[str]:
+def find_volume_deviations(name: str, hosts: Hosts) -> list[str]:
     """Return one line for each volume of the named host that differs from the declaration."""
     findings = []
-    for volume, answer in _answers_of(name, hosts).items():
+    for volume, answer in _get_cached_volume_plans(name, hosts).items():
         if isinstance(answer, str):
             findings.append(answer)
         elif answer:
@@ -152,20 +173,23 @@ def deviations(name: str, hosts: Hosts) -> list[str]:
     return findings
 
 
-def _answers_of(name: str, hosts: Hosts) -> dict[str, Answer]:
+def _get_cached_volume_plans(name: str, hosts: Hosts) -> dict[str, StepsOrRefusal]:
     """Return the steps or the refusal for each volume of the named host, computed once per run."""
     volumes = hosts[name]
     if volumes.settings.unencrypted:
         return {}
 
-    def probe_and_plan() -> dict[str, Answer]:
-        observed = known(recall(question(volumes), name), f"the state of the volumes of {name}")
-        return _answers(volumes, observed)
+    def probe_and_plan() -> dict[str, StepsOrRefusal]:
+        observed = require_fact(
+            get_cached(make_volume_state_probe(volumes), name),
+            f"the state of the volumes of {name}",
+        )
+        return _plan_or_refuse_volumes(volumes, observed)
 
-    return once(f"volumes of {name}", probe_and_plan)
+    return once_per_run(f"volumes of {name}", probe_and_plan)
 
 
-def being_set_up(volumes: VolumesHost) -> dict[str, Action]:
+def find_pending_header_writes(volumes: VolumesHost) -> dict[str, VolumeAction]:
     """Return the current host's volumes whose LUKS header this run will write first, with the
     action.
 
@@ -174,17 +198,20 @@ def being_set_up(volumes: VolumesHost) -> dict[str, Action]:
     """
     if volumes.settings.unencrypted:
         return {}
-    steps = planned(volumes, known(recall(question(volumes)), "the state of the volumes"))
+    steps = plan_volumes_or_stop(
+        volumes,
+        require_fact(get_cached(make_volume_state_probe(volumes)), "the state of the volumes"),
+    )
     return {
         name: action
         for name, volume_steps in steps.items()
-        for action in (Action.LOOK, Action.REPAIR, Action.FORMAT)
+        for action in (VolumeAction.LOOK, VolumeAction.REPAIR, VolumeAction.FORMAT)
         if action in {step.action for step in volume_steps}
     }
 
 
 @operation()
-def mounted_volumes(volumes: VolumesHost, set_up: bool = True) -> Commands:
+def ensure_volumes_mounted(volumes: VolumesHost, set_up: bool = True) -> Commands:
     """Format, open and mount each declared volume as needed, and update fstab and crypttab.
 
     A disk is formatted only if it is certainly empty or its wipe was confirmed; see
@@ -192,12 +219,18 @@ def mounted_volumes(volumes: VolumesHost, set_up: bool = True) -> Commands:
 
     + set_up: whether new volumes may be set up; otherwise only existing ones are opened
     """
-    observed = settled(
-        question(volumes),
+    observed = read_confirmed(
+        make_volume_state_probe(volumes),
         "the state of the volumes",
-        lambda seen: any(planned(volumes, seen).values()) or bool(_blocks(volumes, seen)),
+        lambda seen: (
+            any(plan_volumes_or_stop(volumes, seen).values())
+            or bool(_find_changed_table_blocks(volumes, seen))
+        ),
     )
-    steps, blocks = planned(volumes, observed), _blocks(volumes, observed)
+    steps, blocks = (
+        plan_volumes_or_stop(volumes, observed),
+        _find_changed_table_blocks(volumes, observed),
+    )
     new = [name for name, volume_steps in steps.items() if plan.is_first_setup(volume_steps)]
     if not set_up:
         blocks = {}
@@ -207,40 +240,44 @@ def mounted_volumes(volumes: VolumesHost, set_up: bool = True) -> Commands:
     if not any(steps.values()) and not blocks:
         host.noop("volumes are mounted")
         return
-    forget()
-    if showing_changes():
-        _describe(volumes, observed, steps, blocks)
+    clear_fact_cache()
+    if is_reporting_changes():
+        _log_planned_changes(volumes, observed, steps, blocks)
     if not state.is_executing:
         yield StringCommand("true")  # planning only needs to know that something will change
         return
     if set_up and any(map(plan.needs_unlocking, steps.values())):
-        raise refuse(_CLOSED)  # a host without python3 could not report this earlier
+        raise host_error(_CLOSED)  # a host without python3 could not report this earlier
     if set_up and new:
         # Otherwise the service would start unchecked at the next boot, on an empty volume.
         yield StringCommand(
             f"! systemctl is-enabled --quiet {volumes.unit} 2>/dev/null || "
             f"systemctl disable --quiet {volumes.unit}"
         )
-    interim_blocks = _without_new(volumes, observed, steps)
+    interim_blocks = _drop_entries_of_new_volumes(volumes, observed, steps)
     for path, lines in interim_blocks.items():
-        yield _block(path, lines)
-    for volume in volumes.wanted:
-        yield from _do(volumes, volume, observed.volumes[volume.name], steps[volume.name])
+        yield _build_table_block_command(path, lines)
+    for volume in volumes.desired_volumes:
+        yield from _build_step_commands(
+            volumes, volume, observed.volumes[volume.name], steps[volume.name]
+        )
     blocks |= {
-        path: lines for path, lines in _lines(volumes, observed).items() if path in interim_blocks
+        path: lines
+        for path, lines in _render_table_blocks(volumes, observed).items()
+        if path in interim_blocks
     }
     for path, lines in blocks.items():
-        yield _block(path, lines)
+        yield _build_table_block_command(path, lines)
 
 
-def _describe(
+def _log_planned_changes(
     volumes: VolumesHost,
-    looked: Looked,
-    steps: Mapping[str, list[Step]],
+    looked: ObservedVolumes,
+    steps: Mapping[str, list[VolumeStep]],
     blocks: Mapping[str, list[str]],
 ) -> None:
-    for item in volumes.wanted:
-        for line in plan.described(item, steps[item.name], looked.of(item.name)):
+    for item in volumes.desired_volumes:
+        for line in plan.describe_volume_steps(item, steps[item.name], looked.get_disk(item.name)):
             host.log(line)
     for path, lines in blocks.items():
         host.log(f"{path}: update the entries of the volumes")
@@ -248,22 +285,29 @@ def _describe(
             show_diff(path, looked.blocks.get(path, []), lines)
 
 
-def _blocks(volumes: VolumesHost, looked: Looked) -> dict[str, list[str]]:
+def _find_changed_table_blocks(
+    volumes: VolumesHost, looked: ObservedVolumes
+) -> dict[str, list[str]]:
     """Return the desired lines of strongbox's block in fstab and crypttab, for each file where they
     differ.
     """
-    lines = _lines(volumes, looked)
+    lines = _render_table_blocks(volumes, looked)
     return {path: new for path, new in lines.items() if new != looked.blocks.get(path, [])}
 
 
-def _lines(volumes: VolumesHost, looked: Looked) -> dict[str, list[str]]:
+def _render_table_blocks(volumes: VolumesHost, looked: ObservedVolumes) -> dict[str, list[str]]:
     """Return the desired lines of strongbox's block in fstab and crypttab, by file path."""
-    rotational = {item.name: looked.of(item.name).rotational for item in volumes.wanted}
-    return {FSTAB: files.fstab(volumes), CRYPTTAB: files.crypttab(volumes, rotational)}
+    rotational = {
+        item.name: looked.get_disk(item.name).rotational for item in volumes.desired_volumes
+    }
+    return {
+        FSTAB: files.render_fstab_lines(volumes),
+        CRYPTTAB: files.render_crypttab_lines(volumes, rotational),
+    }
 
 
-def _without_new(
-    volumes: VolumesHost, looked: Looked, steps: Mapping[str, list[Step]]
+def _drop_entries_of_new_volumes(
+    volumes: VolumesHost, looked: ObservedVolumes, steps: Mapping[str, list[VolumeStep]]
 ) -> dict[str, list[str]]:
     """Return the fstab and crypttab blocks that list a volume about to be set up, without those
     lines.
@@ -273,7 +317,7 @@ def _without_new(
     """
     new_sources = {
         source
-        for item in volumes.wanted
+        for item in volumes.desired_volumes
         if item.is_luks and plan.is_first_setup(steps[item.name])
         for source in (item.mapping, f"/dev/mapper/{item.mapping}")
     }
@@ -284,69 +328,79 @@ def _without_new(
     return {path: lines for path, lines in filtered.items() if lines != looked.blocks[path]}
 
 
-def _do(volumes: VolumesHost, item: Wanted, seen: Seen, steps: list[Step]) -> Commands:
+def _build_step_commands(
+    volumes: VolumesHost, item: DesiredVolume, seen: ObservedDisk, steps: list[VolumeStep]
+) -> Commands:
     key: str | None = None  # of a volume that is formatted in this run, base64
     device = item.settings.device
-    new_label = plan.new_label(item.name)
+    new_label = plan.make_unfinished_label(item.name)
     for step in steps:
         match step.action:
-            case Action.REPAIR:
-                yield _script("repair", device, item.uuid)
-            case Action.PIN:
+            case VolumeAction.REPAIR:
+                yield _build_host_step_command("repair", device, item.uuid)
+            case VolumeAction.PIN:
                 volume = next(keys for keys in volumes.volumes if keys.volume == item.name)
-                yield key_command(volume, volumes, Life.authenticate)
-            case Action.CLOSE:
-                yield _script("close", device, item.uuid, new_label, item.mapping)
-            case Action.FORMAT:
-                key, token = _new_key(volumes, item)
+                yield make_key_action_command(volume, volumes, KeyExecutor.fetch_and_pin_header)
+            case VolumeAction.CLOSE:
+                yield _build_host_step_command("close", device, item.uuid, new_label, item.mapping)
+            case VolumeAction.FORMAT:
+                key, token = _generate_machine_key(volumes, item)
                 low, high = item.settings.min_gib * plan.GIB, item.settings.max_gib * plan.GIB
-                yield _script(
+                yield _build_host_step_command(
                     "format", _WHY[step.why], device, item.uuid, new_label, item.mapping,
                     seen.serial, str(round(low)), str(round(high)),
                     stdin=f"{key}\n{token.to_json()}",
                 )  # fmt: skip
-            case Action.OPEN:
-                key = key or _key(volumes, item, step.token)
-                flags = plan.flags(item.settings, seen.rotational)
+            case VolumeAction.OPEN:
+                key = key or _unwrap_machine_key(volumes, item, step.token)
+                flags = plan.choose_dm_crypt_flags(item.settings, seen.rotational)
                 options = [_OPEN_OPTIONS[flag] for flag in flags]
-                yield _script("open", device, item.uuid, item.mapping, *options, stdin=key)
-            case Action.MAKE_FILESYSTEM:
+                yield _build_host_step_command(
+                    "open", device, item.uuid, item.mapping, *options, stdin=key
+                )
+            case VolumeAction.MAKE_FILESYSTEM:
                 luks = (new_label, item.mapping, item.settings.filesystem, "-")
                 ebs = ("-", "-", item.settings.filesystem, item.uuid)
-                yield _script("mkfs", device, item.uuid, *(luks if item.is_luks else ebs))
-            case Action.MOUNT | Action.REMOUNT:
+                yield _build_host_step_command(
+                    "mkfs", device, item.uuid, *(luks if item.is_luks else ebs)
+                )
+            case VolumeAction.MOUNT | VolumeAction.REMOUNT:
                 source = f"/dev/mapper/{item.mapping}" if item.is_luks else device
-                yield _script("mount", item.name, source, item.mount, item.settings.filesystem)
-            case Action.FINISH:
+                yield _build_host_step_command(
+                    "mount", item.name, source, item.mount, item.settings.filesystem
+                )
+            case VolumeAction.FINISH:
                 kind = item.settings.filesystem
-                yield _script("finish", device, item.uuid, item.label, item.mapping, kind)
+                yield _build_host_step_command(
+                    "finish", device, item.uuid, item.label, item.mapping, kind
+                )
 
 
-def _new_key(volumes: VolumesHost, item: Wanted) -> tuple[str, Token]:
+def _generate_machine_key(volumes: VolumesHost, item: DesiredVolume) -> tuple[str, Token]:
     try:
-        key, wrapped = volumes.custody().new_key(volumes.context(item.name))
+        key, wrapped = volumes.custody().new_key(volumes.make_machine_key_context(item.name))
     except CustodyError as error:
-        raise refuse(
+        raise host_error(
             f"volume {item.name!r}: its machine key could not be created: {error}"
         ) from None
-    return key_line(key), Token(0, 1, wrapped)
+    return encode_key_for_stdin(key), Token(0, 1, wrapped)
 
 
-def _key(volumes: VolumesHost, item: Wanted, token: Token | None) -> str:
+def _unwrap_machine_key(volumes: VolumesHost, item: DesiredVolume, token: Token | None) -> str:
     assert token is not None and token.wrapped is not None
     try:
-        key = volumes.custody().unwrap(token.wrapped, volumes.context(item.name))
+        key = volumes.custody().unwrap(token.wrapped, volumes.make_machine_key_context(item.name))
     except CustodyError as error:
-        raise refuse(f"volume {item.name!r} stays closed: {error}") from None
-    return key_line(key)
+        raise host_error(f"volume {item.name!r} stays closed: {error}") from None
+    return encode_key_for_stdin(key)
 
 
-def _block(path: str, lines: list[str]) -> StringCommand:
-    return _script("block", path, str(len(lines)), stdin="\n".join(lines))
+def _build_table_block_command(path: str, lines: list[str]) -> StringCommand:
+    return _build_host_step_command("block", path, str(len(lines)), stdin="\n".join(lines))
 
 
-def _script(name: str, *arguments: str, stdin: str = "") -> StringCommand:
+def _build_host_step_command(name: str, *arguments: str, stdin: str = "") -> StringCommand:
     """Return the command for a step of the host program. Pass secrets only as *stdin*, which no
     process list or output shows.
     """
-    return StringCommand(Script(name, arguments).command, _stdin=stdin)
+    return StringCommand(HostScript(name, arguments).command, _stdin=stdin)

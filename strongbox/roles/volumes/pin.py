@@ -19,7 +19,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
-from strongbox.roles.volumes.token import KeysSeen, Purpose, Token, seen
+from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token, seen
 
 #: Has one pin for each volume, ``UUID.json``, and the dates of its keys, ``UUID.dates``.
 PIN_DIR = "/etc/strongbox/luks"
@@ -42,7 +42,7 @@ class HeaderMismatchError(ValueError):
 
 
 @dataclass(frozen=True, order=True)
-class Pinned:
+class PinEntry:
     """A pin's record of one trusted machine key, recovery key or header backup.
 
     :param digest: the digest of the wrapped key in the token, or of the file in the key backups.
@@ -77,7 +77,7 @@ class Pin:
     :param adopted: digest of the header with its key material when it was adopted.
     :param reencrypted: a re-encryption has removed the recovery key's keyslot, and it has not been
         added again.
-    :param created: the day (UTC) on which each key was generated, by `Pinned.identity` or by the
+    :param created: the day (UTC) on which each key was generated, by `PinEntry.identity` or by the
         digest of a volume key. An adopted key has none. Hosts store these beside the pin.
     """
 
@@ -85,7 +85,7 @@ class Pin:
     next_volume_key: str = ""
     layout: str = ""
     epochs: Mapping[str, int] = field(default_factory=dict)
-    entries: tuple[Pinned, ...] = ()
+    entries: tuple[PinEntry, ...] = ()
     adopted: str = ""
     reencrypted: bool = False
     created: Mapping[str, str] = field(default_factory=dict)
@@ -103,32 +103,32 @@ class Pin:
             data = json.loads(text)
             if data.pop("format") != _PIN_FORMAT:
                 return cls()
-            return cls(**data | {"entries": tuple(Pinned(**item) for item in data["entries"])})
+            return cls(**data | {"entries": tuple(PinEntry(**item) for item in data["entries"])})
         except (AttributeError, KeyError, TypeError, ValueError):
             return cls()
 
-    def entry(self, purpose: str, epoch: int) -> Pinned | None:
-        return next((item for item in self.of(purpose) if item.epoch == epoch), None)
+    def find_entry(self, purpose: str, epoch: int) -> PinEntry | None:
+        return next((item for item in self.list_entries(purpose) if item.epoch == epoch), None)
 
-    def of(self, purpose: str) -> list[Pinned]:
+    def list_entries(self, purpose: str) -> list[PinEntry]:
         return [item for item in self.entries if item.purpose == purpose]
 
-    def newest(self, purpose: str) -> int:
+    def get_newest_epoch(self, purpose: str) -> int:
         """Return the highest pinned epoch for the purpose, or 0."""
-        return max((item.epoch for item in self.of(purpose)), default=0)
+        return max((item.epoch for item in self.list_entries(purpose)), default=0)
 
-    def backed_up(self) -> set[str]:
+    def get_backed_up_digests(self) -> set[str]:
         """Return the digests of the headers in the pinned backups."""
-        return {item.fingerprint for item in self.of(BACKUP)}
+        return {item.fingerprint for item in self.list_entries(BACKUP)}
 
-    def adding(self, *entries: Pinned) -> Pin:
+    def with_entries(self, *entries: PinEntry) -> Pin:
         """Return a copy of the pin with these entries added. Each replaces any entry of the same
         purpose and epoch.
         """
         merged = {(item.purpose, item.epoch): item for item in (*self.entries, *entries)}
         return replace(self, entries=tuple(sorted(merged.values())))
 
-    def dating(self, *identities: str) -> Pin:
+    def with_keys_dated_today(self, *identities: str) -> Pin:
         """Return a copy of the pin that records today as the creation date of these keys."""
         today = datetime.datetime.now(datetime.timezone.utc).date().isoformat()  # noqa: UP017
         return replace(self, created={**self.created, **dict.fromkeys(identities, today)})
@@ -138,11 +138,11 @@ class Pin:
         own = {self.volume_key, self.next_volume_key, *(item.identity for item in self.entries)}
         return replace(self, created={key: day for key, day in other.created.items() if key in own})
 
-    def without(self, entries: Iterable[Pinned]) -> Pin:
+    def without_entries(self, entries: Iterable[PinEntry]) -> Pin:
         return replace(self, entries=tuple(sorted(set(self.entries) - set(entries))))
 
 
-def key_fingerprint(key: bytes, uuid: str, purpose: str, epoch: int) -> str:
+def compute_key_fingerprint(key: bytes, uuid: str, purpose: str, epoch: int) -> str:
     """Return an HMAC that binds a key to its volume, purpose and epoch.
 
     It does not help to guess the key, which has at least 256 random bits.
@@ -150,9 +150,9 @@ def key_fingerprint(key: bytes, uuid: str, purpose: str, epoch: int) -> str:
     return hmac.new(key, f"strongbox pin {uuid} {purpose} {epoch}".encode(), "sha256").hexdigest()
 
 
-def token_entry(token: Token) -> Pinned:
+def make_pin_entry_for_token(token: Token) -> PinEntry:
     digest = _json_digest(token.wrapped.as_dict()) if token.wrapped else ""
-    return Pinned(str(token.purpose), token.epoch, digest)
+    return PinEntry(str(token.purpose), token.epoch, digest)
 
 
 def must_be_pinned(declared: Iterable[str], mapping: str) -> bool:
@@ -169,15 +169,17 @@ def pin_of(metadata: Mapping[str, Any]) -> Pin:
     """
     try:
         keys = seen(metadata)
-        pin = _pin_of_data(metadata, keys)
+        pin = _pin_volume_keys_and_layout(metadata, keys)
     except HeaderMismatchError:
         raise
     except (AttributeError, KeyError, TypeError, ValueError):
         raise HeaderMismatchError("its metadata is not that of a LUKS2 volume") from None
-    epochs = {str(token.purpose): token.epoch for token in map(keys.current, Purpose) if token}
-    lacks_recovery = bool(keys.of(Purpose.RECOVERY)) and Purpose.RECOVERY not in epochs
-    return replace(pin, epochs=epochs, reencrypted=lacks_recovery).adding(
-        *map(token_entry, keys.tokens)
+    epochs = {
+        str(token.purpose): token.epoch for token in map(keys.get_current_token, Purpose) if token
+    }
+    lacks_recovery = bool(keys.list_tokens(Purpose.RECOVERY)) and Purpose.RECOVERY not in epochs
+    return replace(pin, epochs=epochs, reencrypted=lacks_recovery).with_entries(
+        *map(make_pin_entry_for_token, keys.tokens)
     )
 
 
@@ -190,10 +192,12 @@ def check_header(metadata: Mapping[str, Any], pin: Pin) -> Pin:
     :raises HeaderMismatchError: if the header contains a key or layout that is not pinned.
     """
     header_pin = pin_of(metadata)
-    check_not_replaced(header_pin, pin)
+    check_no_swap_or_rollback(header_pin, pin)
     for token in seen(metadata).tokens:
-        entry = pin.entry(token.purpose, token.epoch)
-        if entry is None or (token.wrapped and entry.digest != token_entry(token).digest):
+        entry = pin.find_entry(token.purpose, token.epoch)
+        if entry is None or (
+            token.wrapped and entry.digest != make_pin_entry_for_token(token).digest
+        ):
             raise HeaderMismatchError(
                 f"token {token.id} has a {token.purpose.label} (epoch {token.epoch}) that is "
                 "retired or that strongbox did not write"
@@ -203,7 +207,7 @@ def check_header(metadata: Mapping[str, Any], pin: Pin) -> Pin:
         item
         for item in pin.entries
         if item.epoch < epochs.get(item.purpose, 0)
-        and not header_pin.entry(item.purpose, item.epoch)
+        and not header_pin.find_entry(item.purpose, item.epoch)
     ]
     has_moved = pin.reencrypted or header_pin.volume_key != pin.volume_key
     advanced = replace(
@@ -213,10 +217,10 @@ def check_header(metadata: Mapping[str, Any], pin: Pin) -> Pin:
         adopted=pin.adopted,
         reencrypted=header_pin.reencrypted and has_moved,
     )
-    return advanced.without(retired).with_dates_of(pin)
+    return advanced.without_entries(retired).with_dates_of(pin)
 
 
-def check_not_replaced(found: Pin, known: Pin) -> None:
+def check_no_swap_or_rollback(found: Pin, known: Pin) -> None:
     """Raise `HeaderMismatchError` unless pin *found* has the volume key and layout of pin *known*,
     and no older keys.
     """
@@ -242,7 +246,7 @@ def check_not_replaced(found: Pin, known: Pin) -> None:
             )
 
 
-def _pin_of_data(metadata: Mapping[str, Any], keys: KeysSeen) -> Pin:
+def _pin_volume_keys_and_layout(metadata: Mapping[str, Any], keys: ObservedVolumeKeys) -> Pin:
     """Validate the header's ciphers and keyslots, and return a pin with only its volume keys and
     layout.
     """
@@ -265,15 +269,15 @@ def _pin_of_data(metadata: Mapping[str, Any], keys: KeysSeen) -> Pin:
     digests.sort(key=lambda item: last in item["segments"])
     if len(digests) != (2 if required else 1):
         raise HeaderMismatchError(f"it has {len(digests)} volume keys")
-    volume_keys = [_json_digest(_without(item, "keyslots", "segments")) for item in digests]
+    volume_keys = [_json_digest(_omit_fields(item, "keyslots", "segments")) for item in digests]
     layout = _json_digest(
-        [_without(segments[last], "flags"), config.get("flags", []), config["keyslots_size"]]
+        [_omit_fields(segments[last], "flags"), config.get("flags", []), config["keyslots_size"]]
     )
     return Pin(volume_keys[0], "".join(volume_keys[1:]), layout)
 
 
 def _check_keyslots(
-    keyslots: Mapping[str, Any], digests: list[Mapping[str, Any]], keys: KeysSeen
+    keyslots: Mapping[str, Any], digests: list[Mapping[str, Any]], keys: ObservedVolumeKeys
 ) -> None:
     """Raise `HeaderMismatchError` for a keyslot with an unexpected cipher, key size, binding or
     priority.
@@ -299,7 +303,7 @@ def _check_keyslots(
             raise HeaderMismatchError(f"keyslot {number} is marked to be skipped at unlocking")
 
 
-def _without(data: Mapping[str, Any], *names: str) -> dict[str, Any]:
+def _omit_fields(data: Mapping[str, Any], *names: str) -> dict[str, Any]:
     return {name: value for name, value in data.items() if name not in names}
 
 

@@ -17,8 +17,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from strongbox.roles.volumes.host.disk import KINDS, NOTHING, SEVERAL, OpenMapping, Seen
-from strongbox.roles.volumes.luks2 import Luks
+from strongbox.roles.volumes.host.disk import (
+    BLKID_AMBIVALENT,
+    BLKID_NOTHING,
+    KINDS,
+    ObservedDisk,
+    OpenMapping,
+)
+from strongbox.roles.volumes.luks2 import LuksSummary
 from strongbox.roles.volumes.names import label, luks_uuid, mapping
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
 from strongbox.roles.volumes.token import Token
@@ -31,7 +37,7 @@ SMALLEST = {"xfs": 330 << 20, "ext4": 64 << 20}
 _CLOSED = OpenMapping(kernel="", uuid="")
 
 
-def new_label(volume: str) -> str:
+def make_unfinished_label(volume: str) -> str:
     """Return the LUKS label that a volume has from its formatting until it has a file system.
 
     A volume is mounted only once its label is final. One that still has this label has never held
@@ -41,7 +47,7 @@ def new_label(volume: str) -> str:
 
 
 @dataclass(frozen=True)
-class Wanted:
+class DesiredVolume:
     """A declared volume. ``mount`` is its mount point, and ``host`` the host's
     ``common_hostname``.
     """
@@ -64,19 +70,21 @@ class Wanted:
     def is_luks(self) -> bool:
         return self.settings.encryption == "luks"
 
-    def confirmation(self, serial: str) -> str:
+    def format_wipe_confirmation(self, serial: str) -> str:
         """Return the value of ``volumes_wipe_confirm`` that allows wiping the disk with this serial
         number.
         """
         return f"{self.host}:{serial}"
 
 
-def wanted(settings: VolumesSettings, cluster: str, hostname: str, base_dir: str) -> list[Wanted]:
+def list_desired_volumes(
+    settings: VolumesSettings, cluster: str, hostname: str, base_dir: str
+) -> list[DesiredVolume]:
     """Return the host's declared volumes, sorted so that parent mount points come first."""
     volumes = []
     for name, volume in settings.layout.items():
         mount, uuid = settings.mount_point(name, base_dir), luks_uuid(cluster, hostname, name)
-        volumes.append(Wanted(hostname, name, volume, mount, uuid))
+        volumes.append(DesiredVolume(hostname, name, volume, mount, uuid))
     return sorted(volumes, key=lambda item: item.mount)
 
 
@@ -86,7 +94,7 @@ _RESTORE = (
 )
 
 
-class Reason(Enum):
+class VolumeRefusalReason(Enum):
     """The reasons to refuse a volume, each as a problem and its remedy.
 
     Each needs both, as a page of the manual is generated from them. `VolumeRefusal` fills in
@@ -216,9 +224,9 @@ class Reason(Enum):
 
 #: Refusals that the operator can override by confirming host and serial number, as their remedy
 #: says. They protect only data on a disk that nothing uses now.
-CONFIRMABLE = frozenset(reason for reason in Reason if "{wipe}" in reason.remedy)
+CONFIRMABLE = frozenset(reason for reason in VolumeRefusalReason if "{wipe}" in reason.remedy)
 #: Candidate refusals as (condition, reason, detail). The first whose condition is true applies.
-Reasons = Sequence[tuple[object, Reason, str]]
+Reasons = Sequence[tuple[object, VolumeRefusalReason, str]]
 
 
 @dataclass(frozen=True)
@@ -227,8 +235,8 @@ class VolumeRefusal:
     and its remedy.
     """
 
-    reason: Reason
-    volume: Wanted
+    reason: VolumeRefusalReason
+    volume: DesiredVolume
     detail: str = ""
     serial: str = ""
 
@@ -242,11 +250,11 @@ class VolumeRefusal:
             mapping=self.volume.mapping,
             filesystem=self.volume.settings.filesystem,
             ebs_volume=self.volume.settings.ebs_volume,
-            wipe=self._wipe(),
+            wipe=self._format_wipe_advice(),
         )
         return f"volume {self.volume.name!r}: {text}"
 
-    def _wipe(self) -> str:
+    def _format_wipe_advice(self) -> str:
         device = self.volume.settings.device
         if not self.volume.is_luks:
             return (
@@ -258,14 +266,14 @@ class VolumeRefusal:
                 "declare another disk, or wipe it by hand (it has no unique serial number to "
                 "confirm)"
             )
-        option = f"volumes_wipe_confirm={self.volume.confirmation(self.serial)}"
+        option = f"volumes_wipe_confirm={self.volume.format_wipe_confirmation(self.serial)}"
         return (
             "declare another disk, or, if nothing on it is needed, run once with "
             f"--data {shlex.quote(option)}"
         )
 
 
-class Action(Enum):
+class VolumeAction(Enum):
     """The actions that set up, open and mount a volume. Each value is the text that the operator
     sees.
     """
@@ -282,7 +290,7 @@ class Action(Enum):
     FINISH = "set its final label"
 
 
-class Why(Enum):
+class VolumeStepReason(Enum):
     """The reasons for an action on a volume. Each value is the text that the operator sees."""
 
     NO_PYTHON = "its state is unknown until python3 is installed"
@@ -299,43 +307,43 @@ class Why(Enum):
 
 
 @dataclass(frozen=True)
-class Step:
+class VolumeStep:
     """One planned action on a volume, with its reason.
 
-    :param token: for `Action.OPEN` of an existing volume, the LUKS token whose key opens it.
+    :param token: for `VolumeAction.OPEN` of an existing volume, the LUKS token whose key opens it.
     """
 
-    action: Action
-    why: Why
+    action: VolumeAction
+    why: VolumeStepReason
     token: Token | None = None
 
     def __str__(self) -> str:
         return f"{self.action.value}, as {self.why.value}"
 
 
-def is_first_setup(steps: Sequence[Step]) -> bool:
+def is_first_setup(steps: Sequence[VolumeStep]) -> bool:
     """Return whether the steps set up a new volume, which has no data that other roles need for
     planning.
     """
-    setup = {Action.FORMAT, Action.MAKE_FILESYSTEM, Action.FINISH}
+    setup = {VolumeAction.FORMAT, VolumeAction.MAKE_FILESYSTEM, VolumeAction.FINISH}
     return any(step.action in setup for step in steps)
 
 
-def needs_unlocking(steps: Sequence[Step]) -> bool:
+def needs_unlocking(steps: Sequence[VolumeStep]) -> bool:
     """Return whether the steps open or mount an existing volume, whose data is therefore
     inaccessible now.
     """
-    closed = {Action.OPEN, Action.MOUNT}
+    closed = {VolumeAction.OPEN, VolumeAction.MOUNT}
     return any(step.action in closed for step in steps) and not is_first_setup(steps)
 
 
-def plan_host(
-    volumes: Sequence[Wanted],
-    seen: Mapping[str, Seen],
+def plan_host_volumes(
+    volumes: Sequence[DesiredVolume],
+    seen: Mapping[str, ObservedDisk],
     ours: Mapping[str, str],
     verified_ebs: frozenset[str] = frozenset(),
     confirmed: str = "",
-) -> dict[str, list[Step] | VolumeRefusal]:
+) -> dict[str, list[VolumeStep] | VolumeRefusal]:
     """Return the steps or a refusal for each volume of a host, by volume name.
 
     :param seen: the disks' state, by volume name. A missing entry means that the disk could not be
@@ -345,20 +353,22 @@ def plan_host(
     :param verified_ebs: ids of EBS volumes that were verified to be encrypted.
     :param confirmed: ``HOST:SERIAL`` of the disk that may be wiped in this run.
     """
-    results: dict[str, list[Step] | VolumeRefusal] = {}
+    results: dict[str, list[VolumeStep] | VolumeRefusal] = {}
     disks = {name: {item.kernel, *item.children} - {""} for name, item in seen.items()}
     serials = [item.serial for item in seen.values()]
     for volume in volumes:
-        disk = seen.get(volume.name, Seen(unknown=(f"{volume.settings.device} was not inspected",)))
+        disk = seen.get(
+            volume.name, ObservedDisk(unknown=(f"{volume.settings.device} was not inspected",))
+        )
         sharing_disk = [
             repr(other.name) for other in volumes
             if other.name != volume.name
             and disks.get(other.name, set()) & disks.get(volume.name, set())
         ]  # fmt: skip
-        same_disk = (sharing_disk, Reason.SAME_DISK, "".join(sharing_disk[:1]))
+        same_disk = (sharing_disk, VolumeRefusalReason.SAME_DISK, "".join(sharing_disk[:1]))
         # a shared serial number does not identify one disk
         is_shared = serials.count(disk.serial) > 1
-        result = _refused(volume, disk, [same_disk]) or plan(
+        result = _find_first_refusal(volume, disk, [same_disk]) or plan_volume(
             volume, disk, ours, verified_ebs, "" if is_shared else confirmed
         )
         if is_shared and isinstance(result, VolumeRefusal):
@@ -367,223 +377,265 @@ def plan_host(
     return results
 
 
-def plan(
-    volume: Wanted,
-    seen: Seen,
+def plan_volume(
+    volume: DesiredVolume,
+    seen: ObservedDisk,
     ours: Mapping[str, str],
     verified_ebs: frozenset[str] = frozenset(),
     confirmed: str = "",
-) -> list[Step] | VolumeRefusal:
+) -> list[VolumeStep] | VolumeRefusal:
     """Return the steps that get one volume mounted as declared, or a refusal."""
     disk_uuid, kind = seen.uuid, "an unencrypted file system"
     if seen.luks:
         disk_uuid, kind = seen.luks.uuid, "LUKS"
     is_this = disk_uuid == volume.uuid and bool(seen.luks) is volume.is_luks
     is_other = disk_uuid in ours and not is_this
-    other = (is_other, Reason.OTHER_VOLUME, f"{ours.get(disk_uuid)}, as {kind}")
-    if refusal := _refused(volume, seen, (*_device(volume, seen), *_place(volume, seen), other)):
+    other = (is_other, VolumeRefusalReason.OTHER_VOLUME, f"{ours.get(disk_uuid)}, as {kind}")
+    if refusal := _find_first_refusal(
+        volume,
+        seen,
+        (*_list_device_problems(volume, seen), *_list_mount_point_problems(volume, seen), other),
+    ):
         return refusal
     if not volume.is_luks:
-        return _plan_ebs(volume, seen, verified_ebs)
+        return _plan_ebs_volume(volume, seen, verified_ebs)
     if seen.luks and is_this:
-        return _plan_ours(volume, seen, seen.luks)
-    return _plan_other(volume, seen, confirmed)
+        return _plan_existing_luks_volume(volume, seen, seen.luks)
+    return _plan_new_disk(volume, seen, confirmed)
 
 
-def _refused(volume: Wanted, seen: Seen, reasons: Reasons) -> VolumeRefusal | None:
+def _find_first_refusal(
+    volume: DesiredVolume, seen: ObservedDisk, reasons: Reasons
+) -> VolumeRefusal | None:
     for applies, reason, detail in reasons:
         if applies:
             return VolumeRefusal(reason, volume, detail, seen.serial)
     return None
 
 
-def _device(volume: Wanted, seen: Seen) -> Reasons:
+def _list_device_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
     """Return the candidate refusals for a device that is unreadable, absent, read-only, or of the
     wrong kind or size.
     """
     settings, gib = volume.settings, seen.size / GIB
     kind, smallest = settings.filesystem, SMALLEST[settings.filesystem]
     return (
-        (seen.unknown, Reason.UNREADABLE, "".join(seen.unknown[:1])),
-        (not seen.kernel, Reason.ABSENT, ""),
-        (seen.kind not in KINDS, Reason.WRONG_KIND, seen.kind or "unknown"),
-        (not settings.min_gib <= gib <= settings.max_gib, Reason.WRONG_SIZE, f"{gib:.3f} GiB"),
-        (seen.size < smallest, Reason.TOO_SMALL, f"{kind}, which needs {smallest >> 20} MiB"),
-        (seen.read_only, Reason.READ_ONLY, ""),
+        (seen.unknown, VolumeRefusalReason.UNREADABLE, "".join(seen.unknown[:1])),
+        (not seen.kernel, VolumeRefusalReason.ABSENT, ""),
+        (seen.kind not in KINDS, VolumeRefusalReason.WRONG_KIND, seen.kind or "unknown"),
+        (
+            not settings.min_gib <= gib <= settings.max_gib,
+            VolumeRefusalReason.WRONG_SIZE,
+            f"{gib:.3f} GiB",
+        ),
+        (
+            seen.size < smallest,
+            VolumeRefusalReason.TOO_SMALL,
+            f"{kind}, which needs {smallest >> 20} MiB",
+        ),
+        (seen.read_only, VolumeRefusalReason.READ_ONLY, ""),
     )
 
 
-def _place(volume: Wanted, seen: Seen) -> Reasons:
+def _list_mount_point_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
     """Return the candidate refusals for a mount point or mapping name that is unusable or taken."""
     point, opened = seen.mount_point, seen.mapping or _CLOSED
-    is_ours = volume.is_luks and opened.is_of(volume.uuid) and opened.on == (seen.kernel,)
+    is_ours = volume.is_luks and opened.has_luks_uuid(volume.uuid) and opened.on == (seen.kernel,)
     on = ", ".join(opened.on) or "a device that no longer exists"
     source = seen.kernel if not volume.is_luks else seen.mapping and opened.kernel
     is_taken = point.state == "mounted" and point.source != source
     is_known = point.state in ("absent", "empty", "mounted")
     return (
-        (seen.mapping and not is_ours, Reason.MAPPING_ELSEWHERE, on),
-        (point.conflict, Reason.CONFLICT, ", ".join(point.conflict)),
-        (point.state in ("link", "file"), Reason.MOUNT_NOT_A_FOLDER, ""),
-        (point.state == "full", Reason.MOUNT_NOT_EMPTY, ""),
-        (is_taken, Reason.MOUNT_TAKEN, point.source or "another file system"),
-        (not is_known, Reason.UNREADABLE, f"{volume.mount} could not be inspected"),
+        (seen.mapping and not is_ours, VolumeRefusalReason.MAPPING_ELSEWHERE, on),
+        (point.conflict, VolumeRefusalReason.CONFLICT, ", ".join(point.conflict)),
+        (point.state in ("link", "file"), VolumeRefusalReason.MOUNT_NOT_A_FOLDER, ""),
+        (point.state == "full", VolumeRefusalReason.MOUNT_NOT_EMPTY, ""),
+        (is_taken, VolumeRefusalReason.MOUNT_TAKEN, point.source or "another file system"),
+        (not is_known, VolumeRefusalReason.UNREADABLE, f"{volume.mount} could not be inspected"),
     )
 
 
-def _plan_ours(volume: Wanted, seen: Seen, luks: Luks) -> list[Step] | VolumeRefusal:
+def _plan_existing_luks_volume(
+    volume: DesiredVolume, seen: ObservedDisk, luks: LuksSummary
+) -> list[VolumeStep] | VolumeRefusal:
     opened, mounted = seen.mapping or _CLOSED, seen.mount_point.state == "mounted"
-    new = luks.label == new_label(volume.name)
+    new = luks.label == make_unfinished_label(volume.name)
     is_first = seen.blkid == 0 and seen.type == "crypto_LUKS" and not seen.partition_table
     overwritten_by = seen.partition_table or seen.type or ", ".join(seen.signatures)
     foreign_holders = [*opened.holders, *(name for name in seen.holders if name != opened.kernel)]
     # The first copy is written first, so the second may be long out of date.
     is_old = new and luks.torn == "first"
     reasons: Reasons = (
-        (luks.damaged, Reason.DAMAGED_HEADER, luks.damaged),
+        (luks.damaged, VolumeRefusalReason.DAMAGED_HEADER, luks.damaged),
         (
             not is_first,
-            Reason.DAMAGED_HEADER,
+            VolumeRefusalReason.DAMAGED_HEADER,
             f"the first copy is gone, overwritten by {overwritten_by}",
         ),
-        (is_old, Reason.DAMAGED_HEADER, "the first copy is damaged"),
-        (foreign_holders, Reason.HELD, ", ".join(foreign_holders)),
-        _elsewhere(volume, opened.mounted),
-        (seen.mounted, Reason.MOUNTED, ", ".join(seen.mounted)),
+        (is_old, VolumeRefusalReason.DAMAGED_HEADER, "the first copy is damaged"),
+        (foreign_holders, VolumeRefusalReason.HELD, ", ".join(foreign_holders)),
+        _detect_mounted_elsewhere(volume, opened.mounted),
+        (seen.mounted, VolumeRefusalReason.MOUNTED, ", ".join(seen.mounted)),
     )
-    if refusal := _refused(volume, seen, reasons):
+    if refusal := _find_first_refusal(volume, seen, reasons):
         return refusal
     if new and not mounted:
         # Formatting was interrupted before the first mount. The key may never have been stored.
-        setup_steps = _set_up(Why.INTERRUPTED)
+        setup_steps = _plan_setup_steps(VolumeStepReason.INTERRUPTED)
         if seen.mapping:
-            return [Step(Action.CLOSE, Why.INTERRUPTED), *setup_steps]
-        return _refused(volume, seen, _use(seen)) or setup_steps
-    key = luks.keys.machine
+            return [VolumeStep(VolumeAction.CLOSE, VolumeStepReason.INTERRUPTED), *setup_steps]
+        return _find_first_refusal(volume, seen, _list_in_use_problems(seen)) or setup_steps
+    key = luks.keys.machine_key_token
     if key is None:
         problem = next(iter(luks.keys.damaged.values()), "") or (
             "its LUKS token names a keyslot that is gone"
             if any(not token.staged for token in luks.keys.tokens)
             else "it has no LUKS token of type strongbox"
         )
-        return VolumeRefusal(Reason.KEY_UNKNOWN, volume, problem)
-    repair = [Step(Action.REPAIR, Why.TORN)] if luks.torn else []
+        return VolumeRefusal(VolumeRefusalReason.KEY_UNKNOWN, volume, problem)
+    repair = [VolumeStep(VolumeAction.REPAIR, VolumeStepReason.TORN)] if luks.torn else []
     if not seen.mapping:
-        opening = [Step(Action.OPEN, Why.CLOSED, key), Step(Action.MOUNT, Why.CLOSED)]
+        opening = [
+            VolumeStep(VolumeAction.OPEN, VolumeStepReason.CLOSED, key),
+            VolumeStep(VolumeAction.MOUNT, VolumeStepReason.CLOSED),
+        ]
         return [*repair, *opening]
     # Only a manual mount happens before the final label, and the volume may then hold data.
-    finish_steps = [Step(Action.FINISH, Why.MOUNTED)] if new else []
+    finish_steps = [VolumeStep(VolumeAction.FINISH, VolumeStepReason.MOUNTED)] if new else []
     is_other = opened.filesystem != volume.settings.filesystem
     reasons = (
-        (not opened.filesystem, Reason.NO_FILESYSTEM, ""),
-        (is_other, Reason.OTHER_FILESYSTEM, opened.filesystem),
+        (not opened.filesystem, VolumeRefusalReason.NO_FILESYSTEM, ""),
+        (is_other, VolumeRefusalReason.OTHER_FILESYSTEM, opened.filesystem),
     )
-    return _refused(volume, seen, reasons) or [*repair, *finish_steps, *_mount(seen)]
+    return _find_first_refusal(volume, seen, reasons) or [
+        *repair,
+        *finish_steps,
+        *_plan_mount_steps(seen),
+    ]
 
 
-def _elsewhere(volume: Wanted, mounted: Sequence[str]) -> tuple[object, Reason, str]:
+def _detect_mounted_elsewhere(
+    volume: DesiredVolume, mounted: Sequence[str]
+) -> tuple[object, VolumeRefusalReason, str]:
     elsewhere = ", ".join(path for path in mounted if path != volume.mount)
-    return elsewhere, Reason.MOUNTED_ELSEWHERE, elsewhere
+    return elsewhere, VolumeRefusalReason.MOUNTED_ELSEWHERE, elsewhere
 
 
-def _mount(seen: Seen) -> list[Step]:
+def _plan_mount_steps(seen: ObservedDisk) -> list[VolumeStep]:
     if seen.mount_point.state != "mounted":
-        return [Step(Action.MOUNT, Why.UNMOUNTED)]
+        return [VolumeStep(VolumeAction.MOUNT, VolumeStepReason.UNMOUNTED)]
     if not seen.mount_point.options >= MOUNT_OPTIONS:
-        return [Step(Action.REMOUNT, Why.OPTIONS)]
+        return [VolumeStep(VolumeAction.REMOUNT, VolumeStepReason.OPTIONS)]
     return []
 
 
-def _set_up(why: Why) -> list[Step]:
-    then = (Action.OPEN, Action.MAKE_FILESYSTEM, Action.FINISH, Action.MOUNT)
-    return [Step(Action.FORMAT, why), *(Step(action, Why.NEW) for action in then)]
+def _plan_setup_steps(why: VolumeStepReason) -> list[VolumeStep]:
+    then = (
+        VolumeAction.OPEN,
+        VolumeAction.MAKE_FILESYSTEM,
+        VolumeAction.FINISH,
+        VolumeAction.MOUNT,
+    )
+    return [
+        VolumeStep(VolumeAction.FORMAT, why),
+        *(VolumeStep(action, VolumeStepReason.NEW) for action in then),
+    ]
 
 
-def _plan_other(volume: Wanted, seen: Seen, confirmed: str) -> list[Step] | VolumeRefusal:
+def _plan_new_disk(
+    volume: DesiredVolume, seen: ObservedDisk, confirmed: str
+) -> list[VolumeStep] | VolumeRefusal:
     """Return the setup steps or a refusal for a disk that is not this volume yet, and may hold
     other data.
     """
-    header_gone = (seen.mapping, Reason.HEADER_GONE, "")
-    if refusal := _refused(volume, seen, (header_gone, *_use(seen))):
+    header_gone = (seen.mapping, VolumeRefusalReason.HEADER_GONE, "")
+    if refusal := _find_first_refusal(volume, seen, (header_gone, *_list_in_use_problems(seen))):
         return refusal
-    refusal = _refused(volume, seen, _content(volume, seen))
+    refusal = _find_first_refusal(volume, seen, _list_content_problems(volume, seen))
     if refusal is None:
-        return _set_up(Why.INTERRUPTED if seen.mark else Why.EMPTY)
-    is_confirmed = seen.serial and confirmed == volume.confirmation(seen.serial)
+        return _plan_setup_steps(
+            VolumeStepReason.INTERRUPTED if seen.mark else VolumeStepReason.EMPTY
+        )
+    is_confirmed = seen.serial and confirmed == volume.format_wipe_confirmation(seen.serial)
     if refusal.reason in CONFIRMABLE and is_confirmed:
-        return _set_up(Why.WIPE_CONFIRMED)
+        return _plan_setup_steps(VolumeStepReason.WIPE_CONFIRMED)
     return refusal
 
 
-def _use(seen: Seen) -> Reasons:
+def _list_in_use_problems(seen: ObservedDisk) -> Reasons:
     """Return the candidate refusals for a disk that is in use, or listed in fstab, crypttab or
     mdstat.
     """
     return (
-        (seen.mounted, Reason.MOUNTED, ", ".join(seen.mounted)),
-        (seen.swap, Reason.SWAP_IN_USE, ""),
-        (seen.holders, Reason.HELD, ", ".join(seen.holders)),
-        (seen.listed, Reason.LISTED, ", ".join(dict.fromkeys(seen.listed))),
-        (not seen.exclusive, Reason.BUSY, ""),
+        (seen.mounted, VolumeRefusalReason.MOUNTED, ", ".join(seen.mounted)),
+        (seen.swap, VolumeRefusalReason.SWAP_IN_USE, ""),
+        (seen.holders, VolumeRefusalReason.HELD, ", ".join(seen.holders)),
+        (seen.listed, VolumeRefusalReason.LISTED, ", ".join(dict.fromkeys(seen.listed))),
+        (not seen.exclusive, VolumeRefusalReason.BUSY, ""),
     )
 
 
-def _content(volume: Wanted, seen: Seen) -> Reasons:
+def _list_content_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
     """Return the candidate refusals for existing content on the disk. Only a blank disk triggers
     none.
     """
-    device, luks, type_ = volume.settings.device, seen.luks or Luks(""), seen.type
+    device, luks, type_ = volume.settings.device, seen.luks or LuksSummary(""), seen.type
     is_unread = type_ == "crypto_LUKS" and not seen.luks
     is_strongbox = luks.label.startswith("strongbox-") or luks.keys.tokens or luks.keys.damaged
     table = seen.partition_table or ", ".join(seen.children)
     has_backup_gpt = any(item.endswith(" gpt") for item in seen.signatures)
-    is_known = seen.blkid == NOTHING and None not in (seen.head_zero, seen.tail_zero)
+    is_known = seen.blkid == BLKID_NOTHING and None not in (seen.head_zero, seen.tail_zero)
     is_blank = seen.is_blank() or (volume.is_luks and seen.is_blank(but_for=volume.uuid))
     return (
-        (is_unread, Reason.UNREADABLE, f"the header of {device} could not be read"),
+        (is_unread, VolumeRefusalReason.UNREADABLE, f"the header of {device} could not be read"),
         # It may be this very volume: its header's content is lost or unreliable.
-        (luks.damaged, Reason.DAMAGED_HEADER, luks.damaged),
-        (is_strongbox, Reason.OTHER_CLUSTER, luks.uuid),
-        (seen.luks, Reason.FOREIGN_LUKS, luks.uuid),
-        (seen.blkid == SEVERAL, Reason.AMBIVALENT, ""),
-        (table, Reason.PARTITION_TABLE, table),
-        (type_ == "swap", Reason.SWAP, ""),
-        (type_ == "LVM2_member", Reason.LVM, ""),
-        (type_.endswith("_raid_member"), Reason.MD_MEMBER, type_),
-        (type_.endswith("_member"), Reason.SIGNATURE, type_),
-        (type_, Reason.FILESYSTEM, type_),
-        (has_backup_gpt, Reason.BACKUP_GPT, ""),
-        (seen.signatures, Reason.SIGNATURE, ", ".join(seen.signatures)),
-        (not is_known, Reason.UNREADABLE, f"what is on {device} could not be read"),
-        (not is_blank, Reason.DATA_WITHOUT_SIGNATURE, ""),
+        (luks.damaged, VolumeRefusalReason.DAMAGED_HEADER, luks.damaged),
+        (is_strongbox, VolumeRefusalReason.OTHER_CLUSTER, luks.uuid),
+        (seen.luks, VolumeRefusalReason.FOREIGN_LUKS, luks.uuid),
+        (seen.blkid == BLKID_AMBIVALENT, VolumeRefusalReason.AMBIVALENT, ""),
+        (table, VolumeRefusalReason.PARTITION_TABLE, table),
+        (type_ == "swap", VolumeRefusalReason.SWAP, ""),
+        (type_ == "LVM2_member", VolumeRefusalReason.LVM, ""),
+        (type_.endswith("_raid_member"), VolumeRefusalReason.MD_MEMBER, type_),
+        (type_.endswith("_member"), VolumeRefusalReason.SIGNATURE, type_),
+        (type_, VolumeRefusalReason.FILESYSTEM, type_),
+        (has_backup_gpt, VolumeRefusalReason.BACKUP_GPT, ""),
+        (seen.signatures, VolumeRefusalReason.SIGNATURE, ", ".join(seen.signatures)),
+        (not is_known, VolumeRefusalReason.UNREADABLE, f"what is on {device} could not be read"),
+        (not is_blank, VolumeRefusalReason.DATA_WITHOUT_SIGNATURE, ""),
     )
 
 
-def _plan_ebs(
-    volume: Wanted, seen: Seen, verified_ebs: frozenset[str]
-) -> list[Step] | VolumeRefusal:
+def _plan_ebs_volume(
+    volume: DesiredVolume, seen: ObservedDisk, verified_ebs: frozenset[str]
+) -> list[VolumeStep] | VolumeRefusal:
     disk, kind = volume.settings.ebs_volume, volume.settings.filesystem
     is_other = seen.serial != disk.replace("-", "")
     reasons: Reasons = (
-        (is_other, Reason.EBS_OTHER_DISK, seen.serial or "none"),
-        (disk not in verified_ebs, Reason.EBS_UNVERIFIED, disk),
+        (is_other, VolumeRefusalReason.EBS_OTHER_DISK, seen.serial or "none"),
+        (disk not in verified_ebs, VolumeRefusalReason.EBS_UNVERIFIED, disk),
     )
     if seen.uuid == volume.uuid and seen.blkid == 0 and not seen.partition_table:
         reasons = (
             *reasons,
-            (seen.type != kind, Reason.OTHER_FILESYSTEM, seen.type),
-            (seen.holders, Reason.HELD, ", ".join(seen.holders)),
-            _elsewhere(volume, seen.mounted),
+            (seen.type != kind, VolumeRefusalReason.OTHER_FILESYSTEM, seen.type),
+            (seen.holders, VolumeRefusalReason.HELD, ", ".join(seen.holders)),
+            _detect_mounted_elsewhere(volume, seen.mounted),
         )
-        return _refused(volume, seen, reasons) or _mount(seen)
+        return _find_first_refusal(volume, seen, reasons) or _plan_mount_steps(seen)
     # Never wipe an EBS volume: without a LUKS header, nothing would mark an interrupted wipe.
-    result = _refused(volume, seen, reasons) or _plan_other(volume, seen, confirmed="")
+    result = _find_first_refusal(volume, seen, reasons) or _plan_new_disk(
+        volume, seen, confirmed=""
+    )
     if isinstance(result, VolumeRefusal):
         return result
-    return [Step(Action.MAKE_FILESYSTEM, result[0].why), Step(Action.MOUNT, Why.NEW)]
+    return [
+        VolumeStep(VolumeAction.MAKE_FILESYSTEM, result[0].why),
+        VolumeStep(VolumeAction.MOUNT, VolumeStepReason.NEW),
+    ]
 
 
-def flags(volume: Volume, rotational: bool) -> tuple[str, ...]:
+def choose_dm_crypt_flags(volume: Volume, rotational: bool) -> tuple[str, ...]:
     """Return the dm-crypt flags for discards and work queues, as crypttab names them. See `Volume`
     for the defaults.
     """
@@ -594,7 +646,9 @@ def flags(volume: Volume, rotational: bool) -> tuple[str, ...]:
     return (*discard_flags, *(() if workqueues else ("no-read-workqueue", "no-write-workqueue")))
 
 
-def described(volume: Wanted, steps: Sequence[Step], seen: Seen) -> list[str]:
+def describe_volume_steps(
+    volume: DesiredVolume, steps: Sequence[VolumeStep], seen: ObservedDisk
+) -> list[str]:
     disk = volume.settings.device
     if seen.kernel:
         disk += f" ({seen.kernel}, {seen.size / GIB:.1f} GiB"

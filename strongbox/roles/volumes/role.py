@@ -9,20 +9,20 @@ from dataclasses import replace
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.compliance.checks import Check, CouldNotLook, RoleClaim, switched_off
-from strongbox.compliance.crypto_assets import Asset, KeyKind, all_of
-from strongbox.engine.fact_cache import Question
-from strongbox.engine.host_role import Part
+from strongbox.compliance.checks import Check, InspectionError, RoleCheck, disabled_check
+from strongbox.compliance.crypto_assets import Asset, KeyKind, chain_assets
+from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.host_role import HostRole
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.custody.aws_kms import ARN
-from strongbox.roles.custody.crypto_assets import wrapping_keys
-from strongbox.roles.custody.inventory_entries import Use, shared_kms_key
+from strongbox.roles.custody.crypto_assets import list_wrapping_keys
+from strongbox.roles.custody.inventory_entries import InventoryKeyUse, shared_kms_key
 from strongbox.roles.volumes import crypto_assets, evidence, files
 from strongbox.roles.volumes.boot import files as boot
-from strongbox.roles.volumes.boot.files import KeyService
-from strongbox.roles.volumes.keys.operations import observe
-from strongbox.roles.volumes.keys.recovery_drill import last_tried, untried
-from strongbox.roles.volumes.operations import deviations, question
+from strongbox.roles.volumes.boot.files import BootUnlockConfig
+from strongbox.roles.volumes.keys.operations import observe_luks_headers
+from strongbox.roles.volumes.keys.recovery_drill import describe_last_drills, find_overdue_drills
+from strongbox.roles.volumes.operations import find_volume_deviations, make_volume_state_probe
 
 VOLUMES = Check(
     "volumes.declared",
@@ -40,7 +40,7 @@ EBS_KEYS = Check(
     "deploys/ebs.py found every volume without LUKS encrypted by EBS, with ebs_kms_key if set",
     ("164.312(a)(2)(iv)", "SC-12", "SC-28(1)"),
 )
-TRIED = Check(
+KEYS_TESTED = Check(
     "volumes.tried",
     "Every key holder has recorded a key test of every LUKS volume within custody_try_days",
     ("SC-12(1)",),
@@ -49,74 +49,93 @@ TRIED = Check(
 _NO_KEYS = replace(VOLUME_KEYS, serves=("PCI 3.6.1.2",))
 
 
-class Volumes(Part):
+class Volumes(HostRole):
     """The volumes role on a host: its packages, start guard, probes, checks and inventory
     entries.
     """
 
-    checks = (VOLUMES, VOLUME_KEYS, EBS_KEYS, TRIED)
+    checks = (VOLUMES, VOLUME_KEYS, EBS_KEYS, KEYS_TESTED)
 
     @property
     def packages(self) -> Iterable[str]:
-        return files.packages(self.here.volumes.settings)
+        return files.list_volume_packages(self.here.volumes.settings)
 
     @property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
-        return () if self.here.volumes.settings.unencrypted else files.wanted(self.here.volumes)
+        return (
+            ()
+            if self.here.volumes.settings.unencrypted
+            else files.render_start_guard_files(self.here.volumes)
+        )
 
     @property
-    def questions(self) -> Iterable[Question[Any]]:
-        return () if self.here.volumes.settings.unencrypted else (question(self.here.volumes),)
+    def questions(self) -> Iterable[HostQuery[Any]]:
+        return (
+            ()
+            if self.here.volumes.settings.unencrypted
+            else (make_volume_state_probe(self.here.volumes),)
+        )
 
     @property
-    def claims(self) -> Iterator[RoleClaim]:
+    def claims(self) -> Iterator[RoleCheck]:
         name, host, all_volumes = self.here.name, self.here.volumes, self.here.all_volumes
         if host.settings.unencrypted:  # see `roles.evidence.switched_off_checks`
             return
-        find_deviations = partial(deviations, name, all_volumes)
-        yield RoleClaim(VOLUMES, find_deviations, f"volumes {', '.join(host.settings.layout)}")
-        if evidence.ebs_volumes(host):
+        find_deviations = partial(find_volume_deviations, name, all_volumes)
+        yield RoleCheck(VOLUMES, find_deviations, f"volumes {', '.join(host.settings.layout)}")
+        if evidence.list_ebs_volume_ids(host):
             kms_key = self.here.node.ebs.kms_key
-            yield RoleClaim(EBS_KEYS, partial(evidence.check_ebs_keys, name, host, kms_key))
+            yield RoleCheck(EBS_KEYS, partial(evidence.check_ebs_keys, name, host, kms_key))
         if not host.volumes:
             # Otherwise another host lists both checks.
             if not any(
                 other.volumes or other.settings.unencrypted for other in all_volumes.values()
             ):
-                for check in (_NO_KEYS, TRIED):
-                    yield switched_off(check, "volumes_layout has no LUKS volume")
+                for check in (_NO_KEYS, KEYS_TESTED):
+                    yield disabled_check(check, "volumes_layout has no LUKS volume")
             return
-        yield RoleClaim(VOLUME_KEYS, partial(evidence.check_keys, name, host))
+        yield RoleCheck(VOLUME_KEYS, partial(evidence.check_luks_keys, name, host))
         if days := self.here.node.custody.try_days:
-            yield RoleClaim(TRIED, partial(untried, host, days), partial(last_tried, host))
+            yield RoleCheck(
+                KEYS_TESTED,
+                partial(find_overdue_drills, host, days),
+                partial(describe_last_drills, host),
+            )
         else:
-            yield switched_off(TRIED, "custody_try_days is not set")
+            yield disabled_check(KEYS_TESTED, "custody_try_days is not set")
 
     @property
     def assets(self) -> Iterator[Asset]:
         name, host, periods = self.here.name, self.here.volumes, self.here.cryptoperiods.days
         if host.volumes:
-            yield from wrapping_keys(self.here.node.custody, KeyKind.WRAPPING in periods)
-        headers = observe(name, host)
-        yield from map(crypto_assets.backup_key, headers)
-        recorded = evidence.recorded_ebs_keys(name, host) if evidence.ebs_volumes(host) else {}
-        yield from all_of(
-            *(crypto_assets.luks_keys(volume, header) for volume, header in headers.items()),
-            *(_ebs_key(volume, arn, KeyKind.EBS in periods) for volume, arn in recorded.items()),
+            yield from list_wrapping_keys(self.here.node.custody, KeyKind.WRAPPING in periods)
+        headers = observe_luks_headers(name, host)
+        yield from map(crypto_assets.describe_header_backup_key, headers)
+        recorded = (
+            evidence.read_recorded_ebs_keys(name, host)
+            if evidence.list_ebs_volume_ids(host)
+            else {}
+        )
+        yield from chain_assets(
+            *(crypto_assets.list_luks_keys(volume, header) for volume, header in headers.items()),
+            *(
+                _describe_ebs_kms_key(volume, arn, KeyKind.EBS in periods)
+                for volume, arn in recorded.items()
+            ),
         )
 
 
-def _ebs_key(ebs_volume: str, arn: str, ask: bool) -> Iterator[Asset]:
+def _describe_ebs_kms_key(ebs_volume: str, arn: str, ask: bool) -> Iterator[Asset]:
     if not ARN.fullmatch(arn):
-        raise CouldNotLook(f"no KMS key is recorded for {ebs_volume}: run deploys/ebs.py")
-    yield shared_kms_key(Use("EBS key", "wraps EBS's data keys", KeyKind.EBS, ask), arn)
+        raise InspectionError(f"no KMS key is recorded for {ebs_volume}: run deploys/ebs.py")
+    yield shared_kms_key(InventoryKeyUse("EBS key", "wraps EBS's data keys", KeyKind.EBS, ask), arn)
 
 
-class OpensAtBoot(Part):
+class OpensAtBoot(HostRole):
     """The boot unlock service on a host: its packages, files and host credential."""
 
     @cached_property
-    def host(self) -> KeyService | None:
+    def host(self) -> BootUnlockConfig | None:
         """The boot unlock configuration. None if the host does not unlock at boot; an installed
         service is then removed.
         """
@@ -132,7 +151,7 @@ class OpensAtBoot(Part):
             common.cluster, common.hostname, settings.unlock_imds
         )
         assert custody is not None  # see `strongbox.inventory.cluster`
-        return KeyService(
+        return BootUnlockConfig(
             cluster=common.cluster,
             host=common.hostname,
             volumes=luks,
@@ -143,11 +162,11 @@ class OpensAtBoot(Part):
 
     @property
     def packages(self) -> Iterable[str]:
-        return boot.packages(self.host) if self.host else ()
+        return boot.list_boot_unlock_packages(self.host) if self.host else ()
 
     @property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
-        return boot.wanted(self.host) if self.host else ()
+        return boot.render_boot_unlock_files(self.host) if self.host else ()
 
     @property
     def looked_at(self) -> Iterable[str]:
@@ -157,4 +176,4 @@ class OpensAtBoot(Part):
     def assets(self) -> Iterable[Asset]:
         if self.host is None or not self.host.custody.by_identity:
             return ()
-        return (crypto_assets.boot_credential(self.host),)
+        return (crypto_assets.describe_boot_credential(self.host),)

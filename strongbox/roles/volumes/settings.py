@@ -16,7 +16,7 @@ from strongbox.engine.settings import (
     RoleSettings,
     ServiceFolder,
     Settings,
-    absolute,
+    validate_absolute_path,
 )
 from strongbox.roles.volumes.names import MAIN
 
@@ -31,8 +31,8 @@ _KERNEL_NAME = re.compile(r"/dev/((sd|vd|xvd|hd|ubd)[a-z]+|nvme|dm-|md|mmcblk)[0
 _OF_CONTENT = ("/dev/disk/by-uuid/", "/dev/disk/by-label/")
 
 
-def _device(value: str) -> str:
-    absolute(value.replace(":", ""))  # many disk names contain colons
+def _validate_stable_device_path(value: str) -> str:
+    validate_absolute_path(value.replace(":", ""))  # many disk names contain colons
     if value.startswith(_STABLE) or re.fullmatch(rf"/dev/loop[0-9]+|{_AZURE.pattern}", value):
         return value
     if _KERNEL_NAME.fullmatch(value):
@@ -47,7 +47,7 @@ def _device(value: str) -> str:
     )
 
 
-def _imds(value: str) -> str:
+def _validate_imds_url(value: str) -> str:
     # The service at this address decides which IAM role the host uses, so only known addresses are
     # allowed.
     if value and not _IMDS.fullmatch(value):
@@ -58,21 +58,21 @@ def _imds(value: str) -> str:
     return value
 
 
-def _keyslots(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_extra_keyslots(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
         if not re.fullmatch(rf"{_NAME.pattern}/([12]?[0-9]|3[01])", value):
             raise ValueError(f"{value!r} is not VOLUME/NUMBER with a keyslot 0 to 31, as in main/2")
     return values
 
 
-def _volume_name(value: str) -> str:
+def _validate_host_volume_name(value: str) -> str:
     host, _, volume = value.partition("/")
     if value and not (HOSTNAME.fullmatch(host) and _NAME.fullmatch(volume)):
         raise ValueError(f"{value!r} is not HOST/VOLUME (HOST is the host's common_hostname)")
     return value
 
 
-def _wipe(value: object) -> object:
+def _validate_wipe_confirmation(value: object) -> object:
     # Before the type: pyinfra reads --data of digits only as a number.
     host, _, serial = str(value).partition(":")
     if value != "" and not (HOSTNAME.fullmatch(host) and serial):
@@ -86,7 +86,7 @@ def _wipe(value: object) -> object:
 class Volume(Settings):
     """One disk, or an LVM volume or partition, that becomes an encrypted file system."""
 
-    device: Annotated[str, AfterValidator(_device)] = Field(
+    device: Annotated[str, AfterValidator(_validate_stable_device_path)] = Field(
         description="Stable path of the disk, partition or LVM volume, such as /dev/disk/by-id/…."
     )
     min_gib: float = Field(
@@ -172,12 +172,12 @@ class VolumesSettings(RoleSettings):
         "or, weaker, a key on its root file system (`host`). With `host`, anyone who has a copy "
         "of all disks can request their keys.",
     )
-    unlock_imds: Annotated[str, AfterValidator(_imds)] = Field(
+    unlock_imds: Annotated[str, AfterValidator(_validate_imds_url)] = Field(
         default="",
         description="URL of the instance metadata service (IMDS) that provides the host's IAM "
         "role, for volumes_unlock = 'boot'. Default: that of AWS, http://169.254.169.254.",
     )
-    extra_keyslots: Annotated[Names, AfterValidator(_keyslots)] = Field(
+    extra_keyslots: Annotated[Names, AfterValidator(_validate_extra_keyslots)] = Field(
         default=(),
         json_schema_extra=WEAKER,
         description="Weaker: LUKS keyslots that may exist besides those of the machine key and "
@@ -189,7 +189,7 @@ class VolumesSettings(RoleSettings):
         description="Unreachable hosts that deploys/unlock.py skips. For one run: --data "
         "volumes_without=kafka3.",
     )
-    wipe_confirm: Annotated[str, BeforeValidator(_wipe)] = Field(
+    wipe_confirm: Annotated[str, BeforeValidator(_validate_wipe_confirmation)] = Field(
         default="",
         description="Confirms that one disk may be wiped, by the host's common_hostname and the "
         "disk's serial number. For one run, never in group_data: --data "
@@ -211,7 +211,7 @@ class VolumesSettings(RoleSettings):
         "neither the machine key nor the recovery key. For one run, never in group_data: --data "
         "volumes_keyslot_confirm=HOST/VOLUME/NUMBER.",
     )
-    header_confirm: Annotated[str, AfterValidator(_volume_name)] = Field(
+    header_confirm: Annotated[str, AfterValidator(_validate_host_volume_name)] = Field(
         default="",
         description="Confirms that the LUKS header of one volume is accepted and pinned, although "
         "it cannot be authenticated. For one run, never in group_data: --data "
@@ -266,7 +266,7 @@ class VolumesSettings(RoleSettings):
                 )
         return self
 
-    def extra_keyslots_of(self, volume: str) -> frozenset[int]:
+    def get_extra_keyslots(self, volume: str) -> frozenset[int]:
         declared = (item.partition("/") for item in self.extra_keyslots)
         return frozenset(int(slot) for name, _, slot in declared if name == volume)
 
@@ -274,7 +274,7 @@ class VolumesSettings(RoleSettings):
         declared = self.layout[name].mount
         return declared or (base_dir if name == MAIN else f"{base_dir}-{name}")
 
-    def mount_problems(self, base_dir: str) -> list[str]:
+    def find_nested_mount_points(self, base_dir: str) -> list[str]:
         """Return an error message for each mount point that is inside another volume's."""
         points = sorted((f"{self.mount_point(name, base_dir)}/", name) for name in self.layout)
         return [

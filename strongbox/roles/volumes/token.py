@@ -82,7 +82,7 @@ class Token:
         return json.dumps(head | (self.wrapped.as_dict() if self.wrapped else {}))
 
 
-def parse(data: Mapping[str, Any], number: int = 0) -> Token | None:
+def parse_luks_token(data: Mapping[str, Any], number: int = 0) -> Token | None:
     """Parse a strongbox LUKS2 token. Return None for another program's token.
 
     :param number: the token's number in the header.
@@ -111,7 +111,7 @@ def parse(data: Mapping[str, Any], number: int = 0) -> Token | None:
 
 
 @dataclass(frozen=True)
-class KeysSeen:
+class ObservedVolumeKeys:
     """The state of a volume's keys according to its LUKS header, key backups and pin.
 
     :param tokens: the valid strongbox tokens.
@@ -143,7 +143,7 @@ class KeysSeen:
     announced: Mapping[str, int] = field(default_factory=dict)
     unproven: frozenset[int] = frozenset()
 
-    def of(self, purpose: Purpose) -> list[Token]:
+    def list_tokens(self, purpose: Purpose) -> list[Token]:
         """Return the tokens of the machine key or the recovery key, the newest epoch first."""
         matching = [token for token in self.tokens if token.purpose is purpose]
         return sorted(matching, key=lambda token: (-token.epoch, token.id))
@@ -152,29 +152,29 @@ class KeysSeen:
         """Return the tokens of this purpose that are not staged and whose keyslot exists, the
         newest first.
         """
-        unstaged = [token for token in self.of(purpose) if not token.staged]
+        unstaged = [token for token in self.list_tokens(purpose) if not token.staged]
         return [token for token in unstaged if token.slot in self.keyslots]
 
-    def current(self, purpose: Purpose) -> Token | None:
+    def get_current_token(self, purpose: Purpose) -> Token | None:
         return next(iter(self.bound(purpose)), None)
 
     @property
-    def machine(self) -> Token | None:
-        return self.current(Purpose.VOLUME)
+    def machine_key_token(self) -> Token | None:
+        return self.get_current_token(Purpose.VOLUME)
 
-    def staged(self, purpose: Purpose) -> list[Token]:
-        return [token for token in self.of(purpose) if token.staged]
+    def list_staged_tokens(self, purpose: Purpose) -> list[Token]:
+        return [token for token in self.list_tokens(purpose) if token.staged]
 
     @property
-    def unknown(self) -> frozenset[int]:
+    def unknown_keyslots(self) -> frozenset[int]:
         """The keyslots that no strongbox token names. Other programs' tokens do not count, as
         anyone can write one.
         """
         return frozenset(self.keyslots - {token.slot for token in self.tokens})
 
-    def top(self, purpose: Purpose) -> int:
+    def get_highest_epoch(self, purpose: Purpose) -> int:
         """Return the highest epoch that a key of this purpose is known to have had."""
-        epochs = [token.epoch for token in self.of(purpose)]
+        epochs = [token.epoch for token in self.list_tokens(purpose)]
         if purpose is Purpose.RECOVERY:
             epochs += self.escrowed
         elif not epochs:
@@ -182,17 +182,19 @@ class KeysSeen:
         return max([*epochs, self.pinned.get(purpose, 0)])
 
     @property
-    def new(self) -> bool:
+    def never_had_recovery_key(self) -> bool:
         """Whether neither the header nor the pin shows that this disk ever had a recovery key.
 
         A recovery key in the key backups then belongs to the volume's previous disk, or to a run
         that was killed before announcing it, and is not added to this disk. A re-encryption removes
         the recovery keyslot but leaves its token, so it does not make this true.
         """
-        return not (self.of(Purpose.RECOVERY) or self.damaged or Purpose.RECOVERY in self.pinned)
+        return not (
+            self.list_tokens(Purpose.RECOVERY) or self.damaged or Purpose.RECOVERY in self.pinned
+        )
 
 
-def seen(metadata: Mapping[str, Any], image: str = "") -> KeysSeen:
+def seen(metadata: Mapping[str, Any], image: str = "") -> ObservedVolumeKeys:
     """Return the keyslots and tokens in a LUKS2 header's metadata, without the state of the key
     backups.
     """
@@ -203,7 +205,7 @@ def seen(metadata: Mapping[str, Any], image: str = "") -> KeysSeen:
     raw_tokens = metadata.get("tokens")
     for number, data in raw_tokens.items() if isinstance(raw_tokens, dict) else ():
         try:
-            token = parse(data, int(number))
+            token = parse_luks_token(data, int(number))
         except TokenError as error:
             damaged[int(number)] = str(error)
             continue
@@ -212,7 +214,7 @@ def seen(metadata: Mapping[str, Any], image: str = "") -> KeysSeen:
             others |= {int(slot) for slot in data.get("keyslots", ())}
         else:
             tokens.append(token)
-    return KeysSeen(
+    return ObservedVolumeKeys(
         keyslots=frozenset(int(slot) for slot in metadata.get("keyslots", {})),
         tokens=tuple(sorted(tokens, key=lambda token: token.id)),
         damaged=damaged,

@@ -6,30 +6,30 @@ from collections.abc import Callable, Mapping
 
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import in_run, once
-from strongbox.engine.plan import Refusal
+from strongbox.engine.operations import is_in_limit, once_per_run
+from strongbox.engine.plan import NodeRefusal
 from strongbox.roles.zookeeper import membership, plan
-from strongbox.roles.zookeeper.facts import SeenMember
+from strongbox.roles.zookeeper.facts import ObservedZookeeper
 from strongbox.roles.zookeeper.operations import (
     ZOOKEEPER,
     Ensemble,
-    refused,
-    states_of,
+    derive_server_states,
+    find_zookeeper_refusals,
 )
-from strongbox.services.lifecycle import Differs, OfHost, patiently
+from strongbox.services.lifecycle import Differs, OfHost, poll_until_clear
 
 configure, restart_all = ZOOKEEPER.configure, ZOOKEEPER.restart_all
-take_over, use_stores = ZOOKEEPER.take_over, ZOOKEEPER.use_stores
+take_over, use_stores = ZOOKEEPER.reload_certificates, ZOOKEEPER.reload_on_current_host
 
 
-def roll(
+def roll_zookeepers(
     ensemble: Ensemble, brokers_have_data: Callable[[], bool], stores_due: OfHost, differs: Differs
 ) -> None:
     """Start stopped servers, then restart outdated ones, the leader last. Call on every host."""
-    observed, states = _look(ensemble)
-    _refuse_what_it_would_not_survive(observed, states, ensemble)
-    start_down(ensemble, brokers_have_data, lambda _: False)
-    ZOOKEEPER.roll(ensemble, stores_due, differs)
+    observed, states = _observe_ensemble(ensemble)
+    _check_changes_are_safe(observed, states, ensemble)
+    start_stopped(ensemble, brokers_have_data, lambda _: False)
+    ZOOKEEPER.rolling_restart(ensemble, stores_due, differs)
 
 
 def has_leader(ensemble: Ensemble) -> bool:
@@ -37,51 +37,57 @@ def has_leader(ensemble: Ensemble) -> bool:
     return ZOOKEEPER.leader(ensemble) is not None
 
 
-def start_down(ensemble: Ensemble, brokers_have_data: Callable[[], bool], closed: OfHost) -> None:
+def start_stopped(
+    ensemble: Ensemble, brokers_have_data: Callable[[], bool], closed: OfHost
+) -> None:
     """Start the stopped ZooKeeper servers, those with data first. Call on every host.
 
     :param brokers_have_data: called only if no server has data.
     """
-    observed, states = _look(ensemble, closed)
+    observed, states = _observe_ensemble(ensemble, closed)
     has_data = {name: item.has_data for name, item in observed.items()}
-    start_last = plan.later(
+    start_last = plan.select_late_zookeepers(
         states,
         has_data,
         not any(has_data.values()) and brokers_have_data(),
         size=len(next(iter(ensemble.values())).members),
     )
-    if isinstance(start_last, Refusal):
+    if isinstance(start_last, NodeRefusal):
         raise OperationError(str(start_last))
-    ZOOKEEPER.start_down(ensemble, start_last, closed)
+    ZOOKEEPER.start_stopped(ensemble, start_last, closed)
 
 
-def _look(
+def _observe_ensemble(
     ensemble: Ensemble, closed: OfHost = lambda _: False
-) -> tuple[Mapping[str, SeenMember], Mapping[str, plan.ServerState]]:
+) -> tuple[Mapping[str, ObservedZookeeper], Mapping[str, plan.ServerState]]:
     """Return each server's probe result and its state in the quorum, as of planning."""
-    seen = ZOOKEEPER.look(ensemble, closed)
-    return seen, once("ensemble's states", lambda: states_of(seen, ensemble))
+    seen = ZOOKEEPER.observe_all(ensemble, closed)
+    return seen, once_per_run("ensemble's states", lambda: derive_server_states(seen, ensemble))
 
 
-def _refuse_what_it_would_not_survive(
-    seen: Mapping[str, SeenMember], states: Mapping[str, plan.ServerState], ensemble: Ensemble
+def _check_changes_are_safe(
+    seen: Mapping[str, ObservedZookeeper],
+    states: Mapping[str, plan.ServerState],
+    ensemble: Ensemble,
 ) -> None:
     """Raise OperationError if the declared changes or the restarts would break the ensemble.
 
     Runs during planning, before anything is changed.
     """
     declared = {name: node.settings for name, node in ensemble.items()}
-    problems = membership.problems(seen, declared, states)
-    larger = plan.larger_ensemble(states, ", ".join(sorted(states)), "changed")
+    problems = membership.find_unsafe_ensemble_changes(seen, declared, states)
+    larger = plan.find_unknown_server_refusal(states, ", ".join(sorted(states)), "changed")
     if larger and not problems:
         problems = [str(larger)]
     # A server that is not serving may be started first; the health check before each restart then
     # applies.
     elif not problems and all(item.role in plan.SERVING for item in states.values()):
         outdated = [
-            name for name in seen if in_run(name) and ZOOKEEPER.outdated(seen[name], ensemble[name])
+            name
+            for name in seen
+            if is_in_limit(name) and ZOOKEEPER.needs_restart(seen[name], ensemble[name])
         ]
-        if any(plan.gate(states, name) for name in outdated):
-            problems = patiently(lambda: refused(outdated, ensemble))
+        if any(plan.find_ensemble_refusal(states, name) for name in outdated):
+            problems = poll_until_clear(lambda: find_zookeeper_refusals(outdated, ensemble))
     if problems:
         raise OperationError("\n    ".join([*problems, "Nothing was changed."]))

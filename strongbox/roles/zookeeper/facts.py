@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from strongbox.engine.fact_cache import Question, question
+from strongbox.engine.fact_cache import HostQuery, make_probe
 from strongbox.roles.zookeeper.files import ZookeeperHost
-from strongbox.roles.zookeeper.host.member import Peer as Peer
-from strongbox.roles.zookeeper.host.member import SeenMember as SeenMember
-from strongbox.roles.zookeeper.host.member import member
+from strongbox.roles.zookeeper.host.member import EnsemblePeer as EnsemblePeer
+from strongbox.roles.zookeeper.host.member import ObservedZookeeper as ObservedZookeeper
+from strongbox.roles.zookeeper.host.member import probe_zookeeper
 
 
-def member_question(node: ZookeeperHost) -> Question[SeenMember]:
+def make_zookeeper_probe(node: ZookeeperHost) -> HostQuery[ObservedZookeeper]:
     """Return the probe for a server's unit state, files, and ``srvr`` and ``mntr`` output."""
     layout = node.layout
-    return question(
-        member,
+    return make_probe(
+        probe_zookeeper,
         layout.service,
         [*node.store_files],
         f"{layout.config}/zoo.cfg",
         layout.data,
         (node.common.hostname, node.settings.client_port, node.store.password),
-        blank=SeenMember(askable=False),
+        blank=ObservedZookeeper(askable=False),
     )

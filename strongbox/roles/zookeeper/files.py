@@ -12,72 +12,72 @@ from pathlib import Path
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.services.java_service import (
-    Folders,
-    JavaHost,
-    Rendered,
-    Store,
+    JavaServiceHost,
+    ServiceFileRenderer,
+    ServiceFolders,
+    StoreFilePaths,
+    load_role_templates,
     store_type,
-    templates,
 )
-from strongbox.services.jvm import listens_command
+from strongbox.services.jvm import port_listening_command
 
 USER = "zookeeper"
 UNIT = "/etc/systemd/system/zookeeper.service"
 # The name of the host's only store; its files are `<tls>/server.pem` and so on.
 STORE = "server"
 
-_TEMPLATES = templates(Path(__file__).parent / "templates")
+_TEMPLATES = load_role_templates(Path(__file__).parent / "templates")
 # A healthy server answers well within this time.
 _ANSWER_S = 5
-_WORTH_READING = (
+_STATUS_LINES = (
     "^(Zookeeper version|Mode|This ZooKeeper"
     "|zk_(server_state|peer_state|synced_|quorum_size|pending_syncs))"
 )
 
 
-class Layout(Folders):
+class ZookeeperLayout(ServiceFolders):
     """The directories of the ZooKeeper service."""
 
     service = USER
 
 
 @dataclass(frozen=True, kw_only=True)
-class ZookeeperHost(JavaHost):
+class ZookeeperHost(JavaServiceHost):
     """Everything that is needed to configure one ZooKeeper server.
 
     ``members`` maps the ID of every server in the ensemble, this one included, to its host name.
     """
 
-    folders = Layout
+    folders = ZookeeperLayout
     settings: ZookeeperSettings
     members: Mapping[int, str]
-    store: Store
+    store: StoreFilePaths
 
     @property
     def store_files(self) -> Sequence[str]:
         return self.store.keystore, self.store.truststore
 
 
-def wanted(host: ZookeeperHost) -> list[ManagedDirectory | ManagedFile]:
+def render_zookeeper_files(host: ZookeeperHost) -> list[ManagedDirectory | ManagedFile]:
     """Return a server's directories and files, in the order in which they must be written."""
-    return [*host.layout.directories(), *_service(host)[0]]
+    return [*host.layout.directories(), *_render_service_files(host)[0]]
 
 
-def started_with(host: ZookeeperHost) -> dict[str, str]:
+def expected_start_digests(host: ZookeeperHost) -> dict[str, str]:
     """Return the digests that an up-to-date server recorded at its start; see
-    `Rendered.service`.
+    `ServiceFileRenderer.render_with_unit`.
     """
-    return _service(host)[1]
+    return _render_service_files(host)[1]
 
 
-def _service(host: ZookeeperHost) -> tuple[list[ManagedFile], dict[str, str]]:
+def _render_service_files(host: ZookeeperHost) -> tuple[list[ManagedFile], dict[str, str]]:
     """Return the files whose change needs a restart, and the digests to be recorded at a start."""
     template_vars = {"store_type": store_type(host.store), "writable": [host.layout.root]}
-    rendered = Rendered(host, _TEMPLATES, template_vars)
+    rendered = ServiceFileRenderer(host, _TEMPLATES, template_vars)
     myid = f"{host.settings.id}\n".encode()
-    return rendered.service(
+    return rendered.render_with_unit(
         ManagedFile(f"{host.layout.data}/myid", myid, USER, USER, "600"),
-        *rendered.of_config("log4j.properties", "zoo.cfg"),
+        *rendered.render_config_files("log4j.properties", "zoo.cfg"),
     )
 
 
@@ -85,8 +85,8 @@ def four_letter_command(host: ZookeeperHost, *words: str) -> str:
     """Return a root shell command that sends four-letter words, by default ``srvr`` and ``mntr``.
 
     It connects over TLS 1.3 with the server's own certificate, and verifies the server's name. It
-    takes at most 5 seconds per word, and prints only the lines that `roles.zookeeper.plan.parse`
-    reads: nothing if there is no valid response.
+    takes at most 5 seconds per word, and prints only the lines that
+    `roles.zookeeper.plan.parse_server_state` reads: nothing if there is no valid response.
     """
     name, port, store = host.common.hostname, host.settings.client_port, host.store
     words = words or ("srvr", "mntr")
@@ -95,7 +95,7 @@ def four_letter_command(host: ZookeeperHost, *words: str) -> str:
         f"-verify_return_error -verify_hostname {name} -verify_quiet -quiet"
     )
     # mntr prints hundreds of counters; these show the leader and the synced followers.
-    keep = f"grep -aE '{_WORTH_READING}'"
+    keep = f"grep -aE '{_STATUS_LINES}'"
     s_client += f" -cert {store.keystore} -key {store.keystore}"
     query = f"echo $w | {s_client} -CAfile {store.truststore} 2>/dev/null"
     if store.password:
@@ -113,5 +113,5 @@ def ready_command(host: ZookeeperHost) -> str:
     quorum.
     """
     serving = "grep -qE '^Mode: (leader|follower|standalone)$'"
-    listens = listens_command(host.settings.client_port)
+    listens = port_listening_command(host.settings.client_port)
     return f"{listens} && {{ {four_letter_command(host, 'srvr')}; }} | {serving}"

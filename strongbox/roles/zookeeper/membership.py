@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from strongbox.roles.zookeeper.facts import SeenMember
-from strongbox.roles.zookeeper.plan import Role, ServerState
+from strongbox.roles.zookeeper.facts import ObservedZookeeper
+from strongbox.roles.zookeeper.plan import ServerMode, ServerState
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 
 _STOP = (
@@ -18,8 +18,8 @@ _STOP = (
 )
 
 
-def problems(
-    seen: Mapping[str, SeenMember],
+def find_unsafe_ensemble_changes(
+    seen: Mapping[str, ObservedZookeeper],
     declared: Mapping[str, ZookeeperSettings],
     states: Mapping[str, ServerState],
 ) -> list[str]:
@@ -31,10 +31,10 @@ def problems(
         return []
     # The leader runs with the declared IDs and ports, so servers that differ are being corrected to
     # match it.
-    if any(state.role is Role.LEADER and state.as_declared for state in states.values()):
+    if any(state.role is ServerMode.LEADER and state.as_declared for state in states.values()):
         return []
     differing = {name: item for name, item in sorted(seen.items()) if not states[name].as_declared}
-    messages = _ports(differing, declared)
+    messages = _find_changed_ports(differing, declared)
     for name, item in differing.items():
         new, old = declared[name].id, item.id
         if item.has_data and old not in (None, new):
@@ -45,10 +45,12 @@ def problems(
                 "this host and remove version-2 from its data folder: it then syncs from the other "
                 "servers"
             )
-    return messages + _gone(seen, differing, declared)
+    return messages + _find_removed_members(seen, differing, declared)
 
 
-def _ports(seen: Mapping[str, SeenMember], declared: Mapping[str, ZookeeperSettings]) -> list[str]:
+def _find_changed_ports(
+    seen: Mapping[str, ObservedZookeeper], declared: Mapping[str, ZookeeperSettings]
+) -> list[str]:
     """Return one message per changed port, naming the servers whose zoo.cfg has the old value."""
     changed: dict[tuple[str, int, int], set[str]] = {}
     for name, observed in seen.items():
@@ -67,9 +69,9 @@ def _ports(seen: Mapping[str, SeenMember], declared: Mapping[str, ZookeeperSetti
     ]
 
 
-def _gone(
-    seen: Mapping[str, SeenMember],
-    differing: Mapping[str, SeenMember],
+def _find_removed_members(
+    seen: Mapping[str, ObservedZookeeper],
+    differing: Mapping[str, ObservedZookeeper],
     declared: Mapping[str, ZookeeperSettings],
 ) -> list[str]:
     """Return one message per server that is still in zoo.cfg, but no longer in the inventory."""
@@ -81,7 +83,7 @@ def _gone(
         for name, item in declared.items()
         if configured_peers and item.id not in configured_peers
     )
-    # A server whose ID was changed in place gets its own message in `problems`.
+    # A server whose ID was changed in place gets its own message in `find_unsafe_ensemble_changes`.
     present_ids = {item.id for item in declared.values()} | {
         item.id for item in seen.values() if item.has_data
     }

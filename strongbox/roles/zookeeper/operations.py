@@ -6,27 +6,35 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from strongbox.roles.zookeeper import plan
-from strongbox.roles.zookeeper.facts import SeenMember, member_question
-from strongbox.roles.zookeeper.files import ZookeeperHost, ready_command, started_with, wanted
-from strongbox.services.lifecycle import Lifecycle
+from strongbox.roles.zookeeper.facts import ObservedZookeeper, make_zookeeper_probe
+from strongbox.roles.zookeeper.files import (
+    ZookeeperHost,
+    expected_start_digests,
+    ready_command,
+    render_zookeeper_files,
+)
+from strongbox.services.lifecycle import ServiceLifecycle
 
 Ensemble = Mapping[str, ZookeeperHost]
 
 
-def states_of(seen: Mapping[str, SeenMember], ensemble: Ensemble) -> dict[str, plan.ServerState]:
+def derive_server_states(
+    seen: Mapping[str, ObservedZookeeper], ensemble: Ensemble
+) -> dict[str, plan.ServerState]:
     """Return each server's role and sync state, by host, from the probe results."""
     return {
-        name: _state(item, ZOOKEEPER.outdated(item, ensemble[name])) for name, item in seen.items()
+        name: _derive_server_state(item, ZOOKEEPER.needs_restart(item, ensemble[name]))
+        for name, item in seen.items()
     }
 
 
-def _state(seen: SeenMember, outdated: bool) -> plan.ServerState:
+def _derive_server_state(seen: ObservedZookeeper, outdated: bool) -> plan.ServerState:
     if not seen.running:
         return plan.DOWN
-    return replace(plan.parse(seen.answer), as_declared=not outdated)
+    return replace(plan.parse_server_state(seen.answer), as_declared=not outdated)
 
 
-def refused(names: Iterable[str], ensemble: Ensemble) -> list[str]:
+def find_zookeeper_refusals(names: Iterable[str], ensemble: Ensemble) -> list[str]:
     """Probe the ensemble now, and return a message for each named server that cannot stop
     safely.
     """
@@ -34,28 +42,30 @@ def refused(names: Iterable[str], ensemble: Ensemble) -> list[str]:
     # A server outside this run counts as down.
     present = {node.common.hostname for node in ensemble.values()}
     left_out = set(next(iter(ensemble.values())).members.values()) - present
-    states = dict.fromkeys(left_out, plan.DOWN) | states_of(observed, ensemble)
-    return [str(refusal) for name in names if (refusal := plan.gate(states, name))]
+    states = dict.fromkeys(left_out, plan.DOWN) | derive_server_states(observed, ensemble)
+    return [str(refusal) for name in names if (refusal := plan.find_ensemble_refusal(states, name))]
 
 
-def _leader(ensemble: Ensemble) -> str | None:
+def _find_leader_host(ensemble: Ensemble) -> str | None:
     observed = {name: ZOOKEEPER.observe(name, ensemble) for name in ensemble}
-    leads = (plan.Role.LEADER, plan.Role.STANDALONE)
-    states = states_of(observed, ensemble)
+    leads = (plan.ServerMode.LEADER, plan.ServerMode.STANDALONE)
+    states = derive_server_states(observed, ensemble)
     return next((name for name, item in states.items() if item.role in leads), None)
 
 
-ZOOKEEPER: Lifecycle[ZookeeperHost, SeenMember] = Lifecycle(
+ZOOKEEPER: ServiceLifecycle[ZookeeperHost, ObservedZookeeper] = ServiceLifecycle(
     "ZooKeeper",
-    wanted=wanted,
-    started_with=started_with,
-    question=member_question,
+    wanted=render_zookeeper_files,
+    started_with=expected_start_digests,
+    question=make_zookeeper_probe,
     ready=ready_command,
-    refuses=lambda name, ensemble: "".join(refused([name], ensemble)),
-    leader=_leader,
-    to_start=lambda seen, outdated: plan.to_start(_state(seen, outdated), seen.enabled),
+    refuses=lambda name, ensemble: "".join(find_zookeeper_refusals([name], ensemble)),
+    leader=_find_leader_host,
+    to_start=lambda seen, outdated: plan.choose_start_action(
+        _derive_server_state(seen, outdated), seen.enabled
+    ),
     renews=False,
     without_data="the remaining servers",
 )
 # Deploys import these from here.
-gate, observe = ZOOKEEPER.gate, ZOOKEEPER.observe
+gate, observe = ZOOKEEPER.require_safe_to_stop, ZOOKEEPER.observe

@@ -10,10 +10,10 @@ from collections.abc import Mapping, Set
 from dataclasses import dataclass
 from enum import Enum
 
-from strongbox.engine.plan import Refusal, Start, majority
+from strongbox.engine.plan import NodeRefusal, StartAction, majority_size
 
 
-class Role(Enum):
+class ServerMode(Enum):
     """A ZooKeeper server's role in the ensemble, or the way in which it is unavailable."""
 
     LEADER = "leader"
@@ -36,7 +36,7 @@ class ServerState:
         knows the declared members and IDs.
     """
 
-    role: Role
+    role: ServerMode
     synced: bool = False
     synced_followers: int | None = None
     quorum_size: int | None = None
@@ -44,41 +44,41 @@ class ServerState:
     as_declared: bool = False
 
 
-DOWN = ServerState(Role.DOWN)
-SERVING = frozenset({Role.LEADER, Role.FOLLOWER, Role.STANDALONE})
+DOWN = ServerState(ServerMode.DOWN)
+SERVING = frozenset({ServerMode.LEADER, ServerMode.FOLLOWER, ServerMode.STANDALONE})
 
 
-def parse(answer: str) -> ServerState:
+def parse_server_state(answer: str) -> ServerState:
     """Parse a running server's responses to ``srvr`` and ``mntr``.
 
     A server that does not respond may be busy and still a voter, so it is silent rather than down.
     """
     if not answer.strip():
-        return ServerState(Role.SILENT)
+        return ServerState(ServerMode.SILENT)
     mode = re.search(r"^Mode: (\S+)$", answer, re.MULTILINE)
     role = next((role for role in SERVING if mode and role.value == mode[1]), None)
     if role is None:
-        return ServerState(Role.NOT_SERVING)
+        return ServerState(ServerMode.NOT_SERVING)
     values: dict[str, str] = dict(re.findall(r"^(zk_\w+)\t(.*)$", answer, re.MULTILINE))
-    followers = _number(values.get("zk_synced_followers"))
-    non_voting = _number(values.get("zk_synced_non_voting_followers")) or 0
+    followers = _parse_counter(values.get("zk_synced_followers"))
+    non_voting = _parse_counter(values.get("zk_synced_non_voting_followers")) or 0
     return ServerState(
         role=role,
         # A leader or follower passes discovery and synchronisation before it broadcasts.
-        synced=role is Role.STANDALONE
+        synced=role is ServerMode.STANDALONE
         or values.get("zk_peer_state", "").rstrip().endswith("- broadcast"),
         # zk_synced_followers includes the followers without a vote.
         synced_followers=None if followers is None else followers - non_voting,
-        quorum_size=_number(values.get("zk_quorum_size")),
+        quorum_size=_parse_counter(values.get("zk_quorum_size")),
         non_voting=non_voting,
     )
 
 
-def _number(text: str | None) -> int | None:
+def _parse_counter(text: str | None) -> int | None:
     return int(float(text)) if text and re.fullmatch(r"\d+(\.\d+)?", text.strip()) else None
 
 
-class Reason(Enum):
+class EnsembleRefusalReason(Enum):
     """Why a server may not be restarted or started now."""
 
     NO_LEADER = "the ensemble has no leader"
@@ -91,55 +91,55 @@ class Reason(Enum):
     ENSEMBLE_EMPTY = "no ZooKeeper server has any data, but the brokers do"
 
 
-def gate(states: Mapping[str, ServerState], target: str) -> Refusal | None:
+def find_ensemble_refusal(states: Mapping[str, ServerState], target: str) -> NodeRefusal | None:
     """Return why stopping the server *target* now would endanger the quorum; None if it is safe.
 
     :param states: the current state of every server of the ensemble.
     """
     state = states[target]
-    if state.role in (Role.DOWN, Role.NOT_SERVING):
+    if state.role in (ServerMode.DOWN, ServerMode.NOT_SERVING):
         return None
-    if larger := larger_ensemble(states, target):
+    if larger := find_unknown_server_refusal(states, target):
         return larger
     if len(states) == 1:
         return None  # An ensemble of one has no quorum to protect; the operator chose that.
-    if alone := _runs_alone(states):
-        return Refusal(target, Reason.RUNS_ALONE, alone)
-    leaders = [name for name, server in states.items() if server.role is Role.LEADER]
+    if alone := _advise_on_standalone_server(states):
+        return NodeRefusal(target, EnsembleRefusalReason.RUNS_ALONE, alone)
+    leaders = [name for name, server in states.items() if server.role is ServerMode.LEADER]
     if not leaders:
-        return Refusal(target, Reason.NO_LEADER, _summary(states))
+        return NodeRefusal(target, EnsembleRefusalReason.NO_LEADER, _format_server_roles(states))
     if len(leaders) > 1:
-        return Refusal(
+        return NodeRefusal(
             target,
-            Reason.TWO_LEADERS,
+            EnsembleRefusalReason.TWO_LEADERS,
             f"{' and '.join(sorted(leaders))}; check for a network partition",
         )
     # First count: by each server's own report, against the declared ensemble.
     synced = {
         name
         for name, server in states.items()
-        if server.synced and server.role in (Role.LEADER, Role.FOLLOWER)
+        if server.synced and server.role in (ServerMode.LEADER, ServerMode.FOLLOWER)
     }
     checks = [(len(synced - {target}), len(states))]
     # Second count: by the leader's report, against the ensemble that it knows. That is smaller
     # while new members, which have no vote yet, are being added.
     leader = states[leaders[0]]
-    is_counted = target == leaders[0] or _may_be_counted(states, synced, target, leader)
+    is_counted = target == leaders[0] or _may_be_synced_voter(states, synced, target, leader)
     checks.append(
         (1 + (leader.synced_followers or 0) - is_counted, leader.quorum_size or len(states))
     )
     for remaining, voters in checks:
-        if remaining < majority(voters):
-            return Refusal(
+        if remaining < majority_size(voters):
+            return NodeRefusal(
                 target,
-                Reason.TOO_FEW_SYNCED,
-                f"{remaining} would be left, {majority(voters)} of {voters} are needed; "
-                f"{_summary(states)}",
+                EnsembleRefusalReason.TOO_FEW_SYNCED,
+                f"{remaining} would be left, {majority_size(voters)} of {voters} are needed; "
+                f"{_format_server_roles(states)}",
             )
     return None
 
 
-def _may_be_counted(
+def _may_be_synced_voter(
     states: Mapping[str, ServerState], synced: Set[str], target: str, leader: ServerState
 ) -> bool:
     """Return whether the follower *target* may be among the synced voters that the leader counts.
@@ -148,7 +148,7 @@ def _may_be_counted(
     reports account for the whole count.
     """
     voters, non_voting = leader.synced_followers or 0, leader.non_voting
-    followers = {name for name in synced if states[name].role is Role.FOLLOWER}
+    followers = {name for name in synced if states[name].role is ServerMode.FOLLOWER}
     if voters + non_voting != len(followers):
         return True
     if target not in followers:
@@ -159,45 +159,47 @@ def _may_be_counted(
     return not (without_vote and voters <= len(known_voters))
 
 
-def larger_ensemble(
+def find_unknown_server_refusal(
     states: Mapping[str, ServerState], target: str, verb: str = "restarted"
-) -> Refusal | None:
+) -> NodeRefusal | None:
     """Return a refusal if the ensemble has voters or a leader outside *states*; else None.
 
     Those servers would carry on without the changed ones, splitting the ensemble in two.
     """
-    leaders = [state for state in states.values() if state.role is Role.LEADER]
-    followers = [state for state in states.values() if state.role is Role.FOLLOWER]
+    leaders = [state for state in states.values() if state.role is ServerMode.LEADER]
+    followers = [state for state in states.values() if state.role is ServerMode.FOLLOWER]
     # The leader's list of voters is authoritative; a joining server may have a newer one.
     voters = max((state.quorum_size or 0 for state in leaders or followers), default=0)
     if voters > len(states):
-        return Refusal(
+        return NodeRefusal(
             target,
-            Reason.MORE_VOTERS,
+            EnsembleRefusalReason.MORE_VOTERS,
             f"{voters} servers are voters, but {len(states)} are declared; put the missing ones "
             "back into the inventory or, to shrink the ensemble, stop the brokers and then "
             "ZooKeeper on all servers (on those that leave: sudo systemctl disable --now "
             "zookeeper), and run again",
             verb,
         )
-    unclear = any(state.role in (Role.SILENT, Role.NOT_SERVING) for state in states.values())
+    unclear = any(
+        state.role in (ServerMode.SILENT, ServerMode.NOT_SERVING) for state in states.values()
+    )
     if not leaders and not unclear and any(state.synced for state in followers):
-        return Refusal(
+        return NodeRefusal(
             target,
-            Reason.LEADER_ELSEWHERE,
-            f"{_summary(states)}; put the leader back into the inventory or, to replace it, stop "
-            "it permanently and give its zookeeper_id to a host with an empty data folder (if the "
+            EnsembleRefusalReason.LEADER_ELSEWHERE,
+            f"{_format_server_roles(states)}; put the leader back into the inventory or, to "
+            "replace it, stop it permanently and give its zookeeper_id to a host with an empty data folder (if the "
             "leader has only just stopped, run again)",
             verb,
         )
     return None
 
 
-def _runs_alone(states: Mapping[str, ServerState]) -> str:
+def _advise_on_standalone_server(states: Mapping[str, ServerState]) -> str:
     """Return advice if a server runs standalone although more are declared; else an empty
     string.
     """
-    alone = sorted(name for name, state in states.items() if state.role is Role.STANDALONE)
+    alone = sorted(name for name, state in states.items() if state.role is ServerMode.STANDALONE)
     if not alone or len(states) == 1:
         return ""
     return (
@@ -207,8 +209,8 @@ def _runs_alone(states: Mapping[str, ServerState]) -> str:
     )
 
 
-def _summary(states: Mapping[str, ServerState]) -> str:
-    of_quorum = (Role.LEADER, Role.FOLLOWER)
+def _format_server_roles(states: Mapping[str, ServerState]) -> str:
+    of_quorum = (ServerMode.LEADER, ServerMode.FOLLOWER)
     behind = [name for name, it in states.items() if it.role in of_quorum and not it.synced]
     return ", ".join(
         f"{name} is {state.role.value}{' but not synced' if name in behind else ''}"
@@ -216,27 +218,27 @@ def _summary(states: Mapping[str, ServerState]) -> str:
     )
 
 
-def to_start(state: ServerState, enabled: bool) -> Start:
+def choose_start_action(state: ServerState, enabled: bool) -> StartAction:
     """Return whether to start, restart, wait for or leave a server, before the rolling restart.
 
     An outdated server that does not respond may still be serving, so it is left to the rolling
     restart and its health check.
     """
-    if state.role is Role.DOWN:
-        return Start.START
-    if state.role is Role.NOT_SERVING:
-        return Start.WAIT if state.as_declared else Start.RESTART
-    if state.role is Role.SILENT and state.as_declared:
-        return Start.WAIT
-    return Start.NOTHING if enabled else Start.START
+    if state.role is ServerMode.DOWN:
+        return StartAction.START
+    if state.role is ServerMode.NOT_SERVING:
+        return StartAction.WAIT if state.as_declared else StartAction.RESTART
+    if state.role is ServerMode.SILENT and state.as_declared:
+        return StartAction.WAIT
+    return StartAction.NOTHING if enabled else StartAction.START
 
 
-def later(
+def select_late_zookeepers(
     states: Mapping[str, ServerState],
     has_data: Mapping[str, bool],
     brokers_have_data: bool = False,
     size: int | None = None,
-) -> list[str] | Refusal:
+) -> list[str] | NodeRefusal:
     """Return the empty servers that start only once the others serve, or a refusal to start.
 
     The others may already be running and still lack a majority. One server alone cannot serve, so
@@ -250,34 +252,34 @@ def later(
         know.
     :param size: the total number of servers, if some are outside this run and so not in *states*.
     """
-    stopped = sorted(name for name, state in states.items() if state.role is Role.DOWN)
+    stopped = sorted(name for name, state in states.items() if state.role is ServerMode.DOWN)
     if not stopped:
         return []
-    if alone := _runs_alone(states):
-        return Refusal(", ".join(stopped), Reason.RUNS_ALONE, alone, "started")
-    if any(state.role is Role.LEADER for state in states.values()):
+    if alone := _advise_on_standalone_server(states):
+        return NodeRefusal(", ".join(stopped), EnsembleRefusalReason.RUNS_ALONE, alone, "started")
+    if any(state.role is ServerMode.LEADER for state in states.values()):
         return []
     with_data = [name for name in states if has_data.get(name)]
     empty = sorted(name for name in states if not has_data.get(name))
     if not with_data and brokers_have_data:
-        return Refusal(
+        return NodeRefusal(
             ", ".join(stopped),
-            Reason.ENSEMBLE_EMPTY,
+            EnsembleRefusalReason.ENSEMBLE_EMPTY,
             "a new ensemble would know none of their topics; restore ZooKeeper's data folders from "
             "a backup or mount their volumes. To start from scratch, empty the brokers' data "
             "folders too",
             "started",
         )
     left_out = size is not None and size > len(states)
-    if empty and (with_data or left_out) and len(with_data) < majority(size or len(states)):
+    if empty and (with_data or left_out) and len(with_data) < majority_size(size or len(states)):
         have = (
             f"only {', '.join(sorted(with_data))} still has data"
             if with_data
             else "no server in this run has data"
         )
-        return Refusal(
+        return NodeRefusal(
             ", ".join(empty),
-            Reason.DATA_MISSING,
+            EnsembleRefusalReason.DATA_MISSING,
             f"{have}, so starting them all would create an empty ensemble; restore the data "
             "folders from a backup or mount their volumes",
             "started",

@@ -7,7 +7,7 @@ from typing import Annotated, ClassVar, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
-from strongbox.engine.settings import WEAKER, Port, disagreements, duplicates
+from strongbox.engine.settings import WEAKER, Port, find_differing_settings, find_duplicate_values
 from strongbox.services import jvm
 from strongbox.services.java_service import ServiceSettings
 
@@ -16,7 +16,7 @@ _LEAST_HEAP_MIB = 128
 _LEAST_SNAPSHOTS = 3
 
 
-def _purge_interval(value: int) -> int:
+def _validate_purge_interval(value: int) -> int:
     if value < 1:
         raise ValueError(
             "must be at least 1: with 0 old snapshots are never removed, and secrets that were "
@@ -25,7 +25,7 @@ def _purge_interval(value: int) -> int:
     return value
 
 
-def _snapshots(value: int) -> int:
+def _validate_snapshot_count(value: int) -> int:
     if value < _LEAST_SNAPSHOTS:
         raise ValueError(f"must be at least {_LEAST_SNAPSHOTS}, which is ZooKeeper's minimum")
     return value
@@ -45,7 +45,7 @@ class ZookeeperSettings(ServiceSettings):
         default=2888, description="Port on which followers connect to the leader; mTLS 1.3."
     )
     election_port: Port = Field(default=3888, description="Port for leader election; mTLS 1.3.")
-    heap: Annotated[str, AfterValidator(jvm.heap(_LEAST_HEAP_MIB))] = Field(
+    heap: Annotated[str, AfterValidator(jvm.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
         default="512m", description="JVM heap size, such as 512m or 2g."
     )
     tick_time_ms: Annotated[int, Field(ge=500, le=10_000)] = Field(
@@ -62,10 +62,10 @@ class ZookeeperSettings(ServiceSettings):
         description="ZooKeeper's syncLimit: the ticks that a follower may lag before the leader "
         "drops it.",
     )
-    snap_retain_count: Annotated[int, AfterValidator(_snapshots)] = Field(
+    snap_retain_count: Annotated[int, AfterValidator(_validate_snapshot_count)] = Field(
         default=3, description="Number of snapshots to keep, at least 3."
     )
-    purge_interval_hours: Annotated[int, AfterValidator(_purge_interval)] = Field(
+    purge_interval_hours: Annotated[int, AfterValidator(_validate_purge_interval)] = Field(
         default=1,
         description="Hours between purges of old snapshots, at least 1. Data that was deleted "
         "from ZooKeeper remains readable in the snapshots until they are purged.",
@@ -91,7 +91,7 @@ class ZookeeperSettings(ServiceSettings):
     )
 
     @model_validator(mode="after")
-    def _ports_differ(self) -> Self:
+    def _check_ports_differ(self) -> Self:
         ports = (self.client_port, self.quorum_port, self.election_port)
         if len(set(ports)) < len(ports):
             raise ValueError(
@@ -122,7 +122,7 @@ def problems(
 
     :param addresses: ``common_addresses`` of each host; if omitted, addresses are not checked.
     """
-    messages = duplicates(hosts, "id")
+    messages = find_duplicate_values(hosts, "id")
     if len(hosts) % 2 == 0:
         messages.append(
             f"the ensemble has an even number of servers ({len(hosts)}): it tolerates no more "
@@ -130,7 +130,7 @@ def problems(
         )
     messages += [
         f"zookeeper_{field} differs between {who}: set it once for the group zookeepers"
-        for field, who in disagreements(hosts, _ENSEMBLE_WIDE).items()
+        for field, who in find_differing_settings(hosts, _ENSEMBLE_WIDE).items()
     ]
     messages += [
         f"{host}: common_addresses is empty: the other ZooKeeper servers verify a connection's "

@@ -29,45 +29,50 @@ from pyinfra.connectors import ssh
 from pyinfra.connectors.ssh_util import load_key_with_certificate
 from pyinfra.connectors.sshuserclient import client as ssh_client
 
-from strongbox.runtime.ssh.config import USUAL, Answer, Unread, configuration
+from strongbox.runtime.ssh.config import (
+    DEFAULT_IDENTITY_FILES,
+    ResolvedSshConfig,
+    SshConfigError,
+    write_ssh_config,
+)
 
 # sshd drops some connections while ten are authenticating (MaxStartups), so concurrent logins at a
 # jump host are limited. A connection still pending after this many seconds has logged in there, and
 # is waiting for the target host.
-_KNOCKING, _KNOCKS_S = BoundedSemaphore(8), 5
+_LOGIN_SLOTS, _LOGIN_SLOT_S = BoundedSemaphore(8), 5
 _TIMEOUT_S = 20
-_UNDERWAY: set[int] = set()  # process groups that have not reached their host
+_PENDING_PROXIES: set[int] = set()  # process groups that have not reached their host
 _POLICY = ssh_client.get_missing_host_key_policy
 _UNKNOWN = re.compile(r"No \S+ host key is known for (\S+) and you have requested strict checking")
 
 
-def install() -> None:
+def install_ssh_client() -> None:
     """Replace pyinfra's SSH client and host key policy with those of this module."""
-    ssh.SSHClient = Client  # type: ignore[misc]
-    ssh_client.get_missing_host_key_policy = _policy
+    ssh.SSHClient = OpenSshClient  # type: ignore[misc]
+    ssh_client.get_missing_host_key_policy = _get_host_key_policy
     # Saved, because pyinfra changes the variable while it connects to a host with its own agent.
-    Client.usual_agent = os.environ.get("SSH_AUTH_SOCK", "")
+    OpenSshClient.usual_agent = os.environ.get("SSH_AUTH_SOCK", "")
 
 
-def stop() -> None:
+def kill_pending_proxies() -> None:
     """Kill the proxy commands that are still connecting, since Ctrl-C does not reach their
     sessions.
     """
-    for group in tuple(_UNDERWAY):
-        _end(group)
+    for group in tuple(_PENDING_PROXIES):
+        _kill_process_group(group)
 
 
-def _policy(checking: str | None) -> Any:
+def _get_host_key_policy(checking: str | None) -> Any:
     """Return the policy for unknown host keys, which is strict by default.
 
     The default covers jump hosts, for which the inventory has no setting, so that nobody is
     prompted.
     """
     policy = _POLICY(checking or "yes")  # type: ignore[no-untyped-call]
-    return _Strict() if isinstance(policy, ssh_client.StrictPolicy) else policy
+    return _StrictHostKeyPolicy() if isinstance(policy, ssh_client.StrictPolicy) else policy
 
 
-class _Strict(ssh_client.StrictPolicy):
+class _StrictHostKeyPolicy(ssh_client.StrictPolicy):
     """Rejects an unknown host key, naming the ``known_hosts`` files that the SSH configuration
     selected.
     """
@@ -77,7 +82,7 @@ class _Strict(ssh_client.StrictPolicy):
         raise SSHException(f"No host key for {hostname} found in known_hosts (looked in {files})")
 
 
-class Client(ssh_client.SSHClient):
+class OpenSshClient(ssh_client.SSHClient):
     """pyinfra's SSH client, configured through ``ssh -G``. The inventory overrides the SSH
     configuration.
     """
@@ -105,10 +110,12 @@ class Client(ssh_client.SSHClient):
         checking = strict_host_key_checking or "yes"
         timeout = overrides.get("timeout") or _TIMEOUT_S
         with TemporaryDirectory(prefix="strongbox-ssh-") as folder:
-            file = configuration(folder, ssh_config_file, checking, self._known_hosts_file)
+            file = write_ssh_config(folder, ssh_config_file, checking, self._known_hosts_file)
             try:
-                resolved = Answer(file, hostname, overrides.get("username"), overrides.get("port"))
-            except Unread as reason:
+                resolved = ResolvedSshConfig(
+                    file, hostname, overrides.get("username"), overrides.get("port")
+                )
+            except SshConfigError as reason:
                 logger.debug("pyinfra reads the SSH configuration itself, as %s", reason)
                 try:
                     return super().parse_config(  # type: ignore[no-any-return,no-untyped-call]
@@ -122,8 +129,8 @@ class Client(ssh_client.SSHClient):
                     ) from None
             name, port = resolved["hostname"], int(resolved["port"])
             config: dict[str, Any] = {"username": resolved["user"], "port": port}
-            if command := resolved.command():
-                config["sock"] = _through(command, timeout, self.usual_agent)
+            if command := resolved.build_proxy_command():
+                config["sock"] = _connect_through_proxy(command, timeout, self.usual_agent)
         if alias := resolved["hostkeyalias"]:
             # known_hosts lists the alias without a port. paramiko connects to the name that it
             # looks up, so give it an open socket.
@@ -131,23 +138,28 @@ class Client(ssh_client.SSHClient):
                 config["sock"] = socket.create_connection((name, port), timeout)
             name, config["port"] = alias, 22
             overrides.pop("port", None)
-        (agent,) = resolved.paths("identityagent") or ["SSH_AUTH_SOCK"]
+        (agent,) = resolved.get_paths("identityagent") or ["SSH_AUTH_SOCK"]
         agent = self.usual_agent or "none" if agent == "SSH_AUTH_SOCK" else agent
-        files, certificates = resolved.paths("identityfile"), resolved.paths("certificatefile")
+        files, certificates = (
+            resolved.get_paths("identityfile"),
+            resolved.get_paths("certificatefile"),
+        )
         if agent == "none":
             overrides["allow_agent"] = False
         elif overrides.get("allow_agent"):
-            self._agent = _Agent(agent, files, certificates, resolved["identitiesonly"] == "yes")
+            self._agent = _OrderedAgent(
+                agent, files, certificates, resolved["identitiesonly"] == "yes"
+            )
         if "pkey" not in overrides:
-            config |= _keys(files, certificates)
-        known_hosts_files = resolved.paths("userknownhostsfile") + resolved.paths(
+            config |= _make_key_arguments(files, certificates)
+        known_hosts_files = resolved.get_paths("userknownhostsfile") + resolved.get_paths(
             "globalknownhostsfile"
         )
         return (
             name,
             config,
             resolved["forwardagent"] == "yes",
-            _policy(checking),
+            _get_host_key_policy(checking),
             tuple(item for item in known_hosts_files if item != "none"),
             int(resolved["serveraliveinterval"]),
             None if agent == "none" else agent,
@@ -163,7 +175,7 @@ class Client(ssh_client.SSHClient):
             ) from None
 
 
-class _Agent(Agent):
+class _OrderedAgent(Agent):
     """An ssh-agent client that offers the configured keys first, as ``ssh`` does.
 
     The order matters because a server disconnects after a few rejected keys.
@@ -175,7 +187,7 @@ class _Agent(Agent):
         AgentSSH.__init__(self)
         names = [file.removesuffix(".pub") for file in files]
         public = [f"{name}{end}" for name in names for end in (".pub", "-cert.pub")]
-        self._named, self._only = set(_public([*public, *certificates])), only
+        self._named, self._only = set(_read_public_key_blobs([*public, *certificates])), only
         agent = socket.socket(socket.AF_UNIX)
         try:
             agent.connect(path)
@@ -190,18 +202,18 @@ class _Agent(Agent):
         return tuple(named if self._only and named else named + others)
 
 
-def _public(files: Collection[str]) -> Iterator[bytes]:
+def _read_public_key_blobs(files: Collection[str]) -> Iterator[bytes]:
     for file in files:
         with suppress(OSError, ValueError, IndexError):
             yield b64decode(Path(file).read_text().split()[1])
 
 
-def _keys(files: Collection[str], certificates: Collection[str]) -> dict[str, Any]:
+def _make_key_arguments(files: Collection[str], certificates: Collection[str]) -> dict[str, Any]:
     """Return paramiko's ``pkey`` and ``key_filename`` arguments for the configured keys and
     certificates.
     """
     arguments: dict[str, Any] = {}
-    default_keys = [str(Path.home() / ".ssh" / name) for name in USUAL]
+    default_keys = [str(Path.home() / ".ssh" / name) for name in DEFAULT_IDENTITY_FILES]
     private_keys = [file for file in files if Path(file).is_file() and not file.endswith(".pub")]
     for certificate in certificates:
         for file in private_keys:
@@ -209,7 +221,7 @@ def _keys(files: Collection[str], certificates: Collection[str]) -> dict[str, An
                 key = load_key_with_certificate(
                     file, certificate_filename=certificate, allow_prompt=False
                 )
-                if _signed(certificate) == key.get_base64():
+                if _read_certified_key(certificate) == key.get_base64():
                     arguments.setdefault("pkey", key)
     # OpenSSH lists all default keys when none is configured.
     named = (
@@ -220,29 +232,29 @@ def _keys(files: Collection[str], certificates: Collection[str]) -> dict[str, An
     return arguments | ({"key_filename": named} if named else {})
 
 
-def _signed(certificate: str) -> str:
+def _read_certified_key(certificate: str) -> str:
     """Return the public key that an SSH certificate file certifies, in base64."""
     identity = formats.load_ssh_public_identity(Path(certificate).read_bytes())
     key = identity.public_key() if isinstance(identity, formats.SSHCertificate) else identity
     return key.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).split()[1].decode()
 
 
-class _Way(socket.socket):
+class _ProxySocket(socket.socket):
     """A socket connected to the standard input and output of a proxy command."""
 
     setsockopt = None  # type: ignore[assignment]  # it has none of TCP's
 
 
-def _through(command: str, timeout: float, agent: str) -> _Way:
+def _connect_through_proxy(command: str, timeout: float, agent: str) -> _ProxySocket:
     """Start the proxy `command`, and return its socket once the host has sent its first byte.
 
     :raises SSHException: with the command's error output, if the host sends nothing.
     """
     ours, theirs = socket.socketpair()
     os.set_blocking(theirs.fileno(), True)
-    proxy_socket, child_fd = _Way(fileno=ours.detach()), theirs.fileno()
+    proxy_socket, child_fd = _ProxySocket(fileno=ours.detach()), theirs.fileno()
     with TemporaryFile() as errors:
-        with _KNOCKING:
+        with _LOGIN_SLOTS:
             with theirs:
                 # In its own session, the command has no terminal on which to prompt.
                 program = subprocess.Popen(
@@ -254,15 +266,15 @@ def _through(command: str, timeout: float, agent: str) -> _Way:
                     env=os.environ | {"SSH_AUTH_SOCK": agent},
                     start_new_session=True,
                 )
-                _UNDERWAY.add(program.pid)
-            has_data = _speaks(proxy_socket, min(timeout, _KNOCKS_S))
+                _PENDING_PROXIES.add(program.pid)
+            has_data = _wait_for_first_byte(proxy_socket, min(timeout, _LOGIN_SLOT_S))
         if has_data is None:
-            has_data = _speaks(proxy_socket, timeout)
-        _UNDERWAY.discard(program.pid)
+            has_data = _wait_for_first_byte(proxy_socket, timeout)
+        _PENDING_PROXIES.discard(program.pid)
         if has_data:
             return proxy_socket
         proxy_socket.close()
-        _end(program.pid)
+        _kill_process_group(program.pid)
         program.wait()
         size = os.fstat(errors.fileno()).st_size
         error_lines = os.pread(errors.fileno(), size, 0).decode(errors="replace").splitlines()
@@ -279,12 +291,12 @@ def _through(command: str, timeout: float, agent: str) -> _Way:
     raise SSHException(f"through the jump host or proxy: {message}")
 
 
-def _end(group: int) -> None:
+def _kill_process_group(group: int) -> None:
     with suppress(OSError):  # it has already exited
         os.killpg(group, signal.SIGKILL)
 
 
-def _speaks(way: _Way, timeout: float) -> bool | None:
+def _wait_for_first_byte(way: _ProxySocket, timeout: float) -> bool | None:
     """Return True if data arrives on the socket, False if it is closed, and None on a timeout."""
     way.settimeout(timeout)
     try:

@@ -16,20 +16,28 @@ from urllib.parse import urlsplit
 
 from paramiko import SSHException
 
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 
 #: OpenSSH's default keys. paramiko looks for the first three itself, if it is allowed to.
-USUAL = ("id_rsa", "id_ecdsa", "id_ed25519", "id_dsa", "id_ecdsa_sk", "id_ed25519_sk", "id_xmss")
+DEFAULT_IDENTITY_FILES = (
+    "id_rsa",
+    "id_ecdsa",
+    "id_ed25519",
+    "id_dsa",
+    "id_ecdsa_sk",
+    "id_ed25519_sk",
+    "id_xmss",
+)
 _INCLUDE = re.compile(r"^(\s*include\b[\s=]*)(.*)$", re.IGNORECASE | re.MULTILINE)
-_EVERYONES = "/etc/ssh/ssh_known_hosts"
-_MOST_JUMPS = 10
+_GLOBAL_KNOWN_HOSTS = "/etc/ssh/ssh_known_hosts"
+_MAX_JUMPS = 10
 
 
-class Unread(Exception):
+class SshConfigError(Exception):
     """``ssh -G`` could not resolve a host's configuration. The message gives the reason."""
 
 
-class Answer:
+class ResolvedSshConfig:
     """The effective SSH options for one host, as ``ssh -G`` prints them."""
 
     def __init__(
@@ -50,9 +58,9 @@ class Answer:
                 check=False,
             )
         except OSError:
-            raise Unread("ssh is not installed on this machine") from None
+            raise SshConfigError("ssh is not installed on this machine") from None
         if process.returncode:
-            raise Unread(f"ssh rejects its configuration: {process.stderr.strip()}")
+            raise SshConfigError(f"ssh rejects its configuration: {process.stderr.strip()}")
         self._file, self._hostname = file, hostname
         self._said: dict[str, list[str]] = defaultdict(list)
         for line in process.stdout.splitlines():
@@ -63,17 +71,17 @@ class Answer:
         """Return the first value of the option `key`, or an empty string if it is not set."""
         return next(iter(self._said.get(key, ())), "")
 
-    def paths(self, key: str) -> list[str]:
+    def get_paths(self, key: str) -> list[str]:
         """Return the values of the option `key` as paths, with tokens, variables and ``~``
         expanded.
         """
         values = self._said.get(key, [])
         if key.endswith("knownhostsfile"):  # all in one line
             values = " ".join(values).split()
-        expanded = (os.path.expandvars(self._expanded(item)) for item in values)
+        expanded = (os.path.expandvars(self._expand_tokens(item)) for item in values)
         return [str(Path(path).expanduser()) for path in expanded]
 
-    def _expanded(self, text: str) -> str:
+    def _expand_tokens(self, text: str) -> str:
         """Replace OpenSSH's tokens such as ``%h`` in `text`, which ``ssh -G`` leaves unexpanded."""
         here = socket.gethostname()
         tokens = {
@@ -83,7 +91,7 @@ class Answer:
         }  # fmt: skip
         return re.sub("%(.)", lambda token: tokens.get(token[1], token[0]), text)
 
-    def command(self) -> str:
+    def build_proxy_command(self) -> str:
         """Return the proxy command that reaches the host, or an empty string for a direct
         connection.
 
@@ -92,31 +100,31 @@ class Answer:
         :raises SSHException: if the jump hosts form a loop.
         """
         if self["proxycommand"] not in ("", "none"):
-            return self._expanded(self["proxycommand"])
+            return self._expand_tokens(self["proxycommand"])
         if not self["proxyjump"]:
             return ""
-        self._check_jumps()
-        *first, last = self._jumps()
+        self._check_no_jump_loop()
+        *first, last = self._list_jump_hosts()
         user, _, jump_host = last.rpartition("@")
         options = [*(("-J", ",".join(first)) if first else ()), *(("-l", user) if user else ())]
         target = f"[{self['hostname']}]:{self['port']}"
         return shlex.join(["ssh", "-F", self._file, *options, "-W", target, f"ssh://{jump_host}"])
 
-    def _jumps(self) -> list[str]:
-        return self._expanded(self["proxyjump"]).split(",")
+    def _list_jump_hosts(self) -> list[str]:
+        return self._expand_tokens(self["proxyjump"]).split(",")
 
-    def _check_jumps(self) -> None:
+    def _check_no_jump_loop(self) -> None:
         """Raise `SSHException` if the jump hosts form a loop, in which ssh would start itself
         endlessly.
         """
         config = self
-        with suppress(Unread):  # ssh reports the error when it connects
-            for _ in range(_MOST_JUMPS):
-                jump = config._jumps()[0]
+        with suppress(SshConfigError):  # ssh reports the error when it connects
+            for _ in range(_MAX_JUMPS):
+                jump = config._list_jump_hosts()[0]
                 if not jump:
                     return
                 user, _, jump_host = jump.rpartition("@")
-                config = Answer(self._file, f"ssh://{jump_host}", user)
+                config = ResolvedSshConfig(self._file, f"ssh://{jump_host}", user)
             name = urlsplit(f"ssh://{jump_host}").hostname
             raise SSHException(
                 f"the jump host {name} is configured as its own jump host: put `ProxyJump none` "
@@ -124,7 +132,7 @@ class Answer:
             )
 
 
-def configuration(folder: str, named: str | None, checking: str, known: str | None) -> str:
+def write_ssh_config(folder: str, named: str | None, checking: str, known: str | None) -> str:
     """Write an SSH configuration file of the operator's settings and strongbox's options; return
     its path.
 
@@ -145,7 +153,7 @@ def configuration(folder: str, named: str | None, checking: str, known: str | No
             copies[file] = Path(folder, str(len(copies)))
             text = ""
             with suppress(OSError, ValueError):
-                text = decode(file.read_bytes(), "surrogateescape")
+                text = decode_text(file.read_bytes(), "surrogateescape")
             text = _INCLUDE.sub(lambda line: rewrite_include(line, file), text)
             # OpenSSH takes the home directory from the passwd entry, not from $HOME.
             text = text if home == passwd_home else text.replace("~/", f"{home}/")
@@ -169,7 +177,9 @@ def configuration(folder: str, named: str | None, checking: str, known: str | No
     files = [named] if named else ["~/.ssh/config", "/etc/ssh/ssh_config"]
     lines = ["BatchMode yes"]  # never prompt
     if known:
-        lines.append(f'GlobalKnownHostsFile "{Path(known).expanduser().absolute()}" {_EVERYONES}')
+        lines.append(
+            f'GlobalKnownHostsFile "{Path(known).expanduser().absolute()}" {_GLOBAL_KNOWN_HOSTS}'
+        )
     lines += [f'Include "{copy_config(Path(file).expanduser())}"' for file in files]
     # Defaults for options that the operator's configuration does not set.
     lines += ["Match all", f"StrictHostKeyChecking {checking}", "ServerAliveInterval 20"]
@@ -177,7 +187,7 @@ def configuration(folder: str, named: str | None, checking: str, known: str | No
         with suppress(KeyError, OSError):
             lines.append(f"User {getuser()}")
         lines.append(f'UserKnownHostsFile "{home}/.ssh/known_hosts"')
-        lines += [f'IdentityFile "{home}/.ssh/{name}"' for name in USUAL[:3]]
+        lines += [f'IdentityFile "{home}/.ssh/{name}"' for name in DEFAULT_IDENTITY_FILES[:3]]
     file = Path(folder, "config")
     file.write_text("\n".join(lines) + "\n")
     return str(file)

@@ -19,13 +19,13 @@ from typing import Any
 from paramiko import HostKeys, PKey, SSHException
 from paramiko.hostkeys import HostKeyEntry
 
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 
-_AUTHORITY, _REVOKED = "@cert-authority", "@revoked"
+_CERT_AUTHORITY, _REVOKED = "@cert-authority", "@revoked"
 
 
 @dataclass(frozen=True)
-class HostKey:
+class KnownHostsEntry:
     """One line of a ``known_hosts`` file: a public key and the host patterns that it applies to."""
 
     where: str
@@ -33,7 +33,7 @@ class HostKey:
     names: str
     key: PKey
 
-    def names_host(self, name: str) -> bool:
+    def matches_host(self, name: str) -> bool:
         """Return whether this entry applies to the host `name`. A negated pattern overrides any
         other match.
         """
@@ -43,7 +43,7 @@ class HostKey:
             return str(HostKeys.hash_host(name, f"|1|{salt}|")) == self.names
         is_match = False
         for pattern in self.names.lower().split(","):
-            if _pattern(pattern.removeprefix("!")).fullmatch(name):
+            if _compile_host_pattern(pattern.removeprefix("!")).fullmatch(name):
                 if pattern.startswith("!"):
                     return False
                 is_match = True
@@ -51,18 +51,18 @@ class HostKey:
 
 
 @cache
-def _pattern(text: str) -> re.Pattern[str]:
+def _compile_host_pattern(text: str) -> re.Pattern[str]:
     # Brackets are literal, as in [host]:port.
     return re.compile(translate(text.replace("[", "[[]")))
 
 
-class _Known:
+class _HostKeyMatcher:
     """A stand-in for a host key that compares equal to each accepted key of one type.
 
     paramiko compares it with the key that the host presents. A revoked key raises `SSHException`.
     """
 
-    def __init__(self, accepted: list[HostKey], revoked: Sequence[HostKey]) -> None:
+    def __init__(self, accepted: list[KnownHostsEntry], revoked: Sequence[KnownHostsEntry]) -> None:
         self._accepted, self._revoked = accepted, revoked
 
     def __eq__(self, shown: object) -> bool:
@@ -81,7 +81,7 @@ class _Known:
         return str(self._accepted[0].key.get_base64())
 
 
-class _ByType(dict[str, _Known]):
+class _MatchersByKeyType(dict[str, _HostKeyMatcher]):
     def keys(self) -> list[str]:  # type: ignore[override]
         """Return the key types as a list, because paramiko requests the first one from the host."""
         return [*self]
@@ -92,7 +92,7 @@ class KnownHosts(HostKeys):
     ``@revoked``.
     """
 
-    def __init__(self, lines: Sequence[HostKey], files: Sequence[str] = ()) -> None:
+    def __init__(self, lines: Sequence[KnownHostsEntry], files: Sequence[str] = ()) -> None:
         super().__init__()
         self._lines, self.files = lines, files
 
@@ -102,35 +102,37 @@ class KnownHosts(HostKeys):
         :raises SSHException: if the host has only a ``@cert-authority`` entry, as host certificates
             are not supported.
         """
-        entries = [line for line in self._lines if line.names_host(hostname)]
+        entries = [line for line in self._lines if line.matches_host(hostname)]
         port = re.fullmatch(r"\[(.*)\]:\d+", hostname)
         if port and not any(line.marker != _REVOKED for line in entries):
-            entries += [line for line in self._lines if line.names_host(port[1])]
-        by_type: dict[str, list[HostKey]] = defaultdict(list)
+            entries += [line for line in self._lines if line.matches_host(port[1])]
+        by_type: dict[str, list[KnownHostsEntry]] = defaultdict(list)
         for line in entries:
             if not line.marker:
                 by_type[line.key.get_name()].append(line)
-        if not by_type and (ca_entries := [line for line in entries if line.marker == _AUTHORITY]):
+        if not by_type and (
+            ca_entries := [line for line in entries if line.marker == _CERT_AUTHORITY]
+        ):
             raise SSHException(
                 f"{ca_entries[0].where} has only a @cert-authority entry for {hostname}, but SSH "
                 "host certificates are not supported: add the host's own key, which ssh-keyscan "
                 "prints"
             )
         revoked = [line for line in entries if line.marker == _REVOKED]
-        matchers = {name: _Known(accepted, revoked) for name, accepted in by_type.items()}
-        return _ByType(matchers) if matchers else None
+        matchers = {name: _HostKeyMatcher(accepted, revoked) for name, accepted in by_type.items()}
+        return _MatchersByKeyType(matchers) if matchers else None
 
 
 @cache
-def read(files: tuple[str, ...]) -> KnownHosts:
+def load_known_hosts(files: tuple[str, ...]) -> KnownHosts:
     """Parse the ``known_hosts`` files, skipping those that do not exist.
 
     :raises SSHException: if a file cannot be read, since it might revoke keys.
     """
-    entries: list[HostKey] = []
+    entries: list[KnownHostsEntry] = []
     for file in files:
         try:
-            text = decode(Path(file).read_bytes(), "replace")
+            text = decode_text(Path(file).read_bytes(), "replace")
         except FileNotFoundError:
             continue
         except (OSError, ValueError) as error:
@@ -138,22 +140,22 @@ def read(files: tuple[str, ...]) -> KnownHosts:
                 f"{file}: {getattr(error, 'strerror', None) or error}; check that this "
                 "known_hosts file is a readable text file"
             ) from None
-        entries += _lines(text, file)
+        entries += _parse_entries(text, file)
     return KnownHosts(entries, files)
 
 
-def _lines(text: str, file: str) -> Iterator[HostKey]:
+def _parse_entries(text: str, file: str) -> Iterator[KnownHostsEntry]:
     for number, line in enumerate(text.split("\n"), 1):
         fields = line.split()
         if not fields or fields[0].startswith("#"):
             continue
         marker = fields.pop(0) if fields[0].startswith("@") else ""
-        if marker not in ("", _AUTHORITY, _REVOKED) or len(fields) < 3:
+        if marker not in ("", _CERT_AUTHORITY, _REVOKED) or len(fields) < 3:
             continue
         names, kind, key, *_ = fields
         with suppress(Exception):  # skip any line that cannot be parsed
             entry = HostKeyEntry.from_line(f"- {kind} {key}")
             if entry is not None:  # None if paramiko does not know the key type
-                host_key = HostKey(f"{file}:{number}", marker, names, entry.key)
-                host_key.names_host("")
+                host_key = KnownHostsEntry(f"{file}:{number}", marker, names, entry.key)
+                host_key.matches_host("")
                 yield host_key

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import shutil
 
-from strongbox.services.host.key_exchange import process
+from strongbox.services.host.key_exchange import probe_process_key_exchange
 
 
-def is_missing_for_restart(unit: str, java: str, runtime: str = "/run") -> bool:
+def is_restart_java_missing(unit: str, java: str, runtime: str = "/run") -> bool:
     """Return whether the service is running while the declared Java launcher does not exist."""
-    return process(unit, runtime).running and not shutil.which(java)
+    return probe_process_key_exchange(unit, runtime).running and not shutil.which(java)

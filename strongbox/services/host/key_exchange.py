@@ -25,7 +25,7 @@ _SMALL_JVM = ("-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-Us
 
 
 @dataclass(frozen=True)
-class Process:
+class ProcessKeyExchange:
     """The hybrid key exchange of a running service, whose Java and configuration may differ from
     those on disk.
 
@@ -39,7 +39,7 @@ class Process:
 
 
 @dataclass(frozen=True)
-class Clients:
+class ClientHybridSupport:
     """Whether each TLS client of a host offers a hybrid group; None if it does not run."""
 
     java: bool | None = None
@@ -47,7 +47,7 @@ class Clients:
     openssl: bool | None = None
 
 
-def process(unit: str, runtime: str = "/run") -> Process:
+def probe_process_key_exchange(unit: str, runtime: str = "/run") -> ProcessKeyExchange:
     """Read a service's hybrid key exchange from the marker files in its runtime directory.
 
     systemd removes that directory when the process ends, so the markers are never stale.
@@ -55,13 +55,13 @@ def process(unit: str, runtime: str = "/run") -> Process:
     try:
         names = sorted(os.listdir(f"{runtime}/strongbox-{unit}"))  # noqa: PTH208
     except FileNotFoundError:
-        return Process()
+        return ProcessKeyExchange()
     requires = tuple(name[len(REQUIRED) :] for name in names if name.startswith(REQUIRED))
-    return Process(True, OFFERED in names, requires)
+    return ProcessKeyExchange(True, OFFERED in names, requires)
 
 
-def clients(java: str) -> Clients:
-    return Clients(
+def probe_hybrid_clients(java: str) -> ClientHybridSupport:
+    return ClientHybridSupport(
         java=program_offers_hybrid(java, *_SMALL_JVM, *_KEYTOOL),
         python=python_offers_hybrid(),
         openssl=program_offers_hybrid("openssl", "s_client", "-connect"),
@@ -88,14 +88,14 @@ def program_offers_hybrid(*command: str) -> bool | None:
         argv, null = [*command, f"127.0.0.1:{server.getsockname()[1]}"], subprocess.DEVNULL
         with subprocess.Popen(argv, stdin=null, stdout=null, stderr=null) as client:
             try:
-                hello = _first_record(server, client)
+                hello = _accept_client_hello(server, client)
             finally:
                 client.kill()
         return has_hybrid_group(hello) if hello else None
     return None
 
 
-def _first_record(server: socket.socket, client: subprocess.Popen[bytes]) -> bytes:
+def _accept_client_hello(server: socket.socket, client: subprocess.Popen[bytes]) -> bytes:
     deadline = time.monotonic() + _CLIENT_STARTS_S
     while client.poll() is None and time.monotonic() < deadline:
         with suppress(socket.timeout), server.accept()[0] as connection:

@@ -29,42 +29,42 @@ from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
-from strongbox.protocol.bootstrap import Answer, Ask, active, first_answer
+from strongbox.protocol.bootstrap import Answer, Transport, fetch_quorum, query_any_server
 from strongbox.protocol.kafka_api import (
     ADD_VOTER,
     ALTER_CONFIGS,
     BROKER,
     CONTROLLERS,
     DESCRIBE_CLUSTER,
-    FORGET,
-    FORGETS,
     METADATA,
     MIN_ISR,
     REMOVE_VOTER,
+    UNREGISTER_CONTROLLER,
+    UNREGISTER_MIN_LEVEL,
     UPDATE_FEATURES,
-    FrameError,
-    SeenQuorum,
-    alter_configs,
-    configs,
-    describe_configs,
-    refusal,
-    versions,
+    ObservedQuorum,
+    ProtocolError,
+    alter_configs_request,
+    describe_configs_request,
+    fetch_api_versions,
+    parse_config_entries,
+    response_error,
 )
 
 _PAUSE_S, _REACH_S = 0.5, 5.0
 _PATIENCE_S, _UPGRADE = 90.0, 1
 _VOTE_MS = 20_000  # for a voter change to be committed
-_FORGOTTEN = 136  # the error code for a controller that is not registered
+_UNKNOWN_CONTROLLER_ID = 136  # the error code for a controller that is not registered
 
 
-def informed(ask: Ask) -> SeenQuorum:
+def fetch_quorum_details(ask: Transport) -> ObservedQuorum:
     """Return the quorum's state with the cluster-wide `MIN_ISR`, metadata versions and departed
     controllers.
     """
-    quorum_state = active(ask)
-    settings = configs(ask(describe_configs(BROKER, "", setting=MIN_ISR)))
-    features = versions(ask)
-    present = [*quorum_state.voters, *filter(quorum_state.in_step, quorum_state.observers)]
+    quorum_state = fetch_quorum(ask)
+    settings = parse_config_entries(ask(describe_configs_request(BROKER, "", setting=MIN_ISR)))
+    features = fetch_api_versions(ask)
+    present = [*quorum_state.voters, *filter(quorum_state.is_caught_up, quorum_state.observers)]
     registered = {item["id"] for item in DESCRIBE_CLUSTER(ask, False, CONTROLLERS)["brokers"]}
     return replace(
         quorum_state,
@@ -75,21 +75,21 @@ def informed(ask: Ask) -> SeenQuorum:
     )
 
 
-def settle(value: str, ask: Ask) -> None:
-    active(ask)
-    answer = ask(alter_configs(BROKER, {"": {MIN_ISR: value}}))
-    for problem in filter(None, map(refusal, ALTER_CONFIGS.read(answer)["items"])):
+def set_cluster_min_isr(value: str, ask: Transport) -> None:
+    fetch_quorum(ask)
+    answer = ask(alter_configs_request(BROKER, {"": {MIN_ISR: value}}))
+    for problem in filter(None, map(response_error, ALTER_CONFIGS.parse_response(answer)["items"])):
         raise problem
 
 
-def identify(ask: Ask) -> tuple[str, str]:
+def fetch_cluster_identity(ask: Transport) -> tuple[str, str]:
     """Return the cluster ID, and the active controller as ``host:port`` or an empty string."""
     response = DESCRIBE_CLUSTER(ask, False, CONTROLLERS)
     servers = {item["id"]: f"{item['host']}:{item['port']}" for item in response["brokers"]}
     return response["cluster"], servers.get(response["controller"], "")
 
 
-def active_answer(question: dict[str, Any], of: Callable[[Ask], Answer]) -> Answer:
+def query_active_controller(question: dict[str, Any], of: Callable[[Transport], Answer]) -> Answer:
     """Run the query *of* against the active controller and return its result.
 
     If no declared controller is the active one, they are asked for its address.
@@ -97,16 +97,16 @@ def active_answer(question: dict[str, Any], of: Callable[[Ask], Answer]) -> Answ
     :raises OSError: if there is no active controller, or the query fails.
     """
     try:
-        return first_answer(question, of)
+        return query_any_server(question, of)
     except OSError:
         with suppress(OSError):
-            _, server = first_answer(question, identify)
+            _, server = query_any_server(question, fetch_cluster_identity)
             if server and server not in question["servers"]:
-                return first_answer(question | {"servers": [server]}, of)
+                return query_any_server(question | {"servers": [server]}, of)
         raise
 
 
-def runs(server: str) -> bool:
+def accepts_connections(server: str) -> bool:
     """Return whether ``host:port`` accepts a TCP connection; False for an empty address."""
     name, _, port = server.rpartition(":")
     try:
@@ -116,16 +116,18 @@ def runs(server: str) -> bool:
     return True
 
 
-def look(question: dict[str, Any]) -> dict[str, Any]:
+def probe_quorum_state(question: dict[str, Any]) -> dict[str, Any]:
     """Return whether this host's controller responds, and the state of the quorum."""
     report: dict[str, Any] = {"answers": False, "quorum": None}
     with suppress(OSError):
         own = {"servers": [question["own"]] if question["own"] else []}
-        report["answers"] = bool(first_answer(question | own, identify)[0])
+        report["answers"] = bool(query_any_server(question | own, fetch_cluster_identity)[0])
     with suppress(OSError):
         # Before Kafka 4, min.insync.replicas is set on each broker and not for the cluster.
-        quorum_state = active_answer(question, informed if question["votes"] else active)
-        if not question["votes"] and quorum_state.follows(question["node"], False):
+        quorum_state = query_active_controller(
+            question, fetch_quorum_details if question["votes"] else fetch_quorum
+        )
+        if not question["votes"] and quorum_state.is_node_caught_up(question["node"], False):
             report["answers"] = False  # it must still be added as a voter
         # Controllers list a broker for minutes after it has stopped, even if it was removed for
         # good.
@@ -133,13 +135,14 @@ def look(question: dict[str, Any]) -> dict[str, Any]:
         live_observers = [
             observer
             for observer in quorum_state.observers
-            if quorum_state.in_step(observer) or runs(brokers.get(str(observer.id), ""))
+            if quorum_state.is_caught_up(observer)
+            or accepts_connections(brokers.get(str(observer.id), ""))
         ]
         report["quorum"] = asdict(replace(quorum_state, observers=live_observers))
     return report
 
 
-def vote(question: dict[str, Any], known: SeenQuorum, ask: Ask) -> None:
+def add_own_voter(question: dict[str, Any], known: ObservedQuorum, ask: Transport) -> None:
     """Add this host's controller as a voter, replacing an earlier voter with its node ID.
 
     Kafka 4.2 and later do this by themselves. Kafka admits one voter at a time, so a controller
@@ -147,7 +150,7 @@ def vote(question: dict[str, Any], known: SeenQuorum, ask: Ask) -> None:
     """
     node, name = question["node"], question["own"].rpartition(":")[0]
     for observer in known.observers:
-        if observer.id != node or not known.in_step(observer):
+        if observer.id != node or not known.is_caught_up(observer):
             continue
         for former in known.voters:
             if former.id == node:
@@ -156,26 +159,28 @@ def vote(question: dict[str, Any], known: SeenQuorum, ask: Ask) -> None:
         ADD_VOTER(ask, None, _VOTE_MS, node, observer.directory, listeners)
 
 
-def open_(ask: Ask, only_tries: bool = False) -> None:
+def upgrade_kraft_version(ask: Transport, only_tries: bool = False) -> None:
     """Upgrade ``kraft.version`` to 1, unless the voters already have directory IDs."""
-    if any(item.directory.strip("0") for item in active(ask).voters):
+    if any(item.directory.strip("0") for item in fetch_quorum(ask).voters):
         return
     try:
         UPDATE_FEATURES(ask, _VOTE_MS, [("kraft.version", 1, _UPGRADE)], only_tries)
-    except FrameError as error:
+    except ProtocolError as error:
         if not (
             late := re.search(r"(Broker|Controller) (\d+) does not support this f", str(error))
         ):
             raise
         # Controllers before 3.9 omit this feature when they register a node.
-        raise FrameError(
+        raise ProtocolError(
             f"{late[1].lower()} {late[2]} is still registered as an older Kafka release, because "
             "it was upgraded before the last controller: restart Kafka once more on it, and on "
             "every other node that was upgraded before that controller"
         ) from None
 
 
-def upgraded(controllers: Collection[int], question: dict[str, Any], ask: Ask) -> list[int]:
+def find_old_controllers(
+    controllers: Collection[int], question: dict[str, Any], ask: Transport
+) -> list[int]:
     """Return those of the controllers that are too old to be unregistered. One that is down is
     skipped.
     """
@@ -184,41 +189,44 @@ def upgraded(controllers: Collection[int], question: dict[str, Any], ask: Ask) -
         if controller["id"] in controllers:
             with suppress(OSError):
                 target = question | {"servers": [f"{controller['host']}:{controller['port']}"]}
-                if first_answer(target, versions).newest.get(METADATA, 0) < FORGETS:
+                if (
+                    query_any_server(target, fetch_api_versions).newest.get(METADATA, 0)
+                    < UNREGISTER_MIN_LEVEL
+                ):
                     too_old.append(controller["id"])
     return too_old
 
 
-def take(votes: Collection[int], ask: Ask) -> None:
+def remove_next_voter(votes: Collection[int], ask: Transport) -> None:
     """Remove one of these controllers from the voters, the active one last.
 
     :raises FrameError: after each removal, so that the caller retries until none is left.
     """
-    quorum_state = active(ask)
+    quorum_state = fetch_quorum(ask)
     remaining = [item for item in quorum_state.voters if item.id in votes]
     if remaining:
         first = min(remaining, key=lambda item: item.id == quorum_state.leader)
         REMOVE_VOTER(ask, None, first.id, first.directory)
-        raise FrameError(
+        raise ProtocolError(
             f"controller {first.id} becomes a voter again after its removal: set "
             "controller.quorum.auto.join.enable=false on it and restart it"
         )
 
 
-def forget(controllers: Collection[int], ask: Ask) -> None:
+def unregister_controllers(controllers: Collection[int], ask: Transport) -> None:
     """Unregister controllers that have left, as their old release would block a metadata
     upgrade.
     """
-    active(ask)
+    fetch_quorum(ask)
     for id_ in controllers:
         try:
-            FORGET(ask, id_)
-        except FrameError as error:
-            if error.code != _FORGOTTEN:
+            UNREGISTER_CONTROLLER(ask, id_)
+        except ProtocolError as error:
+            if error.code != _UNKNOWN_CONTROLLER_ID:
                 raise
 
 
-def patiently(act: Callable[[], None]) -> None:
+def retry_quorum_change(act: Callable[[], None]) -> None:
     """Call *act* until it raises no OSError; exit with an error after 90 seconds."""
     deadline = time.monotonic() + _PATIENCE_S
     while True:
@@ -233,22 +241,22 @@ def patiently(act: Callable[[], None]) -> None:
         time.sleep(_PAUSE_S)
 
 
-def wait(question: dict[str, Any]) -> bool:
+def poll_node_caught_up(question: dict[str, Any]) -> bool:
     """Return whether this node has caught up with the quorum; if not, pause briefly first.
 
     A controller that cannot become a voter by itself is added.
     """
 
-    def is_caught_up(ask: Ask) -> bool:
-        quorum_state = active(ask)
-        if quorum_state.follows(question["node"], bool(question["own"])):
+    def is_caught_up(ask: Transport) -> bool:
+        quorum_state = fetch_quorum(ask)
+        if quorum_state.is_node_caught_up(question["node"], bool(question["own"])):
             return True
         if question["own"] and not question["votes"]:
-            vote(question, quorum_state, ask)
+            add_own_voter(question, quorum_state, ask)
         return False
 
     with suppress(OSError):
-        if active_answer(question, is_caught_up):
+        if query_active_controller(question, is_caught_up):
             return True
     time.sleep(_PAUSE_S)
     return False
@@ -256,34 +264,38 @@ def wait(question: dict[str, Any]) -> bool:
 
 def main(question: dict[str, Any], step: str) -> None:
     if step == "look":
-        print(json.dumps(look(question)))
+        print(json.dumps(probe_quorum_state(question)))
     elif step == "id":
         try:
-            print(first_answer(question, identify)[0])
+            print(query_any_server(question, fetch_cluster_identity)[0])
         except OSError as error:
             sys.exit(
                 f"no controller reports the cluster ID: {error}; check that the controllers are "
                 "running, then run again"
             )
     elif step == "open":
-        patiently(lambda: active_answer(question, open_))
+        retry_quorum_change(lambda: query_active_controller(question, upgrade_kraft_version))
     elif step.startswith("upgraded "):
         old = json.loads(step.partition(" ")[2])
-        if too_old := first_answer(question, partial(upgraded, old, question)):
+        if too_old := query_any_server(question, partial(find_old_controllers, old, question)):
             sys.exit(
                 f"controllers {', '.join(map(str, too_old))} run a Kafka release before 4.4, and "
                 "could never be unregistered: upgrade them first. Nothing was changed"
             )
     elif step.startswith("forget "):
         gone = json.loads(step.partition(" ")[2])
-        patiently(lambda: active_answer(question, partial(forget, gone)))
+        retry_quorum_change(
+            lambda: query_active_controller(question, partial(unregister_controllers, gone))
+        )
     elif step.startswith("["):
-        patiently(lambda: active_answer(question, partial(take, json.loads(step))))
+        retry_quorum_change(
+            lambda: query_active_controller(question, partial(remove_next_voter, json.loads(step)))
+        )
     elif step == "in":
-        sys.exit(not wait(question))
+        sys.exit(not poll_node_caught_up(question))
     else:
         try:
-            active_answer(question, partial(settle, step))
+            query_active_controller(question, partial(set_cluster_min_isr, step))
         except OSError as error:
             sys.exit(
                 f"could not set the cluster-wide {MIN_ISR} to {step}: {error}; check the active "

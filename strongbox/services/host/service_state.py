@@ -13,8 +13,8 @@ from pathlib import Path
 from time import localtime, mktime, strptime
 from typing import Any
 
-from strongbox.engine.host.commands import printed
-from strongbox.engine.host.paths import digest, regular
+from strongbox.engine.host.commands import command_stdout
+from strongbox.engine.host.paths import open_nofollow, sha256_of_file
 
 STORES = "stores"
 """What a unit calls the digest over the key and trust stores that its process uses."""
@@ -28,7 +28,7 @@ _MOST_READ = 1 << 16
 
 
 @dataclass(frozen=True)
-class Service:
+class ServiceState:
     """The observed state of a systemd service on a host.
 
     :param started_with: digests by name, as recorded by its ExecStartPre and by the process since.
@@ -59,7 +59,7 @@ class Service:
         }
 
     @property
-    def uses_stores(self) -> bool:
+    def has_current_stores(self) -> bool:
         """Whether the process uses the stores on disk, or will once it starts.
 
         This is known even for an unresponsive process, which may resume at any moment.
@@ -68,39 +68,39 @@ class Service:
         return not self.running or used == self.stores
 
 
-def service(unit: str, data: list[str], stores: list[str]) -> dict[str, Any]:
-    """Return the fields of `Service` that are read the same way for every service.
+def read_service_fields(unit: str, data: list[str], stores: list[str]) -> dict[str, Any]:
+    """Return the fields of `ServiceState` that are read the same way for every service.
 
     :param data: the service's data folders.
     :param stores: its keystore and truststore files, sorted by name.
     """
-    unit_properties = unit_state(unit, "ActiveState", "UnitFileState")
+    unit_properties = read_unit_properties(unit, "ActiveState", "UnitFileState")
     return {
         "running": unit_properties["ActiveState"] in _RUNS,
         "under_way": unit_properties["ActiveState"] in _UNDER_WAY,
         "enabled": unit_properties["UnitFileState"] == "enabled",
-        "started_with": started_with(unit),
-        "stores": stores_digest(stores),
+        "started_with": read_startup_digests(unit),
+        "stores": compute_stores_digest(stores),
         "askable": all(Path(file).exists() and Path(file).stat().st_size for file in stores),
-        "full": dict(filter(None, map(full, data))),
+        "full": dict(filter(None, map(find_nearly_full_mount, data))),
     }
 
 
-def unit_state(unit: str, *names: str) -> dict[str, str]:
-    output = printed("systemctl", "show", "-p", ",".join(names), f"{unit}.service")
+def read_unit_properties(unit: str, *names: str) -> dict[str, str]:
+    output = command_stdout("systemctl", "show", "-p", ",".join(names), f"{unit}.service")
     return dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
 
 
-def is_older(time: str, *files: Path) -> bool:
+def is_older_than_files(time: str, *files: Path) -> bool:
     """Return whether a time is before the last modification of any of the files.
 
     :param time: a timestamp as systemd shows it.
     """
     written = [int(file.stat().st_mtime) for file in files if file.exists()]
-    return bool(written) and _seconds(time) < max(written)
+    return bool(written) and _parse_systemd_time(time) < max(written)
 
 
-def _seconds(shown: str) -> float:
+def _parse_systemd_time(shown: str) -> float:
     """Convert a local time such as ``Sun 2026-10-25 02:30:00 CEST`` to seconds since the epoch."""
     if shown.startswith("@"):
         return float(shown[1:])
@@ -111,39 +111,39 @@ def _seconds(shown: str) -> float:
     return next((item for item in moments if localtime(item).tm_zone == zone), moments[0])
 
 
-def started_with(unit: str) -> dict[str, str]:
+def read_startup_digests(unit: str) -> dict[str, str]:
     """Return the digests, by name, that the unit recorded at its start and the process has recorded
     since.
     """
-    texts = (said_by(unit, name) for name in ("started-with", "stores"))
+    texts = (read_runtime_file(unit, name) for name in ("started-with", "stores"))
     return dict(re.findall(r"^([a-z]+) ([0-9a-f]{64})$", "\n".join(texts), re.MULTILINE))
 
 
-def said_by(unit: str, name: str) -> str:
+def read_runtime_file(unit: str, name: str) -> str:
     """Return the start of a file in the service's runtime directory, or an empty string if there is
     none.
 
     The content is untrusted, as the service can write anything there.
     """
     try:
-        with regular(f"/run/strongbox-{unit}/{name}") as file:
+        with open_nofollow(f"/run/strongbox-{unit}/{name}") as file:
             return (file.read(_MOST_READ) or b"").decode(errors="replace")
     except OSError:
         return ""
 
 
-def stores_digest(stores: list[str]) -> str:
+def compute_stores_digest(stores: list[str]) -> str:
     """Return one SHA-256 over the store files, as the unit's shell computes it
     (`services.java_service`).
 
     If a file is missing or is a link, the digest matches none that a unit has started with.
     """
     existing = (file for file in stores if Path(file).is_file() and not Path(file).is_symlink())
-    text = "".join(f"{digest(file)}  {file}\n" for file in existing)
+    text = "".join(f"{sha256_of_file(file)}  {file}\n" for file in existing)
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def full(folder: str) -> tuple[str, int] | None:
+def find_nearly_full_mount(folder: str) -> tuple[str, int] | None:
     """Return a folder's mount point and the percentage used, or None if that is below 85%."""
     path = Path(folder)
     if not path.exists():

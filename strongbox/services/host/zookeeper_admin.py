@@ -17,16 +17,16 @@ import json
 import sys
 from typing import Any
 
-from strongbox.protocol.bootstrap import Ask, first_answer
+from strongbox.protocol.bootstrap import Transport, query_any_server
 from strongbox.protocol.zookeeper_api import (
     END_OF_SESSION,
     ZOOKEEPER_SESSION,
-    children,
-    content,
-    delete_node,
-    deleted,
-    node_children,
-    node_content,
+    check_znode_deleted,
+    parse_znode_children,
+    parse_znode_data,
+    znode_children_request,
+    znode_data_request,
+    znode_delete_request,
 )
 
 _CONTROLLER, _MIGRATION, _SETTINGS = "controller", "migration", "config/brokers"
@@ -34,77 +34,81 @@ _CONTROLLER, _MIGRATION, _SETTINGS = "controller", "migration", "config/brokers"
 _PASSWORD = "encryptedPassword"  # noqa: S105
 
 
-class Nodes:
+class ClusterZnodes:
     """The znodes of one Kafka cluster, accessed through an open ZooKeeper session."""
 
-    def __init__(self, ask: Ask, chroot: str) -> None:
+    def __init__(self, ask: Transport, chroot: str) -> None:
         self._ask, self._chroot = ask, chroot
 
-    def read(self, name: str) -> dict[str, Any]:
-        found = json.loads(content(self._ask(node_content(f"{self._chroot}/{name}"))) or b"{}")
+    def read_json(self, name: str) -> dict[str, Any]:
+        found = json.loads(
+            parse_znode_data(self._ask(znode_data_request(f"{self._chroot}/{name}"))) or b"{}"
+        )
         return found if isinstance(found, dict) else {}
 
-    def below(self, name: str) -> list[str]:
-        return children(self._ask(node_children(f"{self._chroot}/{name}")))
+    def list_children(self, name: str) -> list[str]:
+        return parse_znode_children(self._ask(znode_children_request(f"{self._chroot}/{name}")))
 
     def delete(self, name: str) -> None:
-        deleted(self._ask(delete_node(f"{self._chroot}/{name}")))
+        check_znode_deleted(self._ask(znode_delete_request(f"{self._chroot}/{name}")))
 
     @property
-    def copied(self) -> bool:
-        return int(self.read(_MIGRATION).get("kraft_metadata_offset", -1)) > 0
+    def is_metadata_migrated(self) -> bool:
+        return int(self.read_json(_MIGRATION).get("kraft_metadata_offset", -1)) > 0
 
     @property
-    def decides(self) -> bool:
-        return int(self.read(_CONTROLLER).get("kraftControllerEpoch", -1)) >= 0
+    def has_kraft_controller(self) -> bool:
+        return int(self.read_json(_CONTROLLER).get("kraftControllerEpoch", -1)) >= 0
 
 
-def look(nodes: Nodes) -> str:
+def report_migration_state(nodes: ClusterZnodes) -> str:
     return json.dumps({
-        "left": bool(nodes.read(_MIGRATION)) or nodes.decides,
-        "copied": nodes.copied,
-        "decides": nodes.decides,
-        "epoch": int(nodes.read(_MIGRATION).get("kraft_metadata_epoch", -1)),
-        "brokers": sorted(map(int, nodes.below("brokers/ids"))),
+        "left": bool(nodes.read_json(_MIGRATION)) or nodes.has_kraft_controller,
+        "copied": nodes.is_metadata_migrated,
+        "decides": nodes.has_kraft_controller,
+        "epoch": int(nodes.read_json(_MIGRATION).get("kraft_metadata_epoch", -1)),
+        "brokers": sorted(map(int, nodes.list_children("brokers/ids"))),
         "passwords": [
             name
-            for name in sorted(nodes.below(_SETTINGS))
-            if _PASSWORD in str(nodes.read(f"{_SETTINGS}/{name}"))
+            for name in sorted(nodes.list_children(_SETTINGS))
+            if _PASSWORD in str(nodes.read_json(f"{_SETTINGS}/{name}"))
         ],
     })  # fmt: skip
 
 
-def identify(nodes: Nodes) -> str:
+def read_cluster_id(nodes: ClusterZnodes) -> str:
     """Return the cluster ID for new controllers; exit if the metadata was already migrated."""
-    if nodes.copied:
+    if nodes.is_metadata_migrated:
         sys.exit(
             "ZooKeeper's metadata was already migrated to KRaft controllers, and new controllers "
             "would erase it: restore the data of a majority of the controllers or, if the brokers "
             "are still connected to ZooKeeper, roll back first: deploys/migrate_to_kraft.py --data "
             "migrate_rollback=True"
         )
-    return str(nodes.read("cluster/id")["id"])
+    return str(nodes.read_json("cluster/id")["id"])
 
 
-def leave(nodes: Nodes) -> str:
+def delete_kraft_znodes(nodes: ClusterZnodes) -> str:
     # In this order, so that a controller that comes back finds no migration to continue.
     nodes.delete(_MIGRATION)
-    if nodes.decides:
+    if nodes.has_kraft_controller:
         nodes.delete(_CONTROLLER)
     return ""
 
 
 def main(question: dict[str, Any], step: str) -> None:
-    def run_in_session(ask: Ask) -> str:
+    def run_in_session(ask: Transport) -> str:
         ask(ZOOKEEPER_SESSION)
-        output = {"look": look, "id": identify, "leave": leave}[step](
-            Nodes(ask, question["chroot"])
-        )
+        output = {
+            "look": report_migration_state,
+            "id": read_cluster_id,
+            "leave": delete_kraft_znodes,
+        }[step](ClusterZnodes(ask, question["chroot"]))
         ask(END_OF_SESSION)
         return output
 
     try:
-        print(first_answer(question, run_in_session))
+        print(query_any_server(question, run_in_session))
     except OSError as error:
         sys.exit(str(error))
 

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import sys
 
-from strongbox.roles.audit.host.journal import follow
+from strongbox.roles.audit.host.journal import follow_journal
 
 if __name__ == "__main__":
     # An accepted query never ends: it yields an entry, or None after a quiet moment.
     try:
-        next(follow(sys.argv[1], ""))
+        next(follow_journal(sys.argv[1], ""))
     except (OSError, StopIteration) as error:
         sys.exit(str(error) or 1)

@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from strongbox.cli.adopt_compatibility import Member, classes, declared, exposed, in_the_way
-from strongbox.protocol.kafka_api import BY_DEFAULT, Setting
+from strongbox.cli.adopt_compatibility import (
+    ExistingBroker,
+    derive_join_settings,
+    find_join_obstacles,
+    find_old_broker_cves,
+    find_plugin_warnings,
+)
+from strongbox.protocol.kafka_api import BY_DEFAULT, ConfigEntry
 from strongbox.roles.kafka.settings import KafkaSettings
 
 OF_FILE = 4
@@ -21,13 +27,13 @@ QUORUM = {
 UNMAPPED = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"
 
 
-def member(address: str = "old1:9092", level: int = 0, **settings: str) -> Member:
+def member(address: str = "old1:9092", level: int = 0, **settings: str) -> ExistingBroker:
     """:param settings: with ``_`` for each dot."""
     told = {"listeners": "PLAINTEXT://:9092", "zookeeper.connect": "zk1:2181/old",
             "inter.broker.protocol.version": "2.8-IV1"}  # fmt: skip
     told |= {name.replace("_", "."): value for name, value in settings.items()}
-    found = {name: Setting(name, value, OF_FILE) for name, value in told.items()}
-    return Member(address, found, level=level)
+    found = {name: ConfigEntry(name, value, OF_FILE) for name, value in told.items()}
+    return ExistingBroker(address, found, level=level)
 
 
 def test_a_port_that_only_old_releases_advertise() -> None:
@@ -66,8 +72,8 @@ def test_a_port_that_only_old_releases_advertise() -> None:
          "is advertised as localhost"),
         (member(advertised_host_name="localhost", advertised_listeners="PLAINTEXT://old1:9092"),
          None),
-        (Member("old1:9092", member().settings | {
-            "confluent.balancer.enable": Setting("confluent.balancer.enable", "true", BY_DEFAULT)}),
+        (ExistingBroker("old1:9092", member().settings | {
+            "confluent.balancer.enable": ConfigEntry("confluent.balancer.enable", "true", BY_DEFAULT)}),
          "Confluent Server"),
         (member(zookeeper_connect="zk1:2181, localhost:2181"),
             "zookeeper.connect has a loopback address"),
@@ -77,8 +83,8 @@ def test_a_port_that_only_old_releases_advertise() -> None:
         (member(confluent_support_metrics_enable="true"), None),
     ],
 )  # fmt: skip
-def test_what_is_in_the_way(found: Member, said: str | None) -> None:
-    lines = in_the_way({1: found, 2: found})
+def test_what_is_in_the_way(found: ExistingBroker, said: str | None) -> None:
+    lines = find_join_obstacles({1: found, 2: found})
     assert lines == [] if said is None else said in lines[0]
     assert len(lines) == (said is not None)
     assert all(line.startswith("broker 1, 2: ") for line in lines)
@@ -92,7 +98,7 @@ def test_what_is_declared_is_taken_as_settings() -> None:
         2: member("old2:9092", **settings, log_segment_bytes="2000000",
                   advertised_listeners="PLAINTEXT://kafka.old:19092"),
     }  # fmt: skip
-    found = declared(two)
+    found = derive_join_settings(two)
     assert found == {
         "kafka_joins": {
             "brokers": {1: "old1:9092", 2: "kafka.old:19092"},
@@ -107,17 +113,17 @@ def test_what_is_declared_is_taken_as_settings() -> None:
 
 
 def test_controllers_of_ours_get_a_listener_beside_the_old_one() -> None:
-    found = declared({1: member(level=33, **QUORUM)})
+    found = derive_join_settings({1: member(level=33, **QUORUM)})
     assert found["controller_listener"] == "SECURED"
     other = QUORUM | {"controller.listener.names": "QUORUM"}
-    found = declared({1: member(level=33, **other)})
+    found = derive_join_settings({1: member(level=33, **other)})
     assert found["kafka_joins"]["controllers_listener"] == "QUORUM"
     assert "controller_listener" not in found
 
 
 def test_old_releases_name_a_port_in_place_of_listeners() -> None:
     found = member(listeners="", port="9192", zookeeper_connect="zk1, zk2:2182/")
-    joins = declared({1: found})["kafka_joins"]
+    joins = derive_join_settings({1: found})["kafka_joins"]
     assert joins["listeners"] == {"PLAINTEXT": 9192}
     assert joins["brokers"] == {1: "old1:9192"}
     assert joins["zookeeper"] == "zk1:2181,zk2:2182"
@@ -139,8 +145,8 @@ def test_names_of_listeners_are_taken_in_any_case() -> None:
         "advertised.listeners": "PLAINTEXT://old1:9092",
         "listener.security.protocol.map": "controller:plaintext, Plaintext:PLAINTEXT",
     })  # fmt: skip
-    assert in_the_way({1: found}) == []
-    joins = declared({1: found})["kafka_joins"]
+    assert find_join_obstacles({1: found}) == []
+    joins = derive_join_settings({1: found})["kafka_joins"]
     assert joins["listeners"] == {"PLAINTEXT": 9092}
     assert "controllers_listener" not in joins
 
@@ -148,30 +154,30 @@ def test_names_of_listeners_are_taken_in_any_case() -> None:
 def test_brokers_with_different_listeners_are_told() -> None:
     other = member(listeners="PLAINTEXT://:9092,MORE://:9095",
                    listener_security_protocol_map="PLAINTEXT:PLAINTEXT,MORE:PLAINTEXT")  # fmt: skip
-    assert in_the_way({1: member(), 2: other}) == [
+    assert find_join_obstacles({1: member(), 2: other}) == [
         "the brokers have different listeners: configure the same ones on all"
     ]
 
 
 def test_classes_stay_behind() -> None:
     found = {1: member(metric_reporters="com.example.Reporter")}
-    assert "kafka_config" not in declared(found)
-    assert classes(found) == [
+    assert "kafka_config" not in derive_join_settings(found)
+    assert find_plugin_warnings(found) == [
         "metric.reporters = com.example.Reporter in the old cluster: the new brokers do not use it"
     ]
 
 
 def test_what_follows_without_an_authorizer_is_told() -> None:
     found = {1: member(authorizer_class_name="com.example.Rights")}
-    assert classes(found) == [
+    assert find_plugin_warnings(found) == [
         "authorizer.class.name = com.example.Rights in the old cluster: the new brokers enforce "
         "no ACLs until run 5"
     ]
 
 
 def test_old_brokers_that_show_their_files_are_told() -> None:
-    assert exposed({1: member(level=33), 2: member(level=33)}) == []
-    (line,) = exposed({1: member(level=33), 2: member()})
+    assert find_old_broker_cves({1: member(level=33), 2: member(level=33)}) == []
+    (line,) = find_old_broker_cves({1: member(level=33), 2: member()})
     assert "CVE-2026-112375" in line
 
 
@@ -179,6 +185,6 @@ def test_the_listener_between_brokers_comes_first() -> None:
     found = member(listeners="APPS://:9092,BETWEEN://old1:9091",
                    inter_broker_listener_name="BETWEEN",
                    listener_security_protocol_map="APPS:PLAINTEXT,BETWEEN:PLAINTEXT")  # fmt: skip
-    joins = declared({1: found})["kafka_joins"]
+    joins = derive_join_settings({1: found})["kafka_joins"]
     assert list(joins["listeners"].items()) == [("BETWEEN", 9091), ("APPS", 9092)]
     assert joins["brokers"] == {1: "old1:9091"}

@@ -8,9 +8,15 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import adopt_query, main
-from strongbox.cli.adopt_compatibility import Member
-from strongbox.cli.adopt_query import Found, NotAnswered, look
-from strongbox.protocol.kafka_api import OF_TOPIC, FrameError, Metadata, PartitionState, Setting
+from strongbox.cli.adopt_compatibility import ExistingBroker
+from strongbox.cli.adopt_query import BrokerQueryError, ExistingCluster, inspect_existing_cluster
+from strongbox.protocol.kafka_api import (
+    OF_TOPIC,
+    ClusterMetadata,
+    ConfigEntry,
+    PartitionState,
+    ProtocolError,
+)
 from tests.unit.protocol.test_kafka_api import min_isr_answer
 
 OF_BROKERS, BY_DEFAULT = 4, 5
@@ -19,21 +25,21 @@ OF_BROKERS, BY_DEFAULT = 4, 5
 def found(settings, *defaults):
     partitions = [PartitionState("orders", number, 1, [1, 2, 3], [1, 2, 3]) for number in (0, 1)]
     brokers = {
-        id_: Member("", {}, sizes={("orders", 0): 10 * id_}, defaults=some)
+        id_: ExistingBroker("", {}, sizes={("orders", 0): 10 * id_}, defaults=some)
         for id_, some in enumerate(defaults, 1)
     }
-    return Found(Metadata({}, 1, partitions), {"orders": settings}, brokers)
+    return ExistingCluster(ClusterMetadata({}, 1, partitions), {"orders": settings}, brokers)
 
 
 def test_what_a_topic_has_from_its_brokers_is_declared_but_for_what_keeps_messages_safe():
     declaration, left = found([
-        Setting("retention.ms", "-1", OF_BROKERS),
-        Setting("compression.type", "zstd", OF_TOPIC),
-        Setting("segment.bytes", "1000", BY_DEFAULT),
-        Setting("min.insync.replicas", "1", OF_BROKERS),
-        Setting("unclean.leader.election.enable", "true", OF_TOPIC),
-        Setting("message.downconversion.enable", "true", OF_BROKERS),
-        Setting("remote.storage.enable", "true", OF_TOPIC),
+        ConfigEntry("retention.ms", "-1", OF_BROKERS),
+        ConfigEntry("compression.type", "zstd", OF_TOPIC),
+        ConfigEntry("segment.bytes", "1000", BY_DEFAULT),
+        ConfigEntry("min.insync.replicas", "1", OF_BROKERS),
+        ConfigEntry("unclean.leader.election.enable", "true", OF_TOPIC),
+        ConfigEntry("message.downconversion.enable", "true", OF_BROKERS),
+        ConfigEntry("remote.storage.enable", "true", OF_TOPIC),
     ]).declaration()  # fmt: skip
     assert declaration == (
         "access_topics = {\n"
@@ -51,32 +57,32 @@ def test_what_a_topic_has_from_its_brokers_is_declared_but_for_what_keeps_messag
 
 def test_brokers_that_differ_are_told_where_a_topic_goes_by_them():
     differ = {"retention.ms": "1000"}, {"retention.ms": "-1"}
-    told = found([Setting("segment.ms", "1", OF_TOPIC)], *differ)
+    told = found([ConfigEntry("segment.ms", "1", OF_TOPIC)], *differ)
     assert told.declaration()[1] == [
         "retention.ms is 1000 on broker 1, -1 on broker 2: declare the correct value for topics "
         "that do not set it"
     ]
     assert told.size == 20
-    assert found([Setting("retention.ms", "1", OF_TOPIC)], *differ).declaration()[1] == []
+    assert found([ConfigEntry("retention.ms", "1", OF_TOPIC)], *differ).declaration()[1] == []
 
 
 def test_a_topic_with_few_copies_gets_as_many_as_others():
-    known = Metadata({}, 1, [PartitionState("orders", 0, 1, [1, 2], [1, 2])])
-    assert Found(known, {"orders": []}, {}).declaration() == (
+    known = ClusterMetadata({}, 1, [PartitionState("orders", 0, 1, [1, 2], [1, 2])])
+    assert ExistingCluster(known, {"orders": []}, {}).render_access_topics() == (
         'access_topics = {\n    "orders": {"partitions": 1},\n}\n',
         ["orders: replication factor 2 in the old cluster; the new brokers' default applies"],
     )
 
 
 def test_a_name_that_cannot_be():
-    with pytest.raises(NotAnswered, match="give a listener"):
-        look("kafka1..example:9092")
+    with pytest.raises(BrokerQueryError, match="give a listener"):
+        inspect_existing_cluster("kafka1..example:9092")
 
 
 @pytest.mark.parametrize("address", ["", "a b:1", "kafka1:port", "kafka1:9092/path"])
 def test_no_address(address):
-    with pytest.raises(NotAnswered, match="is not HOST:PORT"):
-        look(address)
+    with pytest.raises(BrokerQueryError, match="is not HOST:PORT"):
+        inspect_existing_cluster(address)
 
 
 def test_a_port_that_closes_names_the_remedy():
@@ -84,8 +90,8 @@ def test_a_port_that_closes_names_the_remedy():
         address = f"127.0.0.1:{server.getsockname()[1]}"
         closing = Thread(target=lambda: server.accept()[0].close())
         closing.start()
-        with pytest.raises(NotAnswered, match=f"{address}: .*: give a listener without TLS"):
-            look(address)
+        with pytest.raises(BrokerQueryError, match=f"{address}: .*: give a listener without TLS"):
+            inspect_existing_cluster(address)
         closing.join()
 
 
@@ -107,18 +113,20 @@ def answering(answer):
 
 @pytest.mark.parametrize("apis", ["00000000", "00000001001200000002"])  # without, and with its own
 def test_a_broker_from_before_2_4_is_named_as_that(apis):
-    older = pytest.raises(NotAnswered, match=r"is older than Kafka 2\.4.*: upgrade it first")
+    older = pytest.raises(BrokerQueryError, match=r"is older than Kafka 2\.4.*: upgrade it first")
     with answering(bytes.fromhex(f"000000010023{apis}")) as address, older:
-        look(address)
+        inspect_existing_cluster(address)
 
 
 def test_topics_that_are_not_shown_are_no_topics_that_are_not_there(monkeypatch):
     with_more = found([])
     sizes = {("orders", 0): 1, ("salaries", 0): 1 << 30}
-    settings = {"listeners": Setting("listeners", "PLAINTEXT://:9092", 4)}
-    brokers = {1: Member("old1:9092", settings, sizes=sizes)}
+    settings = {"listeners": ConfigEntry("listeners", "PLAINTEXT://:9092", 4)}
+    brokers = {1: ExistingBroker("old1:9092", settings, sizes=sizes)}
     monkeypatch.setattr(
-        adopt_query, "look", lambda _: Found(with_more.known, with_more.settings, brokers)
+        adopt_query,
+        "inspect_existing_cluster",
+        lambda _: ExistingCluster(with_more.known, with_more.settings, brokers),
     )
     told = CliRunner().invoke(main, ["adopt", "old1:9092", "--topics"])
     assert told.exit_code == 0 and "salaries: these topics are on the brokers" in told.stderr
@@ -127,11 +135,11 @@ def test_topics_that_are_not_shown_are_no_topics_that_are_not_there(monkeypatch)
 
 
 def test_topics_that_stay_weaker_are_named(monkeypatch):
-    own = [Setting("min.insync.replicas", "1", OF_TOPIC)]
-    settings = {"zookeeper.connect": Setting("zookeeper.connect", "zk1:2181", 4)}
-    brokers = {1: Member("old1:9092", settings)}
-    weak = Found(found([]).known, {"orders": own, "clicks": own, "bills": []}, brokers)
-    monkeypatch.setattr(adopt_query, "look", lambda _: weak)
+    own = [ConfigEntry("min.insync.replicas", "1", OF_TOPIC)]
+    settings = {"zookeeper.connect": ConfigEntry("zookeeper.connect", "zk1:2181", 4)}
+    brokers = {1: ExistingBroker("old1:9092", settings)}
+    weak = ExistingCluster(found([]).known, {"orders": own, "clicks": own, "bills": []}, brokers)
+    monkeypatch.setattr(adopt_query, "inspect_existing_cluster", lambda _: weak)
     told = CliRunner().invoke(main, ["adopt", "old1:9092"])
     assert "clicks, orders: the topic-level min.insync.replicas=1 is kept" in told.stderr
 
@@ -142,38 +150,43 @@ def test_topics_that_stay_weaker_are_named(monkeypatch):
 def test_controllers_are_asked_whether_others_may_vote(monkeypatch, level, why):
     def refuses(_, only_tries):
         assert only_tries
-        raise FrameError("restart 2")
+        raise ProtocolError("restart 2")
 
-    monkeypatch.setattr(adopt_query, "_level", lambda _: level)
-    monkeypatch.setattr(adopt_query, "open_", refuses)
-    assert re.fullmatch(why, adopt_query._refused(bytes))
+    monkeypatch.setattr(adopt_query, "_fetch_metadata_level", lambda _: level)
+    monkeypatch.setattr(adopt_query, "upgrade_kraft_version", refuses)
+    assert re.fullmatch(why, adopt_query._find_new_voter_problem(bytes))
 
 
 def test_the_right_to_try_that_is_asked_for_too(monkeypatch):
     def refuses(*_, **__):
-        raise FrameError("Kafka answers with error 31", 31)
+        raise ProtocolError("Kafka answers with error 31", 31)
 
-    monkeypatch.setattr(adopt_query, "_level", lambda _: 33)
-    monkeypatch.setattr(adopt_query, "open_", refuses)
+    monkeypatch.setattr(adopt_query, "_fetch_metadata_level", lambda _: 33)
+    monkeypatch.setattr(adopt_query, "upgrade_kraft_version", refuses)
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
         with (
-            pytest.raises(NotAnswered, match="and Alter the cluster"),
-            adopt_query._asking(address) as a,
+            pytest.raises(BrokerQueryError, match="and Alter the cluster"),
+            adopt_query._connect_to_broker(address) as a,
         ):
-            adopt_query._refused(a)
+            adopt_query._find_new_voter_problem(a)
 
 
 def test_topics_whose_settings_are_not_shown_are_told_too():
     answer = min_isr_answer({"orders": ("2", OF_TOPIC), "salaries": (None, 29)})
-    settings = dict(adopt_query._settings(lambda _: answer, ["orders", "salaries"]))
+    settings = dict(adopt_query._fetch_topic_settings(lambda _: answer, ["orders", "salaries"]))
     assert settings.keys() == {"orders"}
     names = ("orders", "salaries", "__consumer_offsets")
-    known = Metadata({}, 1, [PartitionState(topic, 0, 1, [1], [1]) for topic in names])
-    assert Found(known, settings, {}).hidden.startswith("salaries: these topics")
+    known = ClusterMetadata({}, 1, [PartitionState(topic, 0, 1, [1], [1]) for topic in names])
+    assert ExistingCluster(known, settings, {}).hidden_topics_problem.startswith(
+        "salaries: these topics"
+    )
 
 
 def test_rights_to_the_cluster_are_asked_for():
     denied = struct.pack(">ih", 1, 31)
-    with answering(denied) as address, pytest.raises(NotAnswered, match="allow User:ANONYMOUS"):
-        look(address)
+    with (
+        answering(denied) as address,
+        pytest.raises(BrokerQueryError, match="allow User:ANONYMOUS"),
+    ):
+        inspect_existing_cluster(address)

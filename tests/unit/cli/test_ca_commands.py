@@ -10,8 +10,8 @@ from click.testing import CliRunner
 from strongbox.cli import main
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import ca_lifecycle, keystores, passphrase
-from strongbox.roles.tls.pki.authority import Stage
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.authority import RotationStage
+from strongbox.roles.tls.pki.profiles import CaName
 from tests import signing_ca
 
 from .ca_directory import NOW, as_released, plant, remove_manifests, snapshot
@@ -50,7 +50,7 @@ def refused(cluster, reason, *words):
 
 
 def plant_writer_key():
-    signing_keys.record(CA / "issued", "payments", signing_keys.new())
+    signing_keys.add_accepted_key(CA / "issued", "payments", signing_keys.generate_signing_key())
 
 
 def add_root():
@@ -69,23 +69,25 @@ def edit_record(name, line):
 @pytest.mark.parametrize(
     ("name", "words"),
     [
-        (AuthorityName.CLIENTS, BILLING),
-        (AuthorityName.CLIENTS, ("client", "partner", "--listener", "PARTNERS")),
-        (AuthorityName.CLUSTER, ("client", "ann", "--operator")),
-        (AuthorityName.CLUSTER, ("metrics",)),
-        (AuthorityName.CLUSTER, ("ca", "sign", "--yes")),
+        (CaName.CLIENTS, BILLING),
+        (CaName.CLIENTS, ("client", "partner", "--listener", "PARTNERS")),
+        (CaName.CLUSTER, ("client", "ann", "--operator")),
+        (CaName.CLUSTER, ("metrics",)),
+        (CaName.CLUSTER, ("ca", "sign", "--yes")),
     ],
 )
 def test_a_planted_ca_gets_into_no_truststore(cluster, name, words, released):
     if released:
         as_released(CA)
-    plant(CA, name, 2, Stage.ANNOUNCED)
+    plant(CA, name, 2, RotationStage.ANNOUNCED)
     refused(cluster, f"{name}-g2.announced.crt", *words)
 
 
 def test_a_replaced_directory_is_refused_where_no_certificate_is_issued(cluster):
     shutil.rmtree(CA)
-    ca_lifecycle.create("ca", CLUSTER, passphrase.Passphrase("somebody else's words"), NOW)
+    ca_lifecycle.create_initial_cas(
+        "ca", CLUSTER, passphrase.Passphrase("somebody else's words"), NOW
+    )
     refused(
         cluster, "the passphrase does not decrypt", "client", "partner", "--listener", "PARTNERS"
     )
@@ -98,7 +100,9 @@ def test_an_external_root_is_trusted_once_it_is_confirmed(cluster):
     works(cluster, "ca", "sign", "--yes")
     assert "nothing to do" in works(cluster, "ca", "sign").output
     works(cluster, *BILLING)
-    assert root in keystores.read_pem(cluster.bundle("billing", "truststore.pem").read_bytes())
+    assert root in keystores.parse_pem_certificates(
+        cluster.bundle("billing", "truststore.pem").read_bytes()
+    )
 
 
 @pytest.mark.parametrize("words", [BILLING, SETTINGS, ("client", "payments", "--renew")])

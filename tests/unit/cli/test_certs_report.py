@@ -12,7 +12,11 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import certs_report, main
-from strongbox.roles.tls.expiry_report import Entry, Kind, Overview
+from strongbox.roles.tls.expiry_report import (
+    CertificateLocation,
+    CertificateReport,
+    CertificateStatus,
+)
 
 from .tls_support import NOW, make_cluster
 
@@ -24,16 +28,32 @@ _SAMPLE = re.compile(rf"(strongbox_certificate_[a-z_]+)\{{{_LABEL}(?:,{_LABEL})*
 
 def overview(name="internal"):
     renew = NOW + datetime.timedelta(days=9)
-    return Overview(
+    return CertificateReport(
         "payments",
         NOW,
         (
-            Entry(Kind.STORE, "kafka1", name, CERTIFICATE, renew, "renewal is due", "do this"),
-            Entry(Kind.STORE, "kafka1", "client", None, None, "there is none", "do this"),
-            Entry(Kind.PORT, "kafka1", "9093 internal", CERTIFICATE),
+            CertificateStatus(
+                CertificateLocation.STORE,
+                "kafka1",
+                name,
+                CERTIFICATE,
+                renew,
+                "renewal is due",
+                "do this",
+            ),
+            CertificateStatus(
+                CertificateLocation.STORE,
+                "kafka1",
+                "client",
+                None,
+                None,
+                "there is none",
+                "do this",
+            ),
+            CertificateStatus(CertificateLocation.PORT, "kafka1", "9093 internal", CERTIFICATE),
             # A company's, and the one that follows it.
-            Entry(Kind.AUTHORITY, "", "Bank root", CERTIFICATE, NOW),
-            Entry(Kind.AUTHORITY, "", "Bank root", CERTIFICATE, renew),
+            CertificateStatus(CertificateLocation.AUTHORITY, "", "Bank root", CERTIFICATE, NOW),
+            CertificateStatus(CertificateLocation.AUTHORITY, "", "Bank root", CERTIFICATE, renew),
         ),
         {"kafka2": "down"},
     )
@@ -41,7 +61,7 @@ def overview(name="internal"):
 
 def test_metrics_are_in_the_text_format():
     """Each metric is described once, before its samples; labels may hold anything."""
-    lines = certs_report.metrics(overview('odd "name"\\\n')).splitlines()
+    lines = certs_report.format_certificate_metrics(overview('odd "name"\\\n')).splitlines()
     assert len({line.rpartition(" ")[0] for line in lines}) == len(lines), "Prometheus takes none"
     described = ""
     for line in lines:
@@ -58,7 +78,7 @@ def test_metrics_are_in_the_text_format():
 
 
 def test_a_remedy_is_told_once():
-    assert certs_report.remedies(overview()) == ["do this"]
+    assert certs_report.list_remedies(overview()) == ["do this"]
 
 
 def test_names_are_shown_as_they_are(monkeypatch):
@@ -73,13 +93,13 @@ def test_the_file_is_replaced_whole_and_readable(tmp_path):
     path.write_text("before")
     mask = os.umask(0o077)
     try:
-        certs_report.write(path, "after")
+        certs_report.write_metrics_file(path, "after")
     finally:
         os.umask(mask)
     assert path.read_text() == "after"
     assert stat.S_IMODE(path.stat().st_mode) == 0o644
     with pytest.raises(UnicodeEncodeError):
-        certs_report.write(path, "\ud800")
+        certs_report.write_metrics_file(path, "\ud800")
     assert path.read_text() == "after"
     assert list(tmp_path.iterdir()) == [path]
 

@@ -10,9 +10,9 @@ import pytest
 from lab.load import read_properties
 from strongbox.cli import common
 from strongbox.engine.listener import LOGIN
-from strongbox.roles.clients.standalone.client_properties import settings_in
+from strongbox.roles.clients.standalone.client_properties import parse_client_properties
 from strongbox.roles.tls.pki import issued_certificates, keystores
-from strongbox.wiring import evidence, kafka, user_problems
+from strongbox.wiring import authentication_problems, evidence, kafka
 from tests import signing_ca
 
 from .test_kafka_settings import staff
@@ -58,7 +58,9 @@ def site(tmp_path, monkeypatch):
 def test_a_certificate_beside_a_password_is_nobodys_on_its_own(site):
     """Other listeners let whoever is of the unit `clients` in, without a password."""
     site.client("billing", "--listener", "BOTH")
-    (certificate,) = keystores.read_pem(site.bundle("billing", "keystore.pem").read_bytes())
+    (certificate,) = keystores.parse_pem_certificates(
+        site.bundle("billing", "keystore.pem").read_bytes()
+    )
     assert certificate.subject.rfc4514_string() == "CN=billing,OU=users,O=payments"
 
 
@@ -69,7 +71,7 @@ def test_a_user_never_gets_the_rights_of_an_application(site, listener, refused)
         site.write(kafka_users={})
     site.client("billing", "--listener", listener)
     site.write()
-    problems = user_problems(site.cluster("cluster.py"))
+    problems = authentication_problems(site.cluster("cluster.py"))
     assert [line.startswith("kafka_users: billing would share") for line in problems] == (
         [True] if refused else []
     )
@@ -105,7 +107,7 @@ def test_a_renewed_bundle_keeps_the_secret_that_its_owner_has_put_there(site):
     assert "its OIDC client secret was kept in the properties" in said
     assert read_properties(c)["sasl.oauthbearer.client.secret"] == 's3"cret'
     for path in (java, c, site.bundle("billing", "client-spring.properties")):
-        settings = settings_in(path.read_bytes())
+        settings = parse_client_properties(path.read_bytes())
         assert settings["sasl.oauthbearer.client.secret"] == 's3"cret'
         assert "YOUR-" not in path.read_text()
     # The secret of another account does not belong to this one.
@@ -117,7 +119,11 @@ def test_a_renewed_bundle_keeps_the_secret_that_its_owner_has_put_there(site):
 def compressions(site, name):
     """By file of a bundle."""
     paths = site.folder.glob(f"clients/{name}/*.properties")
-    found = {path.name: settings_in(path.read_bytes()) for path in paths if path.stem != "messages"}
+    found = {
+        path.name: parse_client_properties(path.read_bytes())
+        for path in paths
+        if path.stem != "messages"
+    }
     return {file: settings.get("compression.type") for file, settings in found.items()}
 
 
@@ -178,7 +184,10 @@ def test_who_would_be_refused_with_a_token_gets_no_bundle(site, name, reason):
 
 
 def on_record(site):
-    return [item.listener for item in issued_certificates.load(site.folder / "ca" / "payments")]
+    return [
+        item.listener
+        for item in issued_certificates.load_identity_records(site.folder / "ca" / "payments")
+    ]
 
 
 def test_one_listener_is_forgotten_and_the_others_are_waited_for(site):
@@ -236,7 +245,7 @@ def as_released(site):
 
 def printed(site):
     """What a rotation tells the operator to run."""
-    (identity,) = issued_certificates.load(site.folder / "ca" / "payments")
+    (identity,) = issued_certificates.load_identity_records(site.folder / "ca" / "payments")
     return identity.command.replace("INVENTORY", "cluster.py").split()[1:]
 
 
@@ -250,7 +259,9 @@ def test_a_renewed_bundle_is_made_as_the_first_one_was(site, handed_over):
         result = site.run(*printed(site))
         assert f"safe/orders: User:orders\n  for use in {PLACE}\n" in result.output
         assert used_in(site.folder / "safe/orders") == PLACE
-        (certificate, *_) = keystores.read_pem(Path("safe/orders/keystore.pem").read_bytes())
+        (certificate, *_) = keystores.parse_pem_certificates(
+            Path("safe/orders/keystore.pem").read_bytes()
+        )
         assert (certificate.not_valid_after_utc - datetime.now(UTC)).days in (29, 30)
     assert not Path("clients").exists()
     site.client("orders", "--listener", "EDGE", "--renew", "--location", "/srv", "--out", "other")
@@ -345,7 +356,7 @@ def test_an_application_with_its_own_key_gets_none(site):
     assert settings["bootstrap.servers"].endswith(":9098")
     # On record, as a new authority of the cluster's own has to reach its truststore.
     assert on_record(site) == ["COMPANY"]
-    assert user_problems(site.cluster("cluster.py")) == []
+    assert authentication_problems(site.cluster("cluster.py")) == []
     # Its own key is never overwritten.
     (folder / "own.pem").write_text("a key")
     renew = ("client", *INVENTORY, "payroll", "--listener", "COMPANY", "--renew")
@@ -361,7 +372,7 @@ def test_a_company_s_application_never_gets_the_rights_of_another(site):
 
     def problems(**settings):
         site.write(**{"kafka_listeners": company(), **settings})
-        found = user_problems(site.cluster("cluster.py"))
+        found = authentication_problems(site.cluster("cluster.py"))
         return [line.partition(" would share")[0] for line in found]
 
     site.client("payroll")
@@ -384,13 +395,13 @@ def test_a_company_s_application_never_gets_the_rights_of_another(site):
 def test_authorities_that_cannot_be_trusted_are_told_before_a_host_is_contacted(site):
     nobody = {"COMPANY": {"port": 9098, "issuers": "company.pem"}}
     site.write(kafka_listeners=nobody, kafka_users={})
-    (problem,) = user_problems(site.cluster("cluster.py"))
+    (problem,) = authentication_problems(site.cluster("cluster.py"))
     assert problem.startswith("kafka_listeners: company.pem: No such file or directory: put the")
 
 
 def test_a_verification_reports_that_others_sign_for_applications(site):
     site.write(kafka_listeners=company())
-    lines = evidence.weaker(site.cluster("cluster.py").nodes["kafka1"])
+    lines = evidence.list_weaker_settings(site.cluster("cluster.py").nodes["kafka1"])
     assert "kafka_listeners: COMPANY: issuers = 'company.pem'" in [
         line.partition(": the listener")[0] for line in lines
     ]

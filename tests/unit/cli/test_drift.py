@@ -2,7 +2,7 @@ import json
 
 import pytest
 
-from strongbox.cli.drift import Drift, DriftUnknown, parse_plan
+from strongbox.cli.drift import Drift, DriftUnknownError, parse_plan
 
 
 def plan(*operations):
@@ -19,5 +19,5 @@ def test_only_operations_that_change_something_are_drift():
 
 @pytest.mark.parametrize("text", ["", "{", '{"plan": [{}]}', "{}", '{"plan": null}', "[]"])
 def test_an_incomplete_answer_is_never_no_drift(text):
-    with pytest.raises(DriftUnknown):
+    with pytest.raises(DriftUnknownError):
         parse_plan(text)

@@ -12,8 +12,8 @@ from strongbox.inventory.cluster import FORMER_KEYS
 from tests.unit.engine.test_setting_aliases import cluster
 
 PROJECT = Path(__file__).resolve().parents[3]
-COMMANDS = command_reference.commands(main)
-ENTRIES = [*COMMANDS, *command_reference.deploys()]
+COMMANDS = command_reference.list_command_help(main)
+ENTRIES = [*COMMANDS, *command_reference.list_deploy_help()]
 PAGES = {
     "rights": "# ACLs\n\nEach is for a principal.\n\n## Prefixed ACLs\n\nEnd the name in a star.\n",
     "access": "# Listeners\n\nThe [CA](rights.md) signs.\nA rolling\nrestart follows; see ACLs.\n",
@@ -62,7 +62,7 @@ def test_each_has_a_summary_and_examples_that_parse(entry, tmp_path, monkeypatch
 
 
 @pytest.mark.parametrize(
-    "context", [*command_reference.contexts(main)], ids=lambda it: it.info_name
+    "context", [*command_reference.walk_command_contexts(main)], ids=lambda it: it.info_name
 )
 def test_no_summary_is_cut_off_in_80_columns_and_each_option_is_explained(context):
     shown = CliRunner().invoke(main, [*context.command_path.split()[1:], "-h"], terminal_width=78)
@@ -76,8 +76,8 @@ def test_no_summary_is_cut_off_in_80_columns_and_each_option_is_explained(contex
 
 def test_help_and_descriptions_use_no_former_name():
     former = "|".join([*FORMER_KEYS, "--left", "--controller", "volumes_rotate=volume"])
-    meanings = (item.meaning for row in reference.rows() for item in row.with_nested())
-    assert not re.findall(former, " ".join([*(item.searched for item in ENTRIES), *meanings]))
+    meanings = (item.meaning for row in reference.list_setting_rows() for item in row.flatten())
+    assert not re.findall(former, " ".join([*(item.search_text for item in ENTRIES), *meanings]))
 
 
 @pytest.mark.parametrize("command", ["certs -q", "drift site.py", "evidence --json", "prove"])
@@ -169,7 +169,7 @@ def test_a_search_without_a_result_fails(pages):
 
 
 def test_a_long_passage_is_cut_around_the_word():
-    cut = manual._excerpt(f"{'before ' * 50}Needle{' after' * 50}", "needle")
+    cut = manual._excerpt_around_word(f"{'before ' * 50}Needle{' after' * 50}", "needle")
     assert re.fullmatch(r"… (before )+Needle( after)+ …", cut) and len(cut) <= 96
 
 
@@ -205,7 +205,7 @@ def test_an_abbreviation_is_not_found_within_words():
 
 
 def test_types_and_defaults_are_shown_as_they_are_written():
-    rows = {item.key: item for row in reference.rows() for item in row.with_nested()}
+    rows = {item.key: item for row in reference.list_setting_rows() for item in row.flatten()}
     for key, kind, default in (
         ("tls_key_type", '`"ec-p256"` or `"rsa-3072"`', '`"ec-p256"`'),
         ("tls_renew_fraction", "number", "`1/3`"),

@@ -4,7 +4,7 @@ import pytest
 
 from lab.load import read_properties
 from strongbox.cli import common
-from strongbox.cli.mirror import RIGHTS, _is_allowed
+from strongbox.cli.mirror import MIRROR_ACLS, _has_mirror_acls
 
 from .test_client_access import as_released
 from .test_client_access import site as site
@@ -93,9 +93,13 @@ def test_a_released_mirror_that_was_moved_can_be_used_where_it_is(site, mirrored
 
 
 def test_who_does_not_allow_it_all_is_told(mirrored):
-    allowed = {"access_rights": {"mirror": {"may": [*RIGHTS]}}}
+    allowed = {"access_rights": {"mirror": {"may": [*MIRROR_ACLS]}}}
     # Without Alter it would begin again and again once a topic has more partitions.
-    before = {"access_rights": {"mirror": {"may": [RIGHTS[0].replace("Alter, ", ""), *RIGHTS[1:]]}}}
+    before = {
+        "access_rights": {
+            "mirror": {"may": [MIRROR_ACLS[0].replace("Alter, ", ""), *MIRROR_ACLS[1:]]}
+        }
+    }
     assert "payments and standby have to grant MirrorMaker" in mirrored()[1]
     said = mirrored("--renew", payments=allowed, standby=before)[1]
     assert "  standby has to grant MirrorMaker" in said and "Alter," in said
@@ -104,7 +108,7 @@ def test_who_does_not_allow_it_all_is_told(mirrored):
 
 def test_a_mirror_cannot_declare_connectors():
     """With a right on all topics it could write to those of workers."""
-    may = {"may": [*RIGHTS]}
-    assert not _is_allowed(cluster(access_rights={"mirror": may}))
+    may = {"may": [*MIRROR_ACLS]}
+    assert not _has_mirror_acls(cluster(access_rights={"mirror": may}))
     kept = may | {"may_not": ["All topic workers-a-*"]}
-    assert _is_allowed(cluster(access_rights={"mirror": kept}))
+    assert _has_mirror_acls(cluster(access_rights={"mirror": kept}))

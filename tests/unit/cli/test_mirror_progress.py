@@ -14,17 +14,22 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.cli import mirror_progress
-from strongbox.cli.mirror_progress import Part, Side, copied, last
+from strongbox.cli.mirror_progress import (
+    ClusterClient,
+    PartitionRange,
+    find_unmirrored_ranges,
+    report_last_mirrored,
+)
 from tests.examples import examples
 
-PARTS = [Part(0, 0, 2)]
+PARTS = [PartitionRange(0, 0, 2)]
 
 
 @pytest.fixture
 def side(monkeypatch):
     def make(**answers):
         monkeypatch.setattr(mirror_progress, "Consumer", lambda _: SimpleNamespace(**answers))
-        return Side("east", {})
+        return ClusterClient("east", {})
 
     return make
 
@@ -55,7 +60,10 @@ def test_when_the_last_message_came_is_told_of_a_topic_that_keeps_its_own_time(s
     west = side(list_topics=lambda *_: SimpleNamespace(topics={"orders": there}),
                 get_watermark_offsets=lambda *_: (0, 1), assign=lambda _: None,
                 poll=lambda _: said(0))  # fmt: skip
-    assert "was written 2023-11-14 22:13:20 UTC" in last("orders", Side("east", {}), west).line
+    assert (
+        "was written 2023-11-14 22:13:20 UTC"
+        in report_last_mirrored("orders", ClusterClient("east", {}), west).line
+    )
 
 
 class Kept:
@@ -66,7 +74,7 @@ class Kept:
         self.messages, self.end = messages, messages[-1][0] + 1 if messages else 0
 
     def parts(self, _):
-        return [Part(0, 0, self.end)]
+        return [PartitionRange(0, 0, self.end)]
 
     def setting(self, *_):
         return self.policy
@@ -103,7 +111,9 @@ def test_what_came_is_told_however_often_mirrormaker_began_again(runs, goes_on):
         copies += there[at : at + count]
         at = min(400, at + count)
         most = max(most, at)
-    (rest,), lacks = copied("orders", Kept("east", there), Kept("west", renumbered(copies)))
+    (rest,), lacks = find_unmirrored_ranges(
+        "orders", Kept("east", there), Kept("west", renumbered(copies))
+    )
     assert not lacks and rest.first <= most
     if goes_on:
         assert rest.first == 400
@@ -113,15 +123,15 @@ def test_what_was_compacted_away_is_not_missed():
     states = [(at, f"key {at % 3}", f"state {at}", 1000 + at) for at in range(9)]
     left = [item for item in states if item[0] not in (3, 4, 5)]  # a newer one has come of each
     west = Kept("west", states[:6])
-    (rest,), lacks = copied("states", Kept("east", left, policy="compact"), west)
+    (rest,), lacks = find_unmirrored_ranges("states", Kept("east", left, policy="compact"), west)
     assert not lacks and rest.first == 3
     # Without compaction they were written at the west.
-    assert copied("states", Kept("east", left), west)[1] == [0]
+    assert find_unmirrored_ranges("states", Kept("east", left), west)[1] == [0]
 
 
 def test_a_source_that_gives_messages_its_own_time_is_followed():
     east = Kept("east", written(0, 1, 2), TIMESTAMP_LOG_APPEND_TIME)
-    (rest,), lacks = copied("orders", east, Kept("west", written(0, 1)))
+    (rest,), lacks = find_unmirrored_ranges("orders", east, Kept("west", written(0, 1)))
     assert not lacks and rest.first == 2
 
 
@@ -133,10 +143,12 @@ def test_copies_with_a_time_of_their_own_are_found_by_what_they_hold(kind):
 
     for count in (2, 3):
         east = Kept("east", written(0, 1, 2), kind)
-        (rest,), lacks = copied("orders", east, of_west(*range(count)))
+        (rest,), lacks = find_unmirrored_ranges("orders", east, of_west(*range(count)))
         assert not lacks and rest.first == count
     # Also where the source no longer has its first messages.
-    assert copied("orders", Kept("east", written(1, 2), kind), of_west(1, 2, 7))[1] == [0]
+    assert find_unmirrored_ranges("orders", Kept("east", written(1, 2), kind), of_west(1, 2, 7))[
+        1
+    ] == [0]
 
 
 def test_of_equal_messages_with_a_time_of_their_own_none_is_left_out():
@@ -144,5 +156,7 @@ def test_of_equal_messages_with_a_time_of_their_own_none_is_left_out():
     east = Kept("east", [(at, None, value, at) for at, value in enumerate("abcbabdb")])
     for copies, first in (("ab", 2), ("abcb", 4), ("abcbab", 6), ("abcbabab", 2)):
         west = [(at, None, value, at + 50) for at, value in enumerate(copies)]
-        (rest,), lacks = copied("orders", east, Kept("west", west, TIMESTAMP_LOG_APPEND_TIME))
+        (rest,), lacks = find_unmirrored_ranges(
+            "orders", east, Kept("west", west, TIMESTAMP_LOG_APPEND_TIME)
+        )
         assert not lacks and rest.first == first

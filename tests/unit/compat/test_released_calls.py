@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.compat.arguments import formerly
+from strongbox.compat.arguments import accepts_former_args
 
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests/data/released"
@@ -81,7 +81,7 @@ def test_each_is_there_and_takes_its_arguments():
     assert said.stdout == "No module named 'roles.nothing'\n"
 
 
-@formerly("name", "hosts", "told", nodes="hosts")
+@accepts_former_args("name", "hosts", "told", nodes="hosts")
 def now(hosts, *, patience=0):
     return hosts, patience
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.cli import main, reference
-from strongbox.wiring.evidence import claims
+from strongbox.wiring.evidence import list_all_checks
 
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests/data/released"
@@ -75,10 +75,12 @@ def alerts():
 
 
 PRESENT = {
-    "setting": lambda: (key for row in reference.rows() for key in (row.key, *row.former)),
+    "setting": lambda: (
+        key for row in reference.list_setting_rows() for key in (row.key, *row.former)
+    ),
     "command": lambda: (path for path, _ in commands()),
     "flag": flags,
-    "check": lambda: (check.id for check in claims()),
+    "check": lambda: (check.id for check in list_all_checks()),
     "alert": alerts,
 }
 

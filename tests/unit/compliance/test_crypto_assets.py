@@ -16,17 +16,17 @@ from types import SimpleNamespace
 import paramiko
 import pytest
 
-from strongbox.compliance.crypto_assets import Listing
+from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.engine import bundler
 from strongbox.engine.listener import Listener
 from strongbox.protocol import tls_hello
 from strongbox.roles.evidence import port_assets, role, stored_reports
 from strongbox.roles.evidence.host import cipher_suites, port_scan
-from strongbox.roles.evidence.model import Looked
-from strongbox.roles.evidence.report import Report, write
-from strongbox.roles.volumes.crypto_assets import luks_keys
+from strongbox.roles.evidence.model import HostInspection
+from strongbox.roles.evidence.report import VerificationReport, store_report
+from strongbox.roles.volumes.crypto_assets import list_luks_keys
 from strongbox.roles.volumes.token import Purpose
-from strongbox.wiring import site as site_of
+from strongbox.wiring import get_host_context
 from tests.cbom import validated
 from tests.speed import HANGS_S
 from tests.unit.roles.evidence.test_checks import declared
@@ -44,11 +44,11 @@ def probed(context):
     """Run the program as a host does, and list the server as port 9093."""
     with listener(context) as target:
         said = subprocess.run(
-            [sys.executable, "-I", "-c", bundler.program(Path(cipher_suites.__file__))],
+            [sys.executable, "-I", "-c", bundler.bundle_program(Path(cipher_suites.__file__))],
             input=json.dumps({"ports": [target]}), capture_output=True, text=True, check=True,
         )  # fmt: skip
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return port_assets.port_assets(host, json.loads(said.stdout))
+    return port_assets.list_port_assets(host, json.loads(said.stdout))
 
 
 def server(identities, *ciphers):
@@ -61,12 +61,14 @@ def server(identities, *ciphers):
 
 
 def report(listing, time=NOW, problem="", **more):
-    looked = {"kafka1": Looked(host={}, assets=listing, problem=problem)}
-    return Report.of("payments", {"kafka1": declared("kafka1")}, looked, [], time, **more)
+    looked = {"kafka1": HostInspection(host={}, assets=listing, problem=problem)}
+    return VerificationReport.from_results(
+        "payments", {"kafka1": declared("kafka1")}, looked, [], time, **more
+    )
 
 
 def cbom(of, folder):
-    return validated((write(of, str(folder)) / "cbom.json").read_text())
+    return validated((store_report(of, str(folder)) / "cbom.json").read_text())
 
 
 def test_the_cbom_changes_with_a_listener_s_suites_and_with_nothing_else(identities, tmp_path):
@@ -96,7 +98,7 @@ def test_a_port_that_cannot_be_probed_is_declared_and_a_gap(tmp_path):
 @pytest.mark.parametrize("said", [{}, {"ports": [None]}, {"ports": [{"versions": {"1.3": 1}}]}])
 def test_an_invalid_probe_result_is_a_gap(said):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster")])
-    assert "invalid" in port_assets.port_assets(host, said).gaps[0]
+    assert "invalid" in port_assets.list_port_assets(host, said).gaps[0]
 
 
 @pytest.mark.parametrize(
@@ -110,7 +112,7 @@ def test_an_invalid_probe_result_is_a_gap(said):
     ],
 )
 def test_key_exchange(versions, groups, words):
-    assert port_assets.key_exchange(versions, groups) == words
+    assert port_assets.classify_key_exchange(versions, groups) == words
 
 
 def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp_path):
@@ -126,8 +128,10 @@ def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp
     site.client("payments")
     volume = SimulatedVolume.formatted(tmp_path / "records")
     list(volume.life().reach())
-    listing = site_of(site.cluster("cluster.py"), "kafka1").assets + probed(server(identities))
-    listing += Listing(tuple(luks_keys(volume.keys, volume.header())))
+    listing = get_host_context(site.cluster("cluster.py"), "kafka1").assets + probed(
+        server(identities)
+    )
+    listing += AssetListing(tuple(list_luks_keys(volume.keys, volume.header())))
     names = {item["name"] for item in cbom(report(listing), tmp_path / "out")["components"]}
     assert names >= {
         "CA cluster g1", "client certificate payments", "signing key of payments", "TLS 1.3",
@@ -136,7 +140,7 @@ def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp
     written = "".join(path.read_text() for path in tmp_path.glob("out/*/*/*"))
     files = [site.bundle("payments", "writer.pem"), tmp_path / "reader.age", password]
     secrets = [it for path in files for it in path.read_text().splitlines() if it[0] not in "-#"]
-    keys = [volume.life().key_of(volume.header().keys.current(it)) for it in Purpose]
+    keys = [volume.life().unwrap_token_key(volume.header().keys.current(it)) for it in Purpose]
     secrets += [keys[0].hex(), keys[1].decode(), "correct horse"]
     assert [secret for secret in secrets if secret in written] == []
     assert "quantum-safe" not in written
@@ -148,20 +152,26 @@ def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp
 
 def test_reports_remember_since_when_an_undated_key_is_listed(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path / "records")
-    listing, place = Listing(tuple(luks_keys(volume.keys, volume.header()))), tmp_path / "payments"
-    for days, keys in enumerate((listing, Listing(), listing)):  # the host is down on one day
+    listing, place = (
+        AssetListing(tuple(list_luks_keys(volume.keys, volume.header()))),
+        tmp_path / "payments",
+    )
+    for days, keys in enumerate((listing, AssetListing(), listing)):  # the host is down on one day
         time = NOW + datetime.timedelta(days=days)
-        last = write(
-            report(keys, time, first_listed=stored_reports.first_listed(place)), str(tmp_path)
+        last = store_report(
+            report(keys, time, first_listed=stored_reports.load_first_listed_dates(place)),
+            str(tmp_path),
         )
-    assert stored_reports.first_listed(place) == {key.id: NOW.date() for key in listing.assets}
+    assert stored_reports.load_first_listed_dates(place) == {
+        key.id: NOW.date() for key in listing.assets
+    }
     assert f"unknown, in reports since {NOW.date()}" in (last / "report.html").read_text()
 
 
 def test_reports_of_releases_have_no_inventory_and_still_count():
     (place,) = (Path(__file__).parents[2] / "data/released/evidence").glob("*/")
-    assert stored_reports.first_listed(place) == {}
-    assert stored_reports.filed(place).reports
+    assert stored_reports.load_first_listed_dates(place) == {}
+    assert stored_reports.load_stored_reports(place).reports
 
 
 @contextmanager
@@ -177,7 +187,7 @@ def tls_13_server(groups, refusal, limit=99):
             return struct.unpack(f">{len(data) // 2}H", data)
 
         offered = numbers(hello[46 : 46 + int.from_bytes(hello[44:46])])
-        named = numbers(tls_hello._hello_extension(hello, 1, 10)[2:])
+        named = numbers(tls_hello._find_hello_extension(hello, 1, 10)[2:])
         suite = next((it for it in (0x1302, 0x1301) if it in offered), None)
         group = next((it for it in groups if it in named), None)
         if not (suite and group):
@@ -211,7 +221,9 @@ HYBRID, X25519 = 0x11EC, 0x001D
 
 def enumerated(target):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return port_assets.port_assets(host, {"ports": [cipher_suites.enumerate_port(target)]})
+    return port_assets.list_port_assets(
+        host, {"ports": [cipher_suites.enumerate_tls_support(target)]}
+    )
 
 
 @pytest.mark.parametrize("refusal", [ALERT, b""], ids=["alert", "close"])
@@ -256,7 +268,7 @@ def test_each_weak_suite_that_a_check_offers_has_a_name():
     ],
 )
 def test_a_report_with_a_modified_file_does_not_count(tmp_path, name, change, words):
-    folder = write(report(Listing()), str(tmp_path))
+    folder = store_report(report(AssetListing()), str(tmp_path))
     path, sums = folder / name, folder / "SHA256SUMS"
     old, new = (hashlib.sha256(it).hexdigest() for it in (path.read_bytes(), b"{}"))
     path.write_text("{}")
@@ -264,7 +276,7 @@ def test_a_report_with_a_modified_file_does_not_count(tmp_path, name, change, wo
         path.unlink()
     elif change != "edit":
         sums.write_text(sums.read_text().replace(old, new))
-    reports, unread = stored_reports.filed(folder.parent)
+    reports, unread = stored_reports.load_stored_reports(folder.parent)
     assert bool(reports) != bool(words) and words in unread.get(folder.name, "")
 
 
@@ -275,7 +287,7 @@ def test_a_password_in_vault_s_address_is_not_listed(site):
         messages_vault_address=f"https://shop:{password}@vault.test:8200",
         messages_vault_token_file="/etc/token",
     )
-    listed = repr(site_of(site.cluster("cluster.py"), "kafka1").assets)
+    listed = repr(get_host_context(site.cluster("cluster.py"), "kafka1").assets)
     assert "Vault at https://vault.test:8200" in listed and password not in listed
 
 
@@ -288,7 +300,7 @@ def test_ssh_is_listed_as_classical(monkeypatch, tmp_path):
         connector = SimpleNamespace(client=SimpleNamespace(get_transport=lambda: transport))
         hosts = {"kafka1": SimpleNamespace(connector=connector)}
         monkeypatch.setattr(role, "inventory", SimpleNamespace(get_host=hosts.get))
-        listing = Listing(tuple(role.Ssh(SimpleNamespace(name="kafka1")).assets))
+        listing = AssetListing(tuple(role.Ssh(SimpleNamespace(name="kafka1")).assets))
     found = report(listing)
     assert found.inventory.classical == {"Key exchange": "SSH", "Signatures": "SSH host key"}
     assert f"key/ssh-{key.fingerprint}" in json.dumps(cbom(found, tmp_path))

@@ -11,28 +11,35 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 
-from strongbox.compliance.checks import CouldNotLook
-from strongbox.compliance.crypto_assets import AES_256, Key, KeyKind, Listing, all_of, collect
-from strongbox.compliance.cryptoperiods import Cryptoperiods, today
+from strongbox.compliance.checks import InspectionError
+from strongbox.compliance.crypto_assets import (
+    AES_256,
+    AssetListing,
+    KeyAsset,
+    KeyKind,
+    chain_assets,
+    collect_assets,
+)
+from strongbox.compliance.cryptoperiods import Cryptoperiods, today_utc
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.custody import age_identity
-from strongbox.roles.custody.crypto_assets import wrapping_keys
+from strongbox.roles.custody.crypto_assets import list_wrapping_keys
 from strongbox.roles.custody.inventory_entries import shared_kms_key
 from strongbox.roles.evidence import evaluate
-from strongbox.roles.evidence.key_age import KEY_AGE, check_ages, due_metrics
-from strongbox.roles.evidence.model import Outcome
-from strongbox.roles.evidence.report import show, write
+from strongbox.roles.evidence.key_age import KEY_AGE, check_key_ages, render_rotation_metrics
+from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.roles.evidence.report import print_report, store_report
 from strongbox.roles.messages.role import Messages
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.pki import authority, ca_lifecycle, issued_certificates, profiles
-from strongbox.roles.tls.pki.keys import KeyType, generate
+from strongbox.roles.tls.pki.keys import KeyType, generate_private_key
 from strongbox.roles.tls.pki.passphrase import Passphrase
 from strongbox.roles.volumes import evidence as volume_evidence
-from strongbox.roles.volumes.crypto_assets import due_purposes, luks_keys
+from strongbox.roles.volumes.crypto_assets import find_keys_due_for_rotation, list_luks_keys
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.role import Volumes
 from strongbox.roles.volumes.token import Purpose
-from strongbox.wiring import site as site_of
+from strongbox.wiring import get_host_context
 from tests.unit.compliance.test_crypto_assets import report
 from tests.unit.custody_support import bao as bao
 from tests.unit.custody_support import kmip_settings, made_kms_key
@@ -45,57 +52,57 @@ from tests.vault import ROOT, as_printed
 
 THEN = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=400)
 EVERY_KIND = dict.fromkeys(map(str, KeyKind), 365)
-KEY = Key(id="k", name="the key", purpose="", place="", algorithm=AES_256, protection="",
+KEY = KeyAsset(id="k", name="the key", purpose="", place="", algorithm=AES_256, protection="",
           kind=KeyKind.MACHINE, rotation="rotate")  # fmt: skip
 
 
 def ago(days):
-    return today() - datetime.timedelta(days=days)
+    return today_utc() - datetime.timedelta(days=days)
 
 
 def judged(keys, days=EVERY_KIND, dates=(), listed=()):
-    periods, listing = Cryptoperiods(days, dict(dates)), collect(lambda: keys)
-    (answer,) = evaluate.answered(
-        KEY_AGE, "host", lambda: check_ages(listing, periods, dict(listed), today())
+    periods, listing = Cryptoperiods(days, dict(dates)), collect_assets(lambda: keys)
+    (answer,) = evaluate.evaluate_check(
+        KEY_AGE, "host", lambda: check_key_ages(listing, periods, dict(listed), today_utc())
     )
     return answer
 
 
 def rotation(answer):
     """Return what the only finding says to do."""
-    assert answer.outcome is Outcome.FINDING, answer
+    assert answer.outcome is CheckOutcome.FINDING, answer
     (line,) = answer.evidence
     return line.partition("its cryptoperiod is 365 days. Rotate it: ")[2]
 
 
 def broker(site, **settings):
     site.write(**{"evidence_cryptoperiod_days": EVERY_KIND} | settings)
-    return site_of(site.cluster("cluster.py"), "kafka1")
+    return get_host_context(site.cluster("cluster.py"), "kafka1")
 
 
 def of_kind(kind, here):
-    wrapping_keys.cache_clear()
+    list_wrapping_keys.cache_clear()
     shared_kms_key.cache_clear()
     if kind == "wrapping":
-        keys = wrapping_keys(here.node.custody, ask=True)
+        keys = list_wrapping_keys(here.node.custody, ask=True)
     else:
-        keys = here.part(Volumes if kind == "ebs" else Messages).assets
+        keys = here.get_role(Volumes if kind == "ebs" else Messages).assets
     return judged([it for it in keys if it.kind == kind], dates=here.cryptoperiods.dates)
 
 
 @pytest.mark.parametrize(
     ("created", "declared", "listed", "outcome", "words"),
     [
-        (365, None, None, Outcome.HOLDS, "at most 365 days old"),
-        (366, None, None, Outcome.FINDING, "Rotate it: rotate"),
-        (366, 0, None, Outcome.FINDING, "Rotate it: rotate"),
-        (-5, None, None, Outcome.FINDING, "clock"),
-        (None, None, None, Outcome.UNKNOWN, "unknown age"),
-        (None, None, 365, Outcome.UNKNOWN, "unknown age"),
-        (None, None, 366, Outcome.FINDING, "has been in reports since"),
-        (None, 10, 10, Outcome.HOLDS, "declared date"),
-        (None, 10, 11, Outcome.FINDING, "already lists it"),
-        (None, -5, None, Outcome.FINDING, "in the future"),
+        (365, None, None, CheckOutcome.HOLDS, "at most 365 days old"),
+        (366, None, None, CheckOutcome.FINDING, "Rotate it: rotate"),
+        (366, 0, None, CheckOutcome.FINDING, "Rotate it: rotate"),
+        (-5, None, None, CheckOutcome.FINDING, "clock"),
+        (None, None, None, CheckOutcome.UNKNOWN, "unknown age"),
+        (None, None, 365, CheckOutcome.UNKNOWN, "unknown age"),
+        (None, None, 366, CheckOutcome.FINDING, "has been in reports since"),
+        (None, 10, 10, CheckOutcome.HOLDS, "declared date"),
+        (None, 10, 11, CheckOutcome.FINDING, "already lists it"),
+        (None, -5, None, CheckOutcome.FINDING, "in the future"),
     ],
 )
 def test_outcomes(created, declared, listed, outcome, words):
@@ -106,21 +113,25 @@ def test_outcomes(created, declared, listed, outcome, words):
 
 
 def test_no_key_is_no_pass_and_a_kind_without_a_period_is_switched_off():
-    assert judged([]).outcome is Outcome.UNKNOWN
+    assert judged([]).outcome is CheckOutcome.UNKNOWN
     assert judged([KEY], {"ca": 9}).evidence == ("evidence_cryptoperiod_days has no 'machine'",)
-    gap = Listing((replace(KEY, created=today()),), ("a header is unreadable",))
-    assert check_ages(gap, Cryptoperiods(EVERY_KIND), {}, today()).unclear == [*gap.gaps]
+    gap = AssetListing((replace(KEY, created=today_utc()),), ("a header is unreadable",))
+    assert check_key_ages(gap, Cryptoperiods(EVERY_KIND), {}, today_utc()).unclear == [*gap.gaps]
 
 
 @pytest.mark.parametrize(("limit", "due_at"), [(365, 335), (40, 30)])
 def test_a_key_is_due_and_alerted_before_it_fails(limit, due_at):
     periods = Cryptoperiods({"machine": limit})
     young, due = (replace(KEY, created=ago(days)) for days in (due_at - 1, due_at))
-    assert [periods.is_due(key, today()) for key in (young, due, KEY)] == [False, True, True]
-    assert judged([due], periods.days).outcome is Outcome.HOLDS
-    name, value = due_metrics([young, due, KEY], periods).split()
+    assert [periods.is_rotation_due(key, today_utc()) for key in (young, due, KEY)] == [
+        False,
+        True,
+        True,
+    ]
+    assert judged([due], periods.days).outcome is CheckOutcome.HOLDS
+    name, value = render_rotation_metrics([young, due, KEY], periods).split()
     assert name == 'strongbox_key_rotation_timestamp_seconds{kind="machine"}'
-    assert datetime.datetime.fromtimestamp(int(value), datetime.UTC).date() == today()
+    assert datetime.datetime.fromtimestamp(int(value), datetime.UTC).date() == today_utc()
 
 
 @pytest.mark.parametrize(
@@ -145,7 +156,7 @@ def test_a_kms_key(site, kms, monkeypatch, kind):
     arn = made_kms_key(kms)
     stored = kms_backends[arn.split(":")[4]]["eu-central-1"].keys[arn.rpartition("/")[2]]
     stored.creation_date = THEN.timestamp()
-    monkeypatch.setattr(volume_evidence, "recorded_ebs_keys", lambda *_: {"vol-01234567": arn})
+    monkeypatch.setattr(volume_evidence, "read_recorded_ebs_keys", lambda *_: {"vol-01234567": arn})
     settings = {
         "wrapping": {"custody_kind": "aws-kms", "custody_kms_key": arn},
         "message": {"messages_topics": {"orders": ORDERS | {"keys": [f"aws-kms:{arn}"]}}},
@@ -155,7 +166,7 @@ def test_a_kms_key(site, kms, monkeypatch, kind):
     command = rotation(of_kind(kind, here))
     assert command == f"aws kms rotate-key-on-demand --region eu-central-1 --key-id {arn}"
     kms.rotate_key_on_demand(KeyId=command.split()[-1])
-    assert of_kind(kind, here).outcome is Outcome.HOLDS
+    assert of_kind(kind, here).outcome is CheckOutcome.HOLDS
 
 
 def vault_settings(site, bao, name, token):
@@ -186,21 +197,21 @@ def test_a_vault_key(site, bao, kind, name):
     )
     here = broker(site, **vault_settings(site, bao, "old", ROOT))
     as_printed(bao, rotation(of_kind(kind, here)), site.folder)
-    assert of_kind(kind, here).outcome is Outcome.HOLDS
+    assert of_kind(kind, here).outcome is CheckOutcome.HOLDS
 
 
 def test_a_key_service_that_refuses_gives_no_date_until_the_printed_policy_is_applied(site, bao):
     here = broker(
         site, **vault_settings(site, bao, "kafka", bao.token("-policy=strongbox-payments"))
     )
-    (key,) = wrapping_keys(here.node.custody, ask=True)
-    answer = judged([key], dates={key.id: today()}, listed={key.id: ago(999)})
-    assert (answer.outcome, key.is_observed) == (Outcome.UNKNOWN, False)
+    (key,) = list_wrapping_keys(here.node.custody, ask=True)
+    answer = judged([key], dates={key.id: today_utc()}, listed={key.id: ago(999)})
+    assert (answer.outcome, key.is_observed) == (CheckOutcome.UNKNOWN, False)
     assert "refuses to read transit/keys/kafka" in answer.evidence[0]
     commands = here.node.custody.permissions("payments", [])
     policy = commands[commands.index("vault policy write") :]
     as_printed(bao, f"export VAULT_ADDR={bao.address}\n{policy}", site.folder)
-    assert of_kind("wrapping", here).outcome is Outcome.HOLDS
+    assert of_kind("wrapping", here).outcome is CheckOutcome.HOLDS
 
 
 def test_a_kmip_key(site, platform, monkeypatch):
@@ -210,18 +221,18 @@ def test_a_kmip_key(site, platform, monkeypatch):
     settings = kmip_settings(platform)
     assert "set custody_kmip_key to it" in rotation(of_kind("wrapping", broker(site, **settings)))
     settings |= {"custody_kmip_key": platform.create("next"), "custody_kmip_old_keys": ["volumes"]}
-    assert of_kind("wrapping", broker(site, **settings)).outcome is Outcome.HOLDS
+    assert of_kind("wrapping", broker(site, **settings)).outcome is CheckOutcome.HOLDS
 
 
 @pytest.mark.parametrize("kind", ["wrapping", "message"])
 def test_an_age_recipient(site, kind):
     (old,), topics = site.settings["custody_recipients"], {"messages_topics": {"orders": ORDERS}}
-    assert of_kind(kind, broker(site, **topics)).outcome is Outcome.UNKNOWN
+    assert of_kind(kind, broker(site, **topics)).outcome is CheckOutcome.UNKNOWN
     steps = rotation(of_kind(kind, broker(site, **topics, evidence_key_dates={old: THEN.date()})))
     (setting,) = re.findall(r"\w+_recipients", steps)
-    new = age_identity.create(site.folder / "new.age")
+    new = age_identity.create_age_identity(site.folder / "new.age")
     if kind == "wrapping":
-        assert f"`{age_identity.MAKE}`" in steps
+        assert f"`{age_identity.CREATE_IDENTITY_COMMAND}`" in steps
         changed = {setting: [new]}
     else:
         assert "`python -m strongbox_messages reader FILE`" in steps and "custody" not in steps
@@ -229,8 +240,8 @@ def test_an_age_recipient(site, kind):
             setting: {"orders": [old], "next": [new]},
             "messages_topics": {"orders": ORDERS | {"keys": ["age:next", "age:orders"]}},
         }
-    here = broker(site, **topics | changed, evidence_key_dates={new: str(today())})
-    assert of_kind(kind, here).outcome is Outcome.HOLDS
+    here = broker(site, **topics | changed, evidence_key_dates={new: str(today_utc())})
+    assert of_kind(kind, here).outcome is CheckOutcome.HOLDS
 
 
 def run_printed(site, command):
@@ -241,70 +252,72 @@ def run_printed(site, command):
 def test_a_signing_key(site):
     site.client("payments")
     here = broker(site, messages_topics={"orders": ORDERS})
-    assert of_kind("signing", here).outcome is Outcome.HOLDS
+    assert of_kind("signing", here).outcome is CheckOutcome.HOLDS
     dates = site.folder / "ca/payments/issued/dates-payments.json"
-    dates.write_text(dates.read_text().replace(str(today()), str(THEN.date())))
+    dates.write_text(dates.read_text().replace(str(today_utc()), str(THEN.date())))
     site.client("payments", "--renew")  # which keeps the key, and so its date
     steps = rotation(of_kind("signing", here))
     assert steps.startswith("delete writer.pem")
     site.bundle("payments", "writer.pem").unlink()
     run_printed(site, steps.split("`")[1])
-    assert of_kind("signing", here).outcome is Outcome.HOLDS
+    assert of_kind("signing", here).outcome is CheckOutcome.HOLDS
     dates.unlink()  # as with an earlier release
     site.client("payments", "--renew")
-    assert of_kind("signing", here).outcome is Outcome.UNKNOWN
+    assert of_kind("signing", here).outcome is CheckOutcome.UNKNOWN
 
 
 def test_a_client_certificate(site):
     site.client("billing")
-    authorities = authority.load("ca", "payments")
-    (issued,) = issued_certificates.load(authorities.folder)
+    authorities = authority.load_cluster_cas("ca", "payments")
+    (issued,) = issued_certificates.load_identity_records(authorities.folder)
     spec = profiles.client("payments", "billing")
     ca = authorities.generations[spec.authority][0]
 
     def record(key):
-        issuer = ca_lifecycle.self_signed("payments", ca.name, 1, key, 3650, THEN)
-        made = profiles.issue(spec, issuer, key, 2 * YEAR, THEN)
-        issued_certificates.record(
+        issuer = ca_lifecycle.build_ca_certificate("payments", ca.name, 1, key, 3650, THEN)
+        made = profiles.issue_leaf_certificate(spec, issuer, key, 2 * YEAR, THEN)
+        issued_certificates.save_identity_record(
             authorities.folder, replace(issued, certificate=made.certificate)
         )
-        return judged(crypto_assets.of_clients(authorities))
+        return judged(crypto_assets.list_client_cert_assets(authorities))
 
-    forged = record(generate(KeyType.EC_P256))
-    assert forged.outcome is Outcome.UNKNOWN and "is not from a CA of" in forged.evidence[0]
-    keyring = authority.Keyring(lambda: Passphrase("correct horse battery staple"))
-    run_printed(site, rotation(record(keyring.key(ca))))
-    assert judged(crypto_assets.of_clients(authorities)).outcome is Outcome.HOLDS
+    forged = record(generate_private_key(KeyType.EC_P256))
+    assert forged.outcome is CheckOutcome.UNKNOWN and "is not from a CA of" in forged.evidence[0]
+    keyring = authority.CaKeyring(lambda: Passphrase("correct horse battery staple"))
+    run_printed(site, rotation(record(keyring.get_private_key(ca))))
+    assert judged(crypto_assets.list_client_cert_assets(authorities)).outcome is CheckOutcome.HOLDS
 
 
 def test_a_ca():
     """tests/lab/test_key_age.py runs this command, and that of a host certificate."""
-    old, new = (crypto_assets.of_authorities(make_cluster(it)[0]) for it in (THEN, THEN + YEAR))
+    old, new = (crypto_assets.list_ca_assets(make_cluster(it)[0]) for it in (THEN, THEN + YEAR))
     command = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca --data rotate_ca=cluster"
     assert command in [line.partition("Rotate it: ")[2] for line in judged(old).evidence]
-    assert judged(new).outcome is Outcome.HOLDS
+    assert judged(new).outcome is CheckOutcome.HOLDS
 
 
 def test_an_edited_date_of_a_signing_key_is_refuted_by_an_earlier_report(site):
     site.client("payments")
     here = broker(site, messages_topics={"orders": ORDERS})
-    keys = tuple(it for it in here.part(Messages).assets if it.kind == "signing")
-    first_listed = report(Listing(keys), THEN).inventory.first_listed
+    keys = tuple(it for it in here.get_role(Messages).assets if it.kind == "signing")
+    first_listed = report(AssetListing(keys), THEN).inventory.first_listed
     (line,) = judged(keys, listed=first_listed).evidence
     assert f"dates-payments.json, but the report of {THEN.date()} already lists it" in line
-    assert judged(keys, listed={keys[0].id: today()}).outcome is Outcome.HOLDS
+    assert judged(keys, listed={keys[0].id: today_utc()}).outcome is CheckOutcome.HOLDS
 
 
 def test_a_declared_date_that_a_report_refutes_does_not_keep_a_key_from_being_due(site):
     volume = SimulatedVolume.formatted(site.folder / "records")
-    keys = tuple(luks_keys(volume.keys, volume.header()))
+    keys = tuple(list_luks_keys(volume.keys, volume.header()))
 
     def due():
-        here = broker(site, evidence_key_dates={key.id: str(today()) for key in keys})
-        return due_purposes(volume.keys, volume.header(), here.volumes.cryptoperiods, today())
+        here = broker(site, evidence_key_dates={key.id: str(today_utc()) for key in keys})
+        return find_keys_due_for_rotation(
+            volume.keys, volume.header(), here.volumes.cryptoperiods, today_utc()
+        )
 
     assert due() == set()
-    write(report(Listing(keys), THEN), "evidence")
+    store_report(report(AssetListing(keys), THEN), "evidence")
     assert due() == {Purpose.VOLUME}
 
 
@@ -319,32 +332,32 @@ def test_a_declared_date_that_a_report_refutes_does_not_keep_a_key_from_being_du
     ],
 )
 def test_an_ignored_date_is_pointed_out_and_is_no_finding(key, gaps, words):
-    plain = report(Listing((key,), gaps))
-    periods = Cryptoperiods(EVERY_KIND, {"k": today()})
+    plain = report(AssetListing((key,), gaps))
+    periods = Cryptoperiods(EVERY_KIND, {"k": today_utc()})
     dated = replace(plain, inventory=replace(plain.inventory, periods=periods))
     console = Console(record=True, width=200)
-    show(dated, console)
+    print_report(dated, console)
     for text in (console.export_text(), dated.as_html("")):
         assert (f"evidence_key_dates: {words}" in text) == bool(words)
-    assert dated.verdict == plain.verdict
+    assert dated.exit_code == plain.exit_code
 
 
 def test_a_former_key_is_listed_while_it_opens_the_volume(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path / "records")
     list(volume.life().reach())
-    goal = plan.goal(volume.life().look()[1], frozenset({Purpose.VOLUME}))
-    next(step for step in volume.life().reach(goal) if step.change is plan.Change.BIND)
-    keys = [it for it in luks_keys(volume.keys, volume.header()) if it.kind == "machine"]
+    goal = plan.compute_key_goal(volume.life().look()[1], frozenset({Purpose.VOLUME}))
+    next(step for step in volume.life().reach(goal) if step.change is plan.KeyChange.BIND)
+    keys = [it for it in list_luks_keys(volume.keys, volume.header()) if it.kind == "machine"]
     (line,) = judged(keys).evidence
     assert line.startswith("former machine key of main is of unknown age")
     periods = Cryptoperiods({"machine": 9})
-    assert due_purposes(volume.keys, volume.header(), periods, today()) == set()
+    assert find_keys_due_for_rotation(volume.keys, volume.header(), periods, today_utc()) == set()
 
 
 def test_a_source_that_fails_does_not_hide_an_old_key_of_the_next():
     def unreadable():
         yield from ()
-        raise CouldNotLook("no header")
+        raise InspectionError("no header")
 
-    listing = collect(lambda: all_of(unreadable(), [KEY]))
-    assert listing == Listing((KEY,), ("no header",))
+    listing = collect_assets(lambda: chain_assets(unreadable(), [KEY]))
+    assert listing == AssetListing((KEY,), ("no header",))

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
-from strongbox.cli.manual import OTHER_NAMES
+from strongbox.cli.manual import PAGE_ALIASES
 
 PROJECT = Path(__file__).resolve().parents[3]
 PAGES = sorted(path.name for path in PROJECT.glob("docs/*.md"))
@@ -68,8 +68,8 @@ def test_every_page_is_in_the_navigation_once():
 
 
 def test_other_names_of_pages_lead_to_one_page_each():
-    assert {f"{page}.md" for page in OTHER_NAMES} <= {*PAGES}
-    names = " ".join(OTHER_NAMES.values()).split()
+    assert {f"{page}.md" for page in PAGE_ALIASES} <= {*PAGES}
+    names = " ".join(PAGE_ALIASES.values()).split()
     assert len(names) == len({*names} - {page.removesuffix(".md") for page in PAGES})
 
 

@@ -13,17 +13,21 @@ PROJECT = Path(__file__).resolve().parents[3]
 
 def test_the_settings_page_is_the_one_that_the_declarations_give():
     page = (PROJECT / "docs" / "settings.md").read_text()
-    assert page == reference.markdown(), "strongbox settings --markdown >docs/settings.md"
+    assert page == reference.render_settings_page(), (
+        "strongbox settings --markdown >docs/settings.md"
+    )
 
 
 def test_the_page_of_refusals_is_the_one_that_the_code_gives():
     page = (PROJECT / "docs" / "refusals.md").read_text()
-    assert page == reference.refusals_markdown(), "strongbox refusals --markdown >docs/refusals.md"
+    assert page == reference.render_refusals_page(), (
+        "strongbox refusals --markdown >docs/refusals.md"
+    )
 
 
 def test_the_page_of_commands_is_the_one_that_their_help_gives():
     page = (PROJECT / "docs" / "commands.md").read_text()
-    assert page == command_reference.markdown(main), (
+    assert page == command_reference.render_commands_page(main), (
         "strongbox commands --markdown >docs/commands.md"
     )
     for deploy in (PROJECT / "deploys").glob("*.py"):
@@ -37,10 +41,10 @@ def test_pages_that_the_code_names_exist():
 
 
 def test_every_setting_says_what_it_means():
-    for row in reference.rows():
-        for item in row.with_nested():
+    for row in reference.list_setting_rows():
+        for item in row.flatten():
             assert len(item.meaning) > 10, item.key
-    assert {row.key for row in reference.rows()} == {
+    assert {row.key for row in reference.list_setting_rows()} == {
         key for role in ROLES for key in role.setting_keys() if key not in FORMER_KEYS
     }
 
@@ -64,7 +68,7 @@ def test_files_and_headings_that_the_pages_name_exist():
 
 def test_the_page_about_verification_lists_the_claims_that_are_checked():
     page = (PROJECT / "docs" / "verify.md").read_text()
-    assert page.endswith(f"\n\n{reference.claims_markdown()}"), "strongbox claims --markdown"
+    assert page.endswith(f"\n\n{reference.render_checks_table()}"), "strongbox claims --markdown"
 
 
 def test_a_user_s_password_is_made_in_a_new_folder_and_stays_out_of_git(tmp_path):

@@ -11,10 +11,10 @@ import pytest
 import vermin
 
 import strongbox
-from strongbox.engine.bundler import program
+from strongbox.engine.bundler import bundle_program
 from strongbox.roles.access.host import reconcile
 from strongbox.roles.clients.standalone import check_connection
-from strongbox.roles.custody.backend import modules
+from strongbox.roles.custody.backend import list_boot_modules
 from strongbox.roles.evidence import host
 from strongbox.roles.kafka.host import partition_state, scram_users
 from strongbox.roles.moves.host import relay
@@ -41,7 +41,7 @@ MOST_BYTES = 128 * 1024  # of one argument, on Linux
     ids=lambda path: path.stem,
 )
 def test_no_two_modules_mean_different_things_by_a_name(path):
-    text = program(path)
+    text = bundle_program(path)
     names = Counter[str]()
     whole = ast.parse(text)
     for node in whole.body:
@@ -61,7 +61,7 @@ def test_no_two_modules_mean_different_things_by_a_name(path):
 @pytest.mark.parametrize("path", PROGRAMS, ids=lambda path: path.stem)
 def test_it_stands_alone(path, tmp_path):
     """Nothing but Python itself is needed. Without a question it gets as far as looking for one."""
-    text = program(path)
+    text = bundle_program(path)
     assert len(text.encode()) < MOST_BYTES / 2
     said = subprocess.run(
         [sys.executable, "-I", "-S", "-c", text], cwd=tmp_path, capture_output=True, text=True,
@@ -81,8 +81,8 @@ SENT = [
 
 # In the archive of hosts that unlock themselves.
 MODULES = [
-    *modules("kms_host", "kms", "https"),
-    *modules("kmip.custody", "kmip.wire"),
+    *list_boot_modules("kms_host", "kms", "https"),
+    *list_boot_modules("kmip.custody", "kmip.wire"),
     *PIN_MODULES,
 ]
 
@@ -93,7 +93,7 @@ MODULES = [
 def test_it_runs_with_the_oldest_python_that_a_host_may_have(sent):
     """But for what cannot be told from its text, such as which error a socket raises."""
     is_module = isinstance(sent, str)
-    text = Path(find_spec(sent).origin).read_text() if is_module else program(sent)
+    text = Path(find_spec(sent).origin).read_text() if is_module else bundle_program(sent)
     found = vermin.visit(text)
     _, python3 = found.minimum_versions()
     assert python3 is None or python3 <= OLDEST, found.output_text()

@@ -11,9 +11,16 @@ from pyinfra.api.operations import run_ops
 from pyinfra.operations import python, server
 from typing_extensions import override
 
-from strongbox.engine.fact_cache import Question, Together, expect, forget, read, recall
-from strongbox.engine.facts import END, complete
-from strongbox.engine.operations import Unanswered, ask_program, settled
+from strongbox.engine.fact_cache import (
+    BatchedQueries,
+    HostQuery,
+    announce_queries,
+    clear_fact_cache,
+    get_cached,
+    read_before_change,
+)
+from strongbox.engine.facts import END, lines_before_sentinel
+from strongbox.engine.operations import NoResponseError, read_confirmed, run_json_program
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 
 ONE, TWO = NAMES[:2]
@@ -30,11 +37,11 @@ class Said(FactBase[list[str] | None]):
     def process(self, output):
         if "nonsense" in output:
             raise FactProcessError("cannot be understood")
-        return complete(output)
+        return lines_before_sentinel(output)
 
 
 def question(script):
-    return Question(Said, {"script": script})
+    return HostQuery(Said, {"script": script})
 
 
 NOW, THEN = question("now"), question("then")
@@ -54,33 +61,33 @@ def step(made, name, number):
 
 def test_a_reading_holds_while_nothing_changes():
     with run(executing=True) as made, step(made, ONE, 1):
-        assert [recall(NOW), recall(NOW), recall(question("now"))] == [["it is"]] * 3
-        assert recall(THEN) == ["it was"]
+        assert [get_cached(NOW), get_cached(NOW), get_cached(question("now"))] == [["it is"]] * 3
+        assert get_cached(THEN) == ["it was"]
         assert len(made.asked(ONE)) == 2
 
 
 def test_a_change_of_any_host_ends_all_readings():
     with run(executing=True) as made:
         with step(made, ONE, 1):
-            recall(NOW)
+            get_cached(NOW)
         with step(made, TWO, 2):
-            forget()
+            clear_fact_cache()
         with step(made, ONE, 2):
             # The other host is being changed, so this says nothing of the time after.
-            recall(NOW)
-            recall(NOW)
+            get_cached(NOW)
+            get_cached(NOW)
             assert len(made.asked(ONE)) == 3
         with step(made, ONE, 3):
-            recall(NOW)
-            recall(NOW)
+            get_cached(NOW)
+            get_cached(NOW)
             assert len(made.asked(ONE)) == 4
 
 
 def _between():
     server.shell(commands=["change it"])
-    recall(NOW)
+    get_cached(NOW)
     server.shell(commands=["change it again"])
-    recall(NOW)
+    get_cached(NOW)
 
 
 @pytest.mark.parametrize(
@@ -95,19 +102,19 @@ def test_what_pyinfras_own_operations_change_ends_readings_too(other, arguments,
     with run(executing=False) as made:
         made.state.check_for_changes = False
         with made.on(ONE):
-            recall(NOW)
+            get_cached(NOW)
             add_op(made.state, other, host=made.state.inventory.get_host(ONE), **arguments)
         run_ops(made.state)
         with step(made, ONE, 1):
-            recall(NOW)
+            get_cached(NOW)
             assert len([command for command in made.asked(ONE) if "now" in command]) == times
 
 
 def test_a_plan_changes_nothing():
     with run(executing=False) as made, made.on(ONE):
-        recall(NOW)
-        forget()
-        assert read(NOW) == ["it is"]
+        get_cached(NOW)
+        clear_fact_cache()
+        assert read_before_change(NOW) == ["it is"]
         assert len(made.asked(ONE)) == 1
 
 
@@ -116,21 +123,21 @@ def test_what_was_read_before_the_operator_was_asked_is_read_again(asks, command
     with run(executing=False) as made:
         made.state.check_for_changes = asks
         with made.on(ONE):
-            recall(NOW)
+            get_cached(NOW)
         made.state.is_executing = True
         with step(made, ONE, 1):
-            recall(NOW)
+            get_cached(NOW)
             assert len(made.asked(ONE)) == commands
 
 
 def test_what_decides_on_a_change_is_read_right_before_it():
     with run(executing=True) as made:
         with step(made, ONE, 1):
-            recall(NOW)
-            read(NOW)
+            get_cached(NOW)
+            read_before_change(NOW)
             assert len(made.asked(ONE)) == 1
         with step(made, ONE, 2):
-            read(NOW)
+            read_before_change(NOW)
             assert len(made.asked(ONE)) == 2
 
 
@@ -138,36 +145,36 @@ def test_what_decides_on_a_change_is_read_right_before_it():
 def test_an_earlier_answer_settles_only_that_nothing_changes(due, commands):
     with run(executing=True) as made:
         with step(made, ONE, 1):
-            recall(NOW)
+            get_cached(NOW)
         with step(made, ONE, 2):
-            assert settled(NOW, "it", lambda _: due) == ["it is"]
+            assert read_confirmed(NOW, "it", lambda _: due) == ["it is"]
             assert len(made.asked(ONE)) == commands
 
 
 def test_a_host_is_asked_once_before_its_change_while_others_are_changed():
     with run(executing=True) as made:
         with step(made, TWO, 1):
-            forget()
+            clear_fact_cache()
         with step(made, ONE, 1):
-            assert settled(NOW, "it", lambda _: True) == ["it is"]
+            assert read_confirmed(NOW, "it", lambda _: True) == ["it is"]
             assert len(made.asked(ONE)) == 1
 
 
 def test_another_host_can_be_asked():
     with run(executing=False) as made, made.on(ONE):
-        assert recall(NOW, TWO) == ["it is"]
+        assert get_cached(NOW, TWO) == ["it is"]
         assert (made.asked(ONE), len(made.asked(TWO))) == ([], 1)
 
 
 def test_what_is_expected_is_asked_at_once_until_something_changes():
     with run(executing=True) as made:
         with step(made, ONE, 1):
-            expect(NOW, THEN)
-            assert (recall(NOW), recall(THEN)) == (["it is"], ["it was"])
+            announce_queries(NOW, THEN)
+            assert (get_cached(NOW), get_cached(THEN)) == (["it is"], ["it was"])
             assert len(made.asked(ONE)) == 1
-            forget()
+            clear_fact_cache()
         with step(made, ONE, 2):
-            recall(NOW)
+            get_cached(NOW)
             assert len(made.asked(ONE)) == 2
             assert "then" not in made.asked(ONE)[1]
 
@@ -177,13 +184,13 @@ def test_what_is_expected_is_asked_at_once_until_something_changes():
 )
 def test_what_was_not_answered_whole_is_asked_by_itself(together):
     with run(executing=False, together=together) as made, made.on(ONE):
-        expect(NOW, THEN)
-        assert (recall(NOW), recall(THEN)) == (["it is"], ["it was"])
+        announce_queries(NOW, THEN)
+        assert (get_cached(NOW), get_cached(THEN)) == (["it is"], ["it was"])
         assert len(made.asked(ONE)) == 2
 
 
 def answers(shell, *scripts):
-    fact = Together()
+    fact = BatchedQueries()
     command = fact.command([question(script) for script in scripts]).get_raw_value()
     done = subprocess.run([shell, "-c", command], capture_output=True, text=True, check=True)
     return fact.process(done.stdout.splitlines())
@@ -223,5 +230,5 @@ def test_no_answer_can_pass_for_another(shell):
     ],
 )
 def test_a_program_that_does_not_answer_is_no_empty_answer(said, why):
-    with Run({ONE: {"ask": said}}) as made, pytest.raises(Unanswered, match=f"^{why}$"):
-        ask_program(made.state.inventory.get_host(ONE), "ask")
+    with Run({ONE: {"ask": said}}) as made, pytest.raises(NoResponseError, match=f"^{why}$"):
+        run_json_program(made.state.inventory.get_host(ONE), "ask")

@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from strongbox.engine.operations import managed_paths
-from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
+from strongbox.engine.operations import ensure_paths
+from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from tests.answers import answer
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 
@@ -17,9 +17,9 @@ ME = pwd.getpwuid(os.getuid()).pw_name, grp.getgrgid(os.getgid()).gr_name
 
 def commands(wanted):
     """On a host that has none of it."""
-    nothing = answer({item.path: PathState(Kind.ABSENT) for item in wanted})
+    nothing = answer({item.path: PathState(PathKind.ABSENT) for item in wanted})
     with Run({NAMES[0]: {"path_states": nothing}}) as made:
-        found = made.commands(NAMES[0], managed_paths, wanted=wanted)
+        found = made.commands(NAMES[0], ensure_paths, wanted=wanted)
         assert len(made.asked(NAMES[0])) == 1
         return found
 

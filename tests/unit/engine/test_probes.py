@@ -11,21 +11,31 @@ from pyinfra.api import Config, Inventory, State
 from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
-from strongbox.engine.bundler import program
-from strongbox.engine.fact_cache import ask, expect, held, question, recall
-from strongbox.engine.host.text_files import properties
-from strongbox.engine.probes import Answer, Untold
+from strongbox.engine.bundler import bundle_program
+from strongbox.engine.fact_cache import (
+    announce_queries,
+    cached_probe_results,
+    get_cached,
+    make_probe,
+    query_uncached,
+)
+from strongbox.engine.host.text_files import probe_properties
+from strongbox.engine.probes import ProbeError, ProbeFact
 from strongbox.roles import common
-from strongbox.roles.hardening.host.kernel import Kernel, in_force, kernel
-from strongbox.roles.hardening.host.permissions import loose
+from strongbox.roles.hardening.host.kernel import (
+    KernelState,
+    probe_kernel_state,
+    probe_systemd_config,
+)
+from strongbox.roles.hardening.host.permissions import probe_file_permissions
 from tests.unit.engine.test_fact_cache import question as in_shell
 
 ROLES = Path(common.__file__).parents[1]
 PROGRAMS = sorted(path for path in ROLES.glob("*/host/*.py") if not path.name.startswith("_"))
 KEY = "vm.max_map_count"
-KERNEL = question(kernel, [KEY], [], blank=Kernel({KEY: "?"}))
-LOOSE = question(loose, [["/etc/passwd", "-perm", "/222"]], blank=[])
-BROKEN = question(kernel, ["net.ipv4.route.flush"], [], blank=Kernel({}))
+KERNEL = make_probe(probe_kernel_state, [KEY], [], blank=KernelState({KEY: "?"}))
+LOOSE = make_probe(probe_file_permissions, [["/etc/passwd", "-perm", "/222"]], blank=[])
+BROKEN = make_probe(probe_kernel_state, ["net.ipv4.route.flush"], [], blank=KernelState({}))
 SHELL = in_shell("echo from a shell")
 
 
@@ -43,16 +53,16 @@ def here():
 
 
 def test_a_host_answers_with_what_the_function_returns(here):
-    seen = ask(KERNEL, "@local")
-    assert isinstance(seen, Kernel)
-    assert seen.sysctl == kernel([KEY], []).sysctl
-    assert ask(LOOSE, "@local") == ["/etc/passwd"]
+    seen = query_uncached(KERNEL, "@local")
+    assert isinstance(seen, KernelState)
+    assert seen.sysctl == probe_kernel_state([KEY], []).sysctl
+    assert query_uncached(LOOSE, "@local") == ["/etc/passwd"]
 
 
 def test_a_question_is_as_long_as_it_has_to_be(here):
     """An argument of a command has no more than 128 KiB, and sudo gets all in one."""
-    asked = question(properties, "/none", ["x" * 200_000], blank={"no": "answer"})
-    assert ask(asked, "@local") == {}
+    asked = make_probe(probe_properties, "/none", ["x" * 200_000], blank={"no": "answer"})
+    assert query_uncached(asked, "@local") == {}
 
 
 def test_all_that_is_expected_is_answered_by_one_process(here, monkeypatch):
@@ -64,10 +74,13 @@ def test_all_that_is_expected_is_answered_by_one_process(here, monkeypatch):
         return run(connector, command, **arguments)
 
     monkeypatch.setattr(connects, "run_shell_command", recorded)
-    expect(SHELL, KERNEL, BROKEN, LOOSE)
-    assert (recall(LOOSE), recall(SHELL)) == (["/etc/passwd"], ["from a shell"])
-    assert recall(KERNEL).sysctl == kernel([KEY], []).sysctl
-    assert (held(loose), held(in_force)) == ([["/etc/passwd"]], [])
+    announce_queries(SHELL, KERNEL, BROKEN, LOOSE)
+    assert (get_cached(LOOSE), get_cached(SHELL)) == (["/etc/passwd"], ["from a shell"])
+    assert get_cached(KERNEL).sysctl == probe_kernel_state([KEY], []).sysctl
+    assert (
+        cached_probe_results(probe_file_permissions),
+        cached_probe_results(probe_systemd_config),
+    ) == ([["/etc/passwd"]], [])
     (command,) = ran
     assert command.count("set -- $(") == 2
 
@@ -75,14 +88,14 @@ def test_all_that_is_expected_is_answered_by_one_process(here, monkeypatch):
 def test_what_cannot_be_read_says_why_and_is_no_answer(here):
     why = r"@local: .*kernel failed: PermissionError: .* denied: '/proc/sys/net/ipv4"
     with pytest.raises(OperationError, match=why):
-        ask(BROKEN, "@local")
+        query_uncached(BROKEN, "@local")
 
 
 @pytest.mark.parametrize(
     ("python", "there", "executing", "said"),
     [
-        ("", False, False, Kernel({KEY: "?"})),
-        ("minimal", False, False, Kernel({KEY: "?"})),  # it has no json
+        ("", False, False, KernelState({KEY: "?"})),
+        ("minimal", False, False, KernelState({KEY: "?"})),  # it has no json
         (
             "",
             False,
@@ -108,7 +121,7 @@ def test_only_a_plan_goes_by_what_a_new_host_would_say(
     if there:
         software.mkdir()
     here.is_executing = executing
-    fact = Answer()
+    fact = ProbeFact()
     command = fact.command(KERNEL.arguments["asked"]).get_raw_value()
     done = subprocess.run(
         ["/bin/sh", "-c", command.replace("/opt/strongbox", str(software))],
@@ -117,7 +130,7 @@ def test_only_a_plan_goes_by_what_a_new_host_would_say(
     assert ("install it, then run again" in done.stderr) == there
     assert (done.returncode == 0) == (said is not None)
     found = fact.process(done.stdout.splitlines())
-    assert (str(found) if isinstance(found, Untold) else found) == said
+    assert (str(found) if isinstance(found, ProbeError) else found) == said
 
 
 @pytest.mark.parametrize(
@@ -135,8 +148,14 @@ def test_a_host_can_say_anything(line, why):
 
 @pytest.mark.parametrize("path", PROGRAMS, ids=lambda path: str(path.relative_to(ROLES)))
 def test_what_hosts_run_needs_no_more_than_an_older_python(path):
-    text = program(path)
+    text = bundle_program(path)
     ast.parse(text, feature_version=(3, 9))
     sent = json.dumps({"modules": {"it": text}, "arguments": []})
-    words = [sys.executable, "-I", "-S", "-c", program(ROLES / "engine/host/probe_dispatcher.py")]
+    words = [
+        sys.executable,
+        "-I",
+        "-S",
+        "-c",
+        bundle_program(ROLES / "engine/host/probe_dispatcher.py"),
+    ]
     subprocess.run(words, input=sent, text=True, check=True)

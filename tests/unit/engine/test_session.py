@@ -43,4 +43,4 @@ def test_a_host_whose_connection_ends_is_named():
         raise EOFError
 
     with pytest.raises(session.SessionError, match=r"^kafka2: its SSH connection was lost \(clo"):
-        session._all(lose, [SimpleNamespace(name="kafka2")])
+        session._run_on_all_hosts(lose, [SimpleNamespace(name="kafka2")])

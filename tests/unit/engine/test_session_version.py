@@ -14,12 +14,14 @@ OURS, LATER = "2026.3.1.5+gaaaaaaaa", "2026.10.1.5+gbbbbbbbb"
 
 @pytest.fixture(autouse=True)
 def _ours(monkeypatch):
-    monkeypatch.setattr(version, "running", lambda: OURS)
+    monkeypatch.setattr(version, "get_running_version", lambda: OURS)
 
 
 def test_the_locks_process_keeps_it_and_tells_the_next_run(tmp_path):
     """With the command that hosts get."""
-    command = session.HOLD.replace("sudo -n ", "").replace(session.LOCK, str(tmp_path / "lock"))
+    command = session.HOLD_LOCK_COMMAND.replace("sudo -n ", "").replace(
+        session.LOCK, str(tmp_path / "lock")
+    )
     command = command.replace("/etc/strongbox", str(tmp_path / "etc"))
 
     def run(*lines):
@@ -50,7 +52,7 @@ class Host:
 )
 def test_an_older_one_is_told_in_one_line(lasts, names, caplog):
     with caplog.at_level(logging.WARNING, "pyinfra"):
-        session._warn_if_older([Host(f"kafka{i}", last) for i, last in enumerate(lasts)])
+        session._warn_if_downgraded([Host(f"kafka{i}", last) for i, last in enumerate(lasts)])
     said = [record.getMessage() for record in caplog.records]
     assert len(said) == bool(names)
     for line in said:
@@ -69,5 +71,5 @@ def test_only_a_host_that_was_changed_is_told_and_once():
              ("known", OURS, True)]  # fmt: skip
     state = SimpleNamespace(ops=dict(done(*item) for item in hosts))
     for _ in range(2):
-        session._Record.operation_end(state, "op")
+        session._VersionRecorder.operation_end(state, "op")
     assert sent == [("changed", f"{OURS}\n".encode())]

@@ -5,11 +5,11 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import main
-from strongbox.cli.common import FormerOption, WithFormerOptions
-from strongbox.engine.setting_aliases import names_of, respell
+from strongbox.cli.common import CommandWithAliases, OptionAlias
+from strongbox.engine.setting_aliases import field_keys, replace_setting_names
 from strongbox.engine.settings import Settings, SettingsError
-from strongbox.inventory.cluster import FORMER_KEYS, ROLES, Declared, load
-from strongbox.roles.evidence.model import setting_of
+from strongbox.inventory.cluster import FORMER_KEYS, ROLES, RawInventoryHost, build_cluster
+from strongbox.roles.evidence.model import parse_setting_name
 from strongbox.wiring import evidence
 from tests.unit.roles.kafka.test_settings import PROVIDER, staff
 
@@ -38,8 +38,8 @@ def cluster(own=None, **settings):
     hosts = {"controller": ("controllers", {"controller_id": 9})}
     hosts |= {f"kafka{number}": ("brokers", {"kafka_broker_id": number}) for number in (1, 2, 3)}
     own = own or {}
-    return load({
-        name: Declared([group], {"common_hostname": name} | shared | data | own.get(name, {}))
+    return build_cluster({
+        name: RawInventoryHost([group], {"common_hostname": name} | shared | data | own.get(name, {}))
         for name, (group, data) in hosts.items()
     })  # fmt: skip
 
@@ -66,7 +66,7 @@ def test_an_attribute_is_among_the_names_that_set_it():
     for model in models:
         models += model.__subclasses__()
         for attribute, field in model.model_fields.items():
-            assert attribute in names_of(attribute, field), model
+            assert attribute in field_keys(attribute, field), model
     assert {*ROLES} < {*models}
 
 
@@ -157,7 +157,9 @@ def test_errors_about_values_list_the_current_ones():
 
 def test_only_whole_names_are_respelt():
     text = "rotate_ca: rotate_cat, /x/rotate_ca (rotate_ca)"
-    assert respell(text, {"rotate_ca": "old"}) == "old: rotate_cat, /x/rotate_ca (old)"
+    assert (
+        replace_setting_names(text, {"rotate_ca": "old"}) == "old: rotate_cat, /x/rotate_ca (old)"
+    )
 
 
 @pytest.mark.parametrize("accepted", [ONE_COPY, ONE_REPLICA])
@@ -169,12 +171,12 @@ def test_reports_have_the_name_of_the_folder_and_its_last_day_counts(written, ac
         evidence_accepted={accepted: {"reason": "a trial", "until": "2020-01-01"}},
         **{written: True},
     )
-    expected = evidence.evidence(declared)
+    expected = evidence.build_expected_hosts(declared)
     choices = expected["kafka1"].weaker
-    assert {*map(setting_of, choices)} == {"volumes_unencrypted", written}
+    assert {*map(parse_setting_name, choices)} == {"volumes_unencrypted", written}
     # A report takes the reasons from one host, which need not be a broker.
     assert expected["controller"].accepted[written]["reason"] == "a trial"
-    assert evidence._accepted(declared.nodes["kafka1"], choices).judged().wrong
+    assert evidence._check_acceptance_expiry(declared.nodes["kafka1"], choices).evaluate().wrong
 
 
 def test_two_reasons_for_one_setting_are_refused():
@@ -219,5 +221,5 @@ def test_every_command_with_a_former_option_refuses_both_names():
     commands = [main]
     for command in commands:
         commands += command.commands.values() if isinstance(command, click.Group) else ()
-        if any(isinstance(item, FormerOption) for item in command.params):
-            assert isinstance(command, WithFormerOptions), command.name
+        if any(isinstance(item, OptionAlias) for item in command.params):
+            assert isinstance(command, CommandWithAliases), command.name

@@ -8,7 +8,7 @@ from strongbox.engine.settings import (
     Port,
     RoleSettings,
     SettingsError,
-    unknown_keys,
+    find_unknown_keys,
 )
 
 
@@ -85,7 +85,7 @@ def test_types_have_the_names_of_the_inventory(field, value, said):
 
 def test_a_misspelt_prefix_is_found_and_own_keys_pass():
     data = {"smaple_port": 1, "x_rack": "r1", "_sudo": True, "ssh_user": "d", "sample_port": 1}
-    problems = unknown_keys(data, [Sample], ["ssh_user"], "h")
+    problems = find_unknown_keys(data, [Sample], ["ssh_user"], "h")
     assert problems == ["h: unknown setting 'smaple_port': did you mean 'sample_port'?"]
 
 

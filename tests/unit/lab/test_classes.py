@@ -29,7 +29,7 @@ def test_the_roles_let_these_options_through(lab, monkeypatch, noting):
     monkeypatch.setenv("STRONGBOX_LAB_CLASSES", noting)
     lab.write_plan(Plan(UML, 0, plan_hosts(1, 1)))
     options = classes.java_options(lab, "zookeeper")
-    assert list(jvm.options(options)) == options
+    assert list(jvm.validate_jvm_options(options)) == options
 
 
 def test_lists_become_one_with_each_line_once():

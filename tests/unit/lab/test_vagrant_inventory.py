@@ -9,7 +9,7 @@ import pytest
 from lab.state import PROJECT, Lab
 from lab.vagrant import declare as declaration
 from lab.vagrant import plan
-from strongbox.inventory.cluster import Declared, load
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from tests.unit.lab.test_vagrant_machines import write
 
 
@@ -40,9 +40,9 @@ def declare(lab, zookeepers, brokers):
         groups = ("all", group, "vagrant")
         settings = {k: v for name in groups for k, v in _names(f"group_data/{name}.py").items()}
         for name, data in inventory[group]:
-            hosts[name] = Declared(groups, settings | data)
+            hosts[name] = RawInventoryHost(groups, settings | data)
     ssh = {key for host in hosts.values() for key in host.data if key.startswith("ssh_")}
-    return load(hosts, ssh)
+    return build_cluster(hosts, ssh)
 
 
 def _names(file):

@@ -2,11 +2,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.engine.host.text_files import texts
+from strongbox.engine.host.text_files import read_masked_files
 from strongbox.engine.plan import ManagedFile
-from strongbox.operator_io.mask_secrets import MASK, mask
+from strongbox.operator_io.mask_secrets import MASK, mask_config_secrets
 from strongbox.roles.kafka import files as kafka_files
-from strongbox.roles.redaction.rules import load, marked
+from strongbox.roles.redaction.rules import load_redaction_rules, parse_marked_example
 from strongbox.roles.zookeeper import files as zookeeper_files
 from tests.examples import examples
 from tests.unit.roles.kafka import test_files
@@ -74,10 +74,10 @@ def filled(form, secret):
 @pytest.mark.parametrize("form", FORMS.values(), ids=FORMS.keys())
 def test_secret_values_are_masked(form):
     text = filled(form, "CANARY")
-    assert b"CANARY" not in mask(text)
-    assert MASK.encode() in mask(text)
+    assert b"CANARY" not in mask_config_secrets(text)
+    assert MASK.encode() in mask_config_secrets(text)
     for neighbour in (b"before=1\n", b"after=1\n"):
-        assert (neighbour in mask(text)) == (neighbour in text)
+        assert (neighbour in mask_config_secrets(text)) == (neighbour in text)
 
 
 # What only logs have: prose, login modules without their setting, and data of people.
@@ -85,13 +85,14 @@ OF_LOGS = {"login-modules", "refused-passwords", "card-numbers", "e-mail-address
 
 
 @pytest.mark.parametrize(
-    "example", [text for rule in load() if rule.name not in OF_LOGS for text in rule.hides]
+    "example",
+    [text for rule in load_redaction_rules() if rule.name not in OF_LOGS for text in rule.hides],
 )
 def test_what_is_hidden_in_logs_is_hidden_in_diffs(example):
-    text, secrets = marked(example)
+    text, secrets = parse_marked_example(example)
     for separator in ("=", ": ", " "):
         line = f"before=1\nx.y{separator}{text}\nafter=1\n".encode()
-        assert not [secret for secret in secrets if secret.encode() in mask(line)]
+        assert not [secret for secret in secrets if secret.encode() in mask_config_secrets(line)]
 
 
 # A value that ends in a backslash continues its line, so it is tried with a letter behind.
@@ -104,7 +105,7 @@ SECRETS = st.text(st.characters(min_codepoint=33, max_codepoint=255), min_size=1
 @given(st.sampled_from(list(FORMS.values())), SECRETS, st.text("ab=:\\\n# $/", max_size=12))
 def test_no_value_in_any_form_survives(form, secret, around):
     text = f"{around}\n".encode() + filled(form, secret) + f"\n{around}".encode()
-    assert b"CANARY" not in mask(text)
+    assert b"CANARY" not in mask_config_secrets(text)
 
 
 KEPT = [
@@ -129,14 +130,14 @@ KEPT = [
 @pytest.mark.parametrize("end", ["", "\n"])
 def test_references_and_other_lines_stay_readable(text, end):
     data = (text + end).encode()
-    assert mask(data) == data
+    assert mask_config_secrets(data) == data
 
 
 def test_a_host_masks_whatever_the_text_is(tmp_path):
     path = tmp_path / "server.properties"
     path.write_bytes(b"a=1\nssl.key.password=\xff\xfeCANARY\nssl.keystore.key=\\\nCANARY\nb=\xff\n")
     masked = [f"ssl.key.password={MASK}", f"ssl.keystore.key={MASK}"]
-    assert texts([str(path)]) == {str(path): ["a=1", *masked, "b=\ufffd"]}
+    assert read_masked_files([str(path)]) == {str(path): ["a=1", *masked, "b=\ufffd"]}
 
 
 @pytest.mark.parametrize("kind", ["pem", "pkcs12"])
@@ -148,12 +149,12 @@ def test_what_the_roles_write_stays_readable(kind):
     }
     of_kafka, of_zookeeper = hosts[kind]
     written = [
-        *kafka_files.wanted(test_files.host(of_kafka)),
-        *zookeeper_files.wanted(zookeeper_test_files.host(of_zookeeper)),
+        *kafka_files.render_broker_files(test_files.host(of_kafka)),
+        *zookeeper_files.render_zookeeper_files(zookeeper_test_files.host(of_zookeeper)),
     ]
     files = [item.content for item in written if isinstance(item, ManagedFile)]
     assert len(files) > 5
     for content in files:
-        before, after = content.splitlines(), mask(content).splitlines()
+        before, after = content.splitlines(), mask_config_secrets(content).splitlines()
         changed = [old for old, new in zip(before, after, strict=True) if old != new]
         assert all(line.startswith((b"#", b"ExecStartPre=")) for line in changed), changed

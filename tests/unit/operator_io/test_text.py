@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.operator_io.text import decode, trim
+from strongbox.operator_io.text import decode_text, strip_invisible
 
 LINES = st.lists(st.text(st.characters(categories=["L", "N", "P", "Zs"]), max_size=8), max_size=5)
 
@@ -13,11 +13,11 @@ LINES = st.lists(st.text(st.characters(categories=["L", "N", "P", "Zs"]), max_si
     st.sampled_from(["\n", "\r\n", "\r"]),
 )
 def test_it_is_read_whatever_wrote_it(lines, encoding, end):
-    assert decode(end.join(lines).encode(encoding)) == "\n".join(lines)
+    assert decode_text(end.join(lines).encode(encoding)) == "\n".join(lines)
 
 
 def test_joined_files_keep_no_mark_between_them():
-    assert decode("one\n".encode("utf-8-sig") + "two\n".encode("utf-8-sig")) == "one\ntwo\n"
+    assert decode_text("one\n".encode("utf-8-sig") + "two\n".encode("utf-8-sig")) == "one\ntwo\n"
 
 
 @pytest.mark.parametrize(
@@ -30,9 +30,9 @@ def test_joined_files_keep_no_mark_between_them():
 )
 def test_what_it_cannot_read_is_refused_with_the_remedy(data, said):
     with pytest.raises(ValueError, match=f"{said}.*save it again"):
-        decode(data)
+        decode_text(data)
 
 
 @given(st.text("\ufeff\u200b\xa0 \t\n"), st.text("\ufeff\u200b\xa0 \t\n"))
 def test_blanks_around_it_go(before, after):
-    assert trim(f"{before}six words\xa0here{after}") == "six words\xa0here"
+    assert strip_invisible(f"{before}six words\xa0here{after}") == "six words\xa0here"

@@ -8,20 +8,20 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.protocol import kafka_api, zookeeper_api
-from strongbox.protocol.codec import Reader, packed, table
+from strongbox.protocol.codec import ResponseReader, encode_value, parse_schema
 from strongbox.protocol.kafka_api import (
     Acl,
-    Api,
-    FrameError,
-    Metadata,
+    ClusterMetadata,
+    ConfigEntry,
+    KafkaApi,
+    ObservedQuorum,
     PartitionState,
-    Replica,
-    SeenQuorum,
-    Setting,
+    ProtocolError,
+    QuorumReplica,
 )
-from strongbox.protocol.zookeeper_api import Grant
+from strongbox.protocol.zookeeper_api import ZnodeAclEntry
 from strongbox.roles.access import requests
-from strongbox.roles.access.requests import Step
+from strongbox.roles.access.requests import ChangeRequest
 from strongbox.roles.moves import admin_client
 from tests.examples import examples
 
@@ -30,7 +30,9 @@ NOT_ASKED = -(2**31)
 
 def answered(api, *fields, delay_ms=0):
     """What Kafka sends that answers with these, behind the delay or error that comes first."""
-    return bytes(4 + api.flexible) + packed(table(api.tells), (delay_ms, *fields), api.flexible)
+    return bytes(4 + api.flexible) + encode_value(
+        parse_schema(api.tells), (delay_ms, *fields), api.flexible
+    )
 
 
 def settings_answer(settings, error=0):
@@ -88,21 +90,21 @@ def log_dirs_answer(*topics, old=False):
 
 
 def test_settings_are_asked_for_as_the_protocol_says():
-    assert kafka_api.describe_configs(kafka_api.BROKER, "1") == (
+    assert kafka_api.describe_configs_request(kafka_api.BROKER, "1") == (
         b"\0\x20\0\1\0\0\0\1\0\x09strongbox\0\0\0\1\4\0\x011\xff\xff\xff\xff\0"
     )
 
 
 def test_one_setting_of_several_topics_is_asked_for():
-    assert kafka_api.describe_configs(kafka_api.TOPIC, "a", "bc", setting="x") == (
+    assert kafka_api.describe_configs_request(kafka_api.TOPIC, "a", "bc", setting="x") == (
         b"\0\x20\0\1\0\0\0\1\0\x09strongbox\0\0\0\2\2\0\1a\0\0\0\1\0\1x\2\0\2bc\0\0\0\1\0\1x\0"
     )
 
 
 def test_no_topic_is_made_by_asking_for_it():
     head = b"\0\3\0\x08\0\0\0\1\0\x09strongbox"
-    assert kafka_api.describe_cluster() == head + b"\xff\xff\xff\xff\0\0\0"
-    assert kafka_api.describe_cluster(["a"]) == head + b"\0\0\0\1\0\1a\0\0\1"
+    assert kafka_api.metadata_request() == head + b"\xff\xff\xff\xff\0\0\0"
+    assert kafka_api.metadata_request(["a"]) == head + b"\0\0\0\1\0\1a\0\0\1"
 
 
 IDS = st.integers(0, 2**31 - 1)
@@ -112,7 +114,7 @@ PARTITIONS = st.lists(
     max_size=5,
 ).map(lambda items: sorted(items, key=lambda item: item.topic))  # fmt: skip
 CLUSTERS = st.builds(
-    Metadata, st.dictionaries(IDS, st.sampled_from(["kafka1:9093", "fd00::1:443"])),
+    ClusterMetadata, st.dictionaries(IDS, st.sampled_from(["kafka1:9093", "fd00::1:443"])),
     st.integers(-1, 5), PARTITIONS,
 )  # fmt: skip
 
@@ -123,14 +125,14 @@ APIS = {
     name.strip("_"): item
     for module in (kafka_api, requests, admin_client)
     for name, item in vars(module).items()
-    if isinstance(item, Api)
+    if isinstance(item, KafkaApi)
 }
 READ = {
-    name: api.read for name, api in APIS.items()
+    name: api.parse_response for name, api in APIS.items()
 } | {
     name: getattr(zookeeper_api, name) for name in ("grants", "children", "content", "deleted")
 } | {
-    "VERSIONS": lambda answer: kafka_api.versions(lambda _: answer)
+    "VERSIONS": lambda answer: kafka_api.fetch_api_versions(lambda _: answer)
 }  # fmt: skip
 VERSIONS = bytes.fromhex(RECORDED["4.4.0"]["VERSIONS"][0])
 ANSWERS = [
@@ -145,7 +147,7 @@ def read(name, answer):
     """An answer may say that all was refused."""
     try:
         READ[name](answer)
-    except FrameError as error:
+    except ProtocolError as error:
         if "answers with error" not in str(error):
             raise
 
@@ -160,7 +162,7 @@ def read(name, answer):
     ],
 )
 def test_an_error_code_is_explained(code, said, meaning):
-    error = kafka_api.refusal({"error": code, "said": said})
+    error = kafka_api.response_error({"error": code, "said": said})
     assert str(error) == f"Kafka answers with error {code} ({meaning})"
 
 
@@ -172,9 +174,9 @@ def test_every_answer_was_recorded():
 def test_what_kafka_answers_is_read_to_its_end_and_no_further(name, answer):
     read(name, answer)
     for size in range(0, len(answer), 1 + len(answer) // 30):
-        with pytest.raises(FrameError, match="is truncated"):
+        with pytest.raises(ProtocolError, match="is truncated"):
             read(name, answer[:size])
-    with pytest.raises(FrameError, match="has trailing bytes"):
+    with pytest.raises(ProtocolError, match="has trailing bytes"):
         read(name, answer + b"\0")
 
 
@@ -183,24 +185,28 @@ def test_what_was_answered_is_told_in_our_words(release):
     def of(name, number=0):
         return bytes.fromhex(RECORDED[release][name][number])
 
-    known = kafka_api.metadata(of("METADATA"))
+    known = kafka_api.parse_metadata(of("METADATA"))
     assert sorted(item.replicas for item in known.partitions) == [[1, 2], [2, 1]]
     assert (known.brokers.keys(), known.operations) == ({1, 2}, {"orders": 0b110111111000})
-    assert kafka_api.configs(of("DESCRIBE_CONFIGS")) == [Setting(kafka_api.MIN_ISR, "1", 1)]
-    with pytest.raises(FrameError, match="error 3"):
-        kafka_api.configs(of("DESCRIBE_CONFIGS", 1))
-    assert kafka_api.on_disk(of("DESCRIBE_LOG_DIRS")) == {"orders"}
-    assert kafka_api.users(lambda _: of("DESCRIBE_USERS")) == {("billing", "SCRAM-SHA-512")}
-    with pytest.raises(FrameError, match="error 91 for user nobody") as raised:
-        kafka_api.alter_users(lambda _: of("ALTER_USERS"), [], {})
+    assert kafka_api.parse_config_entries(of("DESCRIBE_CONFIGS")) == [
+        ConfigEntry(kafka_api.MIN_ISR, "1", 1)
+    ]
+    with pytest.raises(ProtocolError, match="error 3"):
+        kafka_api.parse_config_entries(of("DESCRIBE_CONFIGS", 1))
+    assert kafka_api.parse_topics_on_disk(of("DESCRIBE_LOG_DIRS")) == {"orders"}
+    assert kafka_api.fetch_scram_users(lambda _: of("DESCRIBE_USERS")) == {
+        ("billing", "SCRAM-SHA-512")
+    }
+    with pytest.raises(ProtocolError, match="error 91 for user nobody") as raised:
+        kafka_api.alter_scram_users(lambda _: of("ALTER_USERS"), [], {})
     assert raised.value.code == 91
     acl = Acl("TOPIC", "orders", "LITERAL", "User:billing", "*", "READ", True)
-    assert kafka_api.acls(of("DESCRIBE_ACLS")) == [acl]
+    assert kafka_api.parse_acls_response(of("DESCRIBE_ACLS")) == [acl]
     quotas = {(("client-id", None), ("user", "billing")): {"request_percentage": 12.5}}
-    assert requests.quotas(lambda _: of("DESCRIBE_QUOTAS")) == quotas
+    assert requests.fetch_quotas(lambda _: of("DESCRIBE_QUOTAS")) == quotas
 
     refused = [
-        Step(APIS[name], b"", rights).take(lambda _, at=(name, number): of(*at))
+        ChangeRequest(APIS[name], b"", rights).send(lambda _, at=(name, number): of(*at))
         for name, number, rights in (
             ("CREATE_TOPICS", 0, ()), ("CREATE_TOPICS", 1, ()), ("CREATE_PARTITIONS", 0, ()),
             ("DELETE_TOPICS", 0, ()), ("ALTER_CONFIGS", 0, ()), ("ALTER_QUOTAS", 0, ()),
@@ -216,11 +222,11 @@ def test_what_was_answered_is_told_in_our_words(release):
 def test_a_length_below_zero_is_none_but_where_nothing_may_be():
     nothing = b"\xff\xff\xff\xff"
     for kind in ("[int32]", "bytes"):
-        of = table(f"some:{kind}?")
-        assert Reader(nothing).value(of) == {"some": None}
-        for fields, answer in ((table(f"some:{kind}"), nothing), (of, b"\xff\xff\xff\xfe")):
-            with pytest.raises(FrameError, match="invalid length -"):
-                Reader(answer).value(fields)
+        of = parse_schema(f"some:{kind}?")
+        assert ResponseReader(nothing).read_value(of) == {"some": None}
+        for fields, answer in ((parse_schema(f"some:{kind}"), nothing), (of, b"\xff\xff\xff\xfe")):
+            with pytest.raises(ProtocolError, match="invalid length -"):
+                ResponseReader(answer).read_value(fields)
 
 
 TEXT, NUMBER = st.none() | st.text(), st.integers(-(2**31), 2**31 - 1)
@@ -230,58 +236,58 @@ VALUES = st.tuples(TEXT, st.none() | st.lists(NUMBER), st.lists(st.tuples(st.bin
 @given(VALUES, st.booleans())
 @examples(50)
 def test_what_is_packed_is_read_again(values, flexible):
-    fields = table("text:string? numbers:[int32]? parts:[data:bytes number:int32]")
-    reader = Reader(packed(fields, values, flexible), flexible)
-    found = reader.value(fields)
-    reader.end()
+    fields = parse_schema("text:string? numbers:[int32]? parts:[data:bytes number:int32]")
+    reader = ResponseReader(encode_value(fields, values, flexible), flexible)
+    found = reader.read_value(fields)
+    reader.expect_end()
     parts = [(item["data"], item["number"]) for item in found["parts"]]
     assert (found["text"], found["numbers"], parts) == values
 
 
 def test_what_a_later_release_adds_is_passed_over():
     """Tags, each with its number and length."""
-    reader = Reader(b"\0\0\0\7\2\0\1x\5\2yz", flexible=True)
-    assert reader.value(table("number:int32")) == {"number": 7}
-    reader.end()
+    reader = ResponseReader(b"\0\0\0\7\2\0\1x\5\2yz", flexible=True)
+    assert reader.read_value(parse_schema("number:int32")) == {"number": 7}
+    reader.expect_end()
 
 
 @given(CLUSTERS)
 @examples(50)
 def test_a_cluster_is_read_as_it_is(of):
-    assert kafka_api.metadata(cluster_answer(of)) == of
+    assert kafka_api.parse_metadata(cluster_answer(of)) == of
 
 
 def test_a_topic_that_cannot_be_described_is_an_error():
-    of = Metadata({1: "kafka1:9093"}, 1, [PartitionState("t", 0, 1, [1], [1])])
-    with pytest.raises(FrameError, match="error 29 for topic t"):
-        kafka_api.metadata(cluster_answer(of, error=29))
+    of = ClusterMetadata({1: "kafka1:9093"}, 1, [PartitionState("t", 0, 1, [1], [1])])
+    with pytest.raises(ProtocolError, match="error 29 for topic t"):
+        kafka_api.parse_metadata(cluster_answer(of, error=29))
 
 
 def test_an_error_of_kafka_is_told():
-    with pytest.raises(FrameError, match="error 31"):
-        kafka_api.configs(settings_answer([], error=31))
+    with pytest.raises(ProtocolError, match="error 31"):
+        kafka_api.parse_config_entries(settings_answer([], error=31))
 
 
 def test_zookeepers_answers_are_read():
     def of(name, number):
         return bytes.fromhex(RECORDED["3.9.2"][name][number])
 
-    assert zookeeper_api.grants(of("grants", 0)) == [Grant(31, "world", "anyone")]
-    assert zookeeper_api.grants(of("grants", 1)) is None
-    assert zookeeper_api.children(of("children", 0)) == ["ids", "topics", "seqid"]
-    assert zookeeper_api.children(of("children", 1)) == []
-    assert b"endpoints" in (zookeeper_api.content(of("content", 0)) or b"")
-    assert zookeeper_api.content(of("content", 1)) is None, "it holds nothing"
-    assert zookeeper_api.content(of("content", 2)) is None
-    zookeeper_api.deleted(of("deleted", 0))
-    with pytest.raises(FrameError, match="-111"):  # it is not empty
-        zookeeper_api.deleted(of("deleted", 1))
+    assert zookeeper_api.parse_znode_acl(of("grants", 0)) == [ZnodeAclEntry(31, "world", "anyone")]
+    assert zookeeper_api.parse_znode_acl(of("grants", 1)) is None
+    assert zookeeper_api.parse_znode_children(of("children", 0)) == ["ids", "topics", "seqid"]
+    assert zookeeper_api.parse_znode_children(of("children", 1)) == []
+    assert b"endpoints" in (zookeeper_api.parse_znode_data(of("content", 0)) or b"")
+    assert zookeeper_api.parse_znode_data(of("content", 1)) is None, "it holds nothing"
+    assert zookeeper_api.parse_znode_data(of("content", 2)) is None
+    zookeeper_api.check_znode_deleted(of("deleted", 0))
+    with pytest.raises(ProtocolError, match="-111"):  # it is not empty
+        zookeeper_api.check_znode_deleted(of("deleted", 1))
 
 
 def test_the_frames_of_a_zookeeper_session():
     assert len(zookeeper_api.ZOOKEEPER_SESSION) == 45
-    assert zookeeper_api.node_acl("/a") == b"\0\0\0\1\0\0\0\6\0\0\0\2/a"
-    assert zookeeper_api.node_children("/bc") == b"\0\0\0\1\0\0\0\x08\0\0\0\3/bc\0"
+    assert zookeeper_api.znode_acl_request("/a") == b"\0\0\0\1\0\0\0\6\0\0\0\2/a"
+    assert zookeeper_api.znode_children_request("/bc") == b"\0\0\0\1\0\0\0\x08\0\0\0\3/bc\0"
     assert zookeeper_api.END_OF_SESSION == b"\0\0\0\0\xff\xff\xff\xf5"
 
 
@@ -305,31 +311,32 @@ CONTROLLERS = bytes.fromhex(
 
 def test_what_a_server_can_and_what_its_cluster_does():
     """Of a 4.4.0 that came to a cluster of 3.7."""
-    found = kafka_api.versions(lambda _: VERSIONS)
+    found = kafka_api.fetch_api_versions(lambda _: VERSIONS)
     assert {45, 55, 99} & found.apis == {45, 55}
     assert found.newest == {"metadata.version": 33}
     assert found.now == {"kraft.version": 1, "metadata.version": 19}
     assert (
-        kafka_api.versions(lambda _: bytes.fromhex("00000001002300000000")) == kafka_api.Versions()
+        kafka_api.fetch_api_versions(lambda _: bytes.fromhex("00000001002300000000"))
+        == kafka_api.ApiVersions()
     )
-    with pytest.raises(FrameError, match="error 41"):
-        kafka_api.versions(lambda _: bytes.fromhex("00000001002900000000"))
+    with pytest.raises(ProtocolError, match="error 41"):
+        kafka_api.fetch_api_versions(lambda _: bytes.fromhex("00000001002900000000"))
 
 
 def test_who_has_the_metadata_is_read():
-    found = kafka_api.quorum(ACTIVE)
-    assert found == SeenQuorum(
+    found = kafka_api.parse_quorum(ACTIVE)
+    assert found == ObservedQuorum(
         1001,
         [
-            Replica(1001, "d9946e03bd8e490abf819d0f07c1442c", 0x1A29265DD4D),
-            Replica(1002, "72712feee77e16abf4764d2c11b27b04", 0x1A29265DC00),
+            QuorumReplica(1001, "d9946e03bd8e490abf819d0f07c1442c", 0x1A29265DD4D),
+            QuorumReplica(1002, "72712feee77e16abf4764d2c11b27b04", 0x1A29265DC00),
         ],
         [],
     )
-    assert all(map(found.in_step, found.voters))
+    assert all(map(found.is_caught_up, found.voters))
 
 
 def test_a_controller_that_is_not_the_active_one_tells_nothing():
-    with pytest.raises(FrameError, match="error 6") as raised:
-        kafka_api.quorum(FOLLOWER)
+    with pytest.raises(ProtocolError, match="error 6") as raised:
+        kafka_api.parse_quorum(FOLLOWER)
     assert raised.value.code == 6

@@ -11,8 +11,8 @@ from click.testing import CliRunner
 from strongbox import cli
 from strongbox.engine import bundler
 from strongbox.protocol import kafka_api
-from strongbox.protocol.run_name import named_run
-from strongbox.roles.access.usage import Use, of_applications
+from strongbox.protocol.run_name import set_run_name
+from strongbox.roles.access.usage import UsageRecord, filter_application_usage
 
 
 @pytest.fixture(autouse=True)
@@ -22,24 +22,24 @@ def operator(monkeypatch):
 
 
 def test_requests_name_the_run_until_it_ends():
-    with named_run("access.py"):
-        assert b"strongbox:anna@corp.example.com:access.py" in kafka_api.describe_acls()
-    assert b"\0\x09strongbox" in kafka_api.describe_acls()
+    with set_run_name("access.py"):
+        assert b"strongbox:anna@corp.example.com:access.py" in kafka_api.describe_acls_request()
+    assert b"\0\x09strongbox" in kafka_api.describe_acls_request()
 
 
 def test_a_program_on_a_host_inherits_the_name(tmp_path):
     program = tmp_path / "program.py"
     program.write_text(
-        '"""Prints."""\nfrom strongbox.protocol.kafka_api import client_id\nprint(client_id())\n'
+        '"""Prints."""\nfrom strongbox.protocol.kafka_api import request_client_id\nprint(request_client_id())\n'
     )
-    with named_run("my deploy: $(new).py"):
-        command = bundler.command(program, 600)
+    with set_run_name("my deploy: $(new).py"):
+        command = bundler.bundled_program_command(program, 600)
     printed = subprocess.check_output(["sh", "-c", command], text=True)
     assert printed == "strongbox:anna@corp.example.com:my_deploy____new_.py\n"
 
 
 def test_a_subcommand_is_the_deploy_of_its_requests(monkeypatch):
-    command = click.Command("revoke", callback=lambda: click.echo(kafka_api.client_id()))
+    command = click.Command("revoke", callback=lambda: click.echo(kafka_api.request_client_id()))
     monkeypatch.setitem(cli.main.commands, "revoke", command)
     printed = CliRunner().invoke(cli.main, ["revoke"]).output
     assert printed == "strongbox:anna@corp.example.com:revoke\n"
@@ -47,7 +47,7 @@ def test_a_subcommand_is_the_deploy_of_its_requests(monkeypatch):
 
 def test_a_named_run_is_no_application():
     uses = [
-        Use(0, "ANONYMOUS", "OLD", "192.0.2.1", client, "", "READ", "TOPIC", "orders")
+        UsageRecord(0, "ANONYMOUS", "OLD", "192.0.2.1", client, "", "READ", "TOPIC", "orders")
         for client in ("strongbox", "strongbox:anna:adopt.py", "strongbox-shop")
     ]
-    assert of_applications(uses, ()) == uses[2:]
+    assert filter_application_usage(uses, ()) == uses[2:]

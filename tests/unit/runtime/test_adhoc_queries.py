@@ -7,7 +7,7 @@ from pathlib import Path
 # In a process of its own, as pyinfra replaces parts of Python.
 ASK = """
 from types import SimpleNamespace
-from strongbox.runtime.adhoc_queries import Hosts, Unanswered
+from strongbox.runtime.adhoc_queries import HostConnections, NoResponseError
 from paramiko import SSHException
 
 def lose(host):
@@ -17,7 +17,7 @@ for error in (EOFError(), OSError("Bad file"), SSHException("not active")):
     host = SimpleNamespace(connected=True, error=error)
     state = SimpleNamespace(inventory=SimpleNamespace(get_host=lambda _: host))
     try:
-        Hosts(None, state).ask("kafka1", lose)
+        HostConnections(None, state).ask("kafka1", lose)
     except Unanswered as reason:
         print(reason)
 """

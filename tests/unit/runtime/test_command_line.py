@@ -16,15 +16,15 @@ ALL, COPIED = (
 
 @pytest.mark.parametrize("name", ALL)
 def test_by_name_and_by_a_file_that_calls_it(name):
-    assert command_line.deploys([f"strongbox.deploys.{name}"]) == [name]
-    assert command_line.deploys([f"strongbox.deploys.{name}", "more=1"]) == [name]
-    assert command_line.deploys([str(PROJECT / f"deploys/{name}.py")]) == [name]
+    assert command_line.identify_deploys([f"strongbox.deploys.{name}"]) == [name]
+    assert command_line.identify_deploys([f"strongbox.deploys.{name}", "more=1"]) == [name]
+    assert command_line.identify_deploys([str(PROJECT / f"deploys/{name}.py")]) == [name]
 
 
 @pytest.mark.parametrize("name", COPIED)
 def test_copies_of_the_code(name):
     for folder in ("tests/data/released/deploys", "strongbox/deploys"):
-        known = command_line.deploys([str(PROJECT / folder / f"{name}.py")])
+        known = command_line.identify_deploys([str(PROJECT / folder / f"{name}.py")])
         assert known == ([name] if name in WITH_RULES else [""]), folder
 
 
@@ -38,20 +38,22 @@ def test_copies_of_the_code(name):
 )
 def test_other_ways_to_import(text, tmp_path):
     (tmp_path / "ours.py").write_text(text)
-    assert command_line.deploys([str(tmp_path / "ours.py")]) == ["rotate_certs"]
+    assert command_line.identify_deploys([str(tmp_path / "ours.py")]) == ["rotate_certs"]
     for name in ("strongbox.deploys:rotate_certs", "strongbox.deploys.rotate_certs.rotate_certs"):
-        assert command_line.deploys([name]) == ["rotate_certs"]
+        assert command_line.identify_deploys([name]) == ["rotate_certs"]
 
 
 def test_what_only_shares_a_word_is_no_copy(tmp_path):
-    (tmp_path / "ours.py").write_text("from strongbox.wiring import fleet\nfleet(None)")
-    assert command_line.deploys([str(tmp_path / "ours.py")]) == [""]
+    (tmp_path / "ours.py").write_text(
+        "from strongbox.wiring import build_rotation_hosts\nfleet(None)"
+    )
+    assert command_line.identify_deploys([str(tmp_path / "ours.py")]) == [""]
 
 
 def test_a_command_reads_no_file(tmp_path):
     """Its words are for the hosts."""
     (tmp_path / "x.py").write_text("from strongbox.deploys import verify")
-    assert command_line.deploys(["exec", "--", "cat", str(tmp_path / "x.py")]) == [""]
+    assert command_line.identify_deploys(["exec", "--", "cat", str(tmp_path / "x.py")]) == [""]
 
 
 def test_several_and_others(tmp_path):
@@ -62,7 +64,7 @@ def test_several_and_others(tmp_path):
     broken = tmp_path / "broken.py"
     broken.write_text("def (")
     words = [str(item) for item in (both, other, broken, tmp_path / "none.py")]
-    assert command_line.deploys(words) == ["site", "verify", "", "", ""]
+    assert command_line.identify_deploys(words) == ["site", "verify", "", "", ""]
 
 
 @pytest.mark.parametrize(

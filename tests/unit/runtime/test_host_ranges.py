@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.runtime import output_format
-from strongbox.runtime.host_ranges import folded
+from strongbox.runtime.host_ranges import collapse_host_ranges
 from tests.examples import examples
 
 MANY = [f"kafka{number}" for number in range(27, 0, -1)]
@@ -27,7 +27,7 @@ MANY = [f"kafka{number}" for number in range(27, 0, -1)]
     ],
 )
 def test_consecutive_names_become_a_range(names, expected):
-    assert " ".join(folded(names)) == expected
+    assert " ".join(collapse_host_ranges(names)) == expected
 
 
 def unfolded(text):
@@ -42,12 +42,15 @@ def unfolded(text):
 @examples(40)
 def test_ranges_stand_for_exactly_the_names(series):
     names = {form.format(first + at) for form, first, count in series for at in range(count)}
-    assert sorted(name for text in folded(names) for name in unfolded(text)) == sorted(names)
+    assert sorted(
+        name for text in collapse_host_ranges(names) for name in unfolded(text)
+    ) == sorted(names)
 
 
 def test_steps_waits_and_failures_fold_their_hosts():
-    assert output_format.step("Start", MANY, {}, [*MANY, "zk1"]) == "Start [kafka1..27]"
-    assert output_format.waiting(MANY, "Kafka", 7) == "kafka1..27: waiting for Kafka (7 s)"
+    assert output_format.format_step("Start", MANY, {}, [*MANY, "zk1"]) == "Start [kafka1..27]"
+    assert output_format.format_wait(MANY, "Kafka", 7) == "kafka1..27: waiting for Kafka (7 s)"
     assert (
-        next(output_format.failures("Start", dict.fromkeys(MANY, ()))) == "kafka1..27 failed: Start"
+        next(output_format.format_step_failures("Start", dict.fromkeys(MANY, ())))
+        == "kafka1..27 failed: Start"
     )

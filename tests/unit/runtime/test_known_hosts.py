@@ -6,7 +6,7 @@ import pytest
 from paramiko import SSHException
 from paramiko.hostkeys import HostKeyEntry
 
-from strongbox.runtime.ssh.known_hosts import read
+from strongbox.runtime.ssh.known_hosts import load_known_hosts
 
 A = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIzZ0voyysx1RdIbd8foGyT3ByMUCqTu6iXQCDGDPP5I"
 B = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJXrySH7jpQDzINzBQH5SuzifeZ1cKz/6vlCE8tRu46+"
@@ -18,8 +18,8 @@ def shown(text):
 
 
 def accepts(file, host, key):
-    read.cache_clear()
-    known = read((str(file),)).get(host)
+    load_known_hosts.cache_clear()
+    known = load_known_hosts((str(file),)).get(host)
     return known is not None and known.get("ssh-ed25519") == shown(key)
 
 

@@ -26,13 +26,13 @@ ALL = ("zk1", "kafka1", "kafka2", "kafka10")
     ],
 )  # fmt: skip
 def test_a_step_is_one_line(step, said):
-    assert output_format.step(*step, ALL) == said
+    assert output_format.format_step(*step, ALL) == said
 
 
 def test_the_same_difference_is_shown_once():
     same, other = ["-a", "+b", " ", " "], ["-a"]
-    assert [*output_format.shared({"kafka1": same, "kafka2": same}, ALL)] == same
-    assert [*output_format.shared({"kafka2": same, "kafka1": same, "zk1": other}, ALL)] == [
+    assert [*output_format.format_grouped_output({"kafka1": same, "kafka2": same}, ALL)] == same
+    assert [*output_format.format_grouped_output({"kafka2": same, "kafka1": same, "zk1": other}, ALL)] == [
         "[kafka1 kafka2]", *same, "[zk1]", *other,
     ]  # fmt: skip
 
@@ -41,14 +41,16 @@ def test_a_failure_has_the_last_words_of_the_command():
     many = [f"line {number}" for number in range(99)]
     full = ["E: no space left"]
     found = [
-        *output_format.failures("Kafka: start", {"kafka2": full, "kafka1": full, "kafka3": many})
+        *output_format.format_step_failures(
+            "Kafka: start", {"kafka2": full, "kafka1": full, "kafka3": many}
+        )
     ]
     assert found[:2] == ["kafka1 kafka2 failed: Kafka: start", "    E: no space left"]
     assert found[2:5] == [
         "kafka3 failed: Kafka: start", "    line 0", "    (88 more lines: -v shows them)",
     ]  # fmt: skip
     assert found[5:] == [f"    {line}" for line in many[-10:]]
-    assert [*output_format.failures("barrier: x", {"kafka1": ["lost"]})] == [
+    assert [*output_format.format_step_failures("barrier: x", {"kafka1": ["lost"]})] == [
         "kafka1 did not continue:", "    lost",
     ]  # fmt: skip
 
@@ -56,43 +58,51 @@ def test_a_failure_has_the_last_words_of_the_command():
 def test_the_end_of_a_run_names_causes_and_remedies():
     full = ["tar: x: Cannot write: No space left on device", "tar: Exiting with failure status"]
     said = {"kafka10": full, "kafka2": full, "zk1": ["zk1: zookeeper did not come back"]}
-    found = output_format.ended(said, "failed", True)
+    found = output_format.format_abort_message(said, "failed", True)
     assert found == (
         f"kafka2, kafka10 failed ({full[0]}), zk1 failed (zookeeper did not come back), so the "
         "run ended there. Once disk space is freed (df -h and df -i show the full file system), "
         "run the same command again"
     )
     said = {f"kafka{number}": [str(number)] for number in range(9)}
-    assert output_format.ended(said, "failed", False).startswith(
+    assert output_format.format_abort_message(said, "failed", False).startswith(
         "kafka0 failed (0), kafka1 failed (1), kafka2 failed (2), "
         "kafka3..8 failed, so nothing was changed"
     )
-    assert output_format.ended({"zk1": []}, "failed", True).startswith(
+    assert output_format.format_abort_message({"zk1": []}, "failed", True).startswith(
         "zk1 failed, so the run ended"
     )
     key = ["SSH error (StrictPolicy: No host key for 192.0.2.1 found in known_hosts)"]
-    assert "Once its key is in known_hosts (" in output_format.ended({"zk1": key}, "failed", False)
+    assert "Once its key is in known_hosts (" in output_format.format_abort_message(
+        {"zk1": key}, "failed", False
+    )
     upload = ["Command socket/SSH error: OSError('size mismatch in put!  65536 != 200000',)"]
-    assert "Once disk space is freed" in output_format.ended({"zk1": upload}, "failed", True)
+    assert "Once disk space is freed" in output_format.format_abort_message(
+        {"zk1": upload}, "failed", True
+    )
 
 
 def test_systemd_that_refuses_a_start_is_the_cause():
     why = "Job for kafka.service failed because the control process exited with error code."
     see = 'See "systemctl status kafka.service" and "journalctl -xeu kafka.service" for details.'
-    assert f"kafka1 failed ({why})" in output_format.ended({"kafka1": [why, see]}, "failed", True)
+    assert f"kafka1 failed ({why})" in output_format.format_abort_message(
+        {"kafka1": [why, see]}, "failed", True
+    )
 
 
 def test_uploads_that_fail_alike_have_the_same_cause():
     """Their names on the hosts are random."""
     said = "File upload error: cp: error writing '/tmp/strongbox-{}': No space left on device"
-    found = {output_format.brief(said.format(name * 8)) for name in ("0a", "1b")}
+    found = {output_format.shorten_error(said.format(name * 8)) for name in ("0a", "1b")}
     assert found == {said.format("…")}
 
 
 def test_a_fact_is_named_without_the_program_that_it_runs():
     said = "Error: could not load fact: roles.common.facts.Probe asked=$(rm\nx), program=y"
-    assert output_format.brief(said) == "Error: could not load fact: roles.common.facts.Probe"
-    assert output_format.brief("E: no space left") == "E: no space left"
+    assert (
+        output_format.shorten_error(said) == "Error: could not load fact: roles.common.facts.Probe"
+    )
+    assert output_format.shorten_error("E: no space left") == "E: no space left"
 
 
 @pytest.mark.parametrize(
@@ -104,12 +114,12 @@ def test_a_fact_is_named_without_the_program_that_it_runs():
     ],
 )
 def test_the_end_counts(changed, seconds, said):
-    assert output_format.outcome(changed, 9, 1, "would change", seconds) == said
+    assert output_format.format_run_summary(changed, 9, 1, "would change", seconds) == said
 
 
 def test_long_lines_are_folded_between_words():
-    assert output_format.wrapped("Kafka: files [kafka1]: /etc/a, /etc/b", 24) == (
+    assert output_format.wrap_line("Kafka: files [kafka1]: /etc/a, /etc/b", 24) == (
         "Kafka: files [kafka1]:\n    /etc/a, /etc/b"
     )
     # A path is to be copied, however long.
-    assert output_format.wrapped("a /a/path/that/is-longer", 9) == "a\n    /a/path/that/is-longer"
+    assert output_format.wrap_line("a /a/path/that/is-longer", 9) == "a\n    /a/path/that/is-longer"

@@ -5,13 +5,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
-from strongbox.inventory.cluster import Declared, load
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.custody.settings import CUSTODIANS
 from strongbox.roles.hardening import heap_dumper
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.volumes.boot import files as boot
-from strongbox.system.distros import SYSTEMS
-from strongbox.wiring.hosts import site
+from strongbox.system.distros import DISTROS
+from strongbox.wiring.hosts import get_host_context
 
 PAGE = Path(__file__).resolve().parents[3] / "docs/reach-hosts.md"
 HOST = {
@@ -28,14 +28,16 @@ HOST = {
 
 
 def test_a_mirror_with_these_packages_is_enough():
-    cluster = load({"c": Declared(["controllers"], HOST)})
+    cluster = build_cluster({"c": RawInventoryHost(["controllers"], HOST)})
     at_boot = [item.at_boot(MagicMock(), "a", "kafka1", "") for item in CUSTODIANS.values()]
     installed = [
-        *site(cluster, "c").base.packages,
+        *get_host_context(cluster, "c").base_setup.packages,
         *(
             name
             for custody in filter(None, at_boot)
-            for name in boot.packages(SimpleNamespace(custody=custody, sealed_by="tpm2"))
+            for name in boot.list_boot_unlock_packages(
+                SimpleNamespace(custody=custody, sealed_by="tpm2")
+            )
         ),
         *metrics.PACKAGES,
         heap_dumper.PACKAGE,
@@ -43,8 +45,8 @@ def test_a_mirror_with_these_packages_is_enough():
     # Of several the first that a release has; a file's path is no package.
     named = [
         name
-        for item in SYSTEMS.values()
-        for names in (*item.named(installed), *item.programs)
+        for item in DISTROS.values()
+        for names in (*item.resolve_package_names(installed), *item.programs)
         for name in names.split("|")
     ]
     names = {name for name in named if not name.startswith("/")}

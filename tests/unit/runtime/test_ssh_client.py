@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import dsa
 
 from strongbox.runtime.ssh import client as ssh_client
 from strongbox.runtime.ssh import known_hosts
-from strongbox.runtime.ssh.client import Client
+from strongbox.runtime.ssh.client import OpenSshClient
 
 
 @pytest.fixture(autouse=True)
@@ -27,8 +27,8 @@ def home(tmp_path, monkeypatch):
     for name in ("SSH_AUTH_SOCK", "SHELL"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.setattr(Client, "usual_agent", "")
-    known_hosts.read.cache_clear()
+    monkeypatch.setattr(OpenSshClient, "usual_agent", "")
+    known_hosts.load_known_hosts.cache_clear()
     umask = os.umask(0)  # OpenSSH refuses what others may write
     yield tmp_path
     os.umask(umask)
@@ -43,7 +43,7 @@ def configure(home, text, name="config", encoding="utf-8"):
 
 def found(host="kafka1", **told):
     """What pyinfra connects with: its own values are put over those of the configuration."""
-    name, config, *others = Client().parse_config(host, told, None, "yes")
+    name, config, *others = OpenSshClient().parse_config(host, told, None, "yes")
     return name, config | told, *others
 
 
@@ -94,7 +94,7 @@ def test_a_file_that_the_inventory_names_counts_alone(home):
     configure(home, "Port 2222\n")
     named = configure(home, "Include more\n", "project/ssh_config")
     configure(home, "User deploy\n", "project/more")
-    config = Client().parse_config("kafka1", {}, str(named), "yes")[1]
+    config = OpenSshClient().parse_config("kafka1", {}, str(named), "yes")[1]
     assert (config["username"], config["port"]) == ("deploy", 22)
 
 
@@ -127,7 +127,7 @@ def test_a_certificate_goes_with_the_key_that_it_signs(home):
 
 def offered(home, count):
     """Which of the public keys in files the agent hands out."""
-    client = Client()
+    client = OpenSshClient()
     client.parse_config("kafka1", {"allow_agent": True}, None, "yes")
     keys = client._agent.get_keys()
     client.close()
@@ -143,7 +143,7 @@ def test_an_agent_hands_out_the_named_key_first(home, monkeypatch):
     process = int(agent.stdout.partition("SSH_AGENT_PID=")[2].partition(";")[0])
     try:
         monkeypatch.setenv("SSH_AUTH_SOCK", str(home / "agent"))
-        ssh_client.install()
+        ssh_client.install_ssh_client()
         keys = [new_key(home, "a"), new_key(home, "b"), new_key(home, "c", "rsa")]
         certificate = sign(home, "c")
         subprocess.run(["ssh-add", "-q", *keys], check=True)
@@ -170,7 +170,7 @@ def test_without_the_program_pyinfra_reads_it(home, monkeypatch):
     assert (name, config["port"]) == ("192.0.2.1", 2222)
     endless = configure(home, "Host bastion\n  ProxyJump none\nHost *\n  ProxyJump bastion\n", "b")
     with pytest.raises(paramiko.SSHException, match="as ssh is not installed on this machine"):
-        Client().parse_config("kafka1", {}, str(endless), "yes")
+        OpenSshClient().parse_config("kafka1", {}, str(endless), "yes")
 
 
 class Server(paramiko.ServerInterface):
@@ -229,7 +229,7 @@ def servers():
 
 
 def connect(home, port, **told):
-    client = Client()
+    client = OpenSshClient()
     try:
         client.connect(
             "127.0.0.1", port=port, username="x", password="x", look_for_keys=False,
@@ -258,7 +258,7 @@ def test_a_host_behind_two_jump_hosts(home, servers):
 
 
 def test_an_unknown_host_key_is_refused_with_the_file_that_was_read(home, servers, monkeypatch):
-    monkeypatch.setattr(ssh_client.ssh_client, "get_host_keys", known_hosts.read)
+    monkeypatch.setattr(ssh_client.ssh_client, "get_host_keys", known_hosts.load_known_hosts)
     configure(home, "")
     with pytest.raises(paramiko.SSHException, match="No host key for") as caught:
         connect(home, servers[0].port)
@@ -324,7 +324,7 @@ def test_what_a_command_started_ends_with_it(home, interrupted):
         with (home / "open").open("rb", buffering=0) as reader:
             assert reader.read(1)
             while interrupted and not select.select([reader], [], [], 0.1)[0]:
-                ssh_client.stop()
+                ssh_client.kill_pending_proxies()
             assert select.select([reader], [], [], 20)[0]
             assert not reader.read(1)  # nobody has it open
         with pytest.raises(

@@ -5,14 +5,14 @@ import subprocess
 
 import pytest
 
-from strongbox.services.jvm import listens_command, options
+from strongbox.services.jvm import port_listening_command, validate_jvm_options
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
 def test_a_port_counts_once_something_listens_on_it(family):
     with socket.socket(family) as server:
         server.bind(("localhost" if family == socket.AF_INET else "::1", 0))
-        command = ["sh", "-c", listens_command(server.getsockname()[1])]
+        command = ["sh", "-c", port_listening_command(server.getsockname()[1])]
         assert subprocess.run(command, check=False).returncode != 0
         server.listen()
         assert subprocess.run(command, check=False).returncode == 0
@@ -29,9 +29,9 @@ def test_a_port_counts_once_something_listens_on_it(family):
 )
 def test_options_that_change_tls_are_refused(option):
     with pytest.raises(ValueError, match="is refused: it changes TLS"):
-        options([option])
+        validate_jvm_options([option])
 
 
 def test_common_tls_hardening_options_still_pass():
     given = "-Djdk.tls.rejectClientInitiatedRenegotiation=true", "-Djdk.tls.ephemeralDHKeySize=2048"
-    assert options(given) == given
+    assert validate_jvm_options(given) == given

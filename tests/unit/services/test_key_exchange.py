@@ -14,38 +14,42 @@ import pytest
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.protocol import tls_hello
-from strongbox.roles.clients.standalone.check_key_exchange import is_hybrid_only
+from strongbox.roles.clients.standalone.check_key_exchange import requires_hybrid_key_exchange
 from strongbox.roles.evidence import evaluate, wire_checks
 from strongbox.roles.evidence.host import port_scan
-from strongbox.roles.evidence.model import Looked, Outcome
+from strongbox.roles.evidence.model import CheckOutcome, HostInspection
 from strongbox.services.host import key_exchange as on_host
-from strongbox.services.host.key_exchange import Clients, Process
-from strongbox.services.key_exchange_plan import Peer, problems
+from strongbox.services.host.key_exchange import ClientHybridSupport, ProcessKeyExchange
+from strongbox.services.key_exchange_plan import KeyExchangePeer, find_hybrid_lockouts
 from tests.speed import HANGS_S
 from tests.unit.roles.clients.test_check_connection import check, made
 from tests.unit.roles.clients.test_check_connection import cluster as cluster
 from tests.unit.roles.evidence import test_outcomes, test_wire
 from tests.unit.roles.evidence.test_wire import LISTENER, answer, outcomes
 
-ALL, OLD_JAVA = Clients(True, True, True), Clients(False, True, True)
-CLASSICAL, OFFERS = Process(True), Process(True, True)
+ALL, OLD_JAVA = ClientHybridSupport(True, True, True), ClientHybridSupport(False, True, True)
+CLASSICAL, OFFERS = ProcessKeyExchange(True), ProcessKeyExchange(True, True)
 SERVES = {"internal": "INTERNAL", "client": "CLIENT"}
 X25519, MLKEM = 0x001D, 0x11EC
 
 
 def broker(*hybrid, process=OFFERS, clients=ALL, **more):
-    return Peer("/java", SERVES, hybrid, ("internal", "controller"), process, clients, **more)
+    return KeyExchangePeer(
+        "/java", SERVES, hybrid, ("internal", "controller"), process, clients, **more
+    )
 
 
 def worker(process=OFFERS, clients=ALL, **more):
-    return Peer("/java", uses=("client",), process=process, clients=clients, **more)
+    return KeyExchangePeer("/java", uses=("client",), process=process, clients=clients, **more)
 
 
 def requiring(*names):
-    return Process(True, True, names)
+    return ProcessKeyExchange(True, True, names)
 
 
-CONTROLLER = Peer("/java", {"controller": "CTL"}, ["controller"], ["controller"], OFFERS, ALL)
+CONTROLLER = KeyExchangePeer(
+    "/java", {"controller": "CTL"}, ["controller"], ["controller"], OFFERS, ALL
+)
 SERVING = broker("client", process=requiring("client"))
 
 
@@ -56,42 +60,62 @@ SERVING = broker("client", process=requiring("client"))
         (broker("client"), worker(CLASSICAL, in_run=False), "would lock it out"),
         (CONTROLLER, broker(process=CLASSICAL), "with CTL = 'hybrid' would lock it out"),
         (broker("client"), broker("client", clients=OLD_JAVA), "/java (common_java) has no"),
-        (SERVING, worker(Process(), Clients(None, True, True)), "does not run"),
-        (SERVING, Peer("/java", clients=Clients(False, False, True)), "python3 has no"),
-        (SERVING, worker(clients=Clients(True, True, False), installs=True), "openssl has no"),
+        (
+            SERVING,
+            worker(ProcessKeyExchange(), ClientHybridSupport(None, True, True)),
+            "does not run",
+        ),
+        (
+            SERVING,
+            KeyExchangePeer("/java", clients=ClientHybridSupport(False, False, True)),
+            "python3 has no",
+        ),
+        (
+            SERVING,
+            worker(clients=ClientHybridSupport(True, True, False), installs=True),
+            "openssl has no",
+        ),
         (broker(process=requiring("internal")), broker(clients=OLD_JAVA), "still require it"),
-        (broker(process=requiring("client")), worker(Process(), OLD_JAVA), "still require it"),
-        (broker("client"), worker(Process(), in_run=False), "stopped and outside --limit"),
+        (
+            broker(process=requiring("client")),
+            worker(ProcessKeyExchange(), OLD_JAVA),
+            "still require it",
+        ),
+        (
+            broker("client"),
+            worker(ProcessKeyExchange(), in_run=False),
+            "stopped and outside --limit",
+        ),
     ],
 )
 def test_a_run_that_locks_a_host_out_is_refused(first, second, said):
-    (line,) = problems({"a": first, "b": second})
+    (line,) = find_hybrid_lockouts({"a": first, "b": second})
     assert line.startswith("b: ") and said in line
 
 
 @pytest.mark.parametrize(
     "peers",
     [
-        [broker("internal", process=Process(), clients=Clients(), installs=True)] * 2,
+        [broker("internal", process=ProcessKeyExchange(), clients=ClientHybridSupport(), installs=True)] * 2,
         [broker("client", process=CLASSICAL)] * 2,
         [broker("internal", process=requiring("internal")), broker("internal")],
         [broker("internal"), worker(CLASSICAL, OLD_JAVA)],
         [SERVING, worker(CLASSICAL)],
         [broker(process=requiring("client")), worker(CLASSICAL, OLD_JAVA)],
         [broker(clients=OLD_JAVA)] * 2,
-        [SERVING, worker(Process(), in_run=False)],
+        [SERVING, worker(ProcessKeyExchange(), in_run=False)],
         [SERVING, worker(CLASSICAL, in_run=False)],
     ],
     ids=["new", "no peer uses it", "killed half way", "unaffected worker", "repair by Java",
          "repair by any", "last step back", "stopped later", "locked out before"],
 )  # fmt: skip
 def test_other_runs_go_ahead(peers):
-    assert problems(dict(zip("ab", peers, strict=True))) == []
+    assert find_hybrid_lockouts(dict(zip("ab", peers, strict=True))) == []
 
 
 def test_hosts_with_an_old_system_get_one_line_that_names_a_newer_one():
-    old = Clients(False, False, False)
-    (line,) = problems(
+    old = ClientHybridSupport(False, False, False)
+    (line,) = find_hybrid_lockouts(
         {"a": broker("internal", clients=old), "b": replace(CONTROLLER, clients=old)}
     )
     assert line.startswith("a, b: ") and "use Debian 13" in line
@@ -103,30 +127,30 @@ def test_a_repair_does_not_lock_out_a_host_outside_the_limit():
         "b": broker("internal", process=CLASSICAL),
         "c": broker("internal", process=CLASSICAL, in_run=False),
     }
-    (line,) = problems(peers)
+    (line,) = find_hybrid_lockouts(peers)
     assert line.startswith("c: ") and "would lock it out" in line
-    assert problems(peers | {"c": peers["b"]}) == []
+    assert find_hybrid_lockouts(peers | {"c": peers["b"]}) == []
 
 
 def test_a_process_says_what_it_does(tmp_path):
-    assert on_host.process("kafka", str(tmp_path)) == Process()
+    assert on_host.probe_process_key_exchange("kafka", str(tmp_path)) == ProcessKeyExchange()
     (tmp_path / "strongbox-kafka").mkdir()
-    assert on_host.process("kafka", str(tmp_path)) == CLASSICAL
+    assert on_host.probe_process_key_exchange("kafka", str(tmp_path)) == CLASSICAL
     for name in ("hybrid-offered", "hybrid-required-client", "stores"):
         (tmp_path / "strongbox-kafka" / name).touch()
-    assert on_host.process("kafka", str(tmp_path)) == requiring("client")
+    assert on_host.probe_process_key_exchange("kafka", str(tmp_path)) == requiring("client")
 
 
 def test_a_program_is_judged_by_its_client_hello():
     for groups, expected in (((X25519,), False), ((X25519, MLKEM), True)):
-        hello = tls_hello.greeting(0x0303, (0x1302,), "localhost", groups)
+        hello = tls_hello.build_client_hello(0x0303, (0x1302,), "localhost", groups)
         send = "import socket, sys; s = socket.create_connection(sys.argv[1].split(':')); "
         send += f"s.sendall({hello!r}); s.recv(1)"
         assert on_host.program_offers_hybrid(sys.executable, "-S", "-c", send) is expected
     assert on_host.program_offers_hybrid("false") is None
     assert on_host.program_offers_hybrid("/nonexistent/java") is None
     listed = subprocess.run(["openssl", "list", "-kem-algorithms"], capture_output=True, check=True)
-    assert on_host.clients("false").openssl is (b"X25519MLKEM768" in listed.stdout)
+    assert on_host.probe_hybrid_clients("false").openssl is (b"X25519MLKEM768" in listed.stdout)
 
 
 KRAFT = ("controllers", "brokers")
@@ -168,12 +192,12 @@ def port(*groups, tls12=False, drops=()):
     """
 
     def reply(hello):
-        listed = tls_hello._hello_extension(hello, 1, 10)[2:]
+        listed = tls_hello._find_hello_extension(hello, 1, 10)[2:]
         offered = struct.unpack(f">{len(listed) // 2}H", listed)
         shared = [group for group in offered if group in groups]
-        if tls_hello._hello_extension(hello, 1, 43) and shared:
+        if tls_hello._find_hello_extension(hello, 1, 43) and shared:
             extensions = struct.pack(">4H", 6, 51, 2, shared[0])
-        elif tls12 and not tls_hello._hello_extension(hello, 1, 43):
+        elif tls12 and not tls_hello._find_hello_extension(hello, 1, 43):
             extensions = b"\0\0"
         else:
             return b"\x15\3\3\0\2\2\x0a"
@@ -208,42 +232,44 @@ def port(*groups, tls12=False, drops=()):
 def test_a_hybrid_port_that_answers_a_classical_client_hello_is_a_finding(groups, tls12, kind):
     with port(*groups, tls12=tls12) as target:
         said = answer() | {
-            "group": port_scan.exchange(target),
-            "classical": port_scan.classical(target),
+            "group": port_scan.find_preferred_group(target),
+            "classical": port_scan.try_classical_exchange(target),
         }
-    assert wire_checks.key_exchange(said) == kind
+    assert wire_checks.classify_scanned_exchange(said) == kind
     assert outcomes(said, said) == {}
-    expected = {} if kind == "hybrid only" else {"wire.hybrid": {Outcome.FINDING}}
+    expected = {} if kind == "hybrid only" else {"wire.hybrid": {CheckOutcome.FINDING}}
     assert outcomes(said, said, replace(LISTENER, hybrid=True)) == expected
 
 
 @pytest.mark.parametrize("seen", [{"group": ""}, {"group": "X25519MLKEM768", "classical": None}])
 def test_silence_is_no_pass(seen):
     found = outcomes(answer() | seen, answer() | seen, replace(LISTENER, hybrid=True))
-    assert found == {"wire.hybrid": {Outcome.UNKNOWN}}
+    assert found == {"wire.hybrid": {CheckOutcome.UNKNOWN}}
 
 
 @pytest.mark.parametrize(("groups", "dropped"), [((MLKEM, X25519), 2), ((MLKEM,), 3)])
 def test_a_dropped_connection_is_no_refusal(groups, dropped):
     with port(*groups, tls12=dropped == 3, drops=[dropped]) as target:
         said = answer() | {
-            "group": port_scan.exchange(target),
-            "classical": port_scan.classical(target),
+            "group": port_scan.find_preferred_group(target),
+            "classical": port_scan.try_classical_exchange(target),
         }
-    assert wire_checks.key_exchange(said) == "offers hybrid"
+    assert wire_checks.classify_scanned_exchange(said) == "offers hybrid"
     found = outcomes(said, said, replace(LISTENER, hybrid=True))
-    assert found == {"wire.hybrid": {Outcome.UNKNOWN}}
+    assert found == {"wire.hybrid": {CheckOutcome.UNKNOWN}}
 
 
 def test_check_py_takes_no_dropped_connection_for_a_refusal():
     with port(MLKEM, X25519, drops=[2]) as target:
-        assert not is_hybrid_only(f"localhost:{target['port']}")
+        assert not requires_hybrid_key_exchange(f"localhost:{target['port']}")
 
 
 def test_the_report_names_what_stays_classical():
     said = answer() | {"group": "X25519MLKEM768", "classical": ""}
     hosts = test_wire.hosts(replace(LISTENER, hybrid=True))
-    found = evaluate.judge(hosts, {"zk1": Looked(wire={"answers": [said]})}, test_wire.NOW)
+    found = evaluate.evaluate_all_checks(
+        hosts, {"zk1": HostInspection(wire={"answers": [said]})}, test_wire.NOW
+    )
     ((line,),) = [it.evidence for it in found if it.check.id == "wire.hybrid"]
     assert all(words in line for words in ("hybrid only", "SSH", "age", "signatures"))
 

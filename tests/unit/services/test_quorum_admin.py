@@ -7,10 +7,10 @@ from functools import partial
 import pytest
 
 from strongbox.protocol import kafka_api
-from strongbox.protocol.kafka_api import Replica, Setting
+from strongbox.protocol.kafka_api import ConfigEntry, QuorumReplica
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.services.host import quorum_admin
-from strongbox.services.kafka_node import Quorum
+from strongbox.services.kafka_node import QuorumAccess
 from tests.unit.protocol.test_kafka_api import (
     ACTIVE,
     CONTROLLERS,
@@ -24,7 +24,7 @@ from tests.unit.roles.kafka.test_partition_state import at_once, broker, on_host
 __all__ = ["stores"]
 APIS, CONFIGS, ALTER, QUORUM, CLUSTER, FORGET = 18, 32, 44, 55, 60, 94
 KEPT = {
-    CONFIGS: settings_answer([Setting("min.insync.replicas", "2", 3)]), APIS: VERSIONS,
+    CONFIGS: settings_answer([ConfigEntry("min.insync.replicas", "2", 3)]), APIS: VERSIONS,
     CLUSTER: CONTROLLERS,
 }  # fmt: skip
 
@@ -32,8 +32,8 @@ KEPT = {
 def ask(stores, step, *ports, node=1002, votes=True, how=at_once):
     """As the first of them."""
     servers = [f"localhost:{port}" for port in ports]
-    asking = Quorum(servers, stores.internal, node, servers[0] if votes else "")
-    return how(asking.ask_command(step))
+    asking = QuorumAccess(servers, stores.internal, node, servers[0] if votes else "")
+    return how(asking.admin_command(step))
 
 
 @pytest.mark.parametrize("stores", StoreType, indirect=True)
@@ -73,8 +73,8 @@ def test_a_broker_that_was_stopped_or_removed_has_lost_nobody(stores):
         for brokers, observers in (
             ({1: f"localhost:{runs}"}, [1]), ({1: "localhost:1"}, []), (dict[int, str](), []),
         ):  # fmt: skip
-            asking = Quorum([f"localhost:{active}"], stores.internal, 9, "", brokers)
-            told = json.loads(at_once(asking.ask_command("look")).stdout)["quorum"]["observers"]
+            asking = QuorumAccess([f"localhost:{active}"], stores.internal, 9, "", brokers)
+            told = json.loads(at_once(asking.admin_command("look")).stdout)["quorum"]["observers"]
             assert [item["id"] for item in told] == observers
 
 
@@ -108,8 +108,8 @@ def test_a_wait_is_over_when_the_node_follows(stores, node, votes, succeeds):
 
 def test_a_controller_that_cannot_take_its_vote_is_given_it():
     """Also after it has lost its disk: its number has a vote only once."""
-    new, old = Replica(1002, "02" * 16, 4990), Replica(1002, "01" * 16, 5)
-    leader = Replica(1001, "aa" * 16, 5000)
+    new, old = QuorumReplica(1002, "02" * 16, 4990), QuorumReplica(1002, "01" * 16, 5)
+    leader = QuorumReplica(1001, "aa" * 16, 5000)
     asked = []
 
     def ask(frame):
@@ -118,19 +118,21 @@ def test_a_controller_that_cannot_take_its_vote_is_given_it():
 
     question = {"node": 1002, "own": "c2:9096", "listeners": [["CONTROLLER", 9096]]}
     for voters in ([leader], [leader, old]):
-        quorum_admin.vote(question, kafka_api.SeenQuorum(1001, voters, [new]), ask)
-    quorum_admin.vote(
-        question, kafka_api.SeenQuorum(1001, [leader], [old]), ask
+        quorum_admin.add_own_voter(question, kafka_api.ObservedQuorum(1001, voters, [new]), ask)
+    quorum_admin.add_own_voter(
+        question, kafka_api.ObservedQuorum(1001, [leader], [old]), ask
     )  # it is not in step yet
     give, take = (
-        kafka_api.ADD_VOTER.frame(None, 20_000, 1002, new.directory, [("CONTROLLER", "c2", 9096)]),
-        kafka_api.REMOVE_VOTER.frame(None, 1002, old.directory),
+        kafka_api.ADD_VOTER.encode_request(
+            None, 20_000, 1002, new.directory, [("CONTROLLER", "c2", 9096)]
+        ),
+        kafka_api.REMOVE_VOTER.encode_request(None, 1002, old.directory),
     )
     assert asked == [give, take, give]
 
 
 def test_old_controllers_let_others_vote_and_lose_their_votes():
-    leader, ours = Replica(9, "aa" * 16, 5000), Replica(1001, "bb" * 16, 4990)
+    leader, ours = QuorumReplica(9, "aa" * 16, 5000), QuorumReplica(1001, "bb" * 16, 4990)
     asked, found = [], {"voters": [leader, ours], "observers": []}
 
     def ask(frame):
@@ -139,21 +141,23 @@ def test_old_controllers_let_others_vote_and_lose_their_votes():
 
     def step(act):
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(quorum_admin, "active", lambda _: kafka_api.SeenQuorum(9, **found))
+            patch.setattr(
+                quorum_admin, "fetch_quorum", lambda _: kafka_api.ObservedQuorum(9, **found)
+            )
             act(ask)
 
     for of in ([9, 1001], [9]):  # the active one goes last
-        with pytest.raises(kafka_api.FrameError):
-            step(partial(quorum_admin.take, of))
+        with pytest.raises(kafka_api.ProtocolError):
+            step(partial(quorum_admin.remove_next_voter, of))
     assert asked == [
-        kafka_api.REMOVE_VOTER.frame(None, it.id, it.directory) for it in (ours, leader)
+        kafka_api.REMOVE_VOTER.encode_request(None, it.id, it.directory) for it in (ours, leader)
     ]
     found["voters"] = [ours]
-    step(partial(quorum_admin.take, [9]))
-    step(quorum_admin.open_)
+    step(partial(quorum_admin.remove_next_voter, [9]))
+    step(quorum_admin.upgrade_kraft_version)
     assert len(asked) == 2
-    found["voters"] = [Replica(9, "00" * 16, 5000)]
-    step(quorum_admin.open_)
+    found["voters"] = [QuorumReplica(9, "00" * 16, 5000)]
+    step(quorum_admin.upgrade_kraft_version)
     (frame,) = asked[2:]
     assert b"kraft.version" in frame
 
@@ -166,10 +170,10 @@ def test_nodes_that_were_upgraded_before_the_last_controller_are_named(monkeypat
     """In Kafka's words; any others are handed on."""
     told = f"Invalid update version 1. Broker 1 does not support this {what}"
     answer = bytes(9) + struct.pack(">hB", 95, len(told) + 1) + told.encode() + b"\0"
-    static = kafka_api.SeenQuorum(9, [Replica(9, "00" * 16, 5000)], [])
-    monkeypatch.setattr(quorum_admin, "active", lambda _: static)
-    with pytest.raises(kafka_api.FrameError, match=why):
-        quorum_admin.open_(lambda _: answer, only_tries=True)
+    static = kafka_api.ObservedQuorum(9, [QuorumReplica(9, "00" * 16, 5000)], [])
+    monkeypatch.setattr(quorum_admin, "fetch_quorum", lambda _: static)
+    with pytest.raises(kafka_api.ProtocolError, match=why):
+        quorum_admin.upgrade_kraft_version(lambda _: answer, only_tries=True)
 
 
 @pytest.mark.parametrize("answer", [0, 1], ids=["forgotten", "was forgotten before"])
@@ -198,6 +202,9 @@ def test_controllers_that_could_never_be_forgotten_are_upgraded_first(stores, le
 
 def test_any_controller_tells_its_cluster_and_the_active_one():
     identifier = "yT2dNSqMQQmIXjyEIiYfBA"
-    assert quorum_admin.identify(lambda _: CONTROLLERS) == (identifier, "localhost:19091")
+    assert quorum_admin.fetch_cluster_identity(lambda _: CONTROLLERS) == (
+        identifier,
+        "localhost:19091",
+    )
     without = CONTROLLERS.replace(bytes.fromhex("000003e903"), bytes.fromhex("ffffffff03"))
-    assert quorum_admin.identify(lambda _: without) == (identifier, "")
+    assert quorum_admin.fetch_cluster_identity(lambda _: without) == (identifier, "")

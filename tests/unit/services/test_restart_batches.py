@@ -7,10 +7,15 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from strongbox.roles.kafka.placement import batch_refusal, neighbours
-from strongbox.roles.kafka.plan import Partition
-from strongbox.services.restart_batches import Placement
-from strongbox.services.restart_order import Server, foretold, in_batches, revised
+from strongbox.roles.kafka.placement import explain_unsafe_batch, find_batch_conflicts
+from strongbox.roles.kafka.plan import PartitionStatus
+from strongbox.services.restart_batches import ReplicaPlacement
+from strongbox.services.restart_order import (
+    TurnCandidate,
+    plan_restart_batches,
+    predict_turns,
+    revise_batches,
+)
 from tests.examples import examples
 
 MIN_ISR = 2
@@ -19,7 +24,7 @@ MIN_ISR = 2
 @dataclass(frozen=True)
 class Cluster:
     ids: dict[str, int]
-    partitions: list[Partition]
+    partitions: list[PartitionStatus]
     racks: dict[str, str]
     down: frozenset[str] = frozenset()
     leader: str | None = None
@@ -27,14 +32,18 @@ class Cluster:
 
     @property
     def servers(self):
-        return [Server(name, serves=name not in self.down) for name in self.ids]
+        return [TurnCandidate(name, serves=name not in self.down) for name in self.ids]
 
     @property
     def placement(self):
-        return Placement(neighbours(self.partitions, self.ids, MIN_ISR), self.racks, self.leader)
+        return ReplicaPlacement(
+            find_batch_conflicts(self.partitions, self.ids, MIN_ISR), self.racks, self.leader
+        )
 
     def refusal(self, batch):
-        return batch_refusal(self.partitions, {name: self.ids[name] for name in batch}, MIN_ISR)
+        return explain_unsafe_batch(
+            self.partitions, {name: self.ids[name] for name in batch}, MIN_ISR
+        )
 
 
 def brokers(count):
@@ -57,13 +66,13 @@ def clusters(draw):
         isr = frozenset(placed[:factor]) - behind
         own = draw(st.sampled_from([None, None, 1, 2, 3]))
         replicas = tuple(placed[: factor + adding])
-        partitions.append(Partition("t", number, min(isr, default=None), replicas, isr, own))
+        partitions.append(PartitionStatus("t", number, min(isr, default=None), replicas, isr, own))
     racks = draw(st.dictionaries(names, st.sampled_from("abc")))
     return Cluster(ids, partitions, racks, down, draw(st.none() | names), draw(st.integers(2, 12)))
 
 
 def planned(cluster):
-    return in_batches(cluster.servers, cluster.placement, cluster.most)
+    return plan_restart_batches(cluster.servers, cluster.placement, cluster.most)
 
 
 def is_taken_below_minimum(partition, stopped):
@@ -97,7 +106,7 @@ def test_no_batch_endangers_a_partition(cluster):
 def by_rack_labels(cluster):
     rack = cluster.racks.get
     others = {name: {it for it in cluster.ids if rack(it) != rack(name)} for name in cluster.ids}
-    return in_batches(cluster.servers, Placement(others), cluster.most)
+    return plan_restart_batches(cluster.servers, ReplicaPlacement(others), cluster.most)
 
 
 def by_isr_alone(cluster):
@@ -156,7 +165,9 @@ def rack_aware(count, labels="abc", **more):
     placed = [
         tuple(chance.randrange(rack, count, 3) for rack in range(3)) for _ in range(count * 20)
     ]
-    partitions = [Partition("t", at, it[0], it, frozenset(it)) for at, it in enumerate(placed)]
+    partitions = [
+        PartitionStatus("t", at, it[0], it, frozenset(it)) for at, it in enumerate(placed)
+    ]
     racks = {name: labels[number % len(labels)] for name, number in ids.items() if labels}
     return Cluster(ids, partitions, racks, **more)
 
@@ -176,7 +187,7 @@ def test_a_rack_that_exceeds_the_limit_is_divided():
 def test_with_a_limit_of_one_the_order_is_that_of_single_turns():
     cluster = rack_aware(12, most=1, leader="kafka03", down=frozenset({"kafka07"}))
     servers = [replace(it, leads=it.name == cluster.leader) for it in cluster.servers]
-    assert planned(cluster) == foretold(servers)
+    assert planned(cluster) == predict_turns(servers)
 
 
 def test_batches_are_planned_again_only_if_the_next_is_no_longer_right():
@@ -185,10 +196,10 @@ def test_batches_are_planned_again_only_if_the_next_is_no_longer_right():
     first, second = batches[0]
 
     def now(**changes):
-        return revised(batches, cluster.servers, replace(cluster, **changes).placement, 100)
+        return revise_batches(batches, cluster.servers, replace(cluster, **changes).placement, 100)
 
     assert now() == batches
     assert now(leader=first)[-1] == [first]
     both = (cluster.ids[first], cluster.ids[second], 99)
-    new = Partition("new", 0, both[0], both, frozenset(both))
+    new = PartitionStatus("new", 0, both[0], both, frozenset(both))
     assert not [it for it in now(partitions=[*cluster.partitions, new]) if {first, second} <= {*it}]

@@ -7,28 +7,30 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.services import restart_rounds
-from strongbox.services.restart_batches import Placement
-from strongbox.services.restart_order import Server
+from strongbox.services.restart_batches import ReplicaPlacement
+from strongbox.services.restart_order import TurnCandidate
 
 
 @pytest.fixture
 def batch(monkeypatch):
     made = SimpleNamespace(checked=[], refusal="")
     monkeypatch.setattr(restart_rounds, "state", SimpleNamespace(is_executing=True))
-    placement = Placement({"a": set(), "b": set()})
+    placement = ReplicaPlacement({"a": set(), "b": set()})
 
     def refuses(names):
         made.checked.append(names)
         gevent.idle()
         return made.refusal
 
-    made.rounds = restart_rounds.Rounds(map(Server, "ab"), 2, placement, lambda: placement, refuses)
+    made.rounds = restart_rounds.BatchSchedule(
+        map(TurnCandidate, "ab"), 2, placement, lambda: placement, refuses
+    )
     return made
 
 
 def test_hosts_that_come_during_a_check_share_it(batch):
     def stop():
-        assert batch.rounds.batch(0)
+        assert batch.rounds.hosts_in_step(0)
         batch.rounds.gate(0)
 
     gevent.joinall([gevent.spawn(stop) for _ in "ab"], raise_error=True)

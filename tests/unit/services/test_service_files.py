@@ -278,7 +278,7 @@ def test_what_a_start_records_is_what_the_next_run_expects(name, kind, tmp_path)
     seen = record(tmp_path, name)
     stores = seen.pop("stores")
     # The process adds the rest when it redacts its log.
-    assert seen | LOG.started_with == service.files.started_with(host)
+    assert seen | LOG.startup_digests == service.files.started_with(host)
     assert run_below(tmp_path, stores_digest_command(host)).strip() == stores
     (tmp_path / host.store_files[0].lstrip("/")).write_text("renewed")
     assert run_below(tmp_path, stores_digest_command(host)).strip() != stores

@@ -9,11 +9,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.engine.host.paths import regular
+from strongbox.engine.host.paths import open_nofollow
 from strongbox.services.host import service_state
-from strongbox.services.host.service_state import service
+from strongbox.services.host.service_state import read_service_fields
 from strongbox.services.java_service import stores_digest_command
-from strongbox.services.systemd import reload_command, renewed_command, start_commands
+from strongbox.services.systemd import reload_command, start_unit_commands, wait_for_reload_command
 from tests.speed import until
 
 # Each pause takes 5 s, and the process has used so many hundredths of a second more.
@@ -55,7 +55,7 @@ def waited(folder, ticks, ready_after=10**9, more="", failed=1, state="S"):
         (tools / name).write_text(text)
         (tools / name).chmod(0o755)
     ready = f'{{ read -r now _ <{folder}/now; [ "$now" -ge {ready_after} ]; }}'
-    *_, wait = start_commands("kafka", "start", ready, 60, "look at the log")
+    *_, wait = start_unit_commands("kafka", "start", ready, 60, "look at the log")
     script = str(wait).replace("/proc/", f"{folder}/")
     environment = {"PATH": f"{tools}:/usr/bin:/bin"}
     result = subprocess.run(
@@ -71,7 +71,7 @@ def test_one_that_stands_still_is_given_up_when_its_time_is_over(tmp_path):
 
 
 def test_waiting_starts_no_process_to_read_the_clock():
-    *_, wait = start_commands("kafka", "start", "false", 60, "")
+    *_, wait = start_unit_commands("kafka", "start", "false", 60, "")
     assert re.findall(r"\$\((\w+)", str(wait)) == ["systemctl", "uname"]
 
 
@@ -110,7 +110,7 @@ def test_a_service_that_restarts_while_it_is_waited_for_is_heard(tmp_path):
     """systemd deletes its folder then, and makes another."""
     folder, waits = tmp_path / "run", tmp_path / "waits"
     folder.mkdir()
-    command = renewed_command("kafka", f"touch {waits}; echo new", 60)
+    command = wait_for_reload_command("kafka", f"touch {waits}; echo new", 60)
     script = str(command).replace("/run/strongbox-kafka", str(folder))
     (tmp_path / "date").write_text(SET_CLOCK)
     (tmp_path / "date").chmod(0o755)
@@ -128,7 +128,7 @@ def test_a_service_that_systemd_does_not_tell_of_is_not_taken_for_one_that_is_do
 ):
     tool(tmp_path, monkeypatch, "echo 'Failed to get properties: Connection timed out' >&2; exit 1")
     with pytest.raises(subprocess.CalledProcessError):
-        service("kafka", [], [])
+        read_service_fields("kafka", [], [])
 
 
 @pytest.mark.parametrize("state", ["is-enabled", "is-active", "is-new"])
@@ -137,7 +137,7 @@ def test_changed_units_are_reloaded_once_before_the_start(tmp_path, monkeypatch,
     tool(tmp_path, monkeypatch, f'case $1 in {state}) ;; is-*) exit 1 ;; *) echo "$*" ;; esac')
     said = subprocess.check_output(["sh", "-c", reload_command("kafka")], text=True)
     assert said == "daemon-reload\n" * (state != "is-new")
-    begin, _ = start_commands("kafka", "start", "true", 60, "")
+    begin, _ = start_unit_commands("kafka", "start", "true", 60, "")
     assert str(begin).startswith("systemctl enable --quiet kafka.service && ")
 
 
@@ -150,7 +150,7 @@ def tool(folder, monkeypatch, does):
 @pytest.mark.parametrize("state", ["activating", "deactivating", "active", "inactive", "failed"])
 def test_a_service_is_under_way_while_systemd_starts_or_stops_it(tmp_path, monkeypatch, state):
     tool(tmp_path, monkeypatch, f"echo ActiveState={state}; echo UnitFileState=enabled")
-    assert service("kafka", [], [])["under_way"] == state.endswith("ing")
+    assert read_service_fields("kafka", [], [])["under_way"] == state.endswith("ing")
 
 
 def test_what_is_told_of_a_service(tmp_path, monkeypatch):
@@ -163,9 +163,11 @@ def test_what_is_told_of_a_service(tmp_path, monkeypatch):
     run = tmp_path / "run"
     run.mkdir()
     (run / "started-with").write_text(f"config {'1' * 64}\nstores {'2' * 64}\nsecret CANARY\n")
-    monkeypatch.setattr(service_state, "regular", lambda path: (run / Path(path).name).open("rb"))
+    monkeypatch.setattr(
+        service_state, "open_nofollow", lambda path: (run / Path(path).name).open("rb")
+    )
     monkeypatch.setattr(service_state, "_FULL", 0)
-    seen = service("kafka", [str(tmp_path), "/none"], stores)
+    seen = read_service_fields("kafka", [str(tmp_path), "/none"], stores)
     assert (seen["running"], seen["enabled"], seen["askable"]) == (True, True, True)
     assert seen["stores"] == as_in_units.strip()
     assert seen["started_with"] == {"config": "1" * 64, "stores": "2" * 64}
@@ -173,24 +175,26 @@ def test_what_is_told_of_a_service(tmp_path, monkeypatch):
     assert seen["full"] == {used[-1]: int(used[-2].rstrip("%"))}
     (run / "stores").write_text(f"renewed {'3' * 64}\n")
     Path(stores[0]).write_text("")
-    seen = service("kafka", [], stores)
+    seen = read_service_fields("kafka", [], stores)
     assert (seen["started_with"]["renewed"], seen["askable"]) == ("3" * 64, False)
     Path(stores[0]).unlink()
-    assert not service("kafka", [], stores)["askable"]
+    assert not read_service_fields("kafka", [], stores)["askable"]
 
 
 def test_a_service_can_put_anything_into_its_folder(tmp_path, monkeypatch):
-    monkeypatch.setattr(service_state, "regular", lambda path: regular(str(tmp_path / "there")))
+    monkeypatch.setattr(
+        service_state, "open_nofollow", lambda path: open_nofollow(str(tmp_path / "there"))
+    )
     os.mkfifo(tmp_path / "there")
-    assert service_state.said_by("kafka", "stores") == ""
+    assert service_state.read_runtime_file("kafka", "stores") == ""
     (tmp_path / "there").unlink()
     (tmp_path / "there").symlink_to("/etc/passwd")
-    assert service_state.said_by("kafka", "stores") == ""
+    assert service_state.read_runtime_file("kafka", "stores") == ""
 
 
 def test_a_link_in_place_of_a_store_is_none_that_a_service_uses(tmp_path):
     store, link = tmp_path / "a.pem", tmp_path / "b.pem"
     store.write_text("a")
     link.symlink_to(store)
-    digest = service_state.stores_digest
+    digest = service_state.compute_stores_digest
     assert digest([str(store), str(link)]) == digest([str(store)]) != digest([])

@@ -6,10 +6,14 @@ import struct
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.migration.facts import EnsembleState
-from strongbox.roles.migration.operations import told
+from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.roles.migration.operations import require_migration_state
 from strongbox.services.host import zookeeper_admin
-from strongbox.services.host.zookeeper_admin import Nodes, identify, leave
+from strongbox.services.host.zookeeper_admin import (
+    ClusterZnodes,
+    delete_kraft_znodes,
+    read_cluster_id,
+)
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 
 BEFORE = {
@@ -49,7 +53,11 @@ class ZooKeeper:
 
 
 def look(nodes):
-    return dict(json.loads(zookeeper_admin.look(Nodes(ZooKeeper(nodes), "/kafka"))))
+    return dict(
+        json.loads(
+            zookeeper_admin.report_migration_state(ClusterZnodes(ZooKeeper(nodes), "/kafka"))
+        )
+    )
 
 
 def test_each_phase_is_told_from_the_others():
@@ -74,15 +82,15 @@ def test_a_password_that_was_set_at_run_time_is_told_and_not_shown():
 
 
 def test_controllers_begin_only_before_the_metadata_was_copied():
-    assert identify(Nodes(ZooKeeper(WAITING), "/kafka")) == "yT2dNSqMQQmIXjyEIiYfBA"
+    assert read_cluster_id(ClusterZnodes(ZooKeeper(WAITING), "/kafka")) == "yT2dNSqMQQmIXjyEIiYfBA"
     with pytest.raises(SystemExit, match="would erase it: restore the data of a majority"):
-        identify(Nodes(ZooKeeper(MOVED), "/kafka"))
+        read_cluster_id(ClusterZnodes(ZooKeeper(MOVED), "/kafka"))
 
 
 def test_only_what_controllers_left_is_taken_out():
     for nodes in (BEFORE, WAITING, MOVED):
         zookeeper = ZooKeeper(nodes)
-        leave(Nodes(zookeeper, "/kafka"))
+        delete_kraft_znodes(ClusterZnodes(zookeeper, "/kafka"))
         gone = {"/kafka/migration"} | ({"/kafka/controller"} if nodes is MOVED else set())
         assert zookeeper.nodes.keys() == nodes.keys() - gone
 
@@ -91,7 +99,7 @@ def test_why_zookeeper_does_not_answer_is_told():
     stores = {"keystore": "/absent.pem", "truststore": "/absent.pem", "password": ""}
     with pytest.raises(SystemExit) as ended:
         zookeeper_admin.main({"servers": ["zk1:2281"], "chroot": "/kafka", **stores}, "look")
-    said = EnsembleState().process([str(ended.value), "--end--"])
+    said = ZookeeperMigrationFact().process([str(ended.value), "--end--"])
 
     with pytest.raises(OperationError, match="No such file"), Run({}) as run, run.on(NAMES[0]):
-        told(said)
+        require_migration_state(said)

@@ -16,10 +16,10 @@ from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.system.archive import (
     Archive,
     ArchiveError,
-    check_local,
-    check_source,
     parse_sha512,
-    resolve,
+    resolve_archive,
+    validate_archive_source,
+    verify_local_archive,
 )
 from tests.speed import HANGS_S
 
@@ -57,7 +57,7 @@ def test_it_is_read_as_windows_saves_it(tmp_path, encoding):
     archive = tmp_path / "k.tgz"
     archive.write_bytes(b"archive")
     (tmp_path / "k.tgz.sha512").write_bytes(f"{DIGEST}  k.tgz\r\n".encode(encoding))
-    assert resolve(str(archive), None).sha512 == DIGEST
+    assert resolve_archive(str(archive), None).sha512 == DIGEST
 
 
 @pytest.mark.parametrize("text", ["", "abc", DIGEST[:-1], DIGEST + "0", "x: " + DIGEST[:64]])
@@ -70,25 +70,25 @@ def test_the_digest_is_found_beside_a_local_archive(tmp_path):
     archive = tmp_path / "k.tgz"
     archive.write_bytes(b"archive")
     with pytest.raises(ArchiveError, match=r"put k\.tgz\.sha512 beside it"):
-        resolve(str(archive), None)
+        resolve_archive(str(archive), None)
     (tmp_path / "k.tgz.sha512").write_text(apache_format("k.tgz", DIGEST))
-    found = resolve(str(archive), None)
+    found = resolve_archive(str(archive), None)
     assert found.sha512 == DIGEST
     assert found.directory == f"/opt/strongbox/dist/{DIGEST[:16]}"
-    check_local(found)
+    verify_local_archive(found)
 
 
 def test_a_wrong_digest_is_refused_naming_both(tmp_path):
     archive = tmp_path / "k.tgz"
     archive.write_bytes(b"tampered")
     with pytest.raises(ArchiveError, match=f"expected {DIGEST[:16]}"):
-        check_local(resolve(str(archive), DIGEST))
+        verify_local_archive(resolve_archive(str(archive), DIGEST))
 
 
 def test_a_url_needs_its_digest():
     with pytest.raises(ArchiveError, match="give its SHA-512"):
-        resolve("https://mirror.example/kafka.tgz", None)
-    assert resolve("https://mirror.example/kafka.tgz", DIGEST).is_url
+        resolve_archive("https://mirror.example/kafka.tgz", None)
+    assert resolve_archive("https://mirror.example/kafka.tgz", DIGEST).is_url
 
 
 def packed(folder, *jars):
@@ -110,7 +110,7 @@ def packed(folder, *jars):
     ],
 )
 def test_an_old_zookeeper_gives_way_in_a_folder_of_its_own(tmp_path, version, folder):
-    found = resolve(packed(tmp_path, "a.jar", f"zookeeper-{version}.jar"), DIGEST)
+    found = resolve_archive(packed(tmp_path, "a.jar", f"zookeeper-{version}.jar"), DIGEST)
     assert found.directory == f"/opt/strongbox/dist/{folder}"
 
 
@@ -120,7 +120,7 @@ def test_apaches_archives_are_known_by_their_digest():
         "01186a5086b5ae753811ee71808a797baec1303d4e0d4b1c0acf42c489654a7b"
         "8988136f8469d0b66f0be439f8e3e9b816171ea0b0d7a36462b07aa2d3ef0023"
     )
-    assert resolve("https://mirror.example/kafka.tgz", digest).outdated
+    assert resolve_archive("https://mirror.example/kafka.tgz", digest).outdated
 
 
 def renew(folder, archive, sent):
@@ -129,7 +129,7 @@ def renew(folder, archive, sent):
     libs.mkdir()
     for name in ("kafka.jar", "zookeeper-3.8.4.jar", "zookeeper-jute-3.8.4.jar"):
         (libs / name).touch()
-    command = ["sh", "-c", f"umask 077; {archive.renew_command}"]
+    command = ["sh", "-c", f"umask 077; {archive.replace_jars_command}"]
     subprocess.run(command, cwd=folder, input=sent, text=True, check=True, capture_output=True)
     assert {jar.stat().st_mode & 0o777 for jar in libs.glob("zoo*")} == {0o644}
     return {jar.name: hashlib.sha512(jar.read_bytes()).hexdigest()[:16] for jar in libs.iterdir()}
@@ -137,7 +137,7 @@ def renew(folder, archive, sent):
 
 def test_both_jars_are_replaced_by_those_that_apache_publishes(tmp_path):
     archive = Archive("kafka.tgz", DIGEST, outdated=True)
-    assert renew(tmp_path, archive, archive.jars) == {
+    assert renew(tmp_path, archive, archive.packed_zookeeper_jars) == {
         "kafka.jar": hashlib.sha512(b"").hexdigest()[:16],
         "zookeeper-3.8.6.jar": "7ee03acbdc556702",
         "zookeeper-jute-3.8.6.jar": "7f089694dcf268da",
@@ -147,7 +147,11 @@ def test_both_jars_are_replaced_by_those_that_apache_publishes(tmp_path):
 def test_jars_that_came_in_part_are_an_error(tmp_path):
     archive = Archive("kafka.tgz", DIGEST, outdated=True)
     with pytest.raises(subprocess.CalledProcessError):
-        renew(tmp_path, archive, archive.jars[: len(archive.jars) // 8 * 4])
+        renew(
+            tmp_path,
+            archive,
+            archive.packed_zookeeper_jars[: len(archive.packed_zookeeper_jars) // 8 * 4],
+        )
 
 
 @pytest.mark.parametrize(
@@ -159,11 +163,11 @@ def test_why_nothing_was_installed_is_told_to_whoever_still_sends(tmp_path, base
     archive = Archive("kafka.tgz", DIGEST, outdated=True)
     script = _UNPACK.format(
         base=tmp_path / base, upload=tmp_path / "upload", fetch='echo other >"$work/archive"',
-        sha512=DIGEST, renew=archive.renew_command, target=tmp_path / "target",
+        sha512=DIGEST, renew=archive.replace_jars_command, target=tmp_path / "target",
         holds="libs", unpack=archive.unpack_command,
     )  # fmt: skip
     with subprocess.Popen(["sh", "-c", script], stdin=PIPE, stderr=PIPE) as process:
-        process.stdin.write(archive.jars.encode())
+        process.stdin.write(archive.packed_zookeeper_jars.encode())
         process.stdin.close()
         assert why in process.stderr.read().decode()
     assert process.returncode != 0
@@ -207,7 +211,7 @@ def test_urls_that_could_hold_a_credential_are_refused(role, source, reason):
      "user@host:k.tgz"],
 )  # fmt: skip
 def test_paths_and_plain_https_are_accepted(source):
-    assert check_source(source) == source
+    assert validate_archive_source(source) == source
 
 
 def test_a_mirror_that_stands_still_is_given_up():

@@ -11,15 +11,15 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine import operations, session
-from strongbox.inventory.cluster import Declared, load
-from strongbox.roles.hardening.facts import kernel_question
-from strongbox.roles.hardening.files import not_restarted
-from strongbox.roles.hardening.operations import protected_memory
-from strongbox.roles.hardening.plan import steps
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.roles.hardening.facts import make_kernel_probe
+from strongbox.roles.hardening.files import render_needrestart_override
+from strongbox.roles.hardening.operations import ensure_kernel_hardened
+from strongbox.roles.hardening.plan import plan_kernel_hardening
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.roles.kafka import files as kafka
-from strongbox.system.distros import SYSTEMS, Need, system_of
-from strongbox.wiring import site
+from strongbox.system.distros import DISTROS, PackageNeed, find_distro
+from strongbox.wiring import get_host_context
 from tests.answers import answer
 from tests.unit.roles.hardening.test_plan import RIGHT
 from tests.unit.roles.kafka.test_operations import NAMES, Run
@@ -32,17 +32,17 @@ STRONGBOX = Path(operations.__file__).parents[2]
 def runs(run, **systems):
     """Has hosts say what they run, as sessions note it."""
     for name, told in systems.items():
-        session._note(run.state.inventory.get_host(name), told)
+        session._store_host_info(run.state.inventory.get_host(name), told)
 
 
 def test_hosts_with_other_systems_are_refused_together_with_what_is_served():
     with Run({}) as run:
         runs(run, **dict(zip(NAMES, ["rhel:8.10 2026.3.1", "ubuntu:24.04", ":"], strict=True)))
         with run.on(NAMES[1]):
-            assert operations.system() is SYSTEMS["ubuntu 24.04"]
+            assert operations.host_distro() is DISTROS["ubuntu 24.04"]
         for name in (NAMES[0], NAMES[2]):
             with run.on(name), pytest.raises(OperationError) as error:
-                operations.system()
+                operations.host_distro()
             assert str(error.value).splitlines() == [
                 f"{NAMES[0]}: it runs RHEL 8.10",
                 f"    {NAMES[2]}: it runs an unidentified operating system",
@@ -61,10 +61,10 @@ def test_a_verification_goes_on_without_a_host_that_is_not_served(monkeypatch):
         for name in NAMES:
             run.state.inventory.get_host(name).connected = True
         with run.on(NAMES[0]):
-            assert session.begin_looking() == {
+            assert session.begin_read_only_run() == {
                 NAMES[0]: "it runs RHEL 8.10, which is not supported: see `strongbox help systems`"
             }
-            assert operations.system(), "what it is meant to have can be put together"
+            assert operations.host_distro(), "what it is meant to have can be put together"
 
 
 @pytest.mark.parametrize(
@@ -77,30 +77,30 @@ def test_a_verification_goes_on_without_a_host_that_is_not_served(monkeypatch):
     ],
 )  # fmt: skip
 def test_a_minor_release_is_served_as_all_of_its_release_are(said, manager, java):
-    found = system_of(said)
+    found = find_distro(said)
     assert (found.manager.name if found else "") == manager
-    assert not found or found.named([Need.JAVA])[0].startswith(java)
+    assert not found or found.resolve_package_names([PackageNeed.JAVA])[0].startswith(java)
 
 
 def test_volumes_can_be_opened_whatever_a_host_runs():
     """As after an upgrade to a release that is not known yet."""
-    cluster = load({NAMES[0]: Declared(["controllers"], HOST)})
+    cluster = build_cluster({NAMES[0]: RawInventoryHost(["controllers"], HOST)})
     with Run({}) as run, run.on(NAMES[0]):
         runs(run, **{NAMES[0]: "debian:99"})
-        here = site(cluster, NAMES[0])
-        assert here.volumes.wanted and here.controllers
+        here = get_host_context(cluster, NAMES[0])
+        assert here.volumes.desired_volumes and here.controllers
         with pytest.raises(OperationError, match="it runs Debian 99"):
-            here.base  # noqa: B018
+            here.base_setup  # noqa: B018
 
 
 def test_this_machine_says_what_it_runs():
     """Where it has no such file too."""
-    told = session._TOLD
+    told = session._PRINT_HOST_INFO
     for command in (told, told.replace("/etc/os-release", "/no/file")):
         for shell in ("sh", "bash"):
             done = subprocess.run([shell, "-c", command], capture_output=True, text=True)
             host = SimpleNamespace(connector=SimpleNamespace())
-            session._note(host, done.stdout)
+            session._store_host_info(host, done.stdout)
             is_known = command is told
             assert bool(host.connector.strongbox_system.strip()) == is_known, (shell, done)
 
@@ -108,16 +108,16 @@ def test_this_machine_says_what_it_runs():
 def test_what_takes_the_memory_of_crashed_processes_is_masked_before_the_kernel_is_told():
     """As it stops, Ubuntu's apport sets the core pattern to a file."""
     with Run({NAMES[0]: {"kernel.kernel": "\n".join(answer(RIGHT))}}) as run:
-        assert run.commands(NAMES[0], protected_memory, settings=SETTINGS) == []
+        assert run.commands(NAMES[0], ensure_kernel_hardened, settings=SETTINGS) == []
         runs(run, **{NAMES[0]: "ubuntu:26.04"})
-        first, *rest = run.commands(NAMES[0], protected_memory, settings=SETTINGS)
+        first, *rest = run.commands(NAMES[0], ensure_kernel_hardened, settings=SETTINGS)
         assert first.startswith("systemctl mask --quiet apport.service && ")
         assert "/proc/sys/kernel/core_pattern" in rest[0]
         assert "/proc/sys/fs/suid_dumpable" in rest[1] and len(rest) == 2
         with run.on(NAMES[0]):
-            assert "apport.service" in str(kernel_question(SETTINGS).arguments)
+            assert "apport.service" in str(make_kernel_probe(SETTINGS).arguments)
     masked = replace(RIGHT, masked=RIGHT.masked | {"apport.service"})
-    assert not steps(SETTINGS, masked, ["apport.service"])
+    assert not plan_kernel_hardening(SETTINGS, masked, ["apport.service"])
 
 
 # As needrestart reads its files, and looks for a service in them.
@@ -129,8 +129,8 @@ for my $unit (@ARGV) { print "$unit\n" if grep { $unit =~ /$_/ } keys %{$nrconf{
 
 @pytest.mark.skipif(not shutil.which("perl"), reason="no perl")
 def test_needrestart_leaves_the_service_of_the_host_to_us():
-    assert not_restarted("kafka", SYSTEMS["debian 12"]) == []
-    *_, file = not_restarted("kafka", SYSTEMS["ubuntu 24.04"])
+    assert render_needrestart_override("kafka", DISTROS["debian 12"]) == []
+    *_, file = render_needrestart_override("kafka", DISTROS["ubuntu 24.04"])
     units = ["dbus.service", "kafka.service", "kafka-controller.service", "host-metrics.service"]
     done = subprocess.run(
         ["perl", "-e", NEEDRESTART, *units], input=file.content, capture_output=True, check=True
@@ -140,17 +140,17 @@ def test_needrestart_leaves_the_service_of_the_host_to_us():
 
 def test_sudo_finds_kafka_cli():
     """Red Hat's does not look into /usr/local/bin."""
-    assert kafka.command(SYSTEMS["ubuntu 24.04"]) == []
+    assert kafka.render_sudo_cli_wrapper(DISTROS["ubuntu 24.04"]) == []
     for name, path in (("rhel 9", "/usr/bin/kafka-cli"), ("amzn 2023", "/usr/bin/kafka-cli")):
-        (file,) = kafka.command(SYSTEMS[name])
+        (file,) = kafka.render_sudo_cli_wrapper(DISTROS[name])
         assert (file.path, file.owner, file.mode) == (path, "root", "755")
         assert b'exec /usr/local/bin/kafka-cli "$@"' in file.content
 
 
 def test_every_system_has_its_own_name_for_java():
-    for system in SYSTEMS.values():
-        (java,) = system.named([Need.JAVA])
-        assert java != Need.JAVA
+    for system in DISTROS.values():
+        (java,) = system.resolve_package_names([PackageNeed.JAVA])
+        assert java != PackageNeed.JAVA
 
 
 def test_one_module_knows_package_managers():

@@ -10,7 +10,7 @@ from hashlib import sha256
 
 import pytest
 
-from strongbox.engine.facts import HostBaseState, UnknownPackages
+from strongbox.engine.facts import MissingPrerequisites, UnavailablePackages
 from strongbox.system import package_managers
 from strongbox.system.package_managers import Apt, Dnf
 from tests.rpms import repository
@@ -25,7 +25,7 @@ def test_missing_packages_and_versions_are_told():
         "dpkg", "absent-package", f"dpkg={version}", f"dpkg={version}x", "dpkg=0", "b=1",
         "no|dpkg", "dpkg|no", "no|neither", "/bin/sh|no", "/no|neither",
     ]  # fmt: skip
-    fact = HostBaseState()
+    fact = MissingPrerequisites()
     command = fact.command(packages, ["root", "nobody-here"], Apt()).get_raw_value()
     said = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=True).stdout
     missing, absent = fact.process(said.splitlines())
@@ -39,7 +39,7 @@ def test_a_package_on_hold_is_installed(tmp_path):
     """As `apt-mark hold` leaves it."""
     (tmp_path / "dpkg-query").write_text("#!/bin/sh\necho '<hi held=1=\n<rc removed=1='\n")
     (tmp_path / "dpkg-query").chmod(0o755)
-    fact = HostBaseState()
+    fact = MissingPrerequisites()
     command = fact.command(["held", "removed"], [], Apt()).get_raw_value()
     said = subprocess.run(
         ["sh", "-c", command], env={"PATH": f"{tmp_path}:/usr/bin:/bin"},
@@ -105,7 +105,7 @@ def test_what_no_repository_has_is_told_before_anything_is_changed(apt, tmp_path
         shutil.rmtree(tmp_path / "lists")
         (tmp_path / "lists/partial").mkdir(parents=True)
     before = sorted((tmp_path / "lists").iterdir())
-    fact = UnknownPackages()
+    fact = UnavailablePackages()
     wanted = ["plain", "absent", "absent|second", "absent|gone", "plain=1", "plain=2", "/no/file",
               "a-plain-too"]  # fmt: skip
     said = apt(fact.command(wanted, Apt()).get_raw_value(), output=True)
@@ -117,8 +117,10 @@ def test_what_no_repository_has_is_told_before_anything_is_changed(apt, tmp_path
 @needs_apt
 def test_a_repository_that_cannot_be_reached_is_told_with_what_is_unknown(apt, tmp_path):
     (tmp_path / "Packages").rename(tmp_path / "away")
-    said = apt(UnknownPackages().command(["plain", "absent"], Apt()).get_raw_value(), output=True)
-    unknown, (why, *_) = UnknownPackages().process(said.splitlines())
+    said = apt(
+        UnavailablePackages().command(["plain", "absent"], Apt()).get_raw_value(), output=True
+    )
+    unknown, (why, *_) = UnavailablePackages().process(said.splitlines())
     assert unknown == ("absent",)  # of the other one the host's own lists know
     assert str(tmp_path) in why
 
@@ -181,14 +183,14 @@ needs_dnf = pytest.mark.skipif(
 @needs_dnf
 def test_dnf_tells_what_is_missing_and_unknown_and_installs_the_rest(dnf):
     """In one test, as its processes take seconds."""
-    fact = HostBaseState()
+    fact = MissingPrerequisites()
     wanted = ["old", "old=1", "old=1-1", "old=0:1-1", "old:noarch=1", "a-old-too", "no|old",
               "/bin/sh|no", "old=2", "no", "/no|plain", "no|second|plain", "plain=1"]  # fmt: skip
     said, _ = dnf(fact.command(wanted, [], Dnf()).get_raw_value())
     missing, _ = fact.process(said.splitlines())
     assert missing == ("old=2", "no", "plain", "no|second|plain", "plain=1")
 
-    unknown = UnknownPackages()
+    unknown = UnavailablePackages()
     said, there = dnf(unknown.command([*missing, "no|neither"], Dnf()).get_raw_value())
     assert unknown.process(said.splitlines()) == (("old-2", "no", "no|neither"), ())
     assert there == ["kernel-core=1", "old=1"]
@@ -210,8 +212,8 @@ def test_dnf_finds_updates_and_a_repository_that_cannot_be_reached(dnf, tmp_path
     assert sorted(found["packages"]) == ["kernel-core", "old"]
     assert [name for name in found["packages"] if Dnf.kernels.match(name)] == ["kernel-core"]
     assert f"{tmp_path}/away" in found["problem"]
-    said, _ = dnf(UnknownPackages().command(["no"], Dnf()).get_raw_value())
-    unknown, (why, *_) = UnknownPackages().process(said.splitlines())
+    said, _ = dnf(UnavailablePackages().command(["no"], Dnf()).get_raw_value())
+    unknown, (why, *_) = UnavailablePackages().process(said.splitlines())
     assert unknown == ("no",)
     assert f"{tmp_path}/away" in why
 
@@ -302,6 +304,6 @@ def test_a_later_update_hides_no_missing_one_for_security(monkeypatch):
             return line.format("libssl3") + line.format("tzdata")
         return _VERSIONS if words[-1] == "tzdata" else "release a=jammy-security"
 
-    monkeypatch.setattr(package_managers, "said", said)
+    monkeypatch.setattr(package_managers, "run_package_tool", said)
     found = package_managers.Apt().updates("/no/java")
     assert (found["packages"], found["security"]) == (["libssl3", "tzdata"], ["libssl3"])

@@ -7,15 +7,25 @@ import pytest
 from pyrage import x25519
 
 from strongbox.engine.settings import SettingsError
-from strongbox.inventory.cluster import Declared, load
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.access import revocations
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import issued_certificates, profiles
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.system.archive import record
-from strongbox.wiring import fleet, name_problem, site, user_problems
-from strongbox.wiring.connect import operators
-from strongbox.wiring.connectors import configs, plugin_problems, plugins, questions
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.system.archive import checksum_list_path
+from strongbox.wiring import (
+    authentication_problems,
+    build_rotation_hosts,
+    get_host_context,
+    principal_clash_problem,
+)
+from strongbox.wiring.connect import rest_api_principals
+from strongbox.wiring.connectors import (
+    build_connector_configs,
+    plugin_problems,
+    resolve_plugin_archives,
+    worker_rest_inputs,
+)
 from tests.unit.tls_support import YEAR, make_cluster
 
 SOURCE = {"class": "a.Source", "produces": ["shop.*"]}
@@ -34,9 +44,9 @@ def cluster(own=None, **more):
         "connect1": (["connect"], {}),
         "connect2": (["connect"], {}),
     }
-    return load(
+    return build_cluster(
         {
-            name: Declared(
+            name: RawInventoryHost(
                 groups, {"common_hostname": name, **shared, **data, **(own or {}).get(name, {})}
             )
             for name, (groups, data) in hosts.items()
@@ -45,7 +55,9 @@ def cluster(own=None, **more):
 
 
 def test_a_connector_shows_its_own_certificate():
-    found = configs(cluster(connectors={"shop-db": SOURCE}), {"shop-db": 2})["shop-db"]
+    found = build_connector_configs(cluster(connectors={"shop-db": SOURCE}), {"shop-db": 2})[
+        "shop-db"
+    ]
     own = "/srv/strongbox/kafka-connect/tls/connector-shop-db"
     assert found["producer.override.ssl.keystore.location"] == f"{own}.pem"
     assert found["admin.override.ssl.truststore.location"] == f"{own}-trust.pem"
@@ -53,7 +65,7 @@ def test_a_connector_shows_its_own_certificate():
 
 def test_one_that_encrypts_is_a_writer_or_reader():
     with pytest.raises(SettingsError, match="is not in the 'writers' or 'readers' of"):
-        configs(cluster(connectors={"shop-db": SOURCE | {"encrypted": True}}), {})
+        build_connector_configs(cluster(connectors={"shop-db": SOURCE | {"encrypted": True}}), {})
 
 
 def test_readers_are_told_a_signing_key_as_they_will_be_once_it_is_on_record(tmp_path):
@@ -66,16 +78,19 @@ def test_readers_are_told_a_signing_key_as_they_will_be_once_it_is_on_record(tmp
         messages_age_identity_file="/etc/reader.age",
         tls_authority_dir=str(tmp_path),
     )
-    declared.authority_folder.mkdir()
-    key = signing_keys.new()
-    without, planned = configs(declared, {}), configs(declared, {}, {"shop-db": key})
-    assert not [*declared.authority_folder.iterdir()]
-    of = declared.authority_folder / issued_certificates.FOLDER, "shop-db"
+    declared.ca_folder.mkdir()
+    key = signing_keys.generate_signing_key()
+    without, planned = (
+        build_connector_configs(declared, {}),
+        build_connector_configs(declared, {}, {"shop-db": key}),
+    )
+    assert not [*declared.ca_folder.iterdir()]
+    of = declared.ca_folder / issued_certificates.FOLDER, "shop-db"
     assert not signing_keys.is_recorded(*of, key)
-    signing_keys.record(*of, key)
+    signing_keys.add_accepted_key(*of, key)
     assert signing_keys.is_recorded(*of, key)
-    assert not signing_keys.is_recorded(*of, signing_keys.new())
-    assert without != planned == configs(declared, {})
+    assert not signing_keys.is_recorded(*of, signing_keys.generate_signing_key())
+    assert without != planned == build_connector_configs(declared, {})
 
 
 def test_a_mirror_is_told_both_clusters(tmp_path):
@@ -83,7 +98,7 @@ def test_a_mirror_is_told_both_clusters(tmp_path):
     told = "bootstrap.servers=b1:9092\nsecurity.protocol=SSL\n"
     (tmp_path / "client.properties").write_text(told)
     declared = cluster(connect_mirrors={"other": {"bundle": str(tmp_path), "topics": ["orders"]}})
-    found = configs(declared, {"mirror-other": 1})["mirror-other"]
+    found = build_connector_configs(declared, {"mirror-other": 1})["mirror-other"]
     assert found["source.cluster.bootstrap.servers"] == "b1:9092"
     assert found["target.cluster.bootstrap.servers"] == "kafka1:9094"
     assert found["target.cluster.alias"] == "a"
@@ -92,7 +107,7 @@ def test_a_mirror_is_told_both_clusters(tmp_path):
 
 
 def test_each_worker_can_ask_all():
-    found = questions(cluster())
+    found = worker_rest_inputs(cluster())
     assert [*found] == ["connect1", "connect2"]
     assert found["connect2"].at == "connect2:8083"
     assert found["connect2"].workers == ["connect1:8083", "connect2:8083"]
@@ -103,10 +118,10 @@ def test_a_plugin_lies_alone_in_its_folder(tmp_path):
     with pytest.raises(
         SettingsError, match=r"connect_plugins: debezium: .* does not exist on this"
     ):
-        plugins(cluster(connect_plugins={"debezium": {"archive": str(archive)}}))
+        resolve_plugin_archives(cluster(connect_plugins={"debezium": {"archive": str(archive)}}))
     archive.touch()
     settings = {"archive": str(archive), "archive_sha512": "ab" * 64}
-    found = plugins(cluster(connect_plugins={"debezium": settings}))["debezium"]
+    found = resolve_plugin_archives(cluster(connect_plugins={"debezium": settings}))["debezium"]
     assert found.directory == f"/opt/strongbox/plugins/{'ab' * 8}/debezium"
     assert found.base == f"/opt/strongbox/plugins/{'ab' * 8}"
 
@@ -117,15 +132,17 @@ def test_plugins_are_written_down_and_compared_like_other_software(tmp_path):
     settings = {"archive": str(archive), "archive_sha512": "ab" * 64}
     kafka = {"kafka_archive": str(archive), "kafka_archive_sha512": "cd" * 64}
     own = {"zk": {"zookeeper_archive": str(archive), "zookeeper_archive_sha512": "cd" * 64}}
-    here = site(cluster(own, connect_plugins={"debezium": settings}, **kafka), "connect1")
+    here = get_host_context(
+        cluster(own, connect_plugins={"debezium": settings}, **kafka), "connect1"
+    )
     plugin = f"/opt/strongbox/plugins/{'ab' * 8}/debezium"
-    assert here.hardening.software == [here.running.software, here.redactor.directory, plugin]
-    assert record(plugin) in here.base.paths
+    assert here.hardening.software == [here.service_host.software, here.redactor.directory, plugin]
+    assert checksum_list_path(plugin) in here.base_setup.paths
 
 
 def test_certificates_are_known_without_plugins():
     declared = cluster(connectors={"a": SOURCE}, connect_plugins={"b": {"archive": "none.tgz"}})
-    stores = fleet(declared).hosts["connect1"].stores
+    stores = build_rotation_hosts(declared).hosts["connect1"].stores
     assert "/srv/strongbox/kafka-connect/tls/connector-a" in stores
     assert "none.tgz does not exist on this" in plugin_problems(declared)[0]
 
@@ -144,36 +161,40 @@ def test_workers_agree_about_connectors():
 
 def test_no_application_comes_by_the_workers_name(tmp_path):
     declared = cluster(tls_authority_dir=str(tmp_path))
-    assert name_problem(declared, "billing") == ""
-    assert "is the principal of the Kafka Connect workers" in name_problem(declared, "connect")
-    assert user_problems(declared) == []
+    assert principal_clash_problem(declared, "billing") == ""
+    assert "is the principal of the Kafka Connect workers" in principal_clash_problem(
+        declared, "connect"
+    )
+    assert authentication_problems(declared) == []
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.current(AuthorityName.CLIENTS, now)
+    issuer = authorities.current(CaName.CLIENTS, now)
     issued = keyring.issue(profiles.client("a", "connect"), issuer, YEAR, now).certificate
-    declared.authority_folder.mkdir()
-    issued_certificates.record(
-        declared.authority_folder, issued_certificates.Identity("connect", False, issued, ())
+    declared.ca_folder.mkdir()
+    issued_certificates.save_identity_record(
+        declared.ca_folder, issued_certificates.ClientIdentity("connect", False, issued, ())
     )
-    assert "--forget connect" in user_problems(declared)[0]
+    assert "--forget connect" in authentication_problems(declared)[0]
 
 
 def test_a_connector_shares_no_principal_unasked(tmp_path):
     def of(**more):
         return cluster(connectors={"billing": SOURCE | more}, tls_authority_dir=str(tmp_path))
 
-    assert user_problems(of()) == []
-    assert "connectors: billing would share its principal" in name_problem(of(), "billing")
+    assert authentication_problems(of()) == []
+    assert "connectors: billing would share its principal" in principal_clash_problem(
+        of(), "billing"
+    )
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.current(AuthorityName.CLIENTS, now)
+    issuer = authorities.current(CaName.CLIENTS, now)
     issued = keyring.issue(profiles.client("a", "billing"), issuer, YEAR, now).certificate
-    of().authority_folder.mkdir()
-    issued_certificates.record(
-        of().authority_folder, issued_certificates.Identity("billing", False, issued, ())
+    of().ca_folder.mkdir()
+    issued_certificates.save_identity_record(
+        of().ca_folder, issued_certificates.ClientIdentity("billing", False, issued, ())
     )
-    assert "connectors: billing would share its principal" in user_problems(of())[0]
-    assert user_problems(of(same_as_certificate=True)) == []
+    assert "connectors: billing would share its principal" in authentication_problems(of())[0]
+    assert authentication_problems(of(same_as_certificate=True)) == []
 
 
 def denied(declared, name):
@@ -212,8 +233,8 @@ def test_the_rest_api_follows_super_users_and_revocations(tmp_path):
         tls_authority_dir=str(tmp_path), kafka_super_users=["ann@operators"],
         connect_operators=["bob@operators"], connect_viewers=["monitor@operators"],
     )  # fmt: skip
-    revocations.update(declared.authority_folder, add=["bob@operators", "billing"])
-    found = operators(declared, declared.nodes["connect1"])
+    revocations.update(declared.ca_folder, add=["bob@operators", "billing"])
+    found = rest_api_principals(declared, declared.nodes["connect1"])
     assert found.entries == [
         *(f"operator {name}@operators" for name in ("admin", "ann", "bob")),
         "viewer monitor@operators",
@@ -225,9 +246,11 @@ def test_the_rest_api_follows_super_users_and_revocations(tmp_path):
 
 
 def test_workers_keep_their_own_certificates_beside_an_external_ca():
-    hosts = fleet(cluster(connectors={"a": SOURCE}, tls_client_issuer="external")).hosts
+    hosts = build_rotation_hosts(
+        cluster(connectors={"a": SOURCE}, tls_client_issuer="external")
+    ).hosts
     worker = hosts["connect1"]
-    assert not any(map(worker.signed_outside, worker.stores))
+    assert not any(map(worker.is_externally_signed, worker.stores))
     clients = [base.rpartition("/")[2] for base, it in worker.stores.items() if it.kafka_client]
     assert clients == ["kafka", "connector-a"]
 
@@ -248,11 +271,13 @@ def test_an_encrypted_connector_needs_no_declared_plugin(tmp_path):
             messages_age_identity_file="/etc/reader.age", **more,
         )  # fmt: skip
 
-    here = site(of(), "connect1")
-    (base,) = here.running.worker.plugins
+    here = get_host_context(of(), "connect1")
+    (base,) = here.service_host.worker.plugins
     assert f"{base}/messages" in here.software
-    assert not site(of(False), "connect1").running.worker.plugins
-    declared = site(of(connect_plugins={"own": own}), "connect1").running.worker.plugins
+    assert not get_host_context(of(False), "connect1").service_host.worker.plugins
+    declared = get_host_context(
+        of(connect_plugins={"own": own}), "connect1"
+    ).service_host.worker.plugins
     assert declared == [f"/opt/strongbox/plugins/{'ab' * 8}"]
     kms = "aws-kms:arn:aws:kms:eu-west-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab"
     assert "declare a build with the AWS SDK" in plugin_problems(of(key=kms))[0]

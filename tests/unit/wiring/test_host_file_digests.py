@@ -12,8 +12,8 @@ import tempfile
 from pathlib import Path
 
 from strongbox.engine.plan import ManagedFile
-from strongbox.inventory.cluster import Declared, load
-from strongbox.wiring import site
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.wiring import get_host_context
 
 RECORDED = Path(__file__).parents[2] / "data/host-file-digests.txt"
 ID_SETTINGS = {
@@ -53,8 +53,8 @@ def declare_cluster(folder, release, groups, settings):
             }
             if group in ID_SETTINGS:
                 own[ID_SETTINGS[group]] = 100 * index + number
-            hosts[f"{group}{number}"] = Declared([group], shared | own)
-    return load(hosts)
+            hosts[f"{group}{number}"] = RawInventoryHost([group], shared | own)
+    return build_cluster(hosts)
 
 
 def digest_lines(host):
@@ -78,7 +78,7 @@ def all_digest_lines(folder):
     for name, (release, groups, settings) in CLUSTERS.items():
         cluster = declare_cluster(folder, release, groups, settings)
         for group in groups:
-            for line in digest_lines(site(cluster, f"{group}1")):
+            for line in digest_lines(get_host_context(cluster, f"{group}1")):
                 yield f"{name} {group} {line}"
 
 

@@ -1,6 +1,6 @@
 """What roles are told of a host."""
 
-from strongbox.wiring import fleet
+from strongbox.wiring import build_rotation_hosts
 from tests.unit.wiring.test_migration import declare
 
 
@@ -8,4 +8,4 @@ def test_certificates_are_looked_at_without_kafkas_archive(tmp_path):
     """As `strongbox certs` does on a machine that watches over them."""
     cluster = declare(tmp_path, ("controllers", "brokers"), metrics_port=9100)
     (tmp_path / "kafka.tgz").unlink()
-    assert all(len(host.stores) > 1 for host in fleet(cluster).hosts.values())
+    assert all(len(host.stores) > 1 for host in build_rotation_hosts(cluster).hosts.values())

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.roles.access.operations import UsesNoted
-from strongbox.roles.access.usage import Noted, Use
-from strongbox.roles.kafka.facts import SeenBroker
-from strongbox.roles.kafka.host.broker import has_kafka_3
-from strongbox.roles.kafka.old_clients import problem
+from strongbox.roles.access.operations import ClientUsageFact
+from strongbox.roles.access.usage import UsageLog, UsageRecord
+from strongbox.roles.kafka.facts import ObservedBroker
+from strongbox.roles.kafka.host.broker import has_kafka_3_classpath
+from strongbox.roles.kafka.old_clients import find_kafka_4_client_problem
 from strongbox.wiring import kafka_upgrade
 from tests.unit.wiring.test_migration import declare
 
@@ -22,7 +22,9 @@ LOCKED_OUT = (
 
 
 def use(library, who="billing", listener="APPS", at=60):
-    return Use(at, who, listener, "192.0.2.7", "rdkafka", library, "READ", "TOPIC", "orders")
+    return UsageRecord(
+        at, who, listener, "192.0.2.7", "rdkafka", library, "READ", "TOPIC", "orders"
+    )
 
 
 @pytest.mark.parametrize(
@@ -42,7 +44,7 @@ def use(library, who="billing", listener="APPS", at=60):
     }.items(),
 )
 def test_libraries_with_scram(library, verdict):
-    assert problem(library, uses_scram=True).partition(" ")[0] == verdict
+    assert find_kafka_4_client_problem(library, uses_scram=True).partition(" ")[0] == verdict
 
 
 def test_only_the_latest_library_of_scram_applications_counts(tmp_path):
@@ -53,15 +55,17 @@ def test_only_the_latest_library_of_scram_applications_counts(tmp_path):
         use("librdkafka 2.0.2", "upgraded"),
         use("", "admin@operators", "INTERNAL"),
     ]
-    assert kafka_upgrade.locked_out(declare(tmp_path, GROUPS, **SCRAM), uses) == [LOCKED_OUT]
+    assert kafka_upgrade.find_incompatible_clients(declare(tmp_path, GROUPS, **SCRAM), uses) == [
+        LOCKED_OUT
+    ]
 
 
 @pytest.mark.parametrize(("jar", "expected"), [("zookeeper-3.8.6", True), ("kafka-4.4.0", False)])
 def test_the_running_release_is_read_from_the_class_path(tmp_path, jar, expected):
     (tmp_path / f"{jar}.jar").touch()
     (tmp_path / "cmdline").write_text(f"java\0-Xlog:gc*:file=/a\0-cp\0{tmp_path}/*:/b\0Start\0")
-    assert has_kafka_3(tmp_path / "cmdline") is expected
-    assert not has_kafka_3(tmp_path / "no-process")
+    assert has_kafka_3_classpath(tmp_path / "cmdline") is expected
+    assert not has_kafka_3_classpath(tmp_path / "no-process")
 
 
 @pytest.mark.parametrize(
@@ -75,20 +79,20 @@ def test_only_the_run_that_upgrades_warns(
     cluster = declare(tmp_path, GROUPS, *jars, **SCRAM)
 
     def get_host(name):
-        noted = None if name == "brokers3" else Noted(0, [use("librdkafka 2.0.2")])
+        noted = None if name == "brokers3" else UsageLog(0, [use("librdkafka 2.0.2")])
         return SimpleNamespace(
-            get_fact=lambda fact, **_: noted if fact is UsesNoted else runs_kafka_3
+            get_fact=lambda fact, **_: noted if fact is ClientUsageFact else runs_kafka_3
         )
 
     def look(_self, hosts):
-        return dict.fromkeys(hosts, SeenBroker(running=True))
+        return dict.fromkeys(hosts, ObservedBroker(running=True))
 
     monkeypatch.setattr(kafka_upgrade, "host", SimpleNamespace(name="brokers1"))
     monkeypatch.setattr(kafka_upgrade, "inventory", SimpleNamespace(get_host=get_host))
-    monkeypatch.setattr(kafka_upgrade, "in_run", lambda _: True)
-    monkeypatch.setattr(kafka_upgrade, "once", lambda _, compute: compute())
+    monkeypatch.setattr(kafka_upgrade, "is_in_limit", lambda _: True)
+    monkeypatch.setattr(kafka_upgrade, "once_per_run", lambda _, compute: compute())
     monkeypatch.setattr(kafka_upgrade, "logger", logging.getLogger(__name__))
     monkeypatch.setattr(type(kafka_upgrade.KAFKA), "look", look)
-    kafka_upgrade.warn_of_locked_out(cluster)
+    kafka_upgrade.warn_of_incompatible_clients(cluster)
     assert (LOCKED_OUT in caplog.messages) is warns
     assert ("brokers3: has no record of its clients" in caplog.text) is warns

@@ -7,18 +7,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.inventory.cluster import Declared, load
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.migration import plan
-from strongbox.roles.migration.plan import Phase
+from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.tls import role as stores
-from strongbox.roles.tls.expiry_report import silent
-from strongbox.wiring import migration, site
-from strongbox.wiring.evidence import evidence, properties
+from strongbox.roles.tls.expiry_report import find_unresponsive_ports
+from strongbox.wiring import get_host_context, migration
+from strongbox.wiring.evidence import build_expected_hosts, parse_rendered_properties
 
 # Enough of what a host's configuration says to know its phase.
 TOLD = {
-    Phase.ZOOKEEPER: {"broker.id": "1"},
-    Phase.HYBRID: {"broker.id": "1", "zookeeper.metadata.migration.enable": "true"},
+    MigrationPhase.ZOOKEEPER: {"broker.id": "1"},
+    MigrationPhase.HYBRID: {"broker.id": "1", "zookeeper.metadata.migration.enable": "true"},
 }
 
 
@@ -49,28 +49,31 @@ def declare(folder, groups, *jars, **settings):
                 "common_hostname": f"{group}{number}",
                 "common_addresses": [f"192.0.2.{10 * base + number}"],
             }
-            hosts[f"{group}{number}"] = Declared([group], shared | own | settings)
-    return load(hosts)
+            hosts[f"{group}{number}"] = RawInventoryHost([group], shared | own | settings)
+    return build_cluster(hosts)
 
 
 def configured(cluster, name):
     """As a host tells it that has the files."""
-    here = site(cluster, name)
-    files = {item.path: item for item in here.service.life.wanted(here.running)}
-    text = files[here.running.properties].content.decode()
-    return plan.configured(properties(text))
+    here = get_host_context(cluster, name)
+    files = {item.path: item for item in here.service.life.wanted(here.service_host)}
+    text = files[here.service_host.properties].content.decode()
+    return plan.node_migration_phase(parse_rendered_properties(text))
 
 
 def test_a_host_that_cannot_be_looked_at_leaves_the_phase_to_the_others(declared, monkeypatch):
     def get_host(name):
-        told = None if name == "brokers2" else TOLD[Phase.HYBRID]
+        told = None if name == "brokers2" else TOLD[MigrationPhase.HYBRID]
         return SimpleNamespace(connected=True, get_fact=lambda *_, **__: told)
 
     monkeypatch.setattr(migration, "inventory", SimpleNamespace(get_host=get_host))
-    assert migration.as_found(declared, {"brokers2"}).phase is Phase.HYBRID
+    assert (
+        migration.with_migration_phase(declared, {"brokers2"}).migration_phase
+        is MigrationPhase.HYBRID
+    )
 
 
-@pytest.mark.parametrize("phase", [Phase.ZOOKEEPER, Phase.HYBRID])
+@pytest.mark.parametrize("phase", [MigrationPhase.ZOOKEEPER, MigrationPhase.HYBRID])
 def test_controllers_that_cannot_be_looked_at_are_no_sign_of_a_way_back(
     declared, phase, monkeypatch
 ):
@@ -81,42 +84,44 @@ def test_controllers_that_cannot_be_looked_at_are_no_sign_of_a_way_back(
         return SimpleNamespace(connected=connected, get_fact=lambda *_, **__: TOLD[phase])
 
     monkeypatch.setattr(migration, "inventory", SimpleNamespace(get_host=get_host))
-    found = migration.as_found(declared)
-    assert found.phase is max(phase, Phase.CONTROLLERS)
-    assert declared.controllers.keys() <= evidence(found).keys()
+    found = migration.with_migration_phase(declared)
+    assert found.migration_phase is max(phase, MigrationPhase.CONTROLLERS)
+    assert declared.controllers.keys() <= build_expected_hosts(found).keys()
 
 
-@pytest.mark.parametrize("phase", Phase)
+@pytest.mark.parametrize("phase", MigrationPhase)
 def test_the_hosts_tell_the_phase_that_they_were_given(declared, phase):
     cluster = replace(declared, migration=phase)
-    here = site(cluster, "brokers1")
-    assert bool(here.controllers) != bool(here.idle) and bool(here.idle) == (phase == 0)
+    here = get_host_context(cluster, "brokers1")
+    assert bool(here.controllers) != bool(here.idle_controllers) and bool(
+        here.idle_controllers
+    ) == (phase == 0)
     controllers = [configured(cluster, name) for name in here.controllers]
-    assert plan.present(controllers, [configured(cluster, "brokers1")]) is phase
+    assert plan.cluster_migration_phase(controllers, [configured(cluster, "brokers1")]) is phase
 
 
-@pytest.mark.parametrize("phase", [Phase.ZOOKEEPER, Phase.CONTROLLERS])
+@pytest.mark.parametrize("phase", [MigrationPhase.ZOOKEEPER, MigrationPhase.CONTROLLERS])
 def test_controllers_are_verified_once_they_are_needed(declared, phase):
-    found = evidence(replace(declared, migration=phase))
+    found = build_expected_hosts(replace(declared, migration=phase))
     missing = declared.nodes.keys() - found.keys()
-    assert missing == ({*declared.controllers} if phase is Phase.ZOOKEEPER else set())
+    assert missing == ({*declared.controllers} if phase is MigrationPhase.ZOOKEEPER else set())
 
 
-@pytest.mark.parametrize("phase", [Phase.ZOOKEEPER, Phase.CONTROLLERS])
+@pytest.mark.parametrize("phase", [MigrationPhase.ZOOKEEPER, MigrationPhase.CONTROLLERS])
 def test_controllers_answer_once_they_are_needed(declared, phase):
     """`strongbox certs` told every day that it could not tell."""
-    here = site(replace(declared, migration=phase), "controllers1")
-    assert silent(here.certificates.listeners, {}) == ([9096] if phase else [])
+    here = get_host_context(replace(declared, migration=phase), "controllers1")
+    assert find_unresponsive_ports(here.certificates.listeners, {}) == ([9096] if phase else [])
 
 
 def test_a_store_that_is_not_declared_may_still_be_in_use(declared, monkeypatch):
     """As while an authority outside has yet to sign for the one in its place."""
     seen = SimpleNamespace(seen=SimpleNamespace(unused=["tls/partners"], stores={}), decisions={})
-    monkeypatch.setattr(stores, "authentication_failures", lambda *_: [])
-    monkeypatch.setattr(stores, "reading", lambda *_: seen)
+    monkeypatch.setattr(stores, "find_ca_directory_problems", lambda *_: [])
+    monkeypatch.setattr(stores, "get_host_store_plan", lambda *_: seen)
     (asked,) = (
         item
-        for item in evidence(declared)["brokers1"].questions
+        for item in build_expected_hosts(declared)["brokers1"].questions
         if item.check is stores.CERTIFICATES
     )
     assert asked.ask() == ["tls/partners: no declared service uses it"]

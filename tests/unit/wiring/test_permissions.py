@@ -3,13 +3,13 @@
 import pytest
 
 from strongbox.engine.plan import ManagedFile
-from strongbox.inventory.cluster import Declared, load
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.hardening import files as hardening_files
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.volumes import files as volumes_files
 from strongbox.roles.volumes.boot import files as boot_files
 from strongbox.roles.zookeeper import files as zookeeper_files
-from strongbox.wiring import site
+from strongbox.wiring import get_host_context
 
 # What holds neither data nor a secret: systemd shows units to everyone anyway, programs can be run,
 # and the rest are folders on the way to them.
@@ -37,9 +37,9 @@ def made(tmp_path):
             f"{role}_archive": str(archive),
             f"{role}_archive_sha512": "0" * 128,
         }
-        return Declared([group], common | more)
+        return RawInventoryHost([group], common | more)
 
-    cluster = load(
+    cluster = build_cluster(
         {
             "zk": declared("zookeeper", "zookeepers", zookeeper_id=1),
             **{
@@ -51,14 +51,14 @@ def made(tmp_path):
             },
         }
     )  # fmt: skip
-    zookeeper, broker = site(cluster, "zk"), site(cluster, "kafka1")
+    zookeeper, broker = get_host_context(cluster, "zk"), get_host_context(cluster, "kafka1")
     assert zookeeper.zookeeper and broker.broker and broker.key_service
     return [
-        *zookeeper_files.wanted(zookeeper.zookeeper),
-        *kafka_files.wanted(broker.broker),
-        *volumes_files.wanted(broker.volumes),
-        *boot_files.wanted(broker.key_service),
-        *hardening_files.wanted(broker.hardening.settings),
+        *zookeeper_files.render_zookeeper_files(zookeeper.zookeeper),
+        *kafka_files.render_broker_files(broker.broker),
+        *volumes_files.render_start_guard_files(broker.volumes),
+        *boot_files.render_boot_unlock_files(broker.key_service),
+        *hardening_files.render_hardening_files(broker.hardening.settings),
     ]
 
 

@@ -14,16 +14,16 @@ import yaml
 from strongbox.roles.audit.role import Audit
 from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.tls.pki import keys, keystores, profiles
-from strongbox.roles.tls.plan import decide
-from strongbox.roles.tls.store_diff import StoreObservation, StoreWanted
-from strongbox.wiring import site
+from strongbox.roles.tls.plan import decide_store_action
+from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore
+from strongbox.wiring import get_host_context
 from tests.speed import HANGS_S
 from tests.unit.roles.access.test_settings import cluster
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 NOW = datetime.datetime.now(datetime.UTC)
 AUTHORITIES, KEYRING = make_cluster(NOW)
-CA = AUTHORITIES.current(profiles.AuthorityName.CLUSTER, NOW)
+CA = AUTHORITIES.current(profiles.CaName.CLUSTER, NOW)
 HOST, ADDRESS = "kafka1.example.com", "10.0.0.1"
 BROKER = profiles.broker_internal(CLUSTER, HOST, [ADDRESS])
 # As releases issued it.
@@ -39,9 +39,11 @@ def issued(spec):
 def handshake(tmp_path):
     def context(side, spec):
         made, file = ssl.SSLContext(side), tmp_path / "identity.pem"
-        file.write_bytes(keystores.pem_keystore(issued(spec)))
+        file.write_bytes(keystores.encode_pem_keystore(issued(spec)))
         made.load_cert_chain(file)
-        made.load_verify_locations(cadata=keystores.pem_truststore([CA.certificate]).decode())
+        made.load_verify_locations(
+            cadata=keystores.encode_pem_certificates([CA.certificate]).decode()
+        )
         made.verify_mode = ssl.CERT_REQUIRED
         return made
 
@@ -68,15 +70,17 @@ def handshake(tmp_path):
 
 
 def server_name():
-    written = yaml.safe_load(monitoring_config.files(CLUSTER, {}, "/etc")["prometheus.yml"])
+    written = yaml.safe_load(
+        monitoring_config.render_monitoring_files(CLUSTER, {}, "/etc")["prometheus.yml"]
+    )
     return written["scrape_configs"][0]["tls_config"]["server_name"]
 
 
 @pytest.mark.parametrize("name", [HOST, ADDRESS])
 def test_neither_passes_as_the_server(handshake, name):
     assert handshake(BROKER, name) == ""
-    assert "mismatch" in handshake(profiles.exporter(CLUSTER, HOST, [ADDRESS]), name)
-    assert "purpose" in handshake(profiles.sender(CLUSTER, HOST), name)
+    assert "mismatch" in handshake(profiles.node_exporter_cert_spec(CLUSTER, HOST, [ADDRESS]), name)
+    assert "purpose" in handshake(profiles.audit_forwarder_cert_spec(CLUSTER, HOST), name)
 
 
 def test_a_worker_does_not_pass_as_a_broker(handshake):
@@ -84,41 +88,47 @@ def test_a_worker_does_not_pass_as_a_broker(handshake):
 
 
 def test_only_the_forwarder_is_a_client(handshake):
-    assert handshake(BROKER, HOST, client=profiles.sender(CLUSTER, HOST)) == ""
-    assert handshake(BROKER, HOST, client=profiles.exporter(CLUSTER, HOST)) != ""
+    assert handshake(BROKER, HOST, client=profiles.audit_forwarder_cert_spec(CLUSTER, HOST)) == ""
+    assert handshake(BROKER, HOST, client=profiles.node_exporter_cert_spec(CLUSTER, HOST)) != ""
 
 
 def test_prometheus_accepts_the_exporter(handshake):
-    assert handshake(profiles.exporter(CLUSTER, HOST), server_name(), PROMETHEUS) == ""
+    assert (
+        handshake(profiles.node_exporter_cert_spec(CLUSTER, HOST), server_name(), PROMETHEUS) == ""
+    )
 
 
 def decided(current, **settings):
     """What a run does with the exporter's store, whose certificate was issued for *current*."""
-    declared = site(cluster(metrics_port=9100, common_cluster=CLUSTER, **settings), "kafka1")
+    declared = get_host_context(
+        cluster(metrics_port=9100, common_cluster=CLUSTER, **settings), "kafka1"
+    )
     store = declared.certificates.stores["/srv/strongbox/kafka/exporter/exporter"]
     assert store.pem, "so Kafka does not restart for it"
-    trusted, seen = (CA.certificate,), StoreObservation()
+    trusted, seen = (CA.certificate,), ObservedStore()
     if current:
         made = issued(current).certificate
-        seen = StoreObservation(True, (made,), keys.spki_sha256(made), True, trusted)
-    return decide(seen, StoreWanted(store.spec, CA.certificate, trusted, trusted, YEAR, 0.3), NOW)
+        seen = ObservedStore(True, (made,), keys.spki_sha256(made), True, trusted)
+    return decide_store_action(
+        seen, DesiredStore(store.spec, CA.certificate, trusted, trusted, YEAR, 0.3), NOW
+    )
 
 
 def test_a_new_exporter_is_safe_by_default(handshake):
     spec = decided(None).wanted.spec
     assert "mismatch" in handshake(spec, "kafka1")
-    assert decided(spec).nothing_to_do
+    assert decided(spec).is_up_to_date
 
 
 def test_an_upgrade_cuts_off_no_prometheus(handshake):
     old = replace(OLD_EXPORTER, common_name="kafka1", dns_names=("kafka1",), addresses=())
     upgrade = decided(old)
     both = upgrade.wanted.spec
-    assert upgrade.issue and decided(both).nothing_to_do
+    assert upgrade.issue and decided(both).is_up_to_date
     assert handshake(both, "kafka1", PROMETHEUS) == handshake(both, server_name(), PROMETHEUS) == ""
     dropped = decided(both, metrics_drop_host_sans=True)
     assert dropped.issue and "mismatch" in handshake(dropped.wanted.spec, "kafka1")
-    assert decided(dropped.wanted.spec).nothing_to_do, "without the setting too"
+    assert decided(dropped.wanted.spec).is_up_to_date, "without the setting too"
 
 
 @pytest.mark.parametrize(
@@ -136,7 +146,7 @@ def test_a_corporate_certificate_of_the_forwarder_is_checked(tmp_path, changed, 
     file = tmp_path / "identity.pem"
     spec = replace(profiles.broker_internal(CLUSTER, "kafka1"), **changed)
     file.touch(0o600)
-    file.write_bytes(keystores.pem_keystore(issued(spec)))
+    file.write_bytes(keystores.encode_pem_keystore(issued(spec)))
     (tmp_path / "kafka.tgz").touch()
     declared = cluster(
         audit_siem="relp://siem.test:2514", audit_identity=str(file), tls_client_issuer="external",
@@ -144,7 +154,7 @@ def test_a_corporate_certificate_of_the_forwarder_is_checked(tmp_path, changed, 
         zookeeper_archive=str(tmp_path / "kafka.tgz"), kafka_archive_sha512="0" * 128,
         zookeeper_archive_sha512="0" * 128,
     )  # fmt: skip
-    claims = site(declared, "kafka1").part(Audit).claims
+    claims = get_host_context(declared, "kafka1").get_role(Audit).claims
     (claim,) = (item for item in claims if item.check.id == "audit.identity")
     found = claim.ask()
     assert f"certificate for {reported}, so" in found[0] if reported else not found

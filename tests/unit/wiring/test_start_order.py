@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.inventory.cluster import in_phase
+from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.roles.adoption.plan import Phase as Adoption
-from strongbox.roles.migration.plan import Phase as Migration
-from strongbox.wiring import site
-from strongbox.wiring.evidence import command
+from strongbox.roles.migration.plan import MigrationPhase
+from strongbox.wiring import get_host_context
+from strongbox.wiring.evidence import parse_unit_java_command
 from tests.unit.host_files import written
 from tests.unit.wiring.test_migration import declare
 
@@ -18,15 +18,15 @@ WITH_ZOOKEEPER = {"zookeeper": "old1:2181/old", "protocol": "2.8"}
 
 def assert_started(cluster):
     for name in (*cluster.brokers, *cluster.controllers):
-        here = site(cluster, name)
+        here = get_host_context(cluster, name)
         unit = written(here.managed, f"{here.service.unit}.service").content.decode()
-        words = command(unit, "/usr/bin/java")
+        words = parse_unit_java_command(unit, "/usr/bin/java")
         assert words[-3:-1] == ["strongbox.Start", "kafka.Kafka"]
         libs = f"{here.archive.libs}/*"
         assert words[words.index("-cp") + 1] == f"{libs}:{here.redactor.directory}"
 
 
-@pytest.mark.parametrize("phase", Migration)
+@pytest.mark.parametrize("phase", MigrationPhase)
 def test_while_a_cluster_leaves_zookeeper(tmp_path, phase):
     cluster = declare(tmp_path, ("zookeepers", "controllers", "brokers"))
     assert_started(replace(cluster, migration=phase))
@@ -36,7 +36,7 @@ def test_while_a_cluster_leaves_zookeeper(tmp_path, phase):
 def test_while_it_joins_another(tmp_path, phase):
     joins = JOINS | WITH_ZOOKEEPER
     cluster = declare(tmp_path, ("controllers", "brokers"), kafka_joins=joins)
-    assert_started(in_phase(cluster, phase))
+    assert_started(with_takeover_phase(cluster, phase))
 
 
 @pytest.mark.parametrize("phase", Adoption)
@@ -46,4 +46,4 @@ def test_while_it_joins_another_with_controllers(tmp_path, phase):
         tmp_path, ("controllers", "brokers"), "kafka-clients-4.4.0",
         kafka_joins=joins, controller_listener="SECURED",
     )  # fmt: skip
-    assert_started(in_phase(cluster, phase))
+    assert_started(with_takeover_phase(cluster, phase))

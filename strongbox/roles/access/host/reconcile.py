@@ -2,7 +2,7 @@
 
 Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|compare|change HOLDER``, see
 `engine.bundler`. QUESTION says how to connect to the brokers, see `protocol.bootstrap`.
-The desired state comes on stdin, as `roles.access.plan.Wanted.sent` serializes it.
+The desired state comes on stdin, as `roles.access.plan.DesiredAccess.to_json` serializes it.
 
 ``look`` prints the current state and ``compare`` the pending changes, each as a line of JSON.
 ``change`` prints nothing, and succeeds once this broker reports the desired state. Every attempt
@@ -21,111 +21,124 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from strongbox.protocol.bootstrap import Ask, cluster, first_answer, identified
+from strongbox.protocol.bootstrap import (
+    Transport,
+    fetch_cluster_metadata,
+    make_connector,
+    query_any_server,
+)
 from strongbox.protocol.kafka_api import (
     OF_TOPIC,
     TOPIC,
     UNKNOWN_TOPIC,
-    FrameError,
-    acls,
-    configs_of,
-    describe_acls,
-    describe_configs,
-    users,
+    ProtocolError,
+    describe_acls_request,
+    describe_configs_request,
+    fetch_scram_users,
+    parse_acls_response,
+    parse_configs_by_resource,
 )
-from strongbox.roles.access.acl_format import changed, entity_name, spoken
+from strongbox.roles.access.acl_format import (
+    format_access_changes,
+    format_acls,
+    format_quota_entity,
+)
 from strongbox.roles.access.plan import (
     INTERNAL,
-    Changes,
-    Existing,
-    InForce,
-    Wanted,
-    lasts_s,
-    of_untouched,
-    other_replicas,
-    plan,
-    received,
-    refusals,
-    undeclared,
+    AccessChanges,
+    DesiredAccess,
+    ExistingTopic,
+    ObservedAccess,
+    estimate_throttling_s,
+    find_partition_decreases,
+    find_replica_mismatches,
+    is_super_user_quota,
+    parse_desired_access,
+    plan_access_changes,
+    undeclared_acls,
 )
 from strongbox.roles.access.requests import (
+    ChangeRequest,
     RefusedChange,
-    Step,
-    more_partitions,
-    new_acls,
-    new_quotas,
-    new_topics,
-    no_acls,
-    no_topics,
-    quotas,
-    topic_settings,
+    alter_quotas_request,
+    alter_topic_configs_request,
+    create_acls_request,
+    create_partitions_request,
+    create_topics_request,
+    delete_acls_request,
+    delete_topics_request,
+    fetch_quotas,
 )
 
 # Limits per request: items, and metadata records that the controller writes for them. It accepts
 # 10,000 records: one for each topic, and one for each of its partitions and properties.
-_AT_ONCE, _LINES = 200, 9_000
-_BY_DEFAULT = 100  # assumed for a topic that declares none; above the brokers' default
+_MAX_ITEMS, _MAX_RECORDS = 200, 9_000
+_ASSUMED_PARTITIONS = 100  # assumed for a topic that declares none; above the brokers' default
 _SETTLES_S, _PAUSE_S = 60.0, 0.2
 _TOO_FAST = 89
 _REFILLS_S = 5  # lets the mutation quota refill, so that Kafka accepts more than one item
 # Retriable errors: a timeout, the controller has moved, the topic is being reassigned, the mutation
 # quota is exceeded, or the change is applied and the broker's metadata is stale.
-_PASSING = {UNKNOWN_TOPIC, 7, 36, 37, 41, 60, _TOO_FAST}
+_RETRIABLE_ERRORS = {UNKNOWN_TOPIC, 7, 36, 37, 41, 60, _TOO_FAST}
 Item = TypeVar("Item")
 
 
-def look(topics: Sequence[str], ask: Ask) -> InForce:
+def fetch_access_state(topics: Sequence[str], ask: Transport) -> ObservedAccess:
     """Fetch the cluster's topics, ACLs and quotas from a broker. Internal topics are left out.
 
     :param topics: the topics whose configuration is fetched too.
     """
-    metadata = cluster(ask)
+    metadata = fetch_cluster_metadata(ask)
     replicas: dict[str, list[list[int]]] = {}
     for item in sorted(metadata.partitions, key=lambda item: item.number):
         if item.topic not in INTERNAL:
             replicas.setdefault(item.topic, []).append(item.replicas)
-    existing = {name: Existing(copies) for name, copies in replicas.items()}
-    for batch in batches([name for name in topics if name in existing]):
-        for name, settings in configs_of(ask(describe_configs(TOPIC, *batch))).items():
-            if not isinstance(settings, FrameError):
+    existing = {name: ExistingTopic(copies) for name, copies in replicas.items()}
+    for batch in split_into_requests([name for name in topics if name in existing]):
+        for name, settings in parse_configs_by_resource(
+            ask(describe_configs_request(TOPIC, *batch))
+        ).items():
+            if not isinstance(settings, ProtocolError):
                 overrides = {
                     item.name: item.value or "" for item in settings if item.source == OF_TOPIC
                 }
-                existing[name] = Existing(replicas[name], overrides)
+                existing[name] = ExistingTopic(replicas[name], overrides)
             elif settings.code == UNKNOWN_TOPIC:
                 del existing[name]
             else:
                 raise settings
-    return InForce(
+    return ObservedAccess(
         existing,
-        frozenset(acls(ask(describe_acls()))),
-        quotas(ask),
+        frozenset(parse_acls_response(ask(describe_acls_request()))),
+        fetch_quotas(ask),
         metadata.brokers.get(metadata.controller, ""),
     )
 
 
-def batches(
+def split_into_requests(
     items: Iterable[Item], lines: Callable[[Item], int] = lambda _: 1
 ) -> Iterator[list[Item]]:
     """Split items into batches that each fit into one admin request.
 
     Kafka responds only after it has applied a whole request, and rejects one that is too large.
 
-    :param lines: returns how many metadata records an item needs, out of `_LINES`.
+    :param lines: returns how many metadata records an item needs, out of `_MAX_RECORDS`.
     """
     batch: list[Item] = []
-    remaining = _LINES
+    remaining = _MAX_RECORDS
     for item in items:
-        if len(batch) == _AT_ONCE or (batch and lines(item) > remaining):
+        if len(batch) == _MAX_ITEMS or (batch and lines(item) > remaining):
             yield batch
-            batch, remaining = [], _LINES
+            batch, remaining = [], _MAX_RECORDS
         batch.append(item)
         remaining -= lines(item)
     if batch:
         yield batch
 
 
-def steps(found: InForce, changes: Changes, dry: bool) -> Iterator[Step]:
+def build_change_requests(
+    found: ObservedAccess, changes: AccessChanges, dry: bool
+) -> Iterator[ChangeRequest]:
     """Yield the admin requests that apply *changes*, in a safe order.
 
     Deletions follow the additions that replace them. New partitions come late, because Kafka may
@@ -133,39 +146,52 @@ def steps(found: InForce, changes: Changes, dry: bool) -> Iterator[Step]:
 
     :param dry: yield only the requests that Kafka can validate without applying them.
     """
-    for quotas_ in batches(changes.quotas.items()):
-        yield new_quotas(dict(quotas_), dry)
-    for settings in batches(changes.settings.items(), lambda item: len(item[1])):
-        yield topic_settings(dict(settings), dry)
+    for quotas_ in split_into_requests(changes.quotas.items()):
+        yield alter_quotas_request(dict(quotas_), dry)
+    for settings in split_into_requests(changes.settings.items(), lambda item: len(item[1])):
+        yield alter_topic_configs_request(dict(settings), dry)
     # A topic that is too large for one request gets its remaining partitions in a later attempt.
     new = {
-        name: item._replace(partitions=min(item.partitions, _LINES - len(item.settings) - 1))
+        name: item._replace(partitions=min(item.partitions, _MAX_RECORDS - len(item.settings) - 1))
         for name, item in changes.topics.items()
     }
-    for topics in batches(
-        new.items(), lambda item: 1 + (item[1].partitions or _BY_DEFAULT) + len(item[1].settings)
+    for topics in split_into_requests(
+        new.items(),
+        lambda item: 1 + (item[1].partitions or _ASSUMED_PARTITIONS) + len(item[1].settings),
     ):
-        yield new_topics(dict(topics), dry)
+        yield create_topics_request(dict(topics), dry)
     if not dry:
         # Kafka applies one request's ACLs in any order, and an ALLOW ACL must never exist without
         # the DENY ACLs that restrict it.
         for allows in (False, True):
-            yield from map(new_acls, batches(i for i in changes.acls if i.allows is allows))
+            yield from map(
+                create_acls_request,
+                split_into_requests(i for i in changes.acls if i.allows is allows),
+            )
         for allows in (True, False):
-            yield from map(no_acls, batches(i for i in changes.old_acls if i.allows is allows))
+            yield from map(
+                delete_acls_request,
+                split_into_requests(i for i in changes.old_acls if i.allows is allows),
+            )
     current_counts = {name: len(found.topics[name].replicas) for name in changes.partitions}
     new_counts = {
-        name: min(count, current_counts[name] + _LINES)
+        name: min(count, current_counts[name] + _MAX_RECORDS)
         for name, count in changes.partitions.items()
     }
-    for partitions in batches(new_counts.items(), lambda item: item[1] - current_counts[item[0]]):
-        yield more_partitions(dict(partitions), dry)
+    for partitions in split_into_requests(
+        new_counts.items(), lambda item: item[1] - current_counts[item[0]]
+    ):
+        yield create_partitions_request(dict(partitions), dry)
     if not dry:
-        yield from map(no_topics, batches(changes.old_topics))
+        yield from map(delete_topics_request, split_into_requests(changes.old_topics))
 
 
-def send(
-    question: dict[str, Any], found: InForce, changes: Changes, dry: bool, holder: str = ""
+def send_changes(
+    question: dict[str, Any],
+    found: ObservedAccess,
+    changes: AccessChanges,
+    dry: bool,
+    holder: str = "",
 ) -> tuple[list[RefusedChange], float]:
     """Send the changes to the controller. Return the rejected ones and the throttle time in
     seconds.
@@ -174,53 +200,54 @@ def send(
     lock holder, the process *holder*, has ended, because the next run may have another declaration.
     """
     if not found.controller:
-        raise FrameError(
+        raise ProtocolError(
             "there is no active controller (the KRaft controllers or ZooKeeper may be down)"
         )
     refused: list[RefusedChange] = []
     delay_s = 0.0
-    with identified(question)(found.controller) as ask:
-        for step in steps(found, changes, dry):
+    with make_connector(question)(found.controller) as ask:
+        for step in build_change_requests(found, changes, dry):
             if not Path("/proc", holder).exists():
                 sys.exit(
                     "the run that started this change has ended: run deploys/access.py again to "
                     "finish it"
                 )
             time.sleep(delay_s)
-            rejected, delay_s = step.take(ask)
+            rejected, delay_s = step.send(ask)
             refused += rejected
             if (refused and not dry) or any(item.code == _TOO_FAST for item in rejected):
                 break
     return refused, delay_s
 
 
-def lasting(refused: Iterable[RefusedChange]) -> list[str]:
+def permanent_errors(refused: Iterable[RefusedChange]) -> list[str]:
     """Return the messages of the rejected changes for which a retry would not help."""
-    return [str(item) for item in refused if item.code not in _PASSING]
+    return [str(item) for item in refused if item.code not in _RETRIABLE_ERRORS]
 
 
-def compare(question: dict[str, Any], wanted: Wanted) -> dict[str, Any]:
+def compare_access(question: dict[str, Any], wanted: DesiredAccess) -> dict[str, Any]:
     """Return the pending changes, those that Kafka would reject, and the unchanged and undeclared
     items.
 
-    The keys are the fields of `roles.access.operations.Compared`.
+    The keys are the fields of `roles.access.operations.AccessDiff`.
     """
-    state = first_answer(question, partial(look, [*wanted.topics]))
-    changes = plan(state, wanted)
-    refused = refusals(state, wanted)
+    state = query_any_server(question, partial(fetch_access_state, [*wanted.topics]))
+    changes = plan_access_changes(state, wanted)
+    refused = find_partition_decreases(state, wanted)
     if not refused and (changes.topics or changes.partitions or changes.settings or changes.quotas):
-        refused = lasting(send(question, state, changes, dry=True)[0])
+        refused = permanent_errors(send_changes(question, state, changes, dry=True)[0])
     others = {
         "topics": sorted(state.topics.keys() - wanted.topics.keys() - wanted.delete),
         "rights": sorted(
             f"{name}: {text}"
-            for name, texts in spoken(undeclared(state, wanted) - {*changes.old_acls}).items()
+            for name,
+            texts in format_acls(undeclared_acls(state, wanted) - {*changes.old_acls}).items()
             for text in texts
         ),
         "quotas": [] if "quotas" in wanted.complete else sorted(
-            entity_name(entity)
+            format_quota_entity(entity)
             for entity in state.quotas.keys() - wanted.quotas.keys()
-            if not of_untouched(entity, wanted)
+            if not is_super_user_quota(entity, wanted)
         ),
     }  # fmt: skip
     changing = changes.settings.keys() | changes.partitions.keys()
@@ -230,14 +257,15 @@ def compare(question: dict[str, Any], wanted: Wanted) -> dict[str, Any]:
         "quotas": len(state.quotas.keys() & (wanted.quotas.keys() - changes.quotas.keys())),
     }
     return {
-        "changes": changed(changes, state), "refused": refused, "kept": kept, "others": others,
-        "lasts_s": lasts_s(state, wanted, changes),
-        "replicas": other_replicas(state, wanted),
+        "changes": format_access_changes(changes, state), "refused": refused, "kept": kept,
+        "others": others,
+        "lasts_s": estimate_throttling_s(state, wanted, changes),
+        "replicas": find_replica_mismatches(state, wanted),
         "absent": sorted(wanted.delete - state.topics.keys()),
     }  # fmt: skip
 
 
-def change(question: dict[str, Any], wanted: Wanted, holder: str = "") -> None:
+def reconcile_access(question: dict[str, Any], wanted: DesiredAccess, holder: str = "") -> None:
     """Apply changes until Kafka has the desired state. Exit if Kafka rejects one permanently.
 
     :raises OSError, FrameError: if there has been no progress for a minute.
@@ -247,22 +275,22 @@ def change(question: dict[str, Any], wanted: Wanted, holder: str = "") -> None:
     while True:
         problem: Exception
         try:
-            current = first_answer(question, partial(look, [*wanted.topics]))
-            changes = plan(current, wanted)
+            current = query_any_server(question, partial(fetch_access_state, [*wanted.topics]))
+            changes = plan_access_changes(current, wanted)
             if not changes:
                 return
-            refused, delay_s = send(question, current, changes, False, holder)
-            if lines := lasting(refused):
+            refused, delay_s = send_changes(question, current, changes, False, holder)
+            if lines := permanent_errors(refused):
                 sys.exit("\n".join(lines))
             if any(item.code == _TOO_FAST for item in refused):
                 time.sleep(delay_s + _REFILLS_S)
                 before = None
                 continue
             reason = f" ({refused[0]})" if refused else ""
-            problem = FrameError(
-                f"not in force after a minute: {changed(changes, current)[0]}{reason}"
+            problem = ProtocolError(
+                f"not in force after a minute: {format_access_changes(changes, current)[0]}{reason}"
             )
-        except (OSError, FrameError) as error:
+        except (OSError, ProtocolError) as error:
             # A broker that has just lost its last topic reports that it does not know the cluster.
             problem = error
         # Sending many changes takes minutes, so the timeout restarts after any progress.
@@ -273,24 +301,24 @@ def change(question: dict[str, Any], wanted: Wanted, holder: str = "") -> None:
         time.sleep(_PAUSE_S)
 
 
-def in_force(ask: Ask) -> dict[str, Any]:
+def fetch_permissions(ask: Transport) -> dict[str, Any]:
     """Fetch all ACLs, quotas and SCRAM user names from a broker."""
     return {
-        "rights": [*acls(ask(describe_acls()))],
-        "quotas": [*quotas(ask).items()],
-        "logins": sorted(users(ask)),
+        "rights": [*parse_acls_response(ask(describe_acls_request()))],
+        "quotas": [*fetch_quotas(ask).items()],
+        "logins": sorted(fetch_scram_users(ask)),
     }
 
 
 def main(question: dict[str, Any], step: str, holder: str) -> None:
     try:
         if step == "look":
-            print(json.dumps(first_answer(question, in_force)))
+            print(json.dumps(query_any_server(question, fetch_permissions)))
         elif step == "compare":
-            print(json.dumps(compare(question, received(sys.stdin.read()))))
+            print(json.dumps(compare_access(question, parse_desired_access(sys.stdin.read()))))
         else:
-            change(question, received(sys.stdin.read()), holder)
-    except (OSError, FrameError, subprocess.SubprocessError) as error:
+            reconcile_access(question, parse_desired_access(sys.stdin.read()), holder)
+    except (OSError, ProtocolError, subprocess.SubprocessError) as error:
         if step == "change":
             sys.exit(
                 f"topics, ACLs and quotas are not as declared yet: {error}; run deploys/access.py "

@@ -11,9 +11,9 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from strongbox.engine.host.paths import digest
-from strongbox.engine.host.text_files import properties
-from strongbox.services.host.service_state import started_with, unit_state
+from strongbox.engine.host.paths import sha256_of_file
+from strongbox.engine.host.text_files import probe_properties
+from strongbox.services.host.service_state import read_startup_digests, read_unit_properties
 
 # What a unit hashes when it starts: see `services.java_service.Rendered.service`.
 _HASHED = re.compile(r"echo (unit [0-9a-f]{64}); sha256sum ([^;]+);")
@@ -31,20 +31,20 @@ class SuperUsers:
     outdated: bool = False
 
 
-def super_users(unit: str, unit_file: str, config_file: str) -> SuperUsers:
+def probe_super_users(unit: str, unit_file: str, config_file: str) -> SuperUsers:
     """Return the principals that the service exempts from ACLs, or will at its next start."""
-    listed = properties(config_file, ["super.users"]).get("super.users", "")
-    stopped = unit_state(unit, "ActiveState")["ActiveState"] in ("inactive", "failed")
-    if not stopped and not _is_current(unit, unit_file):
+    listed = probe_properties(config_file, ["super.users"]).get("super.users", "")
+    stopped = read_unit_properties(unit, "ActiveState")["ActiveState"] in ("inactive", "failed")
+    if not stopped and not _has_current_config(unit, unit_file):
         return SuperUsers(outdated=True)
     return SuperUsers([name.strip() for name in listed.split(";") if name.strip()])
 
 
-def _is_current(unit: str, unit_file: str) -> bool:
+def _has_current_config(unit: str, unit_file: str) -> bool:
     """Return whether the unit was started with the configuration files that are now on disk."""
     found = _HASHED.search(Path(unit_file).read_text())
     if not found:
         return False
-    files = "".join(f"{digest(file)}  {file}\n" for file in found[2].split())
+    files = "".join(f"{sha256_of_file(file)}  {file}\n" for file in found[2].split())
     on_disk = hashlib.sha256(f"{found[1]}\n{files}".encode()).hexdigest()
-    return started_with(unit).get("config") == on_disk
+    return read_startup_digests(unit).get("config") == on_disk

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from strongbox.roles.audit.host.events import Event, log_of, loss_of
+from strongbox.roles.audit.host.events import AuditEvent, event_log_name, reported_loss
 
 #: The sequence number and SHA-256 of an event, by the name of its log.
 Checkpoints = Mapping[str, Sequence[Any]]
@@ -18,7 +18,7 @@ _MOST_LISTED = 100
 
 
 @dataclass
-class Server:
+class ChainSummary:
     """The result of verifying one audit log's hash chain. Breaks are listed as (time, sequence
     number).
 
@@ -54,14 +54,14 @@ class Server:
 
 
 @dataclass
-class Checked:
+class ChainReport:
     """The results of verifying the hash chains of several audit logs.
 
     :param strange: how many lines are not events.
     :param empty: the folders of a host without any event.
     """
 
-    servers: list[Server]
+    servers: list[ChainSummary]
     strange: int
     empty: list[str] = field(default_factory=list)
 
@@ -75,38 +75,40 @@ class _Link(NamedTuple):
     digest: str
 
 
-def check_log(events: Iterable[Event | None], checkpoints: Checkpoints) -> Checked:
+def verify_log_chain(events: Iterable[AuditEvent | None], checkpoints: Checkpoints) -> ChainReport:
     """Verify the hash chain of one log, read in the order in which it was written, in constant
     memory.
     """
-    summary, invalid_lines = Server(""), 0
+    summary, invalid_lines = ChainSummary(""), 0
     last: _Link | None = None
     for event in events:
         if not event:
             invalid_lines += 1
             continue
-        link = _count(summary, event, checkpoints)
+        link = _add_to_summary(summary, event, checkpoints)
         if last and link.previous and link.previous == last.previous:
-            _note(summary.forked, link)
+            _record_break(summary.forked, link)
         elif last:
             _check_link(summary, link, last if link.previous == last.digest else None)
         summary.newest, last = (link.sequence, link.digest), link
-    return Checked([summary] if last else [], invalid_lines)
+    return ChainReport([summary] if last else [], invalid_lines)
 
 
-def check_export(events: Iterable[Event | None], checkpoints: Checkpoints) -> Checked:
+def verify_export_chains(
+    events: Iterable[AuditEvent | None], checkpoints: Checkpoints
+) -> ChainReport:
     """Verify the hash chains in a SIEM export: any number of logs, in any order and with
     duplicates.
     """
-    logs: dict[str, tuple[Server, dict[str, _Link]]] = {}
+    logs: dict[str, tuple[ChainSummary, dict[str, _Link]]] = {}
     invalid_lines = 0
     for event in events:
         if not event:
             invalid_lines += 1
             continue
-        summary, links = logs.setdefault(log_of(event.fields), (Server(""), {}))
+        summary, links = logs.setdefault(event_log_name(event.fields), (ChainSummary(""), {}))
         if hashlib.sha256(event.text).hexdigest() not in links:
-            link = _count(summary, event, checkpoints)
+            link = _add_to_summary(summary, event, checkpoints)
             links[link.digest] = link
     for summary, links in logs.values():
         # The oldest event of an export may follow anything.
@@ -116,38 +118,40 @@ def check_export(events: Iterable[Event | None], checkpoints: Checkpoints) -> Ch
             if link is oldest:
                 continue
             if link.previous and link.previous in followed:
-                _note(summary.forked, link)
+                _record_break(summary.forked, link)
             else:
                 _check_link(summary, link, links.get(link.previous))
             followed.add(link.previous)
         tips = (link for link in links.values() if link.digest not in followed)
         newest = max(tips)
         summary.newest = (newest.sequence, newest.digest)
-    return Checked([summary for summary, _ in logs.values()], invalid_lines)
+    return ChainReport([summary for summary, _ in logs.values()], invalid_lines)
 
 
-def _count(server: Server, event: Event, checkpoints: Checkpoints) -> _Link:
+def _add_to_summary(server: ChainSummary, event: AuditEvent, checkpoints: Checkpoints) -> _Link:
     """Add an event to the totals of its log, and compare it with the checkpoint."""
     fields = event.fields
     digest = hashlib.sha256(event.text).hexdigest()
     link = _Link(
         fields["time"], fields["metadata"]["sequence"], fields["unmapped"]["previous"], digest
     )
-    server.name = log_of(fields)
+    server.name = event_log_name(fields)
     server.first = min(server.first, link.time) if server.count else link.time
     server.last = max(server.last, link.time)
     server.count += 1
     server.is_reformatted |= not event.is_original
-    loss = loss_of(fields, 0)
+    loss = reported_loss(fields, 0)
     server.lost += loss.count if loss and loss.is_gap else 0
     if server.name in checkpoints:
         server.compared_as = server.name
         server.checkpoint, expected = checkpoints[server.name]
-        server.compared = _compare(server.compared, link, server.checkpoint, expected)
+        server.compared = _compare_with_checkpoint(
+            server.compared, link, server.checkpoint, expected
+        )
     return link
 
 
-def _compare(so_far: str, link: _Link, sequence: int, expected: str) -> str:
+def _compare_with_checkpoint(so_far: str, link: _Link, sequence: int, expected: str) -> str:
     """Return how a chain compares with its checkpoint, given the result *so_far* and one more
     event.
     """
@@ -159,13 +163,13 @@ def _compare(so_far: str, link: _Link, sequence: int, expected: str) -> str:
     return side if so_far in ("", side) else DIFFERS
 
 
-def _check_link(server: Server, link: _Link, predecessor: _Link | None) -> None:
+def _check_link(server: ChainSummary, link: _Link, predecessor: _Link | None) -> None:
     if not link.previous:
-        _note(server.restarted, link)
+        _record_break(server.restarted, link)
     elif not predecessor or link.sequence != predecessor.sequence + 1:
-        _note(server.broken, link)
+        _record_break(server.broken, link)
 
 
-def _note(found: list[tuple[int, int]], link: _Link) -> None:
+def _record_break(found: list[tuple[int, int]], link: _Link) -> None:
     if len(found) < _MOST_LISTED:
         found.append((link.time, link.sequence))

@@ -1,4 +1,6 @@
-"""Parses an audit event and reads its fields. `roles/audit/event_format.py` describes the format."""
+"""Parses an audit event and reads its fields. `roles/audit/event_format.py` describes the
+format.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ _YEAR_9999_MS = 253_370_764_800_000
 Fields = dict[str, Any]
 
 
-class Event(NamedTuple):
+class AuditEvent(NamedTuple):
     """One audit event, as text and as parsed fields.
 
     :param text: the line that the next event's hash covers.
@@ -32,7 +34,7 @@ class Event(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Loss:
+class EventLoss:
     """Events that are missing from a log between two times, in milliseconds since 1970.
 
     :param principal: set if that principal alone exceeded its budget.
@@ -49,13 +51,13 @@ class Loss:
     is_gap: bool = True
 
 
-def parse_event(line: bytes) -> Event | None:
+def parse_event(line: bytes) -> AuditEvent | None:
     """Return the event that a line of a log file holds, if any."""
     try:
         fields = json.loads(line)
     except (ValueError, RecursionError):
         return None
-    return Event(line.strip(), fields) if is_event(fields) else None
+    return AuditEvent(line.strip(), fields) if is_event(fields) else None
 
 
 def is_event(value: Any) -> bool:
@@ -66,7 +68,7 @@ def is_event(value: Any) -> bool:
         numbers.append(value["metadata"]["sequence"])
         bytes.fromhex(value["unmapped"]["previous"])
         objects = [*(value.get(key, {}) for key in _OBJECTS), *value.get("resources", [])]
-        objects += [_field(value, "actor").get("user", {}), _field(value, "device")]
+        objects += [_ocsf_object(value, "actor").get("user", {}), _ocsf_object(value, "device")]
         return (
             all(isinstance(item, int) and 0 <= item < _YEAR_9999_MS for item in numbers)
             and all(isinstance(item, dict) for item in objects)
@@ -76,70 +78,72 @@ def is_event(value: Any) -> bool:
         return False
 
 
-def _field(fields: Fields, name: str) -> Any:
+def _ocsf_object(fields: Fields, name: str) -> Any:
     """Return an event's nested object *name*, which is under ``unmapped`` if its OCSF class lacks
     it.
     """
     return fields.get(name) or fields.get("unmapped", {}).get(name) or {}
 
 
-def hostname_of(fields: Fields) -> str:
-    endpoint = fields.get("dst_endpoint") or _field(fields, "device")
+def event_hostname(fields: Fields) -> str:
+    endpoint = fields.get("dst_endpoint") or _ocsf_object(fields, "device")
     return str(endpoint.get("hostname", ""))
 
 
-def log_of(fields: Fields) -> str:
+def event_log_name(fields: Fields) -> str:
     """Return the name of the event's hash chain: the host, and its service or ``host``."""
     unit = (
         fields["metadata"].get("log_name")
         or fields.get("dst_endpoint", {}).get("svc_name")
         or fields.get("app", {}).get("name", "")
     )
-    return f"{hostname_of(fields)} {unit}".strip()
+    return f"{event_hostname(fields)} {unit}".strip()
 
 
-def principal_of(fields: Fields) -> str:
-    user = _field(fields, "actor").get("user") or fields.get("user") or {}
+def event_principal(fields: Fields) -> str:
+    user = _ocsf_object(fields, "actor").get("user") or fields.get("user") or {}
     return str(user.get("name", ""))
 
 
-def person(fields: Fields) -> str:
+def event_operator(fields: Fields) -> str:
     """Return the operator behind a shared principal or account, if the event names one."""
     unmapped = fields.get("unmapped", {})
     if named := unmapped.get("operator") or unmapped.get("login_user"):
         return str(named)
     # Only the cluster's own tools are believed: applications choose their client IDs.
     client = str(fields.get("src_endpoint", {}).get("name", ""))
-    is_known = client.startswith("cli-") and principal_of(fields).endswith("@cluster")
+    is_known = client.startswith("cli-") and event_principal(fields).endswith("@cluster")
     return client[4:] if is_known else ""
 
 
-def people_of(fields: Fields) -> list[str]:
+def event_actor_names(fields: Fields) -> list[str]:
     """Return the operator, login user and principal of an event, which ``--who`` is matched
     against.
     """
     login = str(fields.get("unmapped", {}).get("login_user", ""))
-    return [name for name in (person(fields), login, principal_of(fields)) if name]
+    return [name for name in (event_operator(fields), login, event_principal(fields)) if name]
 
 
-def subjects_of(fields: Fields) -> list[str]:
+def event_subjects(fields: Fields) -> list[str]:
     """Return the resources, commands and operation of an event, which ``--what`` is matched
     against.
     """
     named = [str(item.get("name", "")) for item in fields.get("resources", [])]
     commands = map(str, fields.get("unmapped", {}).get("commands", []))
-    return [*named, *commands, _operation(fields)]
+    return [*named, *commands, _api_operation(fields)]
 
 
 def is_change(fields: Fields) -> bool:
-    return bool(fields.get("unmapped", {}).get("change")) or _operation(fields).startswith(_CHANGES)
+    return bool(fields.get("unmapped", {}).get("change")) or _api_operation(fields).startswith(
+        _CHANGES
+    )
 
 
-def _operation(fields: Fields) -> str:
+def _api_operation(fields: Fields) -> str:
     return str(fields.get("api", {}).get("operation", ""))
 
 
-def loss_of(fields: Fields, previous_time: int) -> Loss | None:
+def reported_loss(fields: Fields, previous_time: int) -> EventLoss | None:
     """Return the loss of events that an audit event reports, if any.
 
     :param previous_time: the time of the preceding event, used if the loss has no start time.
@@ -149,12 +153,12 @@ def loss_of(fields: Fields, previous_time: int) -> Loss | None:
     unmapped = fields["unmapped"]
     end: int = fields.get("end_time") or fields["time"]
     is_budget = unmapped.get("loss") == "budget"
-    return Loss(
-        log_of(fields),
+    return EventLoss(
+        event_log_name(fields),
         fields["count"],
         fields.get("start_time", min(previous_time, end)),
         end,
         str(fields.get("message", "")),
-        principal_of(fields) if is_budget else "",
+        event_principal(fields) if is_budget else "",
         is_gap=not is_budget or unmapped.get("budget") in ("change", "sudo"),
     )

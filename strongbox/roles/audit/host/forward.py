@@ -3,8 +3,8 @@
 Runs on hosts, as its own user: ``python3 -I THIS CONFIG``
 
 The log files are the queue; nothing is copied. RELP acknowledges each event. Plain syslog (RFC
-5425) acknowledges none, so events sent in the last `_AGAIN_S` seconds are sent again after a
-disconnect. The file of delivery offsets is overwritten in place, because a full disk has no room
+5425) acknowledges none, so events sent in the last `_RESEND_WINDOW_S` seconds are sent again after
+a disconnect. The file of delivery offsets is overwritten in place, because a full disk has no room
 for a new one. Certificates are read for each connection, and a renewal causes a reconnect.
 """
 
@@ -29,9 +29,14 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.roles.audit.host.journal import record_journal
-from strongbox.roles.audit.host.log_files import Place, Places, read_places, unsent
+from strongbox.roles.audit.host.log_files import (
+    DeliveryOffsets,
+    LogOffset,
+    read_delivery_offsets,
+    read_lines_after,
+)
 
-_AGAIN_S, _ANSWERS_S, _LOOKS_S, _CLOSES_S = 10, 30, 1, 2
+_RESEND_WINDOW_S, _RESPONSE_TIMEOUT_S, _IDLE_POLL_S, _CLOSES_S = 10, 30, 1, 2
 _PARTIAL_CHAIN = 0x80000  # has no name in Python 3.9
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1, 60
 _MOST, _WINDOW = 500, 128
@@ -40,20 +45,20 @@ _LONGEST_HEAD = 64
 # A RELP header: transaction number, command and length. Data follows unless the length is 0.
 _ANSWER = re.compile(rb"\d+ (\w+) (\d{1,6})([ \n])")
 
-Batch = Sequence[tuple[Place, bytes]]
+Batch = Sequence[tuple[LogOffset, bytes]]
 
 
-class Refused(OSError):
+class SiemProtocolError(OSError):
     """The SIEM rejected an event, closed the connection or violated the protocol."""
 
 
-def framed(line: bytes, host: str) -> bytes:
+def format_syslog_message(line: bytes, host: str) -> bytes:
     """Prefix an event with an RFC 5424 header: facility 10 (security), severity 5 (notice)."""
     stamp = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     return f"<85>1 {stamp} {host} strongbox - audit - ".encode() + line
 
 
-class Relp:
+class RelpSession:
     """Sends events with RELP, which acknowledges each one.
 
     See https://github.com/rsyslog/librelp/blob/master/doc/relp.html.
@@ -61,27 +66,27 @@ class Relp:
 
     def __init__(self, connection: ssl.SSLSocket, host: str) -> None:
         self.connection, self.host, self.number, self.held = connection, host, 0, b""
-        self.open: deque[Place | None] = deque()
+        self.open: deque[LogOffset | None] = deque()
         self._send(b"open", b"relp_version=0\nrelp_software=strongbox\ncommands=syslog", None)
-        list(self._answers(0))
+        list(self._await_acks(0))
 
-    def _send(self, command: bytes, data: bytes, place: Place | None) -> None:
+    def _send(self, command: bytes, data: bytes, place: LogOffset | None) -> None:
         self.number = self.number % 999_999_999 + 1
         self.connection.sendall(b"%d %s %d %s\n" % (self.number, command, len(data), data))
         self.open.append(place)
 
-    def _answers(self, most: int) -> Iterator[Place]:
+    def _await_acks(self, most: int) -> Iterator[LogOffset]:
         """Read responses until at most *most* are outstanding, and yield the acknowledged
         offsets.
         """
         while len(self.open) > most:
-            command, data = self._answer()
+            command, data = self._read_response()
             if command != b"rsp":
-                raise Refused(
+                raise SiemProtocolError(
                     "the receiver closed the RELP session: see the log of the SIEM in audit_siem"
                 )
             if not data.startswith(b"200"):
-                raise Refused(
+                raise SiemProtocolError(
                     f"the receiver rejected an event: {data[:200].decode(errors='replace')}; see "
                     "the log of the SIEM in audit_siem"
                 )
@@ -89,7 +94,7 @@ class Relp:
             if place:
                 yield place
 
-    def _answer(self) -> tuple[bytes, bytes]:
+    def _read_response(self) -> tuple[bytes, bytes]:
         while True:
             header = _ANSWER.match(self.held)
             if header:
@@ -99,27 +104,27 @@ class Relp:
                     self.held = self.held[end + (header[3] == b" ") :]
                     return header[1], data
             elif len(self.held) > _LONGEST_HEAD:
-                raise Refused(
+                raise SiemProtocolError(
                     "the receiver does not speak RELP: correct the port in audit_siem, or use "
                     "syslog:// for a SIEM without RELP"
                 )
-            self.held += received(self.connection)
+            self.held += receive_or_raise(self.connection)
 
-    def records(self, batch: Batch) -> Iterator[Place]:
+    def records(self, batch: Batch) -> Iterator[LogOffset]:
         """Send a batch of events, and yield the offset of each as it is acknowledged."""
         for place, line in batch:
-            self._send(b"syslog", framed(line, self.host), place)
+            self._send(b"syslog", format_syslog_message(line, self.host), place)
             if len(self.open) >= _WINDOW:
-                yield from self._answers(_WINDOW // 2)
-        yield from self._answers(0)
+                yield from self._await_acks(_WINDOW // 2)
+        yield from self._await_acks(0)
 
     def close(self) -> None:
         """End the session, which the receiver would otherwise log as broken."""
         self.connection.sendall(b"%d close 0\n" % (self.number % 999_999_999 + 1))
-        self._answer()
+        self._read_response()
 
 
-class Syslog:
+class SyslogSession:
     """Sends events as syslog over TLS with octet counting (RFC 5425), which has no
     acknowledgements.
     """
@@ -128,33 +133,37 @@ class Syslog:
         self.connection, self.host = connection, host
         self.young: deque[tuple[float, Batch]] = deque()
 
-    def records(self, batch: Batch) -> Iterator[Place]:
+    def records(self, batch: Batch) -> Iterator[LogOffset]:
         """Send a batch of events, and yield the offsets of earlier ones that now count as
         delivered.
 
-        An event counts as delivered `_AGAIN_S` seconds after it was sent, if the TCP send queue is
-        empty.
+        An event counts as delivered `_RESEND_WINDOW_S` seconds after it was sent, if the TCP send
+        queue is empty.
         """
         for _, line in batch:
-            data = framed(line, self.host)
+            data = format_syslog_message(line, self.host)
             self.connection.sendall(b"%d %s" % (len(data), data))
         if batch:
             self.young.append((time.monotonic(), batch))
         self.connection.settimeout(0)
         with suppress(ssl.SSLWantReadError):
             while True:  # discard any data; reading only detects a closed connection
-                received(self.connection)
-        self.connection.settimeout(_ANSWERS_S)
+                receive_or_raise(self.connection)
+        self.connection.settimeout(_RESPONSE_TIMEOUT_S)
         waiting = fcntl.ioctl(self.connection.fileno(), termios.TIOCOUTQ, b"\0" * 4)
-        while self.young and not any(waiting) and time.monotonic() - self.young[0][0] > _AGAIN_S:
+        while (
+            self.young
+            and not any(waiting)
+            and time.monotonic() - self.young[0][0] > _RESEND_WINDOW_S
+        ):
             yield from (place for place, _ in self.young.popleft()[1])
 
 
-def received(connection: ssl.SSLSocket) -> bytes:
-    """Read from the connection to the SIEM; raise `Refused` if it was closed."""
+def receive_or_raise(connection: ssl.SSLSocket) -> bytes:
+    """Read from the connection to the SIEM; raise `SiemProtocolError` if it was closed."""
     got = connection.recv(1 << 16)
     if not got:
-        raise Refused(
+        raise SiemProtocolError(
             "the receiver hung up: check that the SIEM in audit_siem is running and trusts this "
             "host's client certificate"
         )
@@ -162,7 +171,7 @@ def received(connection: ssl.SSLSocket) -> bytes:
 
 
 @contextmanager
-def connected(config: dict[str, Any]) -> Iterator[Relp | Syslog]:
+def open_siem_session(config: dict[str, Any]) -> Iterator[RelpSession | SyslogSession]:
     """Connect to the SIEM with mTLS, yield a RELP or syslog session, and close it cleanly."""
     receiver, trusted, identity = config["receiver"], config["trusted"], config["identity"]
     context = ssl.create_default_context(cafile=trusted or None)
@@ -172,23 +181,25 @@ def connected(config: dict[str, Any]) -> Iterator[Relp | Syslog]:
     context.verify_flags |= _PARTIAL_CHAIN
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.load_cert_chain(identity)
-    plain = socket.create_connection((receiver["host"], receiver["port"]), timeout=_ANSWERS_S)
+    plain = socket.create_connection(
+        (receiver["host"], receiver["port"]), timeout=_RESPONSE_TIMEOUT_S
+    )
     with closing(plain):
-        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _ANSWERS_S * 1000)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _RESPONSE_TIMEOUT_S * 1000)
         plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         with context.wrap_socket(plain, server_hostname=receiver["host"]) as connection:
-            kind = Relp if receiver["kind"] == "relp" else Syslog
+            kind = RelpSession if receiver["kind"] == "relp" else SyslogSession
             session = kind(connection, config["host"])
             yield session
             connection.settimeout(_CLOSES_S)
             with suppress(OSError):  # the receiver may close first
-                if isinstance(session, Relp):
+                if isinstance(session, RelpSession):
                     session.close()
             with suppress(OSError):
                 connection.unwrap()  # sends close_notify (RFC 5425, 4.4)
 
 
-class Sender:
+class AuditForwarder:
     """Sends the events in a host's audit logs to the SIEM, and records how far they are delivered.
 
     :ivar arrived: the delivery offset of each log folder.
@@ -196,7 +207,7 @@ class Sender:
 
     def __init__(self, config: dict[str, Any]) -> None:
         self.config, self.file = config, Path(config["places"])
-        self.arrived: Places = read_places(self.file)
+        self.arrived: DeliveryOffsets = read_delivery_offsets(self.file)
         self.pause_s: float = _FIRST_PAUSE_S
         self.is_connected = self.is_stopping = False
 
@@ -206,7 +217,7 @@ class Sender:
         if not self.is_connected:
             sys.exit(0)
 
-    def _keep(self, reason: str = "") -> None:
+    def _save_offsets(self, reason: str = "") -> None:
         """Save the delivery offsets and the last error.
 
         The file has a fixed size and is overwritten in place, so this works on a full disk.
@@ -218,41 +229,41 @@ class Sender:
         finally:
             os.close(descriptor)
 
-    def _shown(self) -> list[tuple[int, int]]:
+    def _tls_file_versions(self) -> list[tuple[int, int]]:
         """Return the inode and modification time of the certificate and CA files, to detect a
         renewal.
         """
         files = filter(None, (self.config["identity"], self.config["trusted"]))
         return [(found.st_ino, found.st_mtime_ns) for found in map(os.stat, files)]
 
-    def once(self) -> None:
+    def connect_and_send(self) -> None:
         """Connect and send events until a certificate is renewed or the unit is stopped."""
-        versions = self._shown()
-        with connected(self.config) as link:
+        versions = self._tls_file_versions()
+        with open_siem_session(self.config) as link:
             self.is_connected = True
-            self._keep()
+            self._save_offsets()
             sent = dict(self.arrived)
-            while versions == self._shown() and not self.is_stopping:
+            while versions == self._tls_file_versions() and not self.is_stopping:
                 batch = [
                     item
                     for folder in self.config["folders"].values()
-                    for item in unsent(folder, sent.get(folder), _MOST)
+                    for item in read_lines_after(folder, sent.get(folder), _MOST)
                 ]
                 for folder, name, offset in link.records(batch):
                     self.arrived[folder] = (name, offset)
                     # after each event, as a restart resends everything after the offset
-                    self._keep()
+                    self._save_offsets()
                     self.pause_s = _FIRST_PAUSE_S
                 sent.update({folder: (name, offset) for (folder, name, offset), _ in batch})
                 if not batch:
-                    time.sleep(_LOOKS_S)
+                    time.sleep(_IDLE_POLL_S)
 
-    def forever(self) -> None:
+    def run_with_reconnects(self) -> None:
         """Send events until stopped, reconnecting after errors with exponential backoff."""
         reason = ""
         while not self.is_stopping:
             try:
-                self.once()
+                self.connect_and_send()
                 continue
             except OSError as error:  # includes TLS errors
                 message = " ".join(str(error).split())
@@ -266,7 +277,7 @@ class Sender:
                 sys.stdout.flush()
                 reason = message
             with suppress(OSError):
-                self._keep(message)
+                self._save_offsets(message)
             # The jitter keeps hosts that lost the connection together from reconnecting together.
             time.sleep(self.pause_s * random.uniform(0.5, 1))
             self.pause_s = min(2 * self.pause_s, _LONGEST_PAUSE_S)
@@ -276,9 +287,9 @@ def main() -> None:
     config = json.loads(Path(sys.argv[1]).read_bytes())
     threading.Thread(target=record_journal, args=(config,), daemon=True).start()
     if config["receiver"]:
-        sender = Sender(config)
+        sender = AuditForwarder(config)
         signal.signal(signal.SIGTERM, sender.stop)
-        sender.forever()
+        sender.run_with_reconnects()
     else:
         signal.pause()
 

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from strongbox.services.host.service_state import is_older, unit_state
+from strongbox.services.host.service_state import is_older_than_files, read_unit_properties
 
 
-def sends(unit: str, files: list[str]) -> bool:
+def is_forwarder_current(unit: str, files: list[str]) -> bool:
     """Return whether the forwarder's unit is active, enabled, and was started after its files
     changed.
 
     :param files: the paths of the forwarder's programs, configuration and units.
     """
-    state = unit_state(unit, "ActiveState", "UnitFileState", "ActiveEnterTimestamp")
+    state = read_unit_properties(unit, "ActiveState", "UnitFileState", "ActiveEnterTimestamp")
     return (
         state["ActiveState"] == "active"
         and state["UnitFileState"] == "enabled"
-        and not is_older(state["ActiveEnterTimestamp"], *map(Path, files))
+        and not is_older_than_files(state["ActiveEnterTimestamp"], *map(Path, files))
     )

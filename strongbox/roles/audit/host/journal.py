@@ -19,20 +19,20 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from strongbox.roles.audit.host.events import principal_of
+from strongbox.roles.audit.host.events import event_principal
 from strongbox.roles.audit.host.journal_entries import (
     DROPPED,
     Entry,
     Rules,
-    compiled,
+    compile_redaction_rule,
+    entry_text,
+    entry_to_event,
     loss_event,
-    record,
-    shortened,
-    text,
+    trim_entry,
 )
-from strongbox.roles.audit.host.log_files import tidy
-from strongbox.roles.audit.host.sudo import Runs, is_sudo, sudo_events
-from strongbox.roles.audit.host.writer import HOST_PART, Chain
+from strongbox.roles.audit.host.log_files import apply_log_retention
+from strongbox.roles.audit.host.sudo import Runs, is_sudo_entry, sudo_events
+from strongbox.roles.audit.host.writer import HOST_PART, HashChainWriter
 
 #: The facilities auth and authpriv, see syslog(3).
 _SECURITY = ("SYSLOG_FACILITY=4", "SYSLOG_FACILITY=10")
@@ -43,7 +43,7 @@ _MOST_HELD = 2000
 _BUDGET_BYTES, _BUDGET_MS = {"messages": 100_000, "sudo": 5_000_000}, 3_600_000
 
 
-def follow(unit: str, cursor: str) -> Iterator[Entry | None]:
+def follow_journal(unit: str, cursor: str) -> Iterator[Entry | None]:
     """Yield the journal's audit-relevant entries as they arrive, and None after each quiet
     interval.
 
@@ -75,7 +75,7 @@ def follow(unit: str, cursor: str) -> Iterator[Entry | None]:
                 buffer += chunk
                 if b"\n" in chunk:
                     *lines, buffer = buffer.split(b"\n")
-                    yield from (shortened(json.loads(line)) for line in lines)
+                    yield from (trim_entry(json.loads(line)) for line in lines)
             if process.wait() != -signal.SIGTERM:  # as when systemd stops the unit
                 raise OSError(
                     f"journalctl exited with code {process.returncode}: check the journal with "
@@ -85,15 +85,15 @@ def follow(unit: str, cursor: str) -> Iterator[Entry | None]:
             process.terminate()
 
 
-def entry_of(cursor: str) -> str:
+def normalize_cursor(cursor: str) -> str:
     """Return a cursor without the numbers that change when journald moves the entry to disk."""
     return re.sub("^s=[^;]*;i=[^;]*;", "", cursor)
 
 
-def after(cursor: str, entries: Iterator[Entry | None]) -> Iterator[Entry | None]:
+def entries_after_cursor(cursor: str, entries: Iterator[Entry | None]) -> Iterator[Entry | None]:
     """Yield the entries after *cursor*, with a notice first if the journal no longer has it."""
     first = next(filter(None, entries), None) if cursor else None
-    if first and entry_of(text(first, "__CURSOR")) != entry_of(cursor):
+    if first and normalize_cursor(entry_text(first, "__CURSOR")) != normalize_cursor(cursor):
         yield {
             **{key: value for key, value in first.items() if key.startswith("__")},
             "_UID": "0",
@@ -105,7 +105,7 @@ def after(cursor: str, entries: Iterator[Entry | None]) -> Iterator[Entry | None
     yield from entries
 
 
-class Budgets:
+class UserLogBudgets:
     """Limits the bytes that each user except root may log per hour, and counts the
     dropped events.
     """
@@ -115,11 +115,11 @@ class Budgets:
         self.spent: dict[tuple[str, str], int] = {}
         self.notices: dict[tuple[str, str], dict[str, Any]] = {}
 
-    def admits(self, made: dict[str, Any]) -> bool:
+    def try_charge(self, made: dict[str, Any]) -> bool:
         """Charge an event to its user's budget. If that is exceeded, count the event as lost and
         return False.
         """
-        user, uid, hour = principal_of(made), made["unmapped"]["uid"], made["time"] // _BUDGET_MS
+        user, uid, hour = event_principal(made), made["unmapped"]["uid"], made["time"] // _BUDGET_MS
         budget = "sudo" if "commands" in made["unmapped"] else "messages"
         # sudo may have become root by the time that it logs its caller's command.
         if user == "root" if budget == "sudo" else uid <= 0:
@@ -140,12 +140,12 @@ class Budgets:
         notice.update(time=made["time"], end_time=made["time"])
         return False
 
-    def take_notices(self) -> list[dict[str, Any]]:
+    def take_loss_events(self) -> list[dict[str, Any]]:
         taken, self.notices = [*self.notices.values()], {}
         return taken
 
 
-def gathered(
+def batch_journal_events(
     entries: Iterator[Entry | None], rules: Rules = ()
 ) -> Iterator[tuple[list[dict[str, Any]], str]]:
     """Convert journal entries to batches of events, each with the cursor up to which it is
@@ -155,19 +155,19 @@ def gathered(
     """
     sudo_entries: list[Entry] = []
     runs: Runs = {}
-    budgets, cursor, since = Budgets(), "", time.monotonic()
+    budgets, cursor, since = UserLogBudgets(), "", time.monotonic()
     for entry in entries:
         events = []
         if entry:
-            cursor = text(entry, "__CURSOR")
-            if is_sudo(entry):
+            cursor = entry_text(entry, "__CURSOR")
+            if is_sudo_entry(entry):
                 sudo_entries.append(entry)
-            elif (converted := record(entry, rules)) and budgets.admits(converted):
+            elif (converted := entry_to_event(entry, rules)) and budgets.try_charge(converted):
                 events.append(converted)
         is_due = time.monotonic() - since >= _TOGETHER_S or len(sudo_entries) >= _MOST_HELD
         if events or is_due or (sudo_entries and not entry):
-            command_events = [*filter(budgets.admits, sudo_events(sudo_entries, rules, runs))]
-            yield [*command_events, *budgets.take_notices(), *events], cursor
+            command_events = [*filter(budgets.try_charge, sudo_events(sudo_entries, rules, runs))]
+            yield [*command_events, *budgets.take_loss_events(), *events], cursor
             sudo_entries, since = [], time.monotonic()
 
 
@@ -177,23 +177,25 @@ def record_journal(config: Mapping[str, Any]) -> None:
     While the log cannot be written, the entries wait in the journal.
     """
     folder, gib = config["folders"]["host"], config["keep"]["gib"] / 10
-    rules = [compiled(rule) for rule in config["rules"]]
+    rules = [compile_redaction_rule(rule) for rule in config["rules"]]
     chain, tidied, reason = None, -math.inf, ""
     while True:
         try:
-            chain = chain or Chain(folder, config["host"], gib)
-            entries = after(chain.cursor, follow(config["unit"], chain.cursor))
-            for records, cursor in gathered(entries, rules):
+            chain = chain or HashChainWriter(folder, config["host"], gib)
+            entries = entries_after_cursor(
+                chain.cursor, follow_journal(config["unit"], chain.cursor)
+            )
+            for records, cursor in batch_journal_events(entries, rules):
                 if records:
-                    chain.add(records, cursor)
+                    chain.append(records, cursor)
                     reason = ""
                 if time.monotonic() - tidied > _TIDIES_S:
                     tidied = time.monotonic()
-                    tidy(config, folder, HOST_PART, gib)
+                    apply_log_retention(config, folder, HOST_PART, gib)
         except Exception as error:  # nothing else would notice that this thread has ended
             if repr(error) != reason:
                 reason = repr(error)
                 print(f"<3>cannot log host events: {reason}; retrying", flush=True)
             with suppress(OSError, ValueError):
-                tidy(config, folder, HOST_PART, gib)
+                apply_log_retention(config, folder, HOST_PART, gib)
         time.sleep(_PAUSE_S)

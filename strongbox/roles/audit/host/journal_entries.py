@@ -45,7 +45,7 @@ _READ = ("MESSAGE", "MESSAGE_ID", "N_DROPPED", "PRIORITY", "SYSLOG_IDENTIFIER", 
 _LONGEST_FIELD = 8192
 
 
-def text(entry: Entry, name: str) -> str:
+def entry_text(entry: Entry, name: str) -> str:
     """Return a journal entry's field as text. journalctl prints one that is not UTF-8 as a list of
     numbers.
     """
@@ -55,20 +55,20 @@ def text(entry: Entry, name: str) -> str:
     return str(value)
 
 
-def shortened(entry: Entry) -> Entry:
+def trim_entry(entry: Entry) -> Entry:
     """Drop a journal entry's unused fields and truncate the rest: any user can log many
     megabytes.
     """
     names = (name for name in entry if name.startswith("_") or name in _READ)
-    return {name: text(entry, name)[:_LONGEST_FIELD] for name in names}
+    return {name: entry_text(entry, name)[:_LONGEST_FIELD] for name in names}
 
 
-def number(entry: Entry, name: str, otherwise: int) -> int:
-    found = text(entry, name)
+def entry_number(entry: Entry, name: str, otherwise: int) -> int:
+    found = entry_text(entry, name)
     return int(found) if re.fullmatch("[0-9]{1,18}", found) else otherwise
 
 
-def compiled(rule: str) -> re.Pattern[str]:
+def compile_redaction_rule(rule: str) -> re.Pattern[str]:
     """Compile a redaction rule, without its possessive quantifiers on Python before 3.11.
 
     Without them a rule masks the same or more.
@@ -79,7 +79,7 @@ def compiled(rule: str) -> re.Pattern[str]:
         return re.compile(_POSSESSIVE.sub(r"\1", rule), re.ASCII)
 
 
-def redacted(said: str, rules: Rules) -> str:
+def redact_journal_text(said: str, rules: Rules) -> str:
     """Mask the text that each redaction rule matches, except the rule's first group."""
     for rule in rules:
         said = rule.sub(
@@ -88,11 +88,11 @@ def redacted(said: str, rules: Rules) -> str:
     return said
 
 
-def clean(said: str, most: int = LONGEST_NAME, rules: Rules = ()) -> str:
+def sanitize_text(said: str, most: int = LONGEST_NAME, rules: Rules = ()) -> str:
     """Redact a text, escape unprintable characters, and only then truncate it to *most* bytes of
     JSON.
     """
-    said = redacted(said[: most + 1000], rules)
+    said = redact_journal_text(said[: most + 1000], rules)
     said = "".join(it if it.isprintable() else it.encode("unicode_escape").decode() for it in said)
     cut = said[:most]
     while (excess := len(json.dumps(cut, ensure_ascii=False).encode()) - 2 - most) > 0:
@@ -100,9 +100,9 @@ def clean(said: str, most: int = LONGEST_NAME, rules: Rules = ()) -> str:
     return said if cut == said else f"{cut}…"
 
 
-def uid_of(entry: Entry) -> int:
+def sender_uid(entry: Entry) -> int:
     """Return the sender's real user ID; -1 for a line from the kernel."""
-    return number(entry, "_UID", -1)
+    return entry_number(entry, "_UID", -1)
 
 
 def account_name(uid: int) -> str:
@@ -112,48 +112,48 @@ def account_name(uid: int) -> str:
         return str(uid) if uid >= 0 else "unknown"
 
 
-def program_of(entry: Entry) -> str:
+def sender_program(entry: Entry) -> str:
     """Return the name of the sender's executable.
 
     If the process exited before journald inspected it, return the name that it gave itself.
     """
-    executable = text(entry, "_EXE").removesuffix(" (deleted)").rpartition("/")[2]
-    return executable or text(entry, "_COMM") or text(entry, "SYSLOG_IDENTIFIER")
+    executable = entry_text(entry, "_EXE").removesuffix(" (deleted)").rpartition("/")[2]
+    return executable or entry_text(entry, "_COMM") or entry_text(entry, "SYSLOG_IDENTIFIER")
 
 
-def sender_of(entry: Entry) -> dict[str, Any]:
+def sender_attributes(entry: Entry) -> dict[str, Any]:
     """Return the sender's user ID, executable and login user, as the kernel reports them, for
     ``unmapped``.
     """
-    sender: dict[str, Any] = {"uid": uid_of(entry)}
-    if executable := text(entry, "_EXE"):
-        sender["exe"] = clean(executable)
-    login = number(entry, "_AUDIT_LOGINUID", _NO_LOGIN)
+    sender: dict[str, Any] = {"uid": sender_uid(entry)}
+    if executable := entry_text(entry, "_EXE"):
+        sender["exe"] = sanitize_text(executable)
+    login = entry_number(entry, "_AUDIT_LOGINUID", _NO_LOGIN)
     if login != _NO_LOGIN:
         sender["login_uid"] = login
-    if login not in (_NO_LOGIN, uid_of(entry)):
-        sender["login_user"] = clean(account_name(login))
+    if login not in (_NO_LOGIN, sender_uid(entry)):
+        sender["login_user"] = sanitize_text(account_name(login))
     return sender
 
 
-def event(entry: Entry, kind: int, activity: int, status: int) -> dict[str, Any]:
+def base_event(entry: Entry, kind: int, activity: int, status: int) -> dict[str, Any]:
     """Return the OCSF attributes that every audit event has. *kind* is the ``class_uid``."""
     return {
-        "time": number(entry, "__REALTIME_TIMESTAMP", 0) // 1000,
+        "time": entry_number(entry, "__REALTIME_TIMESTAMP", 0) // 1000,
         "category_uid": kind // 1000,
         "class_uid": kind,
         "activity_id": activity,
         "type_uid": kind * 100 + activity,
         "severity_id": 1,
         "status_id": status,
-        "unmapped": sender_of(entry),
+        "unmapped": sender_attributes(entry),
     }
 
 
 def loss_event(entry: Entry, count: int, message: str) -> dict[str, Any]:
     """Return an audit event that reports *count* lost events."""
     return {
-        **event(entry, 6002, 99, 2),
+        **base_event(entry, 6002, 99, 2),
         "activity_name": "Events Lost",
         "app": {"name": "host-audit", "vendor_name": "kafka-strongbox"},
         "count": count,
@@ -161,65 +161,65 @@ def loss_event(entry: Entry, count: int, message: str) -> dict[str, Any]:
     }
 
 
-def record(entry: Entry, rules: Rules = ()) -> dict[str, Any] | None:
+def entry_to_event(entry: Entry, rules: Rules = ()) -> dict[str, Any] | None:
     """Convert a journal entry, other than a sudo command, to an audit event; None if it is
     redundant.
     """
-    entry_message = text(entry, "MESSAGE")
-    is_root = uid_of(entry) == 0
-    if is_root and (found := _of_systemd(entry, rules) or _of_sshd(entry, rules)):
+    entry_message = entry_text(entry, "MESSAGE")
+    is_root = sender_uid(entry) == 0
+    if is_root and (found := _systemd_event(entry, rules) or _ssh_login_event(entry, rules)):
         return found
-    if text(entry, "_PID") == "1" or _REPEATED.match(entry_message):
+    if entry_text(entry, "_PID") == "1" or _REPEATED.match(entry_message):
         return None
-    log_event = event(entry, 0, 99, 2 if number(entry, "PRIORITY", 6) <= 4 else 1)
+    log_event = base_event(entry, 0, 99, 2 if entry_number(entry, "PRIORITY", 6) <= 4 else 1)
     # OCSF's base event has no actor.
     log_event["unmapped"]["actor"] = {
-        "user": {"name": clean(account_name(uid_of(entry)))},
-        "process": {"name": clean(program_of(entry))},
+        "user": {"name": sanitize_text(account_name(sender_uid(entry)))},
+        "process": {"name": sanitize_text(sender_program(entry))},
     }
-    program = text(entry, "SYSLOG_IDENTIFIER") or program_of(entry)
-    message = clean(f"{program}: {entry_message}", LONGEST_TEXT, rules)
+    program = entry_text(entry, "SYSLOG_IDENTIFIER") or sender_program(entry)
+    message = sanitize_text(f"{program}: {entry_message}", LONGEST_TEXT, rules)
     return {**log_event, "activity_name": "Log Message", "message": message}
 
 
-def _of_systemd(entry: Entry, rules: Rules) -> dict[str, Any] | None:
+def _systemd_event(entry: Entry, rules: Rules) -> dict[str, Any] | None:
     """Return the event for a unit's start or stop, or for lines that journald dropped; otherwise
     None.
     """
-    message_id = text(entry, "MESSAGE_ID")
+    message_id = entry_text(entry, "MESSAGE_ID")
     if message_id not in (DROPPED, STARTED, *_ENDED):
         return None
-    message = clean(text(entry, "MESSAGE"), LONGEST_TEXT, rules)
-    if message_id == DROPPED and program_of(entry).startswith("systemd-journal"):
-        count = number(entry, "N_DROPPED", 1)
+    message = sanitize_text(entry_text(entry, "MESSAGE"), LONGEST_TEXT, rules)
+    if message_id == DROPPED and sender_program(entry).startswith("systemd-journal"):
+        count = entry_number(entry, "N_DROPPED", 1)
         amount = f"{count} lines" if "N_DROPPED" in entry else "Lines"
         return loss_event(entry, count, f"{amount} of the journal are missing: {message}")
-    if message_id == DROPPED or text(entry, "_PID") != "1":
+    if message_id == DROPPED or entry_text(entry, "_PID") != "1":
         return None
     activity, status = (3, 1) if message_id == STARTED else (4, _ENDED[message_id])
-    unit = {"name": clean(text(entry, "UNIT")), "vendor_name": "systemd"}
-    return {**event(entry, 6002, activity, status), "app": unit, "message": message}
+    unit = {"name": sanitize_text(entry_text(entry, "UNIT")), "vendor_name": "systemd"}
+    return {**base_event(entry, 6002, activity, status), "app": unit, "message": message}
 
 
-def _of_sshd(entry: Entry, rules: Rules) -> dict[str, Any] | None:
-    message = text(entry, "MESSAGE")
-    if not program_of(entry).startswith("sshd"):
+def _ssh_login_event(entry: Entry, rules: Rules) -> dict[str, Any] | None:
+    message = entry_text(entry, "MESSAGE")
+    if not sender_program(entry).startswith("sshd"):
         return None
     if found := _LOGIN.match(message):
         status, user_name, address = 1, found[2], found[3]
-        detail = {"auth_protocol": clean(found[1])}
+        detail = {"auth_protocol": sanitize_text(found[1])}
     elif found := _FAILED.match(message):
         status, user_name, address = 2, found[1].removesuffix(" from"), found[2]
-        detail = {"status_detail": clean(message, LONGEST_TEXT, rules)}
+        detail = {"status_detail": sanitize_text(message, LONGEST_TEXT, rules)}
     else:
         return None
     try:
         source = {"ip": str(ipaddress.ip_address(address.partition("%")[0]))}
     except ValueError:
-        source = {"name": clean(address)}
-    user = {"name": clean(user_name)}
+        source = {"name": sanitize_text(address)}
+    user = {"name": sanitize_text(user_name)}
     return {
-        **event(entry, 3002, 1, status),
+        **base_event(entry, 3002, 1, status),
         "user": user,
         "actor": {"user": user},
         "src_endpoint": source,

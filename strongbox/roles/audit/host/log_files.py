@@ -20,8 +20,8 @@ from typing import Any
 
 Position = tuple[str, int]
 #: A log folder, the name of a file in it, and the byte offset after a line.
-Place = tuple[str, str, int]
-Places = dict[str, Position]
+LogOffset = tuple[str, str, int]
+DeliveryOffsets = dict[str, Position]
 
 _OPEN = re.compile(r"audit-\d{8}T\d{6}Z\.jsonl")
 _DAY_S = 86_400
@@ -29,11 +29,11 @@ _DAY_S = 86_400
 _FULL, _DAILY_SHARE = 0.9, 0.1
 
 
-def name_at(seconds: float) -> str:
+def log_file_name(seconds: float) -> str:
     return time.strftime("audit-%Y%m%dT%H%M%SZ.jsonl", time.gmtime(seconds))
 
 
-def read_places(file: Path) -> Places:
+def read_delivery_offsets(file: Path) -> DeliveryOffsets:
     """Return the file and offset up to which each log folder is delivered; empty if none is
     recorded.
     """
@@ -43,20 +43,22 @@ def read_places(file: Path) -> Places:
     return {}
 
 
-def names(folder: str) -> list[str]:
+def uncompressed_log_names(folder: str) -> list[str]:
     """Return the names of a folder's uncompressed log files, the oldest first."""
     with suppress(FileNotFoundError):
         return sorted(path.name for path in Path(folder).iterdir() if _OPEN.fullmatch(path.name))
     return []
 
 
-def unsent(folder: str, after: Position | None, most: int) -> list[tuple[Place, bytes]]:
+def read_lines_after(
+    folder: str, after: Position | None, most: int
+) -> list[tuple[LogOffset, bytes]]:
     """Return up to *most* complete log lines after the position *after*, each with its
     end offset.
     """
-    pending: list[tuple[Place, bytes]] = []
+    pending: list[tuple[LogOffset, bytes]] = []
     first, start = after or ("", 0)
-    for name in names(folder):
+    for name in uncompressed_log_names(folder):
         if name < first:
             continue
         path = Path(folder, name)
@@ -74,14 +76,14 @@ def unsent(folder: str, after: Position | None, most: int) -> list[tuple[Place, 
     return pending
 
 
-def begun(name: str) -> int:
+def log_file_start_time(name: str) -> int:
     """Return the time in a log file's name, in seconds since 1970."""
     return calendar.timegm(time.strptime(name[6:22], "%Y%m%dT%H%M%SZ"))
 
 
-def tidy(config: Mapping[str, Any], folder: str, part: int, gib: float) -> None:
+def apply_log_retention(config: Mapping[str, Any], folder: str, part: int, gib: float) -> None:
     """Compress closed log files, and delete those that are too old or exceed the size limit
-    (`room`).
+    (`log_size_limit`).
 
     1. Delete the files that are past the retention period.
     2. Compress the files that the SIEM has. Without a SIEM, wait a day for other log shippers,
@@ -90,14 +92,14 @@ def tidy(config: Mapping[str, Any], folder: str, part: int, gib: float) -> None:
        only copy, so the last day counts for a tenth of the limit at most, and a flood cannot
        displace more than that.
     """
-    limit, yesterday = room(folder, gib, part), time.time() - _DAY_S
-    stats = _files_in(folder)
+    limit, yesterday = log_size_limit(folder, gib, part), time.time() - _DAY_S
+    stats = _stat_log_files(folder)
     # The writer continues the chain from the last line, so that file stays as it is.
-    closed = [name for name in names(folder) if name in stats]
+    closed = [name for name in uncompressed_log_names(folder) if name in stats]
     while closed and not stats[closed.pop()].st_size:
         pass
     if config["receiver"]:
-        arrived, _ = read_places(Path(config["places"])).get(folder, ("", 0))
+        arrived, _ = read_delivery_offsets(Path(config["places"])).get(folder, ("", 0))
         closed = [name for name in closed if name < arrived]
     elif sum(stat.st_size for stat in stats.values()) <= _FULL * limit:
         closed = [name for name in closed if stats[name].st_mtime < yesterday]
@@ -112,7 +114,7 @@ def tidy(config: Mapping[str, Any], folder: str, part: int, gib: float) -> None:
             if Path(folder, name).exists():
                 _compress(Path(folder, name))
     finally:  # also if the volume is too full to compress
-        stats = _files_in(folder)
+        stats = _stat_log_files(folder)
         recent = [] if config["receiver"] else [n for n in stats if stats[n].st_mtime >= yesterday]
         used_bytes = sum(stats[name].st_size for name in stats if name not in recent)
         used_bytes += min(sum(stats[name].st_size for name in recent), int(limit * _DAILY_SHARE))
@@ -123,7 +125,7 @@ def tidy(config: Mapping[str, Any], folder: str, part: int, gib: float) -> None:
             Path(folder, name).unlink()
 
 
-def _files_in(folder: str) -> dict[str, os.stat_result]:
+def _stat_log_files(folder: str) -> dict[str, os.stat_result]:
     return {path.name: path.stat() for path in Path(folder).glob("audit-*")}
 
 
@@ -142,7 +144,7 @@ def _compress(path: Path) -> None:
         temporary.unlink(missing_ok=True)
 
 
-def written(line: bytes) -> float:
+def event_time_s(line: bytes) -> float:
     """Return the time of the event in a log line, in seconds since 1970; 0 if the line is
     invalid.
     """
@@ -152,9 +154,9 @@ def written(line: bytes) -> float:
         return 0
 
 
-def last_line(folder: str) -> bytes:
+def last_log_line(folder: str) -> bytes:
     """Return the last complete line in a folder's uncompressed log files, without its newline."""
-    for name in reversed(names(folder)):
+    for name in reversed(uncompressed_log_names(folder)):
         path = Path(folder, name)
         with path.open("rb") as file:
             file.seek(max(0, path.stat().st_size - (1 << 15)))
@@ -164,7 +166,7 @@ def last_line(folder: str) -> bytes:
     return b""
 
 
-def room(folder: str, gib: float, part: int) -> float:
+def log_size_limit(folder: str, gib: float, part: int) -> float:
     """Return a log's size limit in bytes: *gib*, but at most the volume's size divided by
     *part*.
     """

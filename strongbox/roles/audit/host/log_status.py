@@ -13,19 +13,25 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from strongbox.roles.audit.host.chain import Checked, Checkpoints, check_log
-from strongbox.roles.audit.host.events import Loss
+from strongbox.roles.audit.host.chain import ChainReport, Checkpoints, verify_log_chain
+from strongbox.roles.audit.host.events import EventLoss
 from strongbox.roles.audit.host.log_files import (
     Position,
-    last_line,
-    names,
-    read_places,
-    unsent,
-    written,
+    event_time_s,
+    last_log_line,
+    read_delivery_offsets,
+    read_lines_after,
+    uncompressed_log_names,
 )
-from strongbox.roles.audit.host.search import Wanted, events_in, files, first_event, search
+from strongbox.roles.audit.host.search import (
+    EventFilter,
+    first_event,
+    list_log_files,
+    read_log_events,
+    search_audit_logs,
+)
 
-_LOOKS_S = 0.2
+_POLL_LOG_S = 0.2
 _MOST = 1000
 _STARTS_S, _LOGS_S, _SLACK_S = 600, 30, 60
 _NOT_LOGGED = "a test line in the journal produced no audit event: see journalctl -u host-audit"
@@ -35,7 +41,7 @@ _DAY_MS = 86_400_000
 
 
 @dataclass(frozen=True)
-class Trail:
+class AuditLogStatus:
     """The state of a host's audit logs, as the checks need it.
 
     :param silent: the service runs, and has logged nothing since it started or for two periods.
@@ -54,25 +60,28 @@ class Trail:
     kept_s: float | None
     is_stopped: bool = False
     unlogged: str = ""
-    losses: list[Loss] = field(default_factory=list)
-    chains: dict[str, Checked] = field(default_factory=dict)
+    losses: list[EventLoss] = field(default_factory=list)
+    chains: dict[str, ChainReport] = field(default_factory=dict)
     files: int = 0
 
 
-def trail(config_file: str, checkpoints: Checkpoints, checked_ms: int) -> Trail:
+def probe_audit_logs(config_file: str, checkpoints: Checkpoints, checked_ms: int) -> AuditLogStatus:
     """Write a test line to the journal, then report the state of the host's audit logs.
 
     :param checked_ms: the time of the oldest checkpoint; 0 if there is none.
     """
     config = json.loads(Path(config_file).read_bytes())
     folders = config["folders"]
-    is_logged = _log_line(folders["host"], new_mark(), _LOGS_S)
-    offsets, now = read_places(Path(config["places"])), time.time()
+    is_logged = _log_test_line(folders["host"], new_test_mark(), _LOGS_S)
+    offsets, now = read_delivery_offsets(Path(config["places"])), time.time()
     waits, retained_s = [0.0], []
     for folder in folders.values():
         if config["receiver"]:
-            waits += [now - written(line) for _, line in unsent(folder, offsets.get(folder), 1)]
-        oldest = first_event(files(folder))
+            waits += [
+                now - event_time_s(line)
+                for _, line in read_lines_after(folder, offsets.get(folder), 1)
+            ]
+        oldest = first_event(list_log_files(folder))
         if oldest and oldest.fields["metadata"]["sequence"] > 1:
             retained_s.append(now - oldest.fields["time"] / 1000)
 
@@ -82,24 +91,26 @@ def trail(config_file: str, checkpoints: Checkpoints, checked_ms: int) -> Trail:
 
     service_folder = folders.get(config["unit"])
     uptime_s = _uptime_s(config["unit"]) if service_folder else None
-    losses = search([*folders.values()], vars(Wanted(since=since(LOSS_DAYS))), 0).losses
-    return Trail(
+    losses = search_audit_logs(
+        [*folders.values()], vars(EventFilter(since=since(LOSS_DAYS))), 0
+    ).losses
+    return AuditLogStatus(
         silent=uptime_s is not None and _is_silent(service_folder, uptime_s, config["period_s"]),
         waits_s=max(waits),
-        reason=reason(config["places"]),
+        reason=read_delivery_error(config["places"]),
         kept_s=min(retained_s, default=None),
         is_stopped=bool(service_folder) and uptime_s is None,
         unlogged="" if is_logged else _NOT_LOGGED,
         losses=[loss for loss in losses if loss.is_gap],
         chains={
-            name: check_log(events_in(folder, since(CHAIN_DAYS)), checkpoints)
+            name: verify_log_chain(read_log_events(folder, since(CHAIN_DAYS)), checkpoints)
             for name, folder in folders.items()
         },
-        files=sum(len(files(folder)) for folder in folders.values()),
+        files=sum(len(list_log_files(folder)) for folder in folders.values()),
     )
 
 
-def new_mark() -> str:
+def new_test_mark() -> str:
     """Return a random text for a test line. It has no digits, which redaction could take for a card
     number.
     """
@@ -108,8 +119,8 @@ def new_mark() -> str:
 
 def _uptime_s(unit: str) -> float | None:
     """Return for how long a unit has run; None if it is not running."""
-    # `unit_state` is not imported: a probe's modules share one namespace, in which names must not
-    # collide.
+    # `read_unit_properties` is not imported: a probe's modules share one namespace, in which names
+    # must not collide.
     command = ["systemctl", "show", "-p", "ActiveState,ActiveEnterTimestampMonotonic", unit]
     output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     state = dict(line.partition("=")[::2] for line in output.splitlines())
@@ -120,12 +131,12 @@ def _uptime_s(unit: str) -> float | None:
 
 def _is_silent(folder: str, uptime_s: float, period_s: int) -> bool:
     """Return whether a running service has missed its start event or two periods' heartbeats."""
-    quiet_s = time.time() - written(last_line(folder))
+    quiet_s = time.time() - event_time_s(last_log_line(folder))
     # Starting takes a while, so the start event may be older than the unit's active state.
     return quiet_s > uptime_s + _STARTS_S or min(quiet_s, uptime_s) > 2 * period_s + _SLACK_S
 
 
-def reason(places: str) -> str:
+def read_delivery_error(places: str) -> str:
     """Return why delivery fails, according to the forwarder; empty if it works."""
     try:
         return str(json.loads(Path(places).read_bytes())["reason"])
@@ -133,39 +144,39 @@ def reason(places: str) -> str:
         return ""
 
 
-def _log_line(folder: str, mark: str, wait_s: float) -> Position | None:
+def _log_test_line(folder: str, mark: str, wait_s: float) -> Position | None:
     """Write *mark* to the journal and wait for its audit event. Return the offset after it, or None
     on timeout.
     """
-    newest = (names(folder) or [""])[-1]
+    newest = (uncompressed_log_names(folder) or [""])[-1]
     after = (newest, Path(folder, newest).stat().st_size if newest else 0)
     deadline = time.monotonic() + wait_s
     syslog.openlog("strongbox-verify", facility=syslog.LOG_AUTHPRIV)
     syslog.syslog(syslog.LOG_NOTICE, mark)
     while True:
-        for (_, name, offset), line in (new := unsent(folder, after, _MOST)):
+        for (_, name, offset), line in (new := read_lines_after(folder, after, _MOST)):
             after = (name, offset)
             if mark.encode() in line:
                 return after
         if time.monotonic() >= deadline:
             return None
         if not new:
-            time.sleep(_LOOKS_S)
+            time.sleep(_POLL_LOG_S)
 
 
-def arrives(config_file: str, mark: str, wait_s: int) -> str:
+def probe_test_delivery(config_file: str, mark: str, wait_s: int) -> str:
     """Log a test line with *mark* and wait for its delivery. Return why that failed, or "" on
     success.
     """
     config = json.loads(Path(config_file).read_bytes())
     folder, offsets_file = config["folders"]["host"], Path(config["places"])
     deadline = time.monotonic() + wait_s
-    offset = _log_line(folder, mark, wait_s)
+    offset = _log_test_line(folder, mark, wait_s)
     if not offset:
         return _NOT_LOGGED
-    while read_places(offsets_file).get(folder, ("", 0)) < offset:
+    while read_delivery_offsets(offsets_file).get(folder, ("", 0)) < offset:
         if time.monotonic() >= deadline:
-            cause = reason(config["places"]) or "it is still queued"
+            cause = read_delivery_error(config["places"]) or "it is still queued"
             return f"the test event was not delivered within {wait_s} s: {cause}"
-        time.sleep(_LOOKS_S)
+        time.sleep(_POLL_LOG_S)
     return ""

@@ -14,21 +14,27 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.audit.host.log_files import last_line, read_places, tidy, unsent, written
+from strongbox.roles.audit.host.log_files import (
+    apply_log_retention,
+    event_time_s,
+    last_log_line,
+    read_delivery_offsets,
+    read_lines_after,
+)
 
 _PART_OF_VOLUME = 10
 
 
-def told(config: Mapping[str, Any]) -> str:
+def render_audit_metrics(config: Mapping[str, Any]) -> str:
     """Return the delivery lag and the silence of each audit log as Prometheus metrics."""
-    offsets, lines = read_places(Path(config["places"])), []
+    offsets, lines = read_delivery_offsets(Path(config["places"])), []
     for name, folder in sorted(config["folders"].items()):
-        pending = unsent(folder, offsets.get(folder), 1) if config["receiver"] else []
-        lag_s = max(0, time.time() - written(pending[0][1])) if pending else 0
+        pending = read_lines_after(folder, offsets.get(folder), 1) if config["receiver"] else []
+        lag_s = max(0, time.time() - event_time_s(pending[0][1])) if pending else 0
         lines.append(f'strongbox_audit_waiting_seconds{{of="{name}"}} {lag_s:.0f}\n')
-        last = last_line(folder)
+        last = last_log_line(folder)
         if last and name != "host":  # the host's own log has no heartbeat
-            periods = max(0, time.time() - written(last)) / config["period_s"]
+            periods = max(0, time.time() - event_time_s(last)) / config["period_s"]
             lines.append(f'strongbox_audit_silent_periods{{of="{name}"}} {periods:.2f}\n')
     return "".join(sorted(lines))
 
@@ -38,12 +44,12 @@ def main() -> None:
     folder = config["folders"].get(config["unit"])
     try:
         if folder:  # first, as a full disk may have no room for the metrics
-            tidy(config, folder, _PART_OF_VOLUME, config["keep"]["gib"])
+            apply_log_retention(config, folder, _PART_OF_VOLUME, config["keep"]["gib"])
     finally:
         if config["metrics"]:
             target = Path(config["metrics"])
             new = target.with_suffix(".new")
-            new.write_text(told(config))
+            new.write_text(render_audit_metrics(config))
             new.replace(target)
 
 

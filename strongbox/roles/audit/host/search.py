@@ -12,26 +12,26 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.audit.host.chain import Checked, Checkpoints, check_log
+from strongbox.roles.audit.host.chain import ChainReport, Checkpoints, verify_log_chain
 from strongbox.roles.audit.host.events import (
-    Event,
+    AuditEvent,
+    EventLoss,
     Fields,
-    Loss,
+    event_actor_names,
+    event_log_name,
+    event_subjects,
     is_change,
-    log_of,
-    loss_of,
     parse_event,
-    people_of,
-    subjects_of,
+    reported_loss,
 )
-from strongbox.roles.audit.host.log_files import last_line
+from strongbox.roles.audit.host.log_files import last_log_line
 
 #: In a service's audit folder: the losses that it has not been able to log yet.
 _PENDING = "lost"
 
 
 @dataclass(frozen=True)
-class Wanted:
+class EventFilter:
     """The criteria of a search in the audit log.
 
     :param who: name of a user, application or operator; may contain ``*``.
@@ -46,25 +46,25 @@ class Wanted:
     refused: bool = False
     changes: bool = False
 
-    def has(self, record: Fields) -> bool:
+    def matches(self, record: Fields) -> bool:
         return (
             self.since <= record.get("time", 0)
             and (record.get("start_time") or record.get("time", 0)) <= self.until
             and not (self.refused and record.get("status_id") != 2)
             and not (self.changes and not is_change(record))
-            and _named(self.who, people_of(record))
-            and _named(self.what, subjects_of(record))
+            and _matches_any_name(self.who, event_actor_names(record))
+            and _matches_any_name(self.what, event_subjects(record))
         )
 
-    def is_affected_by(self, loss: Loss) -> bool:
+    def is_affected_by(self, loss: EventLoss) -> bool:
         """Whether an event that the filter matches could be among the lost ones."""
         # Operators work under the cluster's principals, so their losses concern every name.
         is_anyones = loss.is_gap or not loss.principal or loss.principal.endswith("@cluster")
-        is_whose = is_anyones or _named(self.who, [loss.principal])
+        is_whose = is_anyones or _matches_any_name(self.who, [loss.principal])
         return self.since <= loss.end and loss.start <= self.until and is_whose
 
 
-def _named(pattern: str, found: Iterable[str]) -> bool:
+def _matches_any_name(pattern: str, found: Iterable[str]) -> bool:
     """Return whether a glob matches any name. A prefixed ACL matches every name that has its
     prefix.
     """
@@ -74,7 +74,7 @@ def _named(pattern: str, found: Iterable[str]) -> bool:
     )
 
 
-def lines(paths: Iterable[Path]) -> Iterator[bytes]:
+def read_log_lines(paths: Iterable[Path]) -> Iterator[bytes]:
     for path in paths:
         is_gzip = path.suffix == ".gz"
         if not is_gzip and not path.exists():  # it was compressed meanwhile
@@ -83,34 +83,36 @@ def lines(paths: Iterable[Path]) -> Iterator[bytes]:
             yield from file
 
 
-def files(folder: str) -> list[Path]:
+def list_log_files(folder: str) -> list[Path]:
     """List a log's files, the oldest first, and each once even while it is being compressed."""
     found = sorted(Path(folder).glob("audit-*.jsonl*"), reverse=True)
     whole = (path for path in found if path.suffix in (".jsonl", ".gz"))
     return sorted({path.name.removesuffix(".gz"): path for path in whole}.values())
 
 
-def events_in(folder: str, since: int = 0) -> Iterator[Event | None]:
+def read_log_events(folder: str, since: int = 0) -> Iterator[AuditEvent | None]:
     """Read a log's events from the time *since* on. None stands for a line that is not an event.
 
     Reading starts with an earlier event if there is one, so that a gap before *since* is detected.
     """
-    paths = files(folder)
-    recent = next((at for at, path in enumerate(paths) if _modified(path) >= since), len(paths))
+    paths = list_log_files(folder)
+    recent = next((at for at, path in enumerate(paths) if _modified_ms(path) >= since), len(paths))
     start = max(recent - 1, 0)
     # The hashes cover the times of events, but not those of files.
     while start and not _begins_before(paths[start], since):
         start -= 1
-    return _events_of(paths[start:])
+    return _read_events(paths[start:])
 
 
-def _events_of(paths: Iterable[Path]) -> Iterator[Event | None]:
+def _read_events(paths: Iterable[Path]) -> Iterator[AuditEvent | None]:
     # A line without a newline is still being written, or was left by a crash.
-    return (parse_event(line) for line in lines(paths) if line.endswith(b"\n") and line.strip())
+    return (
+        parse_event(line) for line in read_log_lines(paths) if line.endswith(b"\n") and line.strip()
+    )
 
 
-def first_event(paths: Iterable[Path]) -> Event | None:
-    return next(filter(None, _events_of(paths)), None)
+def first_event(paths: Iterable[Path]) -> AuditEvent | None:
+    return next(filter(None, _read_events(paths)), None)
 
 
 def _begins_before(path: Path, since: int) -> bool:
@@ -118,7 +120,7 @@ def _begins_before(path: Path, since: int) -> bool:
     return bool(first and first.fields["time"] < since)
 
 
-def _modified(path: Path) -> float:
+def _modified_ms(path: Path) -> float:
     try:
         return path.stat().st_mtime * 1000
     except FileNotFoundError:  # it was compressed meanwhile
@@ -126,7 +128,7 @@ def _modified(path: Path) -> float:
 
 
 @dataclass
-class Found:
+class AuditSearchResult:
     """The events that match a search, and the losses that could hide further matches.
 
     :param left_out: how many older events match too.
@@ -138,26 +140,30 @@ class Found:
 
     lines: list[str]
     left_out: int
-    losses: list[Loss] = field(default_factory=list)
+    losses: list[EventLoss] = field(default_factory=list)
     strange: int = 0
-    deleted: list[Loss] = field(default_factory=list)
+    deleted: list[EventLoss] = field(default_factory=list)
     empty: list[str] = field(default_factory=list)
 
 
-def search(folders: list[str], wanted: dict[str, Any], most: int) -> Found:
-    """Return the *most* newest events in a host's audit logs that match a `Wanted`, given as a
+def search_audit_logs(folders: list[str], wanted: dict[str, Any], most: int) -> AuditSearchResult:
+    """Return the *most* newest events in a host's audit logs that match a `EventFilter`, given as a
     dict.
     """
-    filter_, deleted = Wanted(**wanted), list[Loss]()
-    logs = (_noting_gaps(events_in(folder, filter_.since), deleted) for folder in folders)
-    result = select((event for log in logs for event in log), wanted, most)
+    filter_, deleted = EventFilter(**wanted), list[EventLoss]()
+    logs = (
+        _track_sequence_gaps(read_log_events(folder, filter_.since), deleted) for folder in folders
+    )
+    result = filter_events((event for log in logs for event in log), wanted, most)
     result.losses += filter(filter_.is_affected_by, filter(None, map(pending_loss, folders)))
     result.deleted = [*filter(filter_.is_affected_by, deleted)]
-    result.empty = [folder for folder in folders if not first_event(files(folder))]
+    result.empty = [folder for folder in folders if not first_event(list_log_files(folder))]
     return result
 
 
-def _noting_gaps(events: Iterable[Event | None], gaps: list[Loss]) -> Iterator[Event | None]:
+def _track_sequence_gaps(
+    events: Iterable[AuditEvent | None], gaps: list[EventLoss]
+) -> Iterator[AuditEvent | None]:
     """Yield one log's events unchanged, and append a loss to *gaps* wherever sequence numbers are
     missing.
     """
@@ -167,40 +173,46 @@ def _noting_gaps(events: Iterable[Event | None], gaps: list[Loss]) -> Iterator[E
             fields = event.fields
             if (count := fields["metadata"]["sequence"] - sequence - 1) > 0:
                 cause = "they have been deleted from the host"
-                gaps.append(Loss(log_of(fields), count, previous_time, fields["time"], cause))
+                gaps.append(
+                    EventLoss(event_log_name(fields), count, previous_time, fields["time"], cause)
+                )
             sequence, previous_time = fields["metadata"]["sequence"], fields["time"]
         yield event
 
 
-def select(events: Iterable[Event | None], wanted: dict[str, Any], most: int) -> Found:
-    """Return the last *most* of *events* that match a `Wanted`, given as a dict, and the reported
-    losses.
+def filter_events(
+    events: Iterable[AuditEvent | None], wanted: dict[str, Any], most: int
+) -> AuditSearchResult:
+    """Return the last *most* of *events* that match a `EventFilter`, given as a dict, and the
+    reported losses.
     """
-    filter_, matching, count, invalid_lines = Wanted(**wanted), deque[str](maxlen=most), 0, 0
+    filter_, matching, count, invalid_lines = EventFilter(**wanted), deque[str](maxlen=most), 0, 0
     times: dict[str, int] = {}
-    losses: dict[tuple[str, str, bool], Loss] = {}
+    losses: dict[tuple[str, str, bool], EventLoss] = {}
     for event in events:
         if not event:
             invalid_lines += 1
             continue
-        log = log_of(event.fields)
-        loss = loss_of(event.fields, times.get(log, 0))
+        log = event_log_name(event.fields)
+        loss = reported_loss(event.fields, times.get(log, 0))
         times[log] = event.fields["time"]
         if loss and filter_.is_affected_by(loss):
             key = (log, loss.principal, loss.is_gap)
-            losses[key] = _added(losses[key], loss) if key in losses else loss
-        if filter_.has(event.fields):
+            losses[key] = _merge_losses(losses[key], loss) if key in losses else loss
+        if filter_.matches(event.fields):
             matching.append(event.text.decode(errors="replace"))
             count += 1
-    return Found(list(matching), count - len(matching), [*losses.values()], invalid_lines)
+    return AuditSearchResult(
+        list(matching), count - len(matching), [*losses.values()], invalid_lines
+    )
 
 
-def _added(earlier: Loss, later: Loss) -> Loss:
+def _merge_losses(earlier: EventLoss, later: EventLoss) -> EventLoss:
     start, end = min(earlier.start, later.start), max(earlier.end, later.end)
     return replace(later, count=earlier.count + later.count, start=start, end=end)
 
 
-def pending_loss(folder: str) -> Loss | None:
+def pending_loss(folder: str) -> EventLoss | None:
     """Return the loss that a service has counted, but has had no space to log."""
     try:
         content = Path(folder, _PENDING).read_bytes()
@@ -210,9 +222,9 @@ def pending_loss(folder: str) -> Loss | None:
     counter = json.loads(content.strip(b"\0 \n") or b"{}")
     if not counter.get("count"):
         return None
-    last = parse_event(last_line(folder))
-    return Loss(
-        log_of(last.fields) if last else folder,
+    last = parse_event(last_log_line(folder))
+    return EventLoss(
+        event_log_name(last.fields) if last else folder,
         counter["count"],
         counter["start_time"],
         counter["end_time"],
@@ -220,11 +232,14 @@ def pending_loss(folder: str) -> Loss | None:
     )
 
 
-def check_folders(folders: list[str], checkpoints: Checkpoints | None = None) -> Checked:
+def verify_log_folders(folders: list[str], checkpoints: Checkpoints | None = None) -> ChainReport:
     """Verify the hash chain of the audit log in each folder."""
-    report = Checked([], 0)
+    report = ChainReport([], 0)
     for folder in folders:
-        single, pending = check_log(events_in(folder), checkpoints or {}), pending_loss(folder)
+        single, pending = (
+            verify_log_chain(read_log_events(folder), checkpoints or {}),
+            pending_loss(folder),
+        )
         for server in single.servers:
             server.lost += pending.count if pending else 0
         report.servers += single.servers

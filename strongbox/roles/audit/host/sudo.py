@@ -12,12 +12,12 @@ from strongbox.roles.audit.host.journal_entries import (
     Entry,
     Rules,
     account_name,
-    clean,
-    event,
-    number,
-    program_of,
-    text,
-    uid_of,
+    base_event,
+    entry_number,
+    entry_text,
+    sanitize_text,
+    sender_program,
+    sender_uid,
 )
 
 # Only root can put a program there. Ubuntu's sudo-rs is in /usr/lib/cargo/bin.
@@ -41,7 +41,7 @@ _LONGEST_COMMAND, _MOST_RUNS = 300, 1000
 Runs = dict[tuple[str, str, str], tuple[str, str]]
 
 
-class _Group(NamedTuple):
+class _CommandGroup(NamedTuple):
     """The attributes that the sudo commands of one audit event share.
 
     :param doubt: ``unverified`` or ``ambiguous`` if the journal line could be forged; otherwise
@@ -57,27 +57,27 @@ class _Group(NamedTuple):
     run: tuple[str, str] | None
 
 
-def is_sudo(entry: Entry) -> bool:
+def is_sudo_entry(entry: Entry) -> bool:
     """Whether an entry is sudo's line about a command, or a part of one."""
-    message = text(entry, "MESSAGE")
+    message = entry_text(entry, "MESSAGE")
     parsed = _SUDO_LINE.fullmatch(message)
     if not parsed and not message.startswith(_RS_START):
         return False
-    if executable := text(entry, "_EXE"):
+    if executable := entry_text(entry, "_EXE"):
         return bool(_SUDO_EXE.fullmatch(executable))
     # The process had exited when journald inspected it. Accept a user's line only if it names that
     # user.
     is_own = message.startswith(_RS_START) or bool(
-        parsed and parsed[1] == _caller(entry, parsed[1])
+        parsed and parsed[1] == _sudo_caller(entry, parsed[1])
     )
-    return program_of(entry) == "sudo" and is_own
+    return sender_program(entry) == "sudo" and is_own
 
 
-def _caller(entry: Entry, named: str) -> str:
+def _sudo_caller(entry: Entry, named: str) -> str:
     """Return the user who called sudo: by the kernel's user ID, or *named* if root wrote
     the line.
     """
-    return named if named and uid_of(entry) == 0 else account_name(uid_of(entry))
+    return named if named and sender_uid(entry) == 0 else account_name(sender_uid(entry))
 
 
 def sudo_events(entries: Sequence[Entry], rules: Rules, runs: Runs) -> list[dict[str, Any]]:
@@ -85,42 +85,43 @@ def sudo_events(entries: Sequence[Entry], rules: Rules, runs: Runs) -> list[dict
 
     :param runs: updated with the strongbox runs that these commands announce.
     """
-    groups: dict[_Group, list[tuple[Entry, str]]] = {}
-    for entry, named, line in _joined(entries):
+    groups: dict[_CommandGroup, list[tuple[Entry, str]]] = {}
+    for entry, named, line in _join_split_lines(entries):
         head, *commands = _COMMAND.split(line)
-        caller = clean(_caller(entry, named))
-        session = text(entry, "_AUDIT_SESSION") or text(entry, "_SYSTEMD_SESSION")
-        login = (text(entry, "_BOOT_ID"), session, caller)
+        caller = sanitize_text(_sudo_caller(entry, named))
+        session = entry_text(entry, "_AUDIT_SESSION") or entry_text(entry, "_SYSTEMD_SESSION")
+        login = (entry_text(entry, "_BOOT_ID"), session, caller)
         reasons = (part.strip() for part in re.split(r"\b[A-Z]+=", head)[0].split(";"))
         target, refusal = "".join(_TARGET.findall(head)[-1:]), "; ".join(filter(None, reasons))
         run = runs.get(login)
         if commands and not refusal and (found := _RUN.search(commands[0][:_LONGEST_COMMAND])):
-            run = (clean(found[1]), clean(found[2]))
+            run = (sanitize_text(found[1]), sanitize_text(found[2]))
             if session:
                 runs[login] = run
-        doubt = "" if text(entry, "_EXE") else "unverified"
+        doubt = "" if entry_text(entry, "_EXE") else "unverified"
         # sudo does not escape the working directory or arguments, which can imitate its fields.
         # Every candidate is kept, so the real command is among them.
         if len(commands) > 1 or not named:
             target, refusal, doubt = "", refusal if named else "", "ambiguous"
-        group = _Group(
-            caller, uid_of(entry), session, clean(target.strip()), clean(refusal, rules=rules),
+        group = _CommandGroup(
+            caller, sender_uid(entry), session, sanitize_text(target.strip()),
+            sanitize_text(refusal, rules=rules),
             doubt, run,
         )  # fmt: skip
         groups.setdefault(group, []).extend(
-            (entry, clean(command, _LONGEST_COMMAND, [_SECRET_OPTION, *rules]))
+            (entry, sanitize_text(command, _LONGEST_COMMAND, [_SECRET_OPTION, *rules]))
             for command in commands or [""]
         )
     for old in [*runs][:-_MOST_RUNS]:
         del runs[old]
     return [
-        _ran(group, batch)
+        _build_sudo_event(group, batch)
         for group, group_commands in groups.items()
-        for batch in _batches(group_commands)
+        for batch in _split_commands_by_size(group_commands)
     ]
 
 
-def _joined(entries: Sequence[Entry]) -> Iterator[tuple[Entry, str, str]]:
+def _join_split_lines(entries: Sequence[Entry]) -> Iterator[tuple[Entry, str, str]]:
     """Reassemble the lines that sudo split. Yield each line's first entry, named user and remaining
     text.
 
@@ -130,9 +131,9 @@ def _joined(entries: Sequence[Entry]) -> Iterator[tuple[Entry, str, str]]:
     joined: list[tuple[Entry, str, list[str]]] = []
     by_process: dict[tuple[str, int], list[str]] = {}
     for entry in entries:
-        message = text(entry, "MESSAGE").removesuffix(_RS_END)
+        message = entry_text(entry, "MESSAGE").removesuffix(_RS_END)
         line = None if message.startswith(_RS_START) else _SUDO_LINE.fullmatch(message)
-        process = (text(entry, "_PID"), uid_of(entry))
+        process = (entry_text(entry, "_PID"), sender_uid(entry))
         if line and not line[2].startswith(_CONTINUED):
             by_process[process] = [line[2]]
             joined.append((entry, line[1], by_process[process]))
@@ -148,7 +149,7 @@ def _joined(entries: Sequence[Entry]) -> Iterator[tuple[Entry, str, str]]:
             yield entry, named, "".join(parts)
 
 
-def _batches(ran: list[tuple[Entry, str]]) -> Iterator[list[tuple[Entry, str]]]:
+def _split_commands_by_size(ran: list[tuple[Entry, str]]) -> Iterator[list[tuple[Entry, str]]]:
     batch: list[tuple[Entry, str]] = []
     size = 0
     for item in ran:
@@ -162,14 +163,16 @@ def _batches(ran: list[tuple[Entry, str]]) -> Iterator[list[tuple[Entry, str]]]:
     yield batch
 
 
-def _ran(group: _Group, ran: list[tuple[Entry, str]]) -> dict[str, Any]:
+def _build_sudo_event(group: _CommandGroup, ran: list[tuple[Entry, str]]) -> dict[str, Any]:
     """Return an OCSF Process Activity event for the first command, with all commands in
     ``unmapped``.
     """
-    first, sudo_event = (event(ran[at][0], 1007, 1, 2 if group.refusal else 1) for at in (0, -1))
+    first, sudo_event = (
+        base_event(ran[at][0], 1007, 1, 2 if group.refusal else 1) for at in (0, -1)
+    )
     more = f" and {len(ran) - 1} more" if len(ran) > 1 else ""
     summary = f"ran {ran[0][1][:100]}{more}"
-    process = {"name": "sudo", "pid": number(ran[0][0], "_PID", 0), "cmd_line": ran[0][1]}
+    process = {"name": "sudo", "pid": entry_number(ran[0][0], "_PID", 0), "cmd_line": ran[0][1]}
     sudo_event["unmapped"]["commands"] = [command for _, command in ran]
     if group.run:
         sudo_event["unmapped"].update(operator=group.run[0], deploy=group.run[1])

@@ -12,7 +12,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.audit.host.log_files import begun, last_line, name_at, names, room
+from strongbox.roles.audit.host.log_files import (
+    last_log_line,
+    log_file_name,
+    log_file_start_time,
+    log_size_limit,
+    uncompressed_log_names,
+)
 
 #: The log takes at most the volume's size divided by this.
 HOST_PART = 100
@@ -21,7 +27,7 @@ _FILE_LASTS_S, _LARGEST_FILE = 3600, 100_000_000
 _FILES_IN_LIMIT = 20
 
 
-class Chain:
+class HashChainWriter:
     """Appends events to the host's audit log, each with the SHA-256 of the one before.
 
     :ivar cursor: the journal entry up to which everything is written.
@@ -31,7 +37,7 @@ class Chain:
         self.folder, self.host, self.gib, self.began = folder, host, gib, 0.0
         self.run, self.size = uuid.uuid4().hex[:16], 0
         self.file: Path | None = None
-        last = last_line(folder)
+        last = last_log_line(folder)
         self.previous = hashlib.sha256(last).hexdigest() if last else ""
         self.sequence, self.cursor = 0, ""
         with suppress(ValueError, KeyError, TypeError):  # a check of the chain reports that line
@@ -39,14 +45,14 @@ class Chain:
             self.sequence = int(found["metadata"]["sequence"])
             self.cursor = str(found["unmapped"]["cursor"])
 
-    def add(self, records: Sequence[dict[str, Any]], cursor: str) -> None:
+    def append(self, records: Sequence[dict[str, Any]], cursor: str) -> None:
         """Append events to the log, each marked with the journal *cursor*.
 
         :raises OSError: if there is no space; then none of the events was written.
         """
         previous, lines = self.previous, []
         for sequence, event in enumerate(records, self.sequence + 1):
-            complete = self._complete(event, sequence)
+            complete = self._with_metadata(event, sequence)
             complete["unmapped"].update(previous=previous, cursor=cursor)
             line = json.dumps(complete, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
             data = line.encode(errors="replace")
@@ -56,7 +62,7 @@ class Chain:
         self.previous, self.cursor = previous, cursor
         self.sequence += len(records)
 
-    def _complete(self, made: dict[str, Any], sequence: int) -> dict[str, Any]:
+    def _with_metadata(self, made: dict[str, Any], sequence: int) -> dict[str, Any]:
         """Return the event with its metadata, and the host's name in the attribute that its OCSF
         class has.
         """
@@ -78,7 +84,7 @@ class Chain:
         return event
 
     def _write(self, data: bytes) -> None:
-        now, limit = time.monotonic(), room(self.folder, self.gib, HOST_PART)
+        now, limit = time.monotonic(), log_size_limit(self.folder, self.gib, HOST_PART)
         used_bytes = sum(path.stat().st_size for path in Path(self.folder).glob("audit-*"))
         if used_bytes + len(data) > limit:
             raise OSError(
@@ -87,8 +93,11 @@ class Chain:
         is_large = self.size > min(_LARGEST_FILE, limit / _FILES_IN_LIMIT)
         if not self.file or is_large or (self.size and now - self.began > _FILE_LASTS_S):
             # Names stay in order even if the clock goes back.
-            following = (name_at(begun(it) + 1) for it in names(self.folder)[-1:])
-            name = max(name_at(time.time()), *following, "")
+            following = (
+                log_file_name(log_file_start_time(it) + 1)
+                for it in uncompressed_log_names(self.folder)[-1:]
+            )
+            name = max(log_file_name(time.time()), *following, "")
             self.file, self.began, self.size = Path(self.folder, name), now, 0
         descriptor = os.open(self.file, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o640)
         try:

@@ -31,39 +31,39 @@ from io import TextIOWrapper
 from pathlib import Path
 from typing import TypeVar, cast
 
-from strongbox.protocol.connection import PARTIAL_CHAIN, ask_over, in_memory
-from strongbox.protocol.kafka_api import HEARTBEAT, FrameError, describe_cluster, metadata
-from strongbox.protocol.scram import REFUSED, log_in_as, log_in_by
+from strongbox.protocol.connection import PARTIAL_CHAIN, exchange_frame, in_memory_pem_path
+from strongbox.protocol.kafka_api import HEARTBEAT, ProtocolError, metadata_request, parse_metadata
+from strongbox.protocol.scram import REFUSED, sasl_handshake, scram_login
 from strongbox.roles.clients.standalone.check_key_exchange import (
-    check_runtime,
-    is_hybrid_only,
-    python_refused,
+    check_client_hybrid_support,
+    python_lacks_hybrid_error,
+    requires_hybrid_key_exchange,
 )
 from strongbox.roles.clients.standalone.client_properties import (
-    for_java,
-    of_librdkafka,
-    settings_in,
+    is_java_config,
+    parse_client_properties,
+    parse_librdkafka_properties,
 )
 from strongbox.roles.clients.standalone.oauth import (
     MECHANISM,
-    Problem,
-    Refused,
-    ask_provider,
-    claims_of,
-    log_in_with,
-    wanted_in,
+    ClientSetupError,
+    OAuthProviderError,
+    authenticate_with_token,
+    call_oidc_provider,
+    decode_jwt_claims,
+    parse_token_requirements,
 )
 from strongbox.roles.clients.standalone.token_claims import (
-    check_for_client,
-    check_rules,
-    judged,
-    today,
-    user_claims,
+    check_broker_accepts_token,
+    check_client_accepts_token,
+    check_scopes_and_proof,
+    find_user_only_claims,
+    format_current_utc,
 )
 
 _REACHED_S, _ANSWERED_S, _AT_ONCE = 5, 15, 20
 # Common mistakes in paths, which clients take literally, and the fix for each.
-_WRITTEN = {
+_PATH_MISTAKES = {
     r"[A-Za-z]:[^\\/]": r"write '/' in place of '\', which is an escape in Java's properties",
     r"[~$%]": "write the full path: clients do not expand '~' or variables",
     r"[\"']|file:": "write the path alone, without quotes and 'file:'",
@@ -102,17 +102,17 @@ _REFUSED_HANDSHAKE: set[str] = set()
 Found = TypeVar("Found")
 
 
-def check_file(path: Path) -> bytes:
+def read_or_explain(path: Path) -> bytes:
     """Return a file's content, or raise Problem with a hint at what is wrong with its path."""
     try:
         return path.read_bytes()
     except OSError as error:
-        raise Problem(f"{path}: {error.strerror}", how_to_name(str(path))) from None
+        raise ClientSetupError(f"{path}: {error.strerror}", suggest_path_fix(str(path))) from None
 
 
-def how_to_name(path: str) -> str:
+def suggest_path_fix(path: str) -> str:
     """Return the likely fix for a path that does not lead to a readable file."""
-    for pattern, remedy in _WRITTEN.items():
+    for pattern, remedy in _PATH_MISTAKES.items():
         if re.match(pattern, path):
             return remedy
     with suppress(UnicodeError):
@@ -127,54 +127,56 @@ def how_to_name(path: str) -> str:
     return "put it there, or change the paths in the properties if the bundle has moved"
 
 
-def exposed(path: Path, settings: Mapping[str, str]) -> list[str]:
+def find_exposed_secret_files(path: Path, settings: Mapping[str, str]) -> list[str]:
     """Return the client's files that hold a secret and are accessible to every user of this
     machine.
     """
     files = {settings.get("ssl.key.location"), settings.get("ssl.keystore.location")}
     if any(re.search("password|secret|key.pem", name) for name in settings):
         files.add(str(path))
-    return [file for file in sorted(filter(None, files)) if open_to_all(file)]
+    return [file for file in sorted(filter(None, files)) if is_world_accessible(file)]
 
 
-def open_to_all(file: str) -> bool:
+def is_world_accessible(file: str) -> bool:
     return os.name == "posix" and bool(Path(file).stat().st_mode & 0o007)
 
 
-def name_of(path: Path, settings: Mapping[str, str]) -> str:
+def find_client_principal(path: Path, settings: Mapping[str, str]) -> str:
     """Return the client's name: its SASL user name, or the principal in a bundle file's first
     comment.
     """
     for file in (path, Path(__file__).with_name("librdkafka.properties")):
-        header = re.search(rb"User:(\S+) of cluster ", check_file(file) if file.exists() else b"")
+        header = re.search(
+            rb"User:(\S+) of cluster ", read_or_explain(file) if file.exists() else b""
+        )
         if header and "sasl.username" not in settings:
             return header[1].decode()
     return settings.get("sasl.username", "NAME")
 
 
-def check_messages(path: Path) -> str:
+def check_encryption_properties(path: Path) -> str:
     """Check that ``messages.properties`` is readable, and that the key files it names exist and are
     private.
     """
     try:
-        settings = of_librdkafka(check_file(path).decode("utf-8-sig"))
+        settings = parse_librdkafka_properties(read_or_explain(path).decode("utf-8-sig"))
     except UnicodeError:
-        raise Problem("it is not UTF-8", "save it again as UTF-8") from None
+        raise ClientSetupError("it is not UTF-8", "save it again as UTF-8") from None
     except ValueError as error:
         what, _, remedy = str(error).partition(": ")
-        raise Problem(f"it {what}", remedy) from None
+        raise ClientSetupError(f"it {what}", remedy) from None
     if not settings.get("strongbox.domain"):
-        raise Problem("strongbox.domain is not set", _NEW_MESSAGES)
+        raise ClientSetupError("strongbox.domain is not set", _NEW_MESSAGES)
     for name, value in settings.items():
         if name.endswith(".file"):
-            check_file(Path(value))
-            if "ca.file" not in name and open_to_all(value):
+            read_or_explain(Path(value))
+            if "ca.file" not in name and is_world_accessible(value):
                 what = f"everybody on this machine can read {value}"
-                raise Problem(what, f"chmod o= '{value}'")
+                raise ClientSetupError(what, f"chmod o= '{value}'")
     return "its files exist"
 
 
-def pem_in(settings: Mapping[str, str], name: str) -> str:
+def load_configured_pem(settings: Mapping[str, str], name: str) -> str:
     """Return the PEM text that the properties configure, inline, as a file or as PKCS#12; "" if
     none.
 
@@ -185,44 +187,52 @@ def pem_in(settings: Mapping[str, str], name: str) -> str:
     file = settings.get(f"ssl.{name}.location", "")
     store = f"ssl.{'truststore' if name == 'ca' else 'keystore'}"
     password = settings.get(f"{store}.password", "")
-    text = check_file(Path(file)).decode("latin-1") if file else settings.get(f"ssl.{name}.pem", "")
+    text = (
+        read_or_explain(Path(file)).decode("latin-1")
+        if file
+        else settings.get(f"ssl.{name}.pem", "")
+    )
     store_file = settings.get(f"{store}.location", "")
-    if for_java(settings):
+    if is_java_config(settings):
         if settings.get(f"{store}.type") != "PEM":
             if "-----BEGIN " in text:
                 what = f"{file or _INLINE[name]} is PEM, but {store}.type is not"
-                raise Problem(what, f"set {store}.type=PEM")
-            return opened(file, password) if file else ""
+                raise ClientSetupError(what, f"set {store}.type=PEM")
+            return pkcs12_to_pem(file, password) if file else ""
         if f"{store}.password" in settings:
-            raise Problem(f"{store}.password is set, which Java refuses for PEM", "remove it")
+            raise ClientSetupError(
+                f"{store}.password is set, which Java refuses for PEM", "remove it"
+            )
         text = "\n".join(
             "\n".join([f"-----BEGIN {kind}-----", *body.split(), f"-----END {kind}-----"])
             for kind, body in _BLOCK.findall(text)
         )
     # A SEQUENCE that does not begin with PKCS#12's version.
-    if file and re.match(rb"(?s)\x30\x82..(?!\x02\x01\x03)", check_file(Path(file))):
+    if file and re.match(rb"(?s)\x30\x82..(?!\x02\x01\x03)", read_or_explain(Path(file))):
         tool = "pkey" if name == "key" else "x509"
         remedy = f"convert it with `openssl {tool} -inform DER -in {file}`, or {_RENEW}"
-        raise Problem(f"{file} is DER, and clients need PEM", remedy)
+        raise ClientSetupError(f"{file} is DER, and clients need PEM", remedy)
     if file and "-----BEGIN " not in text:
-        raise Problem(f"{file} is not a PEM file in UTF-8", f"save it as one, or {_RENEW}")
-    return opened(store_file, password) if store_file and not text else text
+        raise ClientSetupError(f"{file} is not a PEM file in UTF-8", f"save it as one, or {_RENEW}")
+    return pkcs12_to_pem(store_file, password) if store_file and not text else text
 
 
-def opened(store: str, password: str) -> str:
+def pkcs12_to_pem(store: str, password: str) -> str:
     """Return the contents of a PKCS#12 store as PEM, using openssl."""
-    found = said_by("openssl", "pkcs12", "-in", store, "-nodes", "-passin", "stdin", told=password)
+    found = run_tool_or_empty(
+        "openssl", "pkcs12", "-in", store, "-nodes", "-passin", "stdin", told=password
+    )
     if not found:
         what = f"{store} is not a PEM file, and openssl cannot open it with its password"
         remedy = (
             "check the password, or check this client's client.properties or "
             "librdkafka.properties instead"
         )
-        raise Problem(what, remedy)
+        raise ClientSetupError(what, remedy)
     return found
 
 
-def said_by(*program: str, told: str = "") -> str:
+def run_tool_or_empty(*program: str, told: str = "") -> str:
     """Run a program with *told* on stdin and return its output; "" if it is missing or fails."""
     try:
         result = subprocess.run(
@@ -233,23 +243,27 @@ def said_by(*program: str, told: str = "") -> str:
     return result.stdout.decode("latin-1")
 
 
-def trusting(settings: Mapping[str, str]) -> ssl.SSLContext:
+def build_verifying_context(settings: Mapping[str, str]) -> ssl.SSLContext:
     """Return a TLS context that verifies brokers as the client would, without a client
     certificate.
     """
-    context, java = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), for_java(settings)
+    context, java = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), is_java_config(settings)
     if java:
         context.verify_flags |= PARTIAL_CHAIN
     rule, no_rule = "ssl.endpoint.identification.algorithm", "" if java else "none"
     algorithm = settings.get(rule, "https").lower()
     if algorithm not in ("https", no_rule):
-        raise Problem(f"{rule} is '{algorithm}', which the client does not know", "set it to https")
+        raise ClientSetupError(
+            f"{rule} is '{algorithm}', which the client does not know", "set it to https"
+        )
     context.check_hostname = algorithm != no_rule
     if settings.get("enable.ssl.certificate.verification") == "false":
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    trusted = pem_in(settings, "ca")
+    trusted = load_configured_pem(settings, "ca")
     if java and not trusted:
-        trusted = said_by("keytool", "-list", "-rfc", "-cacerts", "-storepass", "changeit")
+        trusted = run_tool_or_empty(
+            "keytool", "-list", "-rfc", "-cacerts", "-storepass", "changeit"
+        )
     if not trusted:
         context.load_default_certs()
         return context
@@ -257,93 +271,97 @@ def trusting(settings: Mapping[str, str]) -> ssl.SSLContext:
         context.load_verify_locations(cadata=trusted.encode("ascii", "replace").decode())
     except ssl.SSLError:
         file = settings.get("ssl.ca.location", "ssl.ca.pem")
-        raise Problem(f"{file} has no usable certificate", _RENEW) from None
+        raise ClientSetupError(f"{file} has no usable certificate", _RENEW) from None
     return context
 
 
-def identity(path: Path) -> tuple[dict[str, str], ssl.SSLContext]:
+def load_client_config(path: Path) -> tuple[dict[str, str], ssl.SSLContext]:
     """Read and validate a client's properties. Return them, and a TLS context with its CAs and
     certificate.
     """
     try:
-        settings = settings_in(check_file(path))
+        settings = parse_client_properties(read_or_explain(path))
     except ValueError as error:
         what, _, remedy = str(error).partition(": ")
-        raise Problem(f"it {what}", remedy) from None
+        raise ClientSetupError(f"it {what}", remedy) from None
     protocol = settings.get("security.protocol", "PLAINTEXT").upper()
     if protocol not in ("SSL", "SASL_SSL"):
-        raise Problem(f"security.protocol is {protocol}, and brokers speak TLS only", _AS_GIVEN)
-    if not servers(settings):
-        raise Problem("bootstrap.servers is not set", _AS_GIVEN)
-    context = trusting(settings)
-    if pem_in(settings, "certificate") or pem_in(settings, "key"):
-        show(context, settings)
+        raise ClientSetupError(
+            f"security.protocol is {protocol}, and brokers speak TLS only", _AS_GIVEN
+        )
+    if not parse_bootstrap_servers(settings):
+        raise ClientSetupError("bootstrap.servers is not set", _AS_GIVEN)
+    context = build_verifying_context(settings)
+    if load_configured_pem(settings, "certificate") or load_configured_pem(settings, "key"):
+        load_client_certificate(context, settings)
     return settings, context
 
 
-def show(made: ssl.SSLContext, settings: Mapping[str, str]) -> None:
+def load_client_certificate(made: ssl.SSLContext, settings: Mapping[str, str]) -> None:
     """Load the client's certificate and key into a TLS context; raise Problem if they are
     unusable.
     """
-    chain, key = pem_in(settings, "certificate"), pem_in(settings, "key")
+    chain, key = load_configured_pem(settings, "certificate"), load_configured_pem(settings, "key")
     name = settings.get("ssl.certificate.location", "the properties")
     key_name, password = (
         settings.get("ssl.key.location", name),
         settings.get("ssl.key.password", ""),
     )
-    check_date(name, chain)
-    if for_java(settings) and settings.get("ssl.keystore.type") == "PEM":
+    check_not_expired(name, chain)
+    if is_java_config(settings) and settings.get("ssl.keystore.type") == "PEM":
         if re.search(r"BEGIN (RSA|EC|DSA) \w+ KEY", key):
             remedy = f"put what `openssl pkcs8 -topk8 -nodes -in {key_name}` prints in its place"
-            raise Problem(f"the key in {key_name} is not PKCS#8, and Java reads no other", remedy)
+            raise ClientSetupError(
+                f"the key in {key_name} is not PKCS#8, and Java reads no other", remedy
+            )
         if password and "BEGIN PRIVATE" in key:
             what = f"the key in {key_name} is not encrypted, but ssl.key.password is set"
-            raise Problem(what, "remove ssl.key.password")
+            raise ClientSetupError(what, "remove ssl.key.password")
     try:
         with (
-            in_memory(chain.encode(), name) as chain_file,
-            in_memory(key.encode(), key_name) as key_file,
+            in_memory_pem_path(chain.encode(), name) as chain_file,
+            in_memory_pem_path(key.encode(), key_name) as key_file,
         ):
             # Without a password Python would prompt for one.
             made.load_cert_chain(chain_file, key_file, password)
     except ssl.SSLError as error:
         if error.reason in _OTHER_KEY:
             what = f"the key in {key_name} is not the key of the first certificate in {name}"
-            raise Problem(what, f"put the key's certificate first, or {_SIGNED}") from None
+            raise ClientSetupError(what, f"put the key's certificate first, or {_SIGNED}") from None
         remedy = f"set ssl.key.password if it has one, or {_SIGNED}"
-        raise Problem(f"the key in {key_name} cannot be read", remedy) from None
+        raise ClientSetupError(f"the key in {key_name} cannot be read", remedy) from None
 
 
-def check_date(name: str, chain: str) -> None:
+def check_not_expired(name: str, chain: str) -> None:
     """Raise Problem if *chain* has no certificate, or if its first one has expired."""
     first = re.search("-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----", chain)
     if not first:
         remedy = (
             f"put the key's certificate and any intermediate CA certificates there, or {_SIGNED}"
         )
-        raise Problem(f"there is no certificate in {name}", remedy)
+        raise ClientSetupError(f"there is no certificate in {name}", remedy)
     # The two UTCTime values are notBefore and notAfter. Dates from 2050 on are encoded differently.
     for until in re.findall(rb"\x17\x0d(\d{12})Z", ssl.PEM_cert_to_DER_cert(first[0]))[1:2]:
         if until.decode() < time.strftime("%y%m%d%H%M%S", time.gmtime()):
-            what = f"the certificate in {name} has expired (this machine's time is {today()})"
-            raise Problem(what, _SIGNED)
+            what = f"the certificate in {name} has expired (this machine's time is {format_current_utc()})"
+            raise ClientSetupError(what, _SIGNED)
 
 
-def servers(settings: Mapping[str, str]) -> list[str]:
+def parse_bootstrap_servers(settings: Mapping[str, str]) -> list[str]:
     """Return bootstrap.servers as a list of ``host:port``, parsed as the client does."""
-    java, protocol = for_java(settings), settings["security.protocol"]
+    java, protocol = is_java_config(settings), settings["security.protocol"]
     found = []
     for item in re.split(r"[\s,;]+" if java else r"[\s,]+", settings.get("bootstrap.servers", "")):
         kind, _, name = item.rpartition("://")
         if kind and not java and kind.upper() != protocol.upper():
             what = f"{item} in bootstrap.servers does not match security.protocol {protocol}"
-            raise Problem(what, f"write {name}")
+            raise ClientSetupError(what, f"write {name}")
         if name:
             found.append(name if java or re.search(r":\d+$", name) else f"{name}:9092")
     return found
 
 
-def connect(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
+def open_tls_connection(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
     """Open a TLS connection to a broker. Failures other than certificate verification raise
     Problem.
     """
@@ -352,19 +370,19 @@ def connect(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
     try:
         raw = socket.create_connection((name, int(port)), _REACHED_S)
     except (socket.gaierror, UnicodeError):  # the latter for a malformed host name
-        raise Problem(
+        raise ClientSetupError(
             f"this machine finds no address for {name}",
             "correct the host name, or add it to the DNS",
         ) from None
     except ValueError:
-        raise Problem("it has no port number", _AS_GIVEN) from None
+        raise ClientSetupError("it has no port number", _AS_GIVEN) from None
     except ConnectionRefusedError:
-        raise Problem(
+        raise ClientSetupError(
             "nothing listens there (connection refused)", f"{_PLACE}, or {_OPERATOR}"
         ) from None
     except OSError as error:
         why = error.strerror or f"no answer in {_REACHED_S} s"
-        raise Problem(
+        raise ClientSetupError(
             f"it cannot be reached: {why}", "allow the connection in the firewalls"
         ) from None
     raw.settimeout(_ANSWERED_S)
@@ -373,23 +391,23 @@ def connect(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
     except ssl.SSLCertVerificationError:
         raise
     except _TIMEOUT:
-        raise Problem(*_SILENT) from None
+        raise ClientSetupError(*_SILENT) from None
     except OSError as error:
         what = "it closes the connection, as a port without TLS does, or a load balancer without a "
         what += "broker behind it"
         if isinstance(error, ssl.SSLError) and not isinstance(error, _CLOSED):
-            if "ALERT" in str(error.reason) and is_hybrid_only(server):
+            if "ALERT" in str(error.reason) and requires_hybrid_key_exchange(server):
                 _REFUSED_HANDSHAKE.add(server)
-                raise python_refused() from None
+                raise python_lacks_hybrid_error() from None
             what = "it does not speak TLS"
-        raise Problem(what, f"{_PLACE}, or {_OPERATOR}") from None
+        raise ClientSetupError(what, f"{_PLACE}, or {_OPERATOR}") from None
 
 
-def names_of(server: str, settings: Mapping[str, str]) -> str:
+def fetch_broker_sans(server: str, settings: Mapping[str, str]) -> str:
     """Return the subject alternative names in a broker's certificate, separated by commas."""
-    using = trusting(settings)
+    using = build_verifying_context(settings)
     using.check_hostname = False
-    with connect(server, using) as secure:
+    with open_tls_connection(server, using) as secure:
         names = (secure.getpeercert() or {}).get("subjectAltName", ())
         return ", ".join(str(name[-1]) for name in names)
 
@@ -397,23 +415,23 @@ def names_of(server: str, settings: Mapping[str, str]) -> str:
 def check_token_settings(settings: Mapping[str, str]) -> None:
     """Raise Problem if the client would not ask the provider for a token."""
     needed = ["sasl.oauthbearer.token.endpoint.url"]
-    if for_java(settings):
+    if is_java_config(settings):
         needed.append("sasl.login.callback.handler.class")
     elif settings.get("sasl.oauthbearer.method", "").lower() != "oidc":
-        raise Problem("sasl.oauthbearer.method is not oidc", _AS_GIVEN)
+        raise ClientSetupError("sasl.oauthbearer.method is not oidc", _AS_GIVEN)
     for name in needed:
         if not settings.get(name):
-            raise Problem(f"{name} is not set", _AS_GIVEN)
+            raise ClientSetupError(f"{name} is not set", _AS_GIVEN)
 
 
-def token(
+def fetch_and_check_token(
     settings: dict[str, str], wanted: tuple[str, str, str, list[str]] | None, properties: str = ""
 ) -> str:
     """Fetch a token as the client does, check its claims, and return a line that says whose it is.
 
     Stores the token in *settings*.
 
-    :param wanted: what brokers expect of a token, see `wanted_in`.
+    :param wanted: what brokers expect of a token, see `parse_token_requirements`.
     :param properties: the text of the client's file, whose comments say what brokers require.
     """
     client, secret = (settings.get(f"sasl.oauthbearer.client.{of}", "") for of in ("id", "secret"))
@@ -423,77 +441,77 @@ def token(
                 "run login.py, then in the shell that it starts: "
                 "python3 check.py $KAFKA_LOGIN/client.properties"
             )
-            raise Problem("nobody is logged in", remedy)
+            raise ClientSetupError("nobody is logged in", remedy)
         remedy = "put the client ID and secret from the identity provider into the properties"
-        raise Problem("the properties have no client ID and secret yet", remedy)
+        raise ClientSetupError("the properties have no client ID and secret yet", remedy)
     check_token_settings(settings)
     ca_location = settings.get("https.ca.location", "")
     if ca_location and ca_location != "probe":
-        check_file(Path(ca_location))
+        read_or_explain(Path(ca_location))
     form = {"grant_type": "client_credentials", "scope": settings.get("sasl.oauthbearer.scope", "")}
     try:
-        response = ask_provider(
+        response = call_oidc_provider(
             settings["sasl.oauthbearer.token.endpoint.url"],
             "" if ca_location == "probe" else ca_location,
             {name: value for name, value in form.items() if value},
             f"{client}:{secret}",
         )
-    except Refused as refused:
+    except OAuthProviderError as refused:
         remedy = "ask the identity provider's administrator"
         if refused.code in ("invalid_client", "unauthorized_client"):
             remedy = (
                 f"compare the client ID {client} and its secret with those at the identity provider"
             )
-        raise Problem(f"it gives {client} no token: {refused.args[0]}", remedy) from None
+        raise ClientSetupError(f"it gives {client} no token: {refused.args[0]}", remedy) from None
     settings["token"] = str(response.get("access_token", ""))
-    claims = claims_of(settings["token"])
-    check_for_client(claims, settings, wanted[2] if wanted else "CLAIM")
+    claims = decode_jwt_claims(settings["token"])
+    check_client_accepts_token(claims, settings, wanted[2] if wanted else "CLAIM")
     if not wanted:
         return "a token"
-    summary = judged(claims, *wanted)
-    check_rules(claims, properties)
+    summary = check_broker_accepts_token(claims, *wanted)
+    check_scopes_and_proof(claims, properties)
     if wanted[3][0].startswith("@"):  # all users share one bundle
         settings["sasl.username"] = str(claims[wanted[2]]).lower()
     else:
-        settings["token.user.claims"] = " and ".join(user_claims(claims, properties))
+        settings["token.user.claims"] = " and ".join(find_user_only_claims(claims, properties))
     return summary
 
 
-def explain_refusal(settings: Mapping[str, str]) -> None:
+def raise_if_user_token(settings: Mapping[str, str]) -> None:
     """Raise Problem if the token's claims are the likely reason why a broker has refused it."""
     if found := settings.get("token.user.claims"):
-        raise Problem(
+        raise ClientSetupError(
             f"it refuses the token, which looks like a user's because it has the claims {found}",
             f"{_OPERATOR} to set `application_proof` in the listener's provider",
         )
 
 
-def enter(talk: Callable[[bytes], bytes], settings: dict[str, str]) -> None:
+def authenticate_client(talk: Callable[[bytes], bytes], settings: dict[str, str]) -> None:
     """Authenticate with the client's token or SCRAM password, or verify that the broker requires no
     SASL.
     """
     if "token" in settings:
         try:
-            log_in_with(talk, settings["token"])
-        except FrameError as error:
+            authenticate_with_token(talk, settings["token"])
+        except ProtocolError as error:
             what, remedy = "it does not accept OAUTHBEARER tokens", _PLACE
             if error.code == REFUSED:
-                explain_refusal(settings)
+                raise_if_user_token(settings)
                 what = "it refuses the token, as it does until it has the provider's newest keys"
                 remedy = f"try again in a minute, then {_OPERATOR}: the broker's log has the reason"
-            raise Problem(what, remedy) from None
+            raise ClientSetupError(what, remedy) from None
         return
     name, password = settings.get("sasl.username", ""), settings.get("sasl.password", "")
     mechanism = settings.get("sasl.mechanism", "GSSAPI")
     uses_sasl = settings["security.protocol"].upper() == "SASL_SSL"
     if uses_sasl and not (name and password):
-        raise Problem("the properties have no user name and password", _AS_GIVEN)
+        raise ClientSetupError("the properties have no user name and password", _AS_GIVEN)
     try:
         if uses_sasl:
-            log_in_as(talk, name, mechanism, password)
+            scram_login(talk, name, mechanism, password)
         else:
-            log_in_by(talk, "")
-    except FrameError as error:
+            sasl_handshake(talk, "")
+    except ProtocolError as error:
         if not uses_sasl and error.code == _NO_LOGIN:
             return
         what, remedy = f"it does not authenticate {name}: {error}", _OPERATOR
@@ -506,18 +524,20 @@ def enter(talk: Callable[[bytes], bytes], settings: dict[str, str]) -> None:
         elif error.code == REFUSED:
             what = f"it has no user {name} with this password for {mechanism}"
             remedy = f"compare all three with kafka_users, or {_RENEW}"
-        raise Problem(what, remedy) from None
+        raise ClientSetupError(what, remedy) from None
 
 
-def ask(settings: dict[str, str], using: ssl.SSLContext, server: str, frame: bytes) -> bytes:
+def send_as_client(
+    settings: dict[str, str], using: ssl.SSLContext, server: str, frame: bytes
+) -> bytes:
     """Connect and authenticate as the client, send one request, and return the response.
 
     Raises Problem with the likely cause of any TLS or connection failure.
     """
     try:
-        with connect(server, using) as secure:
-            talk = partial(ask_over, secure)
-            enter(talk, settings)
+        with open_tls_connection(server, using) as secure:
+            talk = partial(exchange_frame, secure)
+            authenticate_client(talk, settings)
             return talk(frame)
     except ssl.SSLCertVerificationError as error:
         what = (
@@ -526,10 +546,12 @@ def ask(settings: dict[str, str], using: ssl.SSLContext, server: str, frame: byt
         )
         remedy = f"{_PLACE}, or {_RENEW}"
         if error.verify_code in _OTHER_NAME:
-            what = f"its certificate is for other names: {names_of(server, settings)}"
+            what = f"its certificate is for other names: {fetch_broker_sans(server, settings)}"
             remedy = f"use one of them, or {_OPERATOR} to add this one"
         elif error.verify_code in _OUT_OF_DATE:
-            what = f"its certificate is not valid now (this machine's time is {today()})"
+            what = (
+                f"its certificate is not valid now (this machine's time is {format_current_utc()})"
+            )
             remedy = f"set the clock if it is wrong, or {_OPERATOR}"
     except _TIMEOUT:
         what, remedy = _SILENT
@@ -539,19 +561,19 @@ def ask(settings: dict[str, str], using: ssl.SSLContext, server: str, frame: byt
         if error.reason in ("SSLV3_ALERT_BAD_CERTIFICATE", "TLSV13_ALERT_CERTIFICATE_REQUIRED"):
             what, remedy = "it requires a client certificate", _PLACE
     except OSError:
-        explain_refusal(settings)
+        raise_if_user_token(settings)
         what = "it closes the connection, as it does when it rejects a client's principal"
         remedy = f"{_PLACE}, or {_OPERATOR}, as the broker's log has the reason"
-    raise Problem(what, remedy)
+    raise ClientSetupError(what, remedy)
 
 
-def allowing(talk: Callable[[bytes], bytes], name: str, rights: object) -> str:
+def suggest_acl_fix(talk: Callable[[bytes], bytes], name: str, rights: object) -> str:
     """Return advice for a client that was denied access: the ACLs to declare, or that it may be
     revoked.
     """
     declare = f"access_acls = { {name: rights} }"
-    with suppress(FrameError):
-        if not metadata(talk(describe_cluster())).partitions:
+    with suppress(ProtocolError):
+        if not parse_metadata(talk(metadata_request())).partitions:
             return (
                 f"{_OPERATOR}: {name} may use no topic at all. Either it was revoked, as when its "
                 "key has leaked, and you need a bundle with another name; or it has no ACLs: "
@@ -560,7 +582,7 @@ def allowing(talk: Callable[[bytes], bytes], name: str, rights: object) -> str:
     return f"{_OPERATOR} to declare the ACLs: {declare}"
 
 
-def check_topic(
+def check_topic_access(
     talk: Callable[[bytes], bytes], topic: str, in_group: bool, allow: Callable[[], str]
 ) -> str:
     """Return whether the client may read or write a topic, as text; raise Problem if it cannot use
@@ -569,36 +591,38 @@ def check_topic(
     :param allow: returns the advice for a missing ACL.
     """
     try:
-        response = metadata(talk(describe_cluster([topic])))
-    except FrameError as error:
+        response = parse_metadata(talk(metadata_request([topic])))
+    except ProtocolError as error:
         if error.code != _TOPIC_DENIED:
-            raise Problem(str(error), _OPERATOR) from None
-        raise Problem("this client is not authorized for it", allow()) from None
+            raise ClientSetupError(str(error), _OPERATOR) from None
+        raise ClientSetupError("this client is not authorized for it", allow()) from None
     if topic not in response.operations:
-        raise Problem("there is no such topic", f"{_OPERATOR} to create it")
+        raise ClientSetupError("there is no such topic", f"{_OPERATOR} to create it")
     if any(part.leader < 0 for part in response.partitions):
-        raise Problem("one of its partitions has no leader", f"{_OPERATOR}: a broker may be down")
+        raise ClientSetupError(
+            "one of its partitions has no leader", f"{_OPERATOR}: a broker may be down"
+        )
     reads, writes = (response.operations[topic] & bit for bit in (_READ, _WRITE))
     if not (reads if in_group else reads or writes):
-        raise Problem("this client may not read it (no Read ACL)", allow())
+        raise ClientSetupError("this client may not read it (no Read ACL)", allow())
     return "may read and write" if reads and writes else f"may only {'read' if reads else 'write'}"
 
 
-def check_group(talk: Callable[[bytes], bytes], group: str, allow: Callable[[], str]) -> str:
+def check_group_access(talk: Callable[[bytes], bytes], group: str, allow: Callable[[], str]) -> str:
     # A heartbeat from a member that does not exist tests the ACL without any effect.
     if HEARTBEAT(talk, group, -1, "")["result"] == _GROUP_DENIED:
-        raise Problem("this client may not join it (no Read ACL on the group)", allow())
+        raise ClientSetupError("this client may not join it (no Read ACL on the group)", allow())
     return "may join it"
 
 
-def tell(what: str, look: Callable[[], Found], remedy: str = "") -> Found | None:
+def run_and_print_check(what: str, look: Callable[[], Found], remedy: str = "") -> Found | None:
     """Run the check *look*, print ``ok`` or ``FAIL``, and return its result, or None if it failed.
 
     :param remedy: printed in place of the problem's own remedy.
     """
     try:
         result = look()
-    except Problem as problem:
+    except ClientSetupError as problem:
         print(f"FAIL  {what}: {problem.args[0]}\n      {remedy or problem.args[1]}")
         return None
     print(f"ok    {what}" + (f": {result}" if isinstance(result, str) else ""))
@@ -618,32 +642,43 @@ def main() -> int:
     beside = [Path(__file__).with_name(f"{name}.properties") for name in ("client", "librdkafka")]
     path = args.properties or next(filter(Path.exists, beside), beside[0])
 
-    client = tell(str(path), partial(identity, path))
+    client = run_and_print_check(str(path), partial(load_client_config, path))
     if client is None:
         return 1
     settings, context = client
     if settings.get("sasl.mechanism") == MECHANISM:
-        text = check_file(path).decode("latin-1")
+        text = read_or_explain(path).decode("latin-1")
         provider = settings.get("sasl.oauthbearer.token.endpoint.url", "the provider")
-        if tell(provider, partial(token, settings, wanted_in(text), text)) is None:
+        if (
+            run_and_print_check(
+                provider,
+                partial(fetch_and_check_token, settings, parse_token_requirements(text), text),
+            )
+            is None
+        ):
             return 1
-    readable = exposed(path, settings)
+    readable = find_exposed_secret_files(path, settings)
     results: list[object] = [None] * len(readable)
     for file in readable:
         print(f"FAIL  everybody on this machine can read {file}\n      chmod o= '{file}'")
     if (messages := path.with_name("messages.properties")).exists():
-        results.append(tell(str(messages), partial(check_messages, messages)))
+        results.append(
+            run_and_print_check(str(messages), partial(check_encryption_properties, messages))
+        )
 
     def addresses(server: str) -> list[str]:
-        answer = ask(settings, context, server, describe_cluster([]))
-        return list(metadata(answer).brokers.values())
+        answer = send_as_client(settings, context, server, metadata_request([]))
+        return list(parse_metadata(answer).brokers.values())
 
     def visit(servers: list[str], why: str = "", remedy: str = "") -> dict[str, list[str] | None]:
         with ThreadPoolExecutor(_AT_ONCE) as pool:
             waiting = {server: pool.submit(addresses, server) for server in servers}
-            return {server: tell(server + why, it.result, remedy) for server, it in waiting.items()}
+            return {
+                server: run_and_print_check(server + why, it.result, remedy)
+                for server, it in waiting.items()
+            }
 
-    advertised = visit(servers(settings))
+    advertised = visit(parse_bootstrap_servers(settings))
     others = {
         address for found in advertised.values() for address in found or ()
     } - advertised.keys()
@@ -654,19 +689,25 @@ def main() -> int:
     results += [*advertised.values(), *visit(sorted(others), why, remedy).values()]
     # This Python's TLS library is not the client's: either may have what the other lacks.
     reached = [server for server, found in advertised.items() if found] or list(_REFUSED_HANDSHAKE)
-    if reached and is_hybrid_only(reached[0]):
-        results.append(tell("key exchange", partial(check_runtime, for_java(settings))))
+    if reached and requires_hybrid_key_exchange(reached[0]):
+        results.append(
+            run_and_print_check(
+                "key exchange", partial(check_client_hybrid_support, is_java_config(settings))
+            )
+        )
     topic = args.topic or "TOPIC"
     rights = {"consumes": topic, "groups": args.group} if args.group else {"produces": topic}
     for server in [server for server, found in advertised.items() if found][:1]:
-        talk = partial(ask, settings, context, server)
-        allow = partial(allowing, talk, name_of(path, settings), rights)
+        talk = partial(send_as_client, settings, context, server)
+        allow = partial(suggest_acl_fix, talk, find_client_principal(path, settings), rights)
         if args.topic:
-            topic_check = partial(check_topic, talk, args.topic, bool(args.group), allow)
-            results.append(tell(f"topic {args.topic}", topic_check))
+            topic_check = partial(check_topic_access, talk, args.topic, bool(args.group), allow)
+            results.append(run_and_print_check(f"topic {args.topic}", topic_check))
         if args.group:
             results.append(
-                tell(f"group {args.group}", partial(check_group, talk, args.group, allow))
+                run_and_print_check(
+                    f"group {args.group}", partial(check_group_access, talk, args.group, allow)
+                )
             )
     return int(None in results)
 

@@ -9,8 +9,13 @@ import shutil
 import socket
 import ssl
 
-from strongbox.protocol.tls_hello import ALL_GROUPS, CLASSICAL_GROUPS, HYBRID_GROUPS, selected_group
-from strongbox.roles.clients.standalone.oauth import Problem
+from strongbox.protocol.tls_hello import (
+    ALL_GROUPS,
+    CLASSICAL_GROUPS,
+    HYBRID_GROUPS,
+    probe_selected_group,
+)
+from strongbox.roles.clients.standalone.oauth import ClientSetupError
 from strongbox.services.host.key_exchange import program_offers_hybrid
 
 _HELLO_S = 5
@@ -18,14 +23,14 @@ _HYBRID_ONLY = "accepts only hybrid key exchange (X25519MLKEM768)"
 _OTHER_LISTENER = "or ask the cluster's operator for a listener that accepts classical key exchange"
 
 
-def is_hybrid_only(server: str) -> bool:
+def requires_hybrid_key_exchange(server: str) -> bool:
     """Whether the port at HOST:PORT selects a hybrid group, and refuses all classical ones."""
     name, _, port = server.rpartition(":")
     name = name.strip("[]")
 
     def select(groups: tuple[int, ...]) -> str | None:
         with socket.create_connection((name, int(port)), _HELLO_S) as connection:
-            return selected_group(connection, name, groups)
+            return probe_selected_group(connection, name, groups)
 
     try:
         prefers_hybrid = select(tuple(ALL_GROUPS)) in HYBRID_GROUPS.values()
@@ -34,18 +39,18 @@ def is_hybrid_only(server: str) -> bool:
         return False
 
 
-def python_refused() -> Problem:
+def python_lacks_hybrid_error() -> ClientSetupError:
     """Return the Problem for a Python whose OpenSSL lacks the hybrid key exchange that a listener
     requires.
     """
-    return Problem(
+    return ClientSetupError(
         f"it {_HYBRID_ONLY}, which this Python's {ssl.OPENSSL_VERSION} does not offer",
         "run check.py with a Python that has OpenSSL 3.5 or later. The client's own Java or "
         f"librdkafka needs that key exchange too: upgrade it if it lacks it, {_OTHER_LISTENER}",
     )
 
 
-def check_runtime(is_java: bool) -> str:
+def check_client_hybrid_support(is_java: bool) -> str:
     """Say whether the client's own TLS library, which is not Python's, has hybrid key exchange."""
     if not is_java:
         return f"the listener {_HYBRID_ONLY}: librdkafka needs OpenSSL 3.5 or later (not tested)"
@@ -57,7 +62,7 @@ def check_runtime(is_java: bool) -> str:
             "(not tested, as PATH has no working keytool)"
         )
     if not offers:
-        raise Problem(
+        raise ClientSetupError(
             f"the listener {_HYBRID_ONLY}, which the Java of {keytool} does not offer",
             "run the client on a Java that has it, such as 25.0.5, and put that first in PATH for "
             f"this check, {_OTHER_LISTENER}",

@@ -9,8 +9,11 @@ import re
 from collections.abc import Mapping
 
 # librdkafka's aliases with their canonical names, and librdkafka's names with Java's equivalents.
-_SAME = {"metadata.broker.list": "bootstrap.servers", "sasl.mechanisms": "sasl.mechanism"}
-_OF_JAVA = {
+_LIBRDKAFKA_ALIASES = {
+    "metadata.broker.list": "bootstrap.servers",
+    "sasl.mechanisms": "sasl.mechanism",
+}
+_JAVA_EQUIVALENTS = {
     "ssl.ca.location": "ssl.truststore.location",
     "ssl.ca.pem": "ssl.truststore.certificates",
     "ssl.certificate.location": "ssl.keystore.location",
@@ -41,12 +44,12 @@ _TOKEN = re.compile(
     re.ASCII | re.DOTALL | re.VERBOSE,
 )
 _QUOTED = re.compile(r"\\(?:([0-3][0-7]{0,2}|[4-7][0-7]?)|(.))", re.DOTALL)
-_BELL = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
+_JAAS_ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 _ENTRY = re.compile(r"ww(?:[^;]=w)*;")
 _FLAGS = {"required", "requisite", "sufficient", "optional"}
 
 
-def settings_in(data: bytes) -> dict[str, str]:
+def parse_client_properties(data: bytes) -> dict[str, str]:
     """Parse a Java, Spring Boot or librdkafka properties file; return the settings by librdkafka's
     names.
 
@@ -56,18 +59,18 @@ def settings_in(data: bytes) -> dict[str, str]:
         raise ValueError("is UTF-16: save it again as UTF-8")
     text = data.decode("latin-1")
     if re.search(rf"(?:\A|[\r\n])(?:{_MARK})?{_BLANKS}(?:{_SPRING})?{_ONLY_JAVA}", text):
-        return _by_librdkafka(of_java(text))
+        return _add_librdkafka_names(parse_java_properties(text))
     if text.startswith(_MARK):
         raise ValueError("begins with a byte-order mark: save it again without one")
-    found = of_librdkafka(data.decode("utf-8", "replace"))
-    return {_SAME.get(name, name): value for name, value in found.items()}
+    found = parse_librdkafka_properties(data.decode("utf-8", "replace"))
+    return {_LIBRDKAFKA_ALIASES.get(name, name): value for name, value in found.items()}
 
 
-def for_java(settings: Mapping[str, str]) -> bool:
+def is_java_config(settings: Mapping[str, str]) -> bool:
     return any(re.match(_ONLY_JAVA, name) for name in settings)
 
 
-def _by_librdkafka(java: Mapping[str, str]) -> dict[str, str]:
+def _add_librdkafka_names(java: Mapping[str, str]) -> dict[str, str]:
     """Return a Java or Spring client's properties, with librdkafka's names and the JAAS options
     added.
     """
@@ -83,15 +86,17 @@ def _by_librdkafka(java: Mapping[str, str]) -> dict[str, str]:
                 f"begins with a byte-order mark, which Java takes for a part of the name "
                 f"{name[len(_MARK) :]}: save it again without one"
             )
-    login = of_jaas(settings["sasl.jaas.config"]) if settings.get("sasl.jaas.config") else {}
+    login = (
+        parse_jaas_options(settings["sasl.jaas.config"]) if settings.get("sasl.jaas.config") else {}
+    )
     settings.update({f"sasl.{name}": value for name, value in login.items()})
     settings.update(
-        {name: settings[other] for name, other in _OF_JAVA.items() if settings.get(other)}
+        {name: settings[other] for name, other in _JAVA_EQUIVALENTS.items() if settings.get(other)}
     )
     return settings
 
 
-def of_java(text: str) -> dict[str, str]:
+def parse_java_properties(text: str) -> dict[str, str]:
     """Parse a properties file as `java.util.Properties` does.
 
     :param text: decoded as Latin-1.
@@ -99,10 +104,10 @@ def of_java(text: str) -> dict[str, str]:
     """
     lines = _LINE.findall(re.sub(r"\r\n?", "\n", text))
     pairs = (_PAIR.fullmatch(re.sub(_ON, "", line)) for line in lines if line)
-    return {_unescaped(pair[1]): _unescaped(pair[2]) for pair in pairs if pair}
+    return {_unescape_property(pair[1]): _unescape_property(pair[2]) for pair in pairs if pair}
 
 
-def _unescaped(text: str) -> str:
+def _unescape_property(text: str) -> str:
     def character(at: re.Match[str]) -> str:
         if at[2] == "u":
             raise ValueError(r"has '\u' without four digits after it: write '/' in paths")
@@ -113,12 +118,12 @@ def _unescaped(text: str) -> str:
     return units.decode("utf-16", "replace")
 
 
-def of_jaas(text: str) -> dict[str, str]:
+def parse_jaas_options(text: str) -> dict[str, str]:
     """Return the options of the one login module in `sasl.jaas.config`.
 
     :raises ValueError: if Kafka could not parse the text.
     """
-    tokens = words_of_jaas(text)
+    tokens = tokenize_jaas(text)
     shape = "".join(kind for kind, _ in tokens)
     if not _ENTRY.fullmatch(shape) or tokens[1][1].lower() not in _FLAGS:
         raise ValueError(
@@ -128,7 +133,7 @@ def of_jaas(text: str) -> dict[str, str]:
     return {tokens[at][1]: tokens[at + 2][1] for at in range(2, len(tokens) - 1, 3)}
 
 
-def words_of_jaas(text: str) -> list[tuple[str, str]]:
+def tokenize_jaas(text: str) -> list[tuple[str, str]]:
     """Split a JAAS configuration into (kind, text) pairs, as `java.io.StreamTokenizer` does.
 
     The kind is ``w`` for a word, ``n`` for a number, or the punctuation character itself.
@@ -137,7 +142,7 @@ def words_of_jaas(text: str) -> list[tuple[str, str]]:
     for token in _TOKEN.finditer(text):
         kind = token.lastgroup
         if kind == "quoted":
-            tokens.append(("w", _QUOTED.sub(_quoted, token["quoted"])))
+            tokens.append(("w", _QUOTED.sub(_unescape_jaas_match, token["quoted"])))
         elif kind == "sign":
             tokens.append((token[0], ""))
         elif kind:
@@ -145,11 +150,11 @@ def words_of_jaas(text: str) -> list[tuple[str, str]]:
     return tokens
 
 
-def _quoted(at: re.Match[str]) -> str:
-    return chr(int(at[1], 8)) if at[1] else _BELL.get(at[2], at[2])
+def _unescape_jaas_match(at: re.Match[str]) -> str:
+    return chr(int(at[1], 8)) if at[1] else _JAAS_ESCAPES.get(at[2], at[2])
 
 
-def of_librdkafka(text: str) -> dict[str, str]:
+def parse_librdkafka_properties(text: str) -> dict[str, str]:
     """Parse ``name=value`` lines, skipping comments.
 
     :raises ValueError: for a line without ``=``.

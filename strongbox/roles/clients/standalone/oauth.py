@@ -18,8 +18,8 @@ from urllib.parse import urlencode, urlsplit
 from urllib.request import Request, urlopen
 
 from strongbox.protocol.connection import PARTIAL_CHAIN
-from strongbox.protocol.kafka_api import AUTHENTICATE, Ask, FrameError
-from strongbox.protocol.scram import REFUSED, log_in_by
+from strongbox.protocol.kafka_api import AUTHENTICATE, ProtocolError, Transport
+from strongbox.protocol.scram import REFUSED, sasl_handshake
 
 MECHANISM = "OAUTHBEARER"
 _PROVIDER_S = 20
@@ -27,15 +27,17 @@ _PROVIDER_S = 20
 _WRONG_TIME, _WRONG_NAME, _UNKNOWN_CA = (9, 10), (62, 64), (2, 7, 18, 19, 20, 21)
 NO_AUDIENCE = "(none)"
 # The comment in a bundle's properties that says which tokens brokers accept.
-TOLD = "# Tokens: of {issuer}, for {audience}, with {claim} = {values}"
-_TOLD = re.compile(r"^# Tokens: of (\S+), for (\S+), with (\S+) = (.+?)\r?$", re.MULTILINE)
+TOKEN_NOTE = "# Tokens: of {issuer}, for {audience}, with {claim} = {values}"
+_TOKEN_NOTE_PATTERN = re.compile(
+    r"^# Tokens: of (\S+), for (\S+), with (\S+) = (.+?)\r?$", re.MULTILINE
+)
 
 
-class Problem(Exception):
+class ClientSetupError(Exception):
     """A problem with a client's setup or login. Its two arguments are the cause and the remedy."""
 
 
-class Refused(Problem):
+class OAuthProviderError(ClientSetupError):
     """An error response from the identity provider. ``code`` is the OAuth error code."""
 
     def __init__(self, code: str, what: str) -> None:
@@ -43,17 +45,17 @@ class Refused(Problem):
         self.code = code
 
 
-def log_in_with(ask: Ask, token: str) -> None:
+def authenticate_with_token(ask: Transport, token: str) -> None:
     """Authenticate to a broker with SASL/OAUTHBEARER (RFC 7628).
 
     :raises OSError, FrameError: if the broker rejects the token.
     """
-    log_in_by(ask, MECHANISM)
+    sasl_handshake(ask, MECHANISM)
     if why := AUTHENTICATE(ask, f"n,,\1auth=Bearer {token}\1\1")["login"]:
-        raise FrameError(why.decode(errors="replace"), REFUSED)
+        raise ProtocolError(why.decode(errors="replace"), REFUSED)
 
 
-def ask_provider(
+def call_oidc_provider(
     url: str, authorities: str, form: Mapping[str, str] | None = None, login: str = ""
 ) -> dict[str, Any]:
     """Send a request to the identity provider and return its JSON response, or raise Problem.
@@ -69,39 +71,41 @@ def ask_provider(
         # The credentials must not follow a redirect.
         request.add_unredirected_header("Authorization", f"Basic {encoded}")
     try:
-        with urlopen(request, timeout=_PROVIDER_S, context=_provider_tls(authorities)) as answer:
-            return _json_object(answer.read())
+        with urlopen(
+            request, timeout=_PROVIDER_S, context=_provider_tls_context(authorities)
+        ) as answer:
+            return _parse_json_object(answer.read())
     except HTTPError as error:
         try:
             body = json.load(error)
             code, text = str(body["error"]), str(body.get("error_description") or body["error"])
         except (ValueError, KeyError, TypeError):
             code, text = "", f"it answers {error.code} {error.reason}"
-        raise Refused(code, text.splitlines()[0][:200]) from None
+        raise OAuthProviderError(code, text.splitlines()[0][:200]) from None
     except OSError as error:
         cause = error.reason if isinstance(error, URLError) else error
         if isinstance(cause, ssl.SSLCertVerificationError):
-            raise _untrusted(cause, authorities) from None
-        raise Problem(
+            raise _explain_certificate_error(cause, authorities) from None
+        raise ClientSetupError(
             f"the identity provider cannot be reached: {getattr(cause, 'strerror', None) or cause}",
             f"check that {urlsplit(url).netloc} is up, and that DNS and the firewalls let this "
             "machine reach it",
         ) from None
     except (ValueError, HTTPException):
-        raise Problem(
+        raise ClientSetupError(
             f"{urlsplit(url).netloc} does not answer like an OIDC provider",
             "check the provider's URL (sasl.oauthbearer.token.endpoint.url in the properties)",
         ) from None
 
 
-def _json_object(data: str | bytes) -> dict[str, Any]:
+def _parse_json_object(data: str | bytes) -> dict[str, Any]:
     found = json.loads(data)
     if not isinstance(found, dict):
         raise ValueError("not a JSON object")
     return found
 
 
-def _provider_tls(ca_file: str) -> ssl.SSLContext:
+def _provider_tls_context(ca_file: str) -> ssl.SSLContext:
     """Return a TLS context that verifies the provider as Java does, on every Python version.
 
     By default 3.13 refuses a CA without keyUsage, and older ones a trusted CA that is not a root.
@@ -110,42 +114,44 @@ def _provider_tls(ca_file: str) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=ca_file or None)
     except OSError:
         what = f"{ca_file} is missing or has no PEM certificate"
-        raise Problem(what, "ask for a new bundle (`strongbox client --renew`)") from None
+        raise ClientSetupError(what, "ask for a new bundle (`strongbox client --renew`)") from None
     context.verify_flags = (context.verify_flags | PARTIAL_CHAIN) & ~ssl.VERIFY_X509_STRICT
     return context
 
 
-def _untrusted(error: ssl.SSLCertVerificationError, ca_file: str) -> Problem:
+def _explain_certificate_error(
+    error: ssl.SSLCertVerificationError, ca_file: str
+) -> ClientSetupError:
     if error.verify_code in _UNKNOWN_CA:
         truststore = ca_file or "this machine's truststore"
         what = f"its certificate is not signed by a CA in {truststore}"
-        return Problem(what, "add its CA to `ca_file` of the listener's provider")
+        return ClientSetupError(what, "add its CA to `ca_file` of the listener's provider")
     remedy = "ask the identity provider's administrator"
     if error.verify_code in _WRONG_TIME:
         remedy = f"set the clock if it is wrong, or {remedy}"
     elif error.verify_code in _WRONG_NAME:
         remedy = f"use a host name from the certificate in the provider's URLs, or {remedy}"
-    return Problem(f"its certificate is refused: {error.verify_message}", remedy)
+    return ClientSetupError(f"its certificate is refused: {error.verify_message}", remedy)
 
 
-def claims_of(token: str) -> dict[str, Any]:
+def decode_jwt_claims(token: str) -> dict[str, Any]:
     """Return the claims of a JWT, without verifying its signature."""
     try:
         body = token.split(".")[1]
-        return _json_object(base64.urlsafe_b64decode(body + "=="))
+        return _parse_json_object(base64.urlsafe_b64decode(body + "=="))
     except (IndexError, ValueError):
         what = "the provider issues tokens that are not JWTs, which brokers cannot read"
-        raise Problem(
+        raise ClientSetupError(
             what, "configure it to issue JWTs, or request a scope for which it does"
         ) from None
 
 
-def wanted_in(text: str) -> tuple[str, str, str, list[str]] | None:
+def parse_token_requirements(text: str) -> tuple[str, str, str, list[str]] | None:
     """Return the issuer, audience, claim and claim values that a bundle's comment says brokers
     expect.
 
     A value that begins with an ``@`` is an e-mail domain. Returns None if *text* has no such
     comment.
     """
-    found = _TOLD.search(text)
+    found = _TOKEN_NOTE_PATTERN.search(text)
     return (found[1], found[2], found[3], found[4].split(" or ")) if found else None

@@ -35,21 +35,28 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
-from strongbox.roles.clients.oidc_discovery import discover, login_request, required
-from strongbox.roles.clients.standalone.client_properties import of_librdkafka
-from strongbox.roles.clients.standalone.oauth import (
-    Problem,
-    Refused,
-    ask_provider,
-    claims_of,
-    wanted_in,
+from strongbox.roles.clients.oidc_discovery import (
+    build_login_parameters,
+    fetch_discovery_document,
+    require_response_field,
 )
-from strongbox.roles.clients.standalone.token_claims import check_rules, judged
+from strongbox.roles.clients.standalone.client_properties import parse_librdkafka_properties
+from strongbox.roles.clients.standalone.oauth import (
+    ClientSetupError,
+    OAuthProviderError,
+    call_oidc_provider,
+    decode_jwt_claims,
+    parse_token_requirements,
+)
+from strongbox.roles.clients.standalone.token_claims import (
+    check_broker_accepts_token,
+    check_scopes_and_proof,
+)
 
-_AGAIN_S = 5  # the polling interval of the device flow, unless the provider sets one
+_DEVICE_POLL_S = 5  # the polling interval of the device flow, unless the provider sets one
 
 
-class Login:
+class UserLoginSession:
     """One user's OIDC login, with its access and refresh tokens.
 
     :ivar came: the query parameters of the browser's redirect.
@@ -57,10 +64,10 @@ class Login:
 
     def __init__(self, bundle: Path) -> None:
         text = (bundle / "librdkafka.properties").read_text()
-        self.settings = of_librdkafka(text)
-        wanted = wanted_in(text)
+        self.settings = parse_librdkafka_properties(text)
+        wanted = parse_token_requirements(text)
         if not wanted:
-            raise Problem(
+            raise ClientSetupError(
                 f"{bundle} is not a bundle for user login",
                 "ask the cluster's operator for the bundle of an OIDC listener with `people`",
             )
@@ -82,25 +89,25 @@ class Login:
         self.ends = self.due = 0.0
         self.lock = threading.Lock()
         token_endpoint = self.settings["sasl.oauthbearer.token.endpoint.url"]
-        self.provider = discover(self.issuer, token_endpoint, self.authorities)
+        self.provider = fetch_discovery_document(self.issuer, token_endpoint, self.authorities)
         scope = self.settings.get("sasl.oauthbearer.scope", "")
-        self.request = login_request(self.provider, self.issuer, audience, scope)
+        self.request = build_login_parameters(self.provider, self.issuer, audience, scope)
 
-    def endpoint(self, name: str) -> str:
-        return required(self.provider, f"{name}_endpoint", "discovery document")
+    def endpoint_url(self, name: str) -> str:
+        return require_response_field(self.provider, f"{name}_endpoint", "discovery document")
 
-    def ask(self, **form: str) -> None:
+    def request_tokens(self, **form: str) -> None:
         """Send a grant to the token endpoint, and store the tokens and their expiry."""
         form["client_id"] = self.client
         if "resource" in self.request:
             form["resource"] = self.request["resource"]
-        response = ask_provider(self.endpoint("token"), self.authorities, form)
-        required(response, "access_token", "token response")
+        response = call_oidc_provider(self.endpoint_url("token"), self.authorities, form)
+        require_response_field(response, "access_token", "token response")
         self.tokens = {**self.tokens, **response}
         lifetime_s = float(self.tokens.get("expires_in", 300))
         self.ends, self.due = time.time() + lifetime_s, time.time() + lifetime_s / 2
 
-    def by_browser(self, port: int) -> None:
+    def log_in_with_browser(self, port: int) -> None:
         """Log in with the authorization code flow; the browser is redirected to the local
         *port*.
         """
@@ -109,7 +116,7 @@ class Login:
             "response_type": "code", "client_id": self.client, "redirect_uri": redirect_uri,
             "state": state, **self.request, **self.challenge,
         })  # fmt: skip
-        page = self.endpoint("authorization")
+        page = self.endpoint_url("authorization")
         url = f"{page}{'&' if '?' in page else '?'}{query}"
         print(f"Log in with your browser. If it does not open, go to {url}", file=sys.stderr)
         webbrowser.open(url)
@@ -118,57 +125,59 @@ class Login:
             self.back.clear()
         if "code" not in self.came:
             why = self.came.get("error_description") or self.came.get("error", "no code came back")
-            raise Problem(
+            raise ClientSetupError(
                 f"the identity provider refused the login: {why}",
                 f"log in again, or ask the administrator of {self.issuer} whether you may use the "
                 f"OIDC client {self.client}",
             )
-        self.ask(
+        self.request_tokens(
             grant_type="authorization_code", code=self.came["code"], redirect_uri=redirect_uri,
             code_verifier=self.verifier,
         )  # fmt: skip
 
-    def by_code(self) -> None:
+    def log_in_with_device_code(self) -> None:
         """Log in with the device flow (RFC 8628), for a machine without a browser."""
         if "device_authorization_endpoint" not in self.provider:
-            raise Problem("the provider does not support device codes", "leave --code out")
+            raise ClientSetupError("the provider does not support device codes", "leave --code out")
         form = {"client_id": self.client, **self.request, **self.challenge}
-        response = ask_provider(self.endpoint("device_authorization"), self.authorities, form)
+        response = call_oidc_provider(
+            self.endpoint_url("device_authorization"), self.authorities, form
+        )
         # Entra's v1 endpoints follow a draft of the RFC, which has other names.
         is_draft = "verification_uri" not in response and "verification_url" in response
         page, user_code, device_code = (
-            required(response, name, "device authorization response")
+            require_response_field(response, name, "device authorization response")
             for name in (f"verification_ur{'l' if is_draft else 'i'}", "user_code", "device_code")
         )
         codes = dict.fromkeys(
             ("device_code", "code") if is_draft else ("device_code",), device_code
         )
         print(f"Go to {page} and enter {user_code}", file=sys.stderr)
-        interval_s = float(response.get("interval", _AGAIN_S))
+        interval_s = float(response.get("interval", _DEVICE_POLL_S))
         while True:
             time.sleep(interval_s)
             try:
-                self.ask(
+                self.request_tokens(
                     grant_type="urn:ietf:params:oauth:grant-type:device_code",
                     code_verifier=self.verifier, **codes,
                 )  # fmt: skip
                 return
-            except Refused as refused:
+            except OAuthProviderError as refused:
                 if refused.code == "slow_down":
-                    interval_s += _AGAIN_S
+                    interval_s += _DEVICE_POLL_S
                 elif refused.code != "authorization_pending":
                     raise
 
-    def warnings(self) -> list[str]:
+    def token_warnings(self) -> list[str]:
         """Return warnings if brokers may reject the access token, or if there is no
         refresh token.
         """
         found = []
-        claims = claims_of(self.tokens["access_token"])
+        claims = decode_jwt_claims(self.tokens["access_token"])
         try:
-            judged(claims, *self.wanted)
-            check_rules(claims, self.text)
-        except Problem as problem:
+            check_broker_accepts_token(claims, *self.wanted)
+            check_scopes_and_proof(claims, self.text)
+        except ClientSetupError as problem:
             found.append(f"brokers may refuse this login, as {problem.args[0]}: {problem.args[1]}")
         if "refresh_token" not in self.tokens:
             end = time.strftime("%H:%M", time.localtime(self.ends))
@@ -178,26 +187,28 @@ class Login:
             )
         return found
 
-    def token(self) -> dict[str, Any]:
+    def current_token_response(self) -> dict[str, Any]:
         """Return a token response for a Kafka client. Refreshes the token after half of its
         lifetime.
         """
         with self.lock:
             if time.time() > self.due and "refresh_token" in self.tokens:
                 try:
-                    self.ask(grant_type="refresh_token", refresh_token=self.tokens["refresh_token"])
-                except Problem as problem:
+                    self.request_tokens(
+                        grant_type="refresh_token", refresh_token=self.tokens["refresh_token"]
+                    )
+                except ClientSetupError as problem:
                     print(f"login.py: no new token: {problem.args[0]}", file=sys.stderr)
             remaining_s = int(self.ends - time.time())
             if remaining_s <= 0:
-                raise Problem("your login has expired", "run login.py again")
+                raise ClientSetupError("your login has expired", "run login.py again")
             return {
                 "access_token": self.tokens["access_token"], "token_type": "Bearer",
                 "expires_in": remaining_s,
             }  # fmt: skip
 
 
-def server(login: Login, port: int, password: str) -> ThreadingHTTPServer:
+def start_local_server(login: UserLoginSession, port: int, password: str) -> ThreadingHTTPServer:
     """Start the loopback HTTP server that receives the browser's redirect and serves tokens to
     clients.
     """
@@ -218,8 +229,10 @@ def server(login: Login, port: int, password: str) -> ThreadingHTTPServer:
                 self.answer(401, "application/json", b'{"error": "invalid_client"}')
                 return
             try:
-                self.answer(200, "application/json", json.dumps(login.token()).encode())
-            except Problem as problem:
+                self.answer(
+                    200, "application/json", json.dumps(login.current_token_response()).encode()
+                )
+            except ClientSetupError as problem:
                 said = json.dumps({"error": "invalid_grant", "error_description": problem.args[0]})
                 self.answer(400, "application/json", said.encode())
 
@@ -237,12 +250,16 @@ def server(login: Login, port: int, password: str) -> ThreadingHTTPServer:
         made = ThreadingHTTPServer(("127.0.0.1", port), Handler)
     except (OSError, OverflowError) as error:
         why = getattr(error, "strerror", error)
-        raise Problem(f"port {port} cannot be used: {why}", "choose another --port") from None
+        raise ClientSetupError(
+            f"port {port} cannot be used: {why}", "choose another --port"
+        ) from None
     threading.Thread(target=made.serve_forever, daemon=True).start()
     return made
 
 
-def for_clients(bundle: Path, folder: Path, login: Login, url: str, password: str) -> None:
+def write_session_properties(
+    bundle: Path, folder: Path, login: UserLoginSession, url: str, password: str
+) -> None:
     """Copy the bundle's properties into *folder*, with this process as the token endpoint."""
     for file in bundle.glob("*.properties"):
         text = file.read_text().replace(login.settings["sasl.oauthbearer.token.endpoint.url"], url)
@@ -251,24 +268,24 @@ def for_clients(bundle: Path, folder: Path, login: Login, url: str, password: st
         (folder / file.name).write_text(text)
 
 
-def run(login: Login, bundle: Path, given: argparse.Namespace) -> int:
+def log_in_and_run_command(login: UserLoginSession, bundle: Path, given: argparse.Namespace) -> int:
     """Log the user in, run the command or a shell with Kafka clients configured, and return its
     exit code.
     """
     password = secrets.token_hex(24)
-    with server(login, given.port, password) as local_server:
+    with start_local_server(login, given.port, password) as local_server:
         if given.code:
-            login.by_code()
+            login.log_in_with_device_code()
         else:
-            login.by_browser(local_server.server_port)
-        claims = claims_of(login.tokens["access_token"])
+            login.log_in_with_browser(local_server.server_port)
+        claims = decode_jwt_claims(login.tokens["access_token"])
         print(f"You are {claims.get(login.claim, 'nobody')}.", file=sys.stderr)
-        for warning in login.warnings():
+        for warning in login.token_warnings():
             print(f"login.py: {warning}", file=sys.stderr)
         url = f"http://127.0.0.1:{local_server.server_port}/"
         # XDG_RUNTIME_DIR, if it is set, is in memory and private to the user.
         with tempfile.TemporaryDirectory(dir=os.environ.get("XDG_RUNTIME_DIR")) as folder:
-            for_clients(bundle, Path(folder), login, url, password)
+            write_session_properties(bundle, Path(folder), login, url, password)
             options = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}"
             environment = {
                 "KAFKA_LOGIN": folder,
@@ -284,7 +301,7 @@ def run(login: Login, bundle: Path, given: argparse.Namespace) -> int:
                 ).returncode
             except OSError as error:
                 what = f"{command[0]} cannot be run: {error.strerror}"
-                raise Problem(what, "give the full path of an executable file") from None
+                raise ClientSetupError(what, "give the full path of an executable file") from None
 
 
 def main() -> int:
@@ -301,8 +318,8 @@ def main() -> int:
     args = parser.parse_args()
     bundle = Path(__file__).parent
     try:
-        return run(Login(bundle), bundle, args)
-    except Problem as problem:
+        return log_in_and_run_command(UserLoginSession(bundle), bundle, args)
+    except ClientSetupError as problem:
         print(f"{problem.args[0]}\n{problem.args[1]}", file=sys.stderr)
     except KeyboardInterrupt:
         print("You are not logged in.", file=sys.stderr)

@@ -11,62 +11,68 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from strongbox.roles.clients.standalone.oauth import NO_AUDIENCE, Problem
+from strongbox.roles.clients.standalone.oauth import NO_AUDIENCE, ClientSetupError
 
 SUBJECT_CLAIM = "sasl.oauthbearer.sub.claim.name"
-# Comments in a bundle's properties, beside `oauth.TOLD`.
+# Comments in a bundle's properties, beside `oauth.TOKEN_NOTE`.
 PROOF_NOTE, SCOPE_NOTE = "# Proof of an application's token: ", "# Required scopes: "
 _SKEW_S = 30  # sasl.oauthbearer.clock.skew.seconds of the brokers
 _ASK_OPERATOR = "ask the cluster's operator"
 _ASK_ADMINISTRATOR = "ask the identity provider's administrator"
 
 
-def today() -> str:
+def format_current_utc() -> str:
     return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime())
 
 
-def check_for_client(claims: Mapping[str, Any], settings: Mapping[str, str], claim: str) -> None:
+def check_client_accepts_token(
+    claims: Mapping[str, Any], settings: Mapping[str, str], claim: str
+) -> None:
     """Raise Problem if a Java or librdkafka client would reject the token before it connects.
 
     :param claim: the claim that identifies the client to brokers.
     """
     subject = settings.get(SUBJECT_CLAIM) or "sub"
     if not (isinstance(claims.get(subject), str) and claims[subject].strip()):
-        raise Problem(
+        raise ClientSetupError(
             f"its tokens have no {subject} claim, so the client refuses them",
             f"add {SUBJECT_CLAIM}={claim} to the properties (librdkafka: 2.14 or later)",
         )
-    _seconds(claims, "exp")
+    _require_time_claim(claims, "exp")
 
 
-def _seconds(claims: Mapping[str, Any], name: str) -> float:
+def _require_time_claim(claims: Mapping[str, Any], name: str) -> float:
     value = claims.get(name)
     if not isinstance(value, (int, float)):
         what = f"its tokens have no {name} claim that is a number, which Kafka requires"
-        raise Problem(what, _ASK_ADMINISTRATOR)
+        raise ClientSetupError(what, _ASK_ADMINISTRATOR)
     return value
 
 
-def judged(
+def check_broker_accepts_token(
     claims: Mapping[str, Any], issuer: str, audience: str, claim: str, values: list[str]
 ) -> str:
     """Raise Problem if brokers would reject a token's claims; otherwise return a line saying whose
     it is.
 
-    The arguments after *claims* are those that `oauth.wanted_in` returns.
+    The arguments after *claims* are those that `oauth.parse_token_requirements` returns.
     """
     subject = claims.get(claim)
     if claims.get("iss") != issuer:
         what = f"its tokens have the issuer {claims.get('iss')}, but brokers expect {issuer}"
-        raise Problem(what, f"{_ASK_OPERATOR} to check `issuer` of the listener's provider")
+        raise ClientSetupError(
+            what, f"{_ASK_OPERATOR} to check `issuer` of the listener's provider"
+        )
     _check_audience(claims.get("aud") or [], audience)
     _check_times(claims)
     if isinstance(scope := claims.get("scope"), str) and not scope.strip():
         what = "its tokens have an empty scope claim, which Kafka rejects"
-        raise Problem(what, f"{_ASK_ADMINISTRATOR} to grant the client any scope")
-    if not any(_is_listed(subject, value) for value in values):
+        raise ClientSetupError(what, f"{_ASK_ADMINISTRATOR} to grant the client any scope")
+    if not any(_matches_claim_value(subject, value) for value in values):
         what = f"its tokens have {claim} = {subject}, but brokers expect {' or '.join(values)}"
-        raise Problem(what, f"{_ASK_OPERATOR} to check `applications` and `people` of the listener")
+        raise ClientSetupError(
+            what, f"{_ASK_OPERATOR} to check `applications` and `people` of the listener"
+        )
     return f"a token of {subject}"
 
 
@@ -76,24 +82,30 @@ def _check_audience(found: object, audience: str) -> None:
     if audience == NO_AUDIENCE:
         if found:
             what = f"its tokens have {has}, but brokers expect tokens without an audience"
-            raise Problem(what, f"{_ASK_OPERATOR} to check `audience` of the listener's provider")
+            raise ClientSetupError(
+                what, f"{_ASK_OPERATOR} to check `audience` of the listener's provider"
+            )
     elif audience not in listed:
         what = f"its tokens have {has}, but brokers expect the audience {audience}"
-        raise Problem(
+        raise ClientSetupError(
             what, f"{_ASK_ADMINISTRATOR} to add {audience} to `aud`, or request a scope that does"
         )
 
 
 def _check_times(claims: Mapping[str, Any]) -> None:
     remedy = f"set the clock if it is wrong, or {_ASK_ADMINISTRATOR} to check the provider's clock"
-    if _seconds(claims, "exp") < time.time():
-        raise Problem(f"its token has already expired (this machine's time is {today()})", remedy)
-    _seconds(claims, "iat")
-    if "nbf" in claims and _seconds(claims, "nbf") > time.time() + _SKEW_S:
-        raise Problem(f"its token is not valid yet (this machine's time is {today()})", remedy)
+    if _require_time_claim(claims, "exp") < time.time():
+        raise ClientSetupError(
+            f"its token has already expired (this machine's time is {format_current_utc()})", remedy
+        )
+    _require_time_claim(claims, "iat")
+    if "nbf" in claims and _require_time_claim(claims, "nbf") > time.time() + _SKEW_S:
+        raise ClientSetupError(
+            f"its token is not valid yet (this machine's time is {format_current_utc()})", remedy
+        )
 
 
-def _is_listed(said: object, value: str) -> bool:
+def _matches_claim_value(said: object, value: str) -> bool:
     """Return whether a claim equals *value*, or is an e-mail address in it if *value* is an
     ``@domain``.
     """
@@ -103,28 +115,28 @@ def _is_listed(said: object, value: str) -> bool:
     return value[0] == "@" and bool(re.fullmatch(address, str(said), re.ASCII | re.IGNORECASE))
 
 
-def check_rules(claims: Mapping[str, Any], properties: str) -> None:
+def check_scopes_and_proof(claims: Mapping[str, Any], properties: str) -> None:
     """Raise Problem if the token lacks a scope or the proof that a bundle's comments name."""
-    for scope in _noted(properties, SCOPE_NOTE).split():
+    for scope in _read_note(properties, SCOPE_NOTE).split():
         if scope not in str(claims.get("scope", "")).split():
             what = f"its tokens lack the scope {scope}, which brokers require"
-            raise Problem(what, f"{_ASK_ADMINISTRATOR} to grant it")
-    for name, value in _proof_in(properties).items():
+            raise ClientSetupError(what, f"{_ASK_ADMINISTRATOR} to grant it")
+    for name, value in _parse_proof_note(properties).items():
         wanted = value and re.sub(r"\{([^{}]+)\}", lambda at: str(claims.get(at[1], at[0])), value)
         if claims.get(name) != wanted:
             has = f"{name} = {claims[name]}" if name in claims else f"no {name}"
-            raise Problem(
+            raise ClientSetupError(
                 f"its tokens have {has}, but brokers expect {wanted or 'none'} in an "
                 "application's token",
                 f"{_ASK_OPERATOR} to check `application_proof` of the listener's provider",
             )
 
 
-def user_claims(claims: Mapping[str, Any], properties: str) -> list[str]:
+def find_user_only_claims(claims: Mapping[str, Any], properties: str) -> list[str]:
     """Return the names of the claims that make brokers treat the token as a user's (see
     TokenNames.java).
     """
-    proof = _proof_in(properties)
+    proof = _parse_proof_note(properties)
     keycloak = f"service-account-{claims.get('azp')}"
     is_service = claims.get("preferred_username") in (keycloak, keycloak.lower())
     if is_service or any(proof.values()):
@@ -134,11 +146,11 @@ def user_claims(claims: Mapping[str, Any], properties: str) -> list[str]:
     return names + (["email", "auth_time"] if {"email", "auth_time"} <= claims.keys() else [])
 
 
-def _proof_in(properties: str) -> dict[str, str | None]:
-    return dict(json.loads(_noted(properties, PROOF_NOTE) or "{}"))
+def _parse_proof_note(properties: str) -> dict[str, str | None]:
+    return dict(json.loads(_read_note(properties, PROOF_NOTE) or "{}"))
 
 
-def _noted(properties: str, note: str) -> str:
+def _read_note(properties: str, note: str) -> str:
     """Return the text after the comment prefix *note* in a bundle's properties; "" if there is
     none.
     """

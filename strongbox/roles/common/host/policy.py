@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.engine.host.commands import lines, listens
+from strongbox.engine.host.commands import is_port_listening, read_file_lines
 
 _FIREWALL = "firewall-cmd"
 _FIREWALLD = (Path("/etc/firewalld"), Path("/usr/lib/firewalld"))
@@ -26,7 +26,7 @@ _PORT = r'<port\b[^>]*\bport="([\d-]+)"'
 
 
 @dataclass(frozen=True)
-class Rules:
+class HostRestrictions:
     """The parts of a host's security policy that would keep its service from working.
 
     :param closed: ports that firewalld blocks for everyone.
@@ -45,40 +45,42 @@ class Rules:
     running: bool = False
 
 
-def rules(ports: list[int], folders: list[str], unit: str) -> Rules:
+def probe_host_restrictions(ports: list[int], folders: list[str], unit: str) -> HostRestrictions:
     """Return the host's restrictions on a service's ports and program folders.
 
     :param unit: the service's unit. Anything that it already does counts as allowed.
     """
-    is_running = _runs(unit)
-    enforced = lines(_SELINUX / "enforce") == ["1"]
-    create_dirs = lines(_SELINUX / "booleans/init_create_dirs")
-    overridden = [line for line in drop_ins(unit) if line.startswith("PrivateUsers=")]
+    is_running = _is_unit_active(unit)
+    enforced = read_file_lines(_SELINUX / "enforce") == ["1"]
+    create_dirs = read_file_lines(_SELINUX / "booleans/init_create_dirs")
+    overridden = [line for line in read_drop_ins(unit) if line.startswith("PrivateUsers=")]
     opted_out = bool(overridden) and overridden[-1].partition("=")[2] in ("no", "false", "off", "0")
-    forbidden = lines(_USER_NAMESPACES) == ["0"] and not opted_out
-    return Rules(
-        closed=tuple(closed([port for port in ports if not listens(port)])),
-        unread=() if is_running else tuple(unread(folders)),
+    forbidden = read_file_lines(_USER_NAMESPACES) == ["0"] and not opted_out
+    return HostRestrictions(
+        closed=tuple(
+            find_firewalled_ports([port for port in ports if not is_port_listening(port)])
+        ),
+        unread=() if is_running else tuple(find_fapolicyd_denied(folders)),
         no_folders=enforced and bool(create_dirs) and create_dirs[0].startswith("0"),
-        fips=not is_running and lines(_FIPS) == ["1"],
+        fips=not is_running and read_file_lines(_FIPS) == ["1"],
         no_user_namespaces=forbidden,
         running=forbidden and is_running,
     )
 
 
-def drop_ins(unit: str) -> list[str]:
+def read_drop_ins(unit: str) -> list[str]:
     """Return the lines of the administrator's drop-ins for a service, in systemd's order."""
     folders = (_UNITS / "service.d", _UNITS / f"{unit}.service.d")
     files = {file.name: file for folder in folders for file in folder.glob("*.conf")}
-    stripped = (line.strip() for name in sorted(files) for line in lines(files[name]))
+    stripped = (line.strip() for name in sorted(files) for line in read_file_lines(files[name]))
     return [re.sub(r"\s*=\s*", "=", line, count=1) for line in stripped]
 
 
-def _runs(unit: str) -> bool:
+def _is_unit_active(unit: str) -> bool:
     return subprocess.run(["systemctl", "is-active", "--quiet", unit], check=False).returncode == 0
 
 
-def closed(ports: list[int]) -> list[int]:
+def find_firewalled_ports(ports: list[int]) -> list[int]:
     """Return the ports that firewalld blocks; none if it does not run, or has rules outside its
     zones.
     """
@@ -89,22 +91,26 @@ def closed(ports: list[int]) -> list[int]:
                               check=False, timeout=60)  # fmt: skip
     except FileNotFoundError:
         return []
-    direct = re.search("<(rule|passthrough)", "\n".join(lines(_FIREWALLD[0] / "direct.xml")))
+    direct = re.search(
+        "<(rule|passthrough)", "\n".join(read_file_lines(_FIREWALLD[0] / "direct.xml"))
+    )
     if listing.returncode or direct or any(_FIREWALLD[0].glob("policies/*.xml")):
         return []
     default_zone = re.search(
-        r"^DefaultZone=(\S+)", "\n".join(lines(_FIREWALLD[0] / "firewalld.conf")), re.M
+        r"^DefaultZone=(\S+)", "\n".join(read_file_lines(_FIREWALLD[0] / "firewalld.conf")), re.M
     )
     # Only the default zone and active zones receive traffic.
     active = re.compile(
         rf"{re.escape(default_zone[1] if default_zone else 'public')}\s|\S+ \(.*active"
     )
     zones = re.split(r"\n\n(?=\S)", listing.stdout)
-    open_ranges = [item for zone in zones if active.match(zone) for item in opened(zone)]
+    open_ranges = [
+        item for zone in zones if active.match(zone) for item in parse_zone_open_ports(zone)
+    ]
     return [port for port in ports if not any(first <= port <= last for first, last in open_ranges)]
 
 
-def opened(zone: str) -> Iterator[tuple[int, int]]:
+def parse_zone_open_ports(zone: str) -> Iterator[tuple[int, int]]:
     """Yield the first and last port of each TCP range that a firewalld zone opens to any source."""
     fields = dict(re.findall(r"^  ([\w -]+): ?(.*)$", zone, re.M))
     ranges = re.findall(r"([\d-]+)/tcp", fields.get("ports", ""))
@@ -120,22 +126,24 @@ def opened(zone: str) -> Iterator[tuple[int, int]]:
         )
     for service in services:
         files = [folder / f"services/{service}.xml" for folder in _FIREWALLD]
-        text = next(("\n".join(lines(file)) for file in files if file.exists()), "")
+        text = next(("\n".join(read_file_lines(file)) for file in files if file.exists()), "")
         ranges += [port for port in re.findall(_PORT, text) if port]
     for port_range in ranges:
         first, _, last = port_range.partition("-")
         yield int(first), int(last or first)
 
 
-def unread(folders: list[str]) -> list[str]:
+def find_fapolicyd_denied(folders: list[str]) -> list[str]:
     """Return the folders that fapolicyd does not open to all; none if it is stopped or
     permissive.
     """
-    if not _FAPOLICYD.exists() or "permissive = 1" in lines(_FAPOLICYD / "fapolicyd.conf"):
+    if not _FAPOLICYD.exists() or "permissive = 1" in read_file_lines(
+        _FAPOLICYD / "fapolicyd.conf"
+    ):
         return []
-    if not _runs("fapolicyd"):
+    if not _is_unit_active("fapolicyd"):
         return []
-    allowed = "\n".join(lines(_FAPOLICYD / "compiled.rules"))
+    allowed = "\n".join(read_file_lines(_FAPOLICYD / "compiled.rules"))
     open_to_all = re.findall(r"^allow perm=(?:any|open) all *: dir=(\S+)\s*$", allowed, re.M)
     return [
         folder

@@ -1,7 +1,7 @@
 """Self-tests the features of a host that a run will rely on, reports every failure, and cleans up.
 
 Runs on hosts, as root: ``python3 -I -c THIS``, see `engine.bundler`. The fields of each
-`Trial` come on stdin, in JSON.
+`SelfTest` come on stdin, in JSON.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.host.policy import drop_ins
+from strongbox.roles.common.host.policy import read_drop_ins
 
 TRIAL_UNIT = "strongbox-trial"
 # Fixed names, so that the next run removes what a killed one has left.
@@ -29,7 +29,7 @@ _NO_CAUSE = re.compile("^Starting |^Failed to start |Failed with result ")
 
 
 @dataclass(frozen=True)
-class Trial:
+class SelfTest:
     """One self-test of a host: a shell script, or a systemd unit that must start.
 
     :param what: the feature under test; the subject of the failure message.
@@ -46,7 +46,7 @@ class Trial:
     like: str = ""
 
 
-def attempt(*command: str) -> str:
+def try_command(*command: str) -> str:
     """Run a command, and return why it failed or an empty string."""
     try:
         done = subprocess.run(
@@ -61,28 +61,28 @@ def attempt(*command: str) -> str:
     return (stderr_tail or f"exit status {done.returncode}") if done.returncode else ""
 
 
-def unit_text(trial: Trial) -> str:
+def render_test_unit(trial: SelfTest) -> str:
     """Return the unit file of a self-test, with the administrator's changes to its sandbox."""
     own = trial.service.splitlines()
     names = {line.partition("=")[0] for line in own if not line.startswith(_NOT_OVERRIDDEN)}
-    changed = [line for line in drop_ins(trial.like) if line.partition("=")[0] in names]
+    changed = [line for line in read_drop_ins(trial.like) if line.partition("=")[0] in names]
     head = ["[Service]", "Type=oneshot", f"TimeoutStartSec={_LIMIT_S}"]
     return "\n".join([*head, *own, *changed, ""])
 
 
-def start(trial: Trial) -> str:
+def try_test_unit(trial: SelfTest) -> str:
     """Start a self-test's unit, and return why it failed or an empty string.
 
     It is a file, not systemd-run's: only then does systemd treat directives as for a real unit.
     """
-    _UNIT_FILE.write_text(unit_text(trial))
+    _UNIT_FILE.write_text(render_test_unit(trial))
     _UNIT_FILE.chmod(0o644)
     began = int(time.time())
-    if not (why := attempt("systemctl", "start", TRIAL_UNIT)):
+    if not (why := try_command("systemctl", "start", TRIAL_UNIT)):
         return ""
     show = ["systemctl", "show", "-p", "LoadState", TRIAL_UNIT]
     loaded = subprocess.run(show, capture_output=True, text=True, check=False).stdout
-    if "bad-setting" not in loaded and attempt("systemctl", "is-failed", "--quiet", TRIAL_UNIT):
+    if "bad-setting" not in loaded and try_command("systemctl", "is-failed", "--quiet", TRIAL_UNIT):
         return ""  # it never ran: a policy against units in /run does not affect the real one
     query = ["journalctl", "-q", "-u", TRIAL_UNIT, "--since", f"@{began}", "-o", "cat"]
     logged = subprocess.run(query, capture_output=True, text=True, errors="replace", check=False)
@@ -90,7 +90,7 @@ def start(trial: Trial) -> str:
     return f"{'; '.join(causes[:3])[:400] or why} (see journalctl -u {TRIAL_UNIT})"
 
 
-def clean_up() -> None:
+def clean_up_self_test() -> None:
     shutil.rmtree(_WORK, ignore_errors=True)
     if _UNIT_FILE.exists():
         _UNIT_FILE.unlink()
@@ -98,16 +98,16 @@ def clean_up() -> None:
             subprocess.run(["systemctl", verb, TRIAL_UNIT], capture_output=True, check=False)
 
 
-def failures(trials: list[Trial]) -> list[str]:
+def run_self_tests(trials: list[SelfTest]) -> list[str]:
     """Run all self-tests, and return one line for each that failed."""
     messages = []
     for trial in trials:
-        clean_up()
+        clean_up_self_test()
         _WORK.mkdir(mode=0o700)
         try:
-            why = start(trial) if trial.service else attempt("sh", "-ec", trial.script)
+            why = try_test_unit(trial) if trial.service else try_command("sh", "-ec", trial.script)
         finally:
-            clean_up()
+            clean_up_self_test()
         if why:
             messages.append(f"{trial.what} failed: {why}. To fix it, {trial.fix}")
     return messages
@@ -116,5 +116,5 @@ def failures(trials: list[Trial]) -> list[str]:
 if __name__ == "__main__":
     os.environ["LC_ALL"] = "C"
     os.environ["PATH"] += ":/usr/sbin:/sbin"
-    if failed := failures([Trial(**fields) for fields in json.load(sys.stdin)]):
+    if failed := run_self_tests([SelfTest(**fields) for fields in json.load(sys.stdin)]):
         sys.exit("\n".join([*failed, "No disk was formatted. See `strongbox help systems`."]))

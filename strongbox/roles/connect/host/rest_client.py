@@ -7,10 +7,10 @@ import os
 from http.client import HTTPException, HTTPSConnection
 from typing import Any
 
-from strongbox.protocol.connection import context, trust
+from strongbox.protocol.connection import load_truststore, make_client_context
 
 
-class Caller:
+class ConnectRestClient:
     """An mTLS client for the REST API of Connect workers.
 
     It loads its stores once for any number of requests, as loading takes two runs of openssl.
@@ -20,8 +20,8 @@ class Caller:
     """
 
     def __init__(self, keystore: str, truststore: str, password: str) -> None:
-        self._tls = context(keystore, password)
-        trust(self._tls, truststore, password)
+        self._tls = make_client_context(keystore, password)
+        load_truststore(self._tls, truststore, password)
 
     def request(
         self, server: str, method: str, path: str, within_s: float, body: object = None
@@ -55,6 +55,6 @@ class Caller:
             return response.status, text.strip()
 
 
-def message_in(said: object) -> str:
+def extract_rest_error_message(said: object) -> str:
     """Return the ``message`` field of a Connect REST response; empty if it has none."""
     return str(said.get("message") or "") if isinstance(said, dict) else ""

@@ -7,7 +7,7 @@ import zipfile
 from pathlib import Path
 
 
-def configured_libs(unit: str) -> str:
+def probe_kafka_libs_folder(unit: str) -> str:
     """Return the folder of Kafka's jars that the unit file names; empty without one."""
     try:
         found = re.search(r"(/\S+/libs)/\*\.jar", Path(unit).read_text())
@@ -16,7 +16,7 @@ def configured_libs(unit: str) -> str:
     return found[1] if found else ""
 
 
-def classes_in(libs: str, classes: list[str]) -> list[str]:
+def find_classes_in_jars(libs: str, classes: list[str]) -> list[str]:
     """Return those of the classes, named with slashes, that the jars in the folder have."""
     names: set[str] = set()
     for jar in Path(libs).glob("*.jar"):

@@ -20,30 +20,34 @@ from typing import Any
 from urllib.parse import quote
 
 from strongbox.roles.connectors.host.rest import (
-    Question,
-    Refused,
-    Rest,
-    asked,
-    kept_secrets,
-    masked,
-    path_of,
-    printable,
+    ConnectRestError,
+    RetryingRestClient,
+    WorkerConnection,
+    connector_rest_path,
+    mask_secret_values,
+    parse_worker_connection,
+    read_stored_secrets,
+    to_masked_json,
 )
-from strongbox.roles.connectors.plaintext import embeds_secret, is_secret, without_embedded
+from strongbox.roles.connectors.plaintext import (
+    embeds_secret,
+    is_plaintext_secret,
+    mask_embedded_secrets,
+)
 from strongbox.roles.connectors.plan import (
-    AT_REST,
+    PAUSED_OR_STOPPED,
     STOPPED,
-    Seen,
-    Step,
-    Wanted,
-    changed_keys,
-    names_secret_file,
-    plan,
-    reason,
-    seen,
-    told,
-    undeclared,
-    without_numbers,
+    ConnectorStep,
+    DesiredConnectors,
+    ObservedConnector,
+    describe_changed_keys,
+    format_connector_steps,
+    is_secret_reference,
+    parse_connectors,
+    plan_connector_steps,
+    strip_secret_versions,
+    summarize_stack_trace,
+    undeclared_connectors,
 )
 
 _STARTS_S, _PAUSE_S = 180.0, 0.5
@@ -53,8 +57,8 @@ _STEADY_S, _FAILS_S = 4.0, 10.0
 _ALL = "/connectors?expand=info&expand=status"
 
 
-def judged(
-    rest: Rest, name: str, config: Mapping[str, str], secrets: Mapping[str, str]
+def validate_connector_config(
+    rest: RetryingRestClient, name: str, config: Mapping[str, str], secrets: Mapping[str, str]
 ) -> list[str]:
     """Have the connector's plugin validate a configuration; return a line for each error.
 
@@ -65,7 +69,7 @@ def judged(
     body = {**config, **secrets, "name": name}
     try:
         response = rest("PUT", f"/connector-plugins/{class_name}/config/validate", body)
-    except Refused as refused:
+    except ConnectRestError as refused:
         if refused.status == 404 or "Failed to find any class" in str(refused):
             offered = sorted(item["class"] for item in rest("GET", "/connector-plugins"))
             return [
@@ -73,23 +77,23 @@ def judged(
                 f"{', '.join(offered) or 'none'}): declare its plugin in connect_plugins, and run "
                 "deploys/site.py"
             ]
-        return [f"{name}: {without_embedded(str(refused))}"]
+        return [f"{name}: {mask_embedded_secrets(str(refused))}"]
     lines = []
     for item in response["configs"]:
         # Either is null for a property that the plugin only defines, or only validates.
         value, definition = item.get("value") or {}, item.get("definition") or {}
         key = value.get("name") or definition.get("name", "")
         errors = filter(None, value.get("errors") or ())
-        lines += [f"{name}: {without_embedded(error)}" for error in errors]
+        lines += [f"{name}: {mask_embedded_secrets(error)}" for error in errors]
         is_password = definition.get("type") == "PASSWORD" and key not in secrets
-        if is_password and config.get(key) and not names_secret_file(config[key]):
+        if is_password and config.get(key) and not is_secret_reference(config[key]):
             lines.append(f"{name}: {key} is a secret: name its file or command in 'secrets'")
     return list(dict.fromkeys(lines))
 
 
-def compare(
-    rest: Rest,
-    wanted: Wanted,
+def compare_connectors(
+    rest: RetryingRestClient,
+    wanted: DesiredConnectors,
     secrets: Mapping[str, Mapping[str, str]],
     unjudged: Collection[str] = (),
 ) -> dict[str, Any]:
@@ -98,38 +102,43 @@ def compare(
 
     :param unjudged: connectors whose configuration is not validated.
     """
-    observed = seen(rest("GET", _ALL))
-    steps = plan(observed, wanted)
+    observed = parse_connectors(rest("GET", _ALL))
+    steps = plan_connector_steps(observed, wanted)
     changed = [name for does, name in steps if does in ("set", "create")]
-    not_running = unfinished(rest, steps, observed, wanted)
+    not_running = connectors_still_starting(rest, steps, observed, wanted)
     return {
         "changes": [
-            *told(steps, observed, wanted),
+            *format_connector_steps(steps, observed, wanted),
             *(f"wait for {name}: the connector or a task is not running" for name in not_running),
         ],
         "refused": [
             line
             for name in changed
             if name not in unjudged
-            for line in judged(rest, name, wanted.connectors[name], secrets.get(name, {}))
+            for line in validate_connector_config(
+                rest, name, wanted.connectors[name], secrets.get(name, {})
+            )
         ],
-        "others": [] if wanted.complete else undeclared(observed, wanted),
+        "others": [] if wanted.complete else undeclared_connectors(observed, wanted),
         "rest": sorted(
             name
             for name in wanted.connectors
-            if _rests(observed.get(name)) and Step("place", name) not in steps
+            if _is_paused_or_stopped(observed.get(name))
+            and ConnectorStep("place", name) not in steps
         ),
         "kept": len(wanted.connectors) - len(changed),
     }
 
 
-def _rests(item: Seen | None) -> bool:
-    return item is not None and item.state in AT_REST
+def _is_paused_or_stopped(item: ObservedConnector | None) -> bool:
+    return item is not None and item.state in PAUSED_OR_STOPPED
 
 
-def take(rest: Rest, step: Step, wanted: Wanted) -> None:
+def apply_connector_step(
+    rest: RetryingRestClient, step: ConnectorStep, wanted: DesiredConnectors
+) -> None:
     """Carry out one planned step through the REST API. Exit if Connect rejects it."""
-    path = path_of(step.name)
+    path = connector_rest_path(step.name)
     try:
         if step.does == "set":
             rest("PUT", f"{path}/config", wanted.connectors[step.name])
@@ -143,38 +152,40 @@ def take(rest: Rest, step: Step, wanted: Wanted) -> None:
             rest("POST", f"{path}/restart?includeTasks=true&onlyFailed=true")
         else:
             rest("DELETE", path)
-    except Refused as refused:
+    except ConnectRestError as refused:
         # A connector that is gone was deleted by someone else. A new one is listed only once it has
         # a status, so it may be created twice.
         is_gone = step.does in ("restart", "delete") and refused.status == 404
         if not (is_gone or refused.exists):
-            sys.exit(f"{step.name}: {without_embedded(str(refused))}")
+            sys.exit(f"{step.name}: {mask_embedded_secrets(str(refused))}")
 
 
-def change(rest: Rest, wanted: Wanted, holder: str = "") -> None:
+def reconcile_connectors(
+    rest: RetryingRestClient, wanted: DesiredConnectors, holder: str = ""
+) -> None:
     """Apply steps until all connectors are as declared and running.
 
     A failed connector is restarted once. If it fails again, exit with its error.
     """
     # steps that are not repeated, as their effect shows with a delay
-    applied_at: dict[Step, float] = {}
+    applied_at: dict[ConnectorStep, float] = {}
     deadline, steady_at = time.monotonic() + _STARTS_S, 0.0
     while True:
-        observed = seen(rest("GET", _ALL))
-        steps = plan(observed, wanted)
+        observed = parse_connectors(rest("GET", _ALL))
+        steps = plan_connector_steps(observed, wanted)
         now = time.monotonic()
         if failed := [step for step in steps if step.does == "restart"
                       and now - applied_at.get(step, now) > _FAILS_S]:  # fmt: skip
-            sys.exit("\n".join(told(failed, observed, wanted)))
+            sys.exit("\n".join(format_connector_steps(failed, observed, wanted)))
         due = [step for step in steps if step not in applied_at]
         for step in due:
             if not Path("/proc", holder).exists():
                 sys.exit("aborted: the run that started this change has ended")
-            take(rest, step, wanted)
+            apply_connector_step(rest, step, wanted)
             if step.does in ("restart", "place"):
                 applied_at[step] = time.monotonic()
             deadline = time.monotonic() + _STARTS_S
-        late = waiting(observed, wanted, rest.living())
+        late = connectors_not_running(observed, wanted, rest.reachable_workers())
         if steps or late:
             steady_at = time.monotonic() + (_STEADY_S if due or steady_at else 0)
         elif time.monotonic() >= steady_at:
@@ -187,23 +198,34 @@ def change(rest: Rest, wanted: Wanted, holder: str = "") -> None:
         time.sleep(_PAUSE_S)
 
 
-def waiting(found: Mapping[str, Seen], wanted: Wanted, workers: Collection[str]) -> list[str]:
+def connectors_not_running(
+    found: Mapping[str, ObservedConnector], wanted: DesiredConnectors, workers: Collection[str]
+) -> list[str]:
     return [
-        name for name in wanted.connectors if name not in found or not found[name].runs(workers)
+        name
+        for name in wanted.connectors
+        if name not in found or not found[name].is_healthy(workers)
     ]
 
 
-def unfinished(
-    rest: Rest, steps: Collection[Step], found: Mapping[str, Seen], wanted: Wanted
+def connectors_still_starting(
+    rest: RetryingRestClient,
+    steps: Collection[ConnectorStep],
+    found: Mapping[str, ObservedConnector],
+    wanted: DesiredConnectors,
 ) -> list[str]:
     """Return the connectors that need no change but are not running, as after an
     interrupted run.
     """
     named = {step.name for step in steps}
-    return [name for name in waiting(found, wanted, rest.living()) if name not in named]
+    return [
+        name
+        for name in connectors_not_running(found, wanted, rest.reachable_workers())
+        if name not in named
+    ]
 
 
-def deviations(rest: Rest, wanted: Wanted) -> list[str]:
+def find_connector_drift(rest: RetryingRestClient, wanted: DesiredConnectors) -> list[str]:
     """Return a line for each difference from the declaration, ignoring the version numbers of
     secrets.
 
@@ -211,29 +233,29 @@ def deviations(rest: Rest, wanted: Wanted) -> list[str]:
     record.
     """
     observed = {
-        name: Seen(without_numbers(item.config), item.parts)
-        for name, item in seen(rest("GET", _ALL)).items()
+        name: ObservedConnector(strip_secret_versions(item.config), item.parts)
+        for name, item in parse_connectors(rest("GET", _ALL)).items()
     }
-    configs = {name: without_numbers(config) for name, config in wanted.connectors.items()}
-    strict = Wanted(configs, complete=True)
-    steps = plan(observed, strict)
-    not_running = unfinished(rest, steps, observed, strict)
+    configs = {name: strip_secret_versions(config) for name, config in wanted.connectors.items()}
+    strict = DesiredConnectors(configs, complete=True)
+    steps = plan_connector_steps(observed, strict)
+    not_running = connectors_still_starting(rest, steps, observed, strict)
     failed = [step for step in steps if step.does == "restart"]
     differ = [step for step in steps if step.does == "set" and step.name in observed]
     others = [step for step in steps if step not in (*failed, *differ)]
     return [
         *(f"{line}: not declared" if line.startswith("- connector") else line
-          for line in told(others, observed, strict)),
+          for line in format_connector_steps(others, observed, strict)),
         *(line for _, name in differ
-          for line in changed_keys(name, observed[name].config, configs[name])),
+          for line in describe_changed_keys(name, observed[name].config, configs[name])),
         *(f"{name}: {part} failed: `strongbox connectors -i INVENTORY` says why"
-          for _, name in failed for part in observed[name].failed),
+          for _, name in failed for part in observed[name].failed_parts),
         *(f"{name}: the connector or a task is not running" for name in not_running),
-        *(f"{name}: is paused or stopped" for name in configs if _rests(observed.get(name))),
-    ]  # fmt: skip
+        *(f"{name}: is paused or stopped" for name in configs if _is_paused_or_stopped(observed.get(name))),
+    ]
 
 
-def in_clear(rest: Rest, kept: Collection[str]) -> list[str]:
+def find_plaintext_secrets(rest: RetryingRestClient, kept: Collection[str]) -> list[str]:
     """Return a line for each connector or task property that holds a secret in plain text.
 
     Anyone who can read the workers' config topic can read such a secret.
@@ -241,7 +263,7 @@ def in_clear(rest: Rest, kept: Collection[str]) -> list[str]:
     :param kept: the values of the connectors' secrets on this worker.
     """
     lines = []
-    for name, item in sorted(seen(rest("GET", _ALL)).items()):
+    for name, item in sorted(parse_connectors(rest("GET", _ALL)).items()):
         kind = quote(item.config["connector.class"], safe="")
         definitions = rest("GET", f"/connector-plugins/{kind}/config")
         passwords = {
@@ -254,17 +276,19 @@ def in_clear(rest: Rest, kept: Collection[str]) -> list[str]:
                 key in passwords
                 and value
                 and not value.startswith("${")
-                and not names_secret_file(value)
+                and not is_secret_reference(value)
             )
-            or (is_secret(key, value) and not names_secret_file(value))
+            or (is_plaintext_secret(key, value) and not is_secret_reference(value))
             or embeds_secret(value)
-            or _has_any(value, kept)
+            or _contains_secret(value, kept)
         ]
         copies = {
             key
-            for task in rest("GET", f"{path_of(name)}/tasks")
+            for task in rest("GET", f"{connector_rest_path(name)}/tasks")
             for key, value in task["config"].items()
-            if key != "task.class" and value != item.config.get(key) and _has_any(value or "", kept)
+            if key != "task.class"
+            and value != item.config.get(key)
+            and _contains_secret(value or "", kept)
         }
         lines += [
             f"{name}: its plugin copies a secret into the task property {key}, which Connect "
@@ -274,11 +298,13 @@ def in_clear(rest: Rest, kept: Collection[str]) -> list[str]:
     return lines
 
 
-def _has_any(value: str, secrets: Collection[str]) -> bool:
+def _contains_secret(value: str, secrets: Collection[str]) -> bool:
     return any(len(secret) > 3 and secret in value for secret in secrets)
 
 
-def told_of(found: Mapping[str, Seen], living: Collection[str]) -> list[dict[str, Any]]:
+def summarize_connectors(
+    found: Mapping[str, ObservedConnector], living: Collection[str]
+) -> list[dict[str, Any]]:
     """Return each connector's class, state, task count, workers and failure reasons, for
     display.
     """
@@ -287,27 +313,31 @@ def told_of(found: Mapping[str, Seen], living: Collection[str]) -> list[dict[str
             "name": name,
             "class": item.config["connector.class"],
             "state": item.state,
-            "runs": item.runs(living),
+            "runs": item.is_healthy(living),
             "tasks": len(item.parts) - 1 if item.parts else 0,
             "workers": sorted({part.worker for part in item.parts}),
-            "why": [f"{part} failed: {reason(part.why)}" for part in item.failed],
+            "why": [
+                f"{part} failed: {summarize_stack_trace(part.why)}" for part in item.failed_parts
+            ],
         }
         for name, item in sorted(found.items())
     ]
 
 
-def command(rest: Rest, step: str, names: Collection[str]) -> dict[str, str]:
+def control_connectors(
+    rest: RetryingRestClient, step: str, names: Collection[str]
+) -> dict[str, str]:
     """Pause, resume or restart the named connectors. If any is unknown, change none and return
     ``refused``.
     """
-    observed = seen(rest("GET", _ALL))
+    observed = parse_connectors(rest("GET", _ALL))
     if unknown := sorted({*names} - observed.keys()):
         listed = ", ".join(observed) or "none"
         return {
             "refused": f"there is no connector {', '.join(unknown)} (existing connectors: {listed})"
         }
     for name in names:
-        path = path_of(name)
+        path = connector_rest_path(name)
         if step == "restart":
             rest("POST", f"{path}/restart?includeTasks=true")
         else:
@@ -315,44 +345,46 @@ def command(rest: Rest, step: str, names: Collection[str]) -> dict[str, str]:
     return {}
 
 
-def main(question: Question, step: str, holder: str = "") -> None:
+def main(question: WorkerConnection, step: str, holder: str = "") -> None:
     request = json.loads(sys.stdin.read() or "{}")
     secrets = request.get("secrets", {})
     secret_values = [
         *(text for item in secrets.values() for text in item.values()),
-        *kept_secrets(question.secrets),
+        *read_stored_secrets(question.secrets),
     ]
-    wanted = Wanted(
+    wanted = DesiredConnectors(
         request.get("connectors", {}), request.get("complete", False), request.get("places", {})
     )
     try:
-        rest = Rest(question)
+        rest = RetryingRestClient(question)
         if step == "compare":
-            answer: object = compare(rest, wanted, secrets, request.get("unjudged", ()))
+            answer: object = compare_connectors(rest, wanted, secrets, request.get("unjudged", ()))
         elif step == "look":
-            observed = seen(rest("GET", _ALL))
-            answer = {"connectors": told_of(observed, rest.living())}
+            observed = parse_connectors(rest("GET", _ALL))
+            answer = {"connectors": summarize_connectors(observed, rest.reachable_workers())}
         elif step == "verify":
-            observed = seen(rest("GET", _ALL))
+            observed = parse_connectors(rest("GET", _ALL))
             answer = {
                 "connectors": len(observed),
                 "properties": sum(len(item.config) for item in observed.values()),
-                "deviations": deviations(rest, wanted),
-                "clear": in_clear(rest, kept_secrets(question.secrets)),
+                "deviations": find_connector_drift(rest, wanted),
+                "clear": find_plaintext_secrets(rest, read_stored_secrets(question.secrets)),
             }
         elif step == "change":
-            change(rest, wanted, holder)
+            reconcile_connectors(rest, wanted, holder)
             return
         else:
-            answer = command(rest, step, request["names"])
-    except (OSError, Refused) as error:
+            answer = control_connectors(rest, step, request["names"])
+    except (OSError, ConnectRestError) as error:
         if step == "change":
-            sys.exit(masked(f"connectors are not as declared yet: {error}", secret_values))
+            sys.exit(
+                mask_secret_values(f"connectors are not as declared yet: {error}", secret_values)
+            )
         answer = {"problem": f"Kafka Connect: {error}"}
     except SystemExit as problem:
-        sys.exit(masked(str(problem), secret_values))
-    print(printable(answer, secret_values))
+        sys.exit(mask_secret_values(str(problem), secret_values))
+    print(to_masked_json(answer, secret_values))
 
 
 if __name__ == "__main__":
-    main(asked(sys.argv[1]), *sys.argv[2:])
+    main(parse_worker_connection(sys.argv[1]), *sys.argv[2:])

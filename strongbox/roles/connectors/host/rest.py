@@ -13,15 +13,15 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from strongbox.roles.connect.host.rest_client import Caller, message_in
+from strongbox.roles.connect.host.rest_client import ConnectRestClient, extract_rest_error_message
 
 # Retriable statuses: workers rebalance after each change, and meanwhile reject requests or fail to
 # forward them.
-_PASSING = (409, 503, 504)
-_ANSWERS_S, _LIVES_S, _AGREE_S, _PAUSE_S = 100.0, 10.0, 180.0, 0.5
+_RETRIABLE_STATUSES = (409, 503, 504)
+_ANSWERS_S, _LIVES_S, _REBALANCE_S, _PAUSE_S = 100.0, 10.0, 180.0, 0.5
 
 
-class Question(NamedTuple):
+class WorkerConnection(NamedTuple):
     """The addresses and paths with which a program on a worker reaches the Connect REST API.
 
     :param at: ``host:port`` of the local worker's REST listener.
@@ -36,7 +36,7 @@ class Question(NamedTuple):
     secrets: str
 
 
-class Refused(Exception):
+class ConnectRestError(Exception):
     """An error response of the Connect REST API. ``passes`` is true if a retry may succeed."""
 
     def __init__(self, status: int, why: str) -> None:
@@ -44,18 +44,18 @@ class Refused(Exception):
         self.status = status
         self.exists = status == 409 and "already exists" in why
         is_late = status == 500 and "timed out" in why
-        self.passes = (status in _PASSING or is_late) and not self.exists
+        self.passes = (status in _RETRIABLE_STATUSES or is_late) and not self.exists
 
 
-class Rest:
+class RetryingRestClient:
     """Sends requests to the Connect REST API, with retries and failover to other workers."""
 
-    def __init__(self, question: Question) -> None:
+    def __init__(self, question: WorkerConnection) -> None:
         self.question = question
         store = question.store
-        self._caller = Caller(f"{store}.p12", f"{store}-trust.p12", f"{store}.password")
+        self._caller = ConnectRestClient(f"{store}.p12", f"{store}-trust.p12", f"{store}.password")
 
-    def once(
+    def request_once(
         self, at: str, method: str, path: str, body: object = None, within_s: float = _ANSWERS_S
     ) -> Any:
         """Send one request to the worker *at*, without retries, and return the response body.
@@ -64,8 +64,14 @@ class Rest:
         """
         status, response = self._caller.request(at, method, path, within_s, body)
         if status >= 300:
-            message = response[:300] if isinstance(response, str) else message_in(response)
-            raise Refused(status, message or f"{method} {path} returned HTTP status {status}")
+            message = (
+                response[:300]
+                if isinstance(response, str)
+                else extract_rest_error_message(response)
+            )
+            raise ConnectRestError(
+                status, message or f"{method} {path} returned HTTP status {status}"
+            )
         return response
 
     def __call__(self, method: str, path: str, body: object = None) -> Any:
@@ -73,44 +79,48 @@ class Rest:
 
         Any worker can answer for the cluster, so the next one is tried if the local one is down.
         """
-        deadline = time.monotonic() + _AGREE_S
+        deadline = time.monotonic() + _REBALANCE_S
         servers = cycle(dict.fromkeys([self.question.at, *self.question.workers]))
         server = next(servers)
         while True:
             try:
-                return self.once(server, method, path, body)
-            except (OSError, Refused) as error:
-                is_retriable = error.passes if isinstance(error, Refused) else _unreached(error)
+                return self.request_once(server, method, path, body)
+            except (OSError, ConnectRestError) as error:
+                is_retriable = (
+                    error.passes
+                    if isinstance(error, ConnectRestError)
+                    else _is_transient_error(error)
+                )
                 if not is_retriable or time.monotonic() > deadline:
                     raise
                 if isinstance(error, OSError):
                     server = next(servers)
             time.sleep(_PAUSE_S)
 
-    def living(self) -> set[str]:
+    def reachable_workers(self) -> set[str]:
         """Return the workers that respond, as ``host:port``, which is also Connect's worker ID."""
         reachable = set()
         for worker in self.question.workers:
             try:
-                self.once(worker, "GET", "/", within_s=_LIVES_S)
+                self.request_once(worker, "GET", "/", within_s=_LIVES_S)
                 reachable.add(worker)
-            except (OSError, Refused):
+            except (OSError, ConnectRestError):
                 continue
         return reachable
 
 
-def _unreached(error: OSError) -> bool:
+def _is_transient_error(error: OSError) -> bool:
     """Return whether a retry may help: true for any connection error except TLS and permission
     errors.
     """
     return not isinstance(error, (ssl.SSLError, PermissionError))
 
 
-def path_of(name: str) -> str:
+def connector_rest_path(name: str) -> str:
     return f"/connectors/{quote(name, safe='')}"
 
 
-def masked(text: str, secrets: Iterable[str]) -> str:
+def mask_secret_values(text: str, secrets: Iterable[str]) -> str:
     """Replace each secret, and each of its lines, with asterisks: a connector's errors may quote
     anything.
     """
@@ -120,7 +130,7 @@ def masked(text: str, secrets: Iterable[str]) -> str:
     return text
 
 
-def printable(answer: object, secrets: Collection[str]) -> str:
+def to_masked_json(answer: object, secrets: Collection[str]) -> str:
     """Return *answer* as JSON with the secrets masked. Masking comes first, as JSON escapes some
     characters.
     """
@@ -130,17 +140,17 @@ def printable(answer: object, secrets: Collection[str]) -> str:
             return {name: mask_item(value) for name, value in item.items()}
         if isinstance(item, list):
             return [*map(mask_item, item)]
-        return masked(item, secrets) if isinstance(item, str) else item
+        return mask_secret_values(item, secrets) if isinstance(item, str) else item
 
     return json.dumps(mask_item(answer))
 
 
-def kept_secrets(folder: str) -> list[str]:
+def read_stored_secrets(folder: str) -> list[str]:
     """Return the contents of all connectors' secret files on this host."""
     files = [file for file in Path(folder).glob("*/*/*") if file.is_file()]
     return [file.read_bytes().decode(errors="surrogateescape") for file in files]
 
 
-def asked(text: str) -> Question:
+def parse_worker_connection(text: str) -> WorkerConnection:
     found: Mapping[str, Any] = json.loads(text)
-    return Question(**found)
+    return WorkerConnection(**found)

@@ -23,7 +23,7 @@ from typing import Any
 Files = Mapping[str, str]
 
 
-def there(folder: Path) -> dict[int, dict[str, str]]:
+def read_secret_versions(folder: Path) -> dict[int, dict[str, str]]:
     """Return the files in a connector's secrets folder, by version number. Incomplete versions are
     skipped.
     """
@@ -38,13 +38,13 @@ def there(folder: Path) -> dict[int, dict[str, str]]:
     }
 
 
-def look(folder: Path, wanted: Mapping[str, Files]) -> dict[str, Any]:
+def match_secret_versions(folder: Path, wanted: Mapping[str, Files]) -> dict[str, Any]:
     """Return each connector's stored version numbers (``all``), and those with the desired files
     (``same``).
     """
     result = {}
     for name, files in wanted.items():
-        versions = there(folder / name)
+        versions = read_secret_versions(folder / name)
         result[name] = {
             "all": sorted(versions),
             "same": sorted(number for number, item in versions.items() if item == files),
@@ -52,7 +52,7 @@ def look(folder: Path, wanted: Mapping[str, Files]) -> dict[str, Any]:
     return result
 
 
-def write(
+def write_secret_versions(
     folder: Path, group: int, numbers: Mapping[str, int], wanted: Mapping[str, Files]
 ) -> None:
     """Write each connector's secrets under its version number, atomically and with the final
@@ -60,7 +60,7 @@ def write(
     """
     for name, files in wanted.items():
         parent, number = folder / name, numbers[name]
-        versions = there(parent)
+        versions = read_secret_versions(parent)
         if versions.get(number) == files:
             continue
         if number in versions:
@@ -85,7 +85,9 @@ def write(
         new.rename(parent / str(number))
 
 
-def old(folder: Path, numbers: Mapping[str, int], stay: Sequence[str]) -> list[Path]:
+def find_unused_secrets(
+    folder: Path, numbers: Mapping[str, int], stay: Sequence[str]
+) -> list[Path]:
     """Return the secrets folders that no connector refers to any more.
 
     :param numbers: the version in use, by declared connector.
@@ -104,11 +106,11 @@ def old(folder: Path, numbers: Mapping[str, int], stay: Sequence[str]) -> list[P
     return unused
 
 
-def held(folder: Path, names: Sequence[str], file: str) -> dict[str, str]:
+def read_newest_secret(folder: Path, names: Sequence[str], file: str) -> dict[str, str]:
     """Return the content of *file* in the newest secrets version of each named connector that has
     it.
     """
-    versions = {name: there(folder / name) for name in names}
+    versions = {name: read_secret_versions(folder / name) for name in names}
     newest = {name: item[max(item)] for name, item in versions.items() if item}
     return {name: files[file] for name, files in newest.items() if file in files}
 
@@ -122,19 +124,26 @@ def main(step: str, folder: str, group: str) -> None:
             "deploys/site.py to create it"
         )
     if step == "look":
-        print(json.dumps(look(root, request["files"])))
+        print(json.dumps(match_secret_versions(root, request["files"])))
     elif step == "write":
-        write(root, grp.getgrnam(group).gr_gid, request["numbers"], request["files"])
+        write_secret_versions(
+            root, grp.getgrnam(group).gr_gid, request["numbers"], request["files"]
+        )
     elif step == "held":
-        print(json.dumps(held(root, request["names"], request["file"])))
+        print(json.dumps(read_newest_secret(root, request["names"], request["file"])))
     elif step == "old":
         print(
             json.dumps(
-                {"old": [str(item) for item in old(root, request["numbers"], request["stay"])]}
+                {
+                    "old": [
+                        str(item)
+                        for item in find_unused_secrets(root, request["numbers"], request["stay"])
+                    ]
+                }
             )
         )
     else:
-        for item in old(root, request["numbers"], request["stay"]):
+        for item in find_unused_secrets(root, request["numbers"], request["stay"]):
             shutil.rmtree(item)
 
 

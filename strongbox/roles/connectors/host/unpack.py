@@ -1,7 +1,7 @@
 """Unpacks a Connect plugin's jar, zip or tar file: ``python3 -I -c THIS ARCHIVE FOLDER [jar]``.
 
-See `engine.bundler`. The operator's machine calls `layout` too, to refuse an archive before
-any host is changed.
+See `engine.bundler`. The operator's machine calls `detect_archive_layout` too, to refuse an archive
+before any host is changed.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ JAR, ZIP, TAR, TAR_OF_FOLDER = "jar", "zip", "tar", "tar of one folder"
 _USE = "use a jar, or a zip or gzipped tar file of jars"
 
 
-def layout(archive: str, is_jar: bool = False) -> str:
+def detect_archive_layout(archive: str, is_jar: bool = False) -> str:
     """Return a plugin archive's layout, by its content: `JAR`, `ZIP`, `TAR` or `TAR_OF_FOLDER`.
 
     :param is_jar: the file is named like a jar, which may have other jars in it.
@@ -43,8 +43,8 @@ def layout(archive: str, is_jar: bool = False) -> str:
     return TAR_OF_FOLDER if all("/" in name for name in code) else TAR
 
 
-def unpack(archive: str, folder: str, is_jar: bool = False) -> None:
-    kind = layout(archive, is_jar)
+def unpack_plugin(archive: str, folder: str, is_jar: bool = False) -> None:
+    kind = detect_archive_layout(archive, is_jar)
     if kind == JAR:
         shutil.copyfile(archive, Path(folder, "plugin.jar"))
     elif kind == ZIP:
@@ -62,6 +62,6 @@ def unpack(archive: str, folder: str, is_jar: bool = False) -> None:
 
 if __name__ == "__main__":
     try:
-        unpack(sys.argv[1], sys.argv[2], "jar" in sys.argv[3:])
+        unpack_plugin(sys.argv[1], sys.argv[2], "jar" in sys.argv[3:])
     except ValueError as error:
         sys.exit(f"the plugin's archive {error}; nothing was installed")

@@ -7,45 +7,45 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from strongbox.engine.host.commands import lines, within
-from strongbox.protocol.kafka_api import SeenQuorum
-from strongbox.services.host.quorum_admin import look
-from strongbox.services.host.service_state import Service, service
+from strongbox.engine.host.commands import call_with_timeout, read_file_lines
+from strongbox.protocol.kafka_api import ObservedQuorum
+from strongbox.services.host.quorum_admin import probe_quorum_state
+from strongbox.services.host.service_state import ServiceState, read_service_fields
 
-_LOOKS_S = 120
-_NOTHING: dict[str, Any] = {"answers": False, "quorum": None}
+_QUORUM_QUERY_TIMEOUT_S = 120
+_NO_QUORUM_RESPONSE: dict[str, Any] = {"answers": False, "quorum": None}
 
 
 @dataclass(frozen=True)
-class SeenController(Service):
+class ObservedController(ServiceState):
     """The observed state of a KRaft controller's systemd unit, files and quorum.
 
     ``quorum`` is the active controller's view, or None if none answered. ``node_id`` comes from
     meta.properties, ``port`` and ``listener`` from the configuration; each is None if absent.
     """
 
-    quorum: SeenQuorum | None = None
+    quorum: ObservedQuorum | None = None
     node_id: int | None = None
     port: int | None = None
     listener: str | None = None
 
 
-def controller(
+def probe_controller(
     unit: str, stores: list[str], configuration: str, data: str, quorum: dict[str, Any]
-) -> SeenController:
+) -> ObservedController:
     """Return the state of this host's controller.
 
     :param stores: the keystore and truststore files, sorted by name.
     :param configuration: the path of controller.properties.
     :param quorum: the addresses and credentials for querying the controllers.
     """
-    unit_fields = service(unit, [data], stores)
-    response = told(quorum) if unit_fields["running"] else _NOTHING
+    unit_fields = read_service_fields(unit, [data], stores)
+    response = query_quorum_with_timeout(quorum) if unit_fields["running"] else _NO_QUORUM_RESPONSE
     meta_file = Path(data, "meta.properties")
-    node = re.search(r"^node[.]id=(\d+)$", "\n".join(lines(meta_file)), re.MULTILINE)
-    text = "\n".join(lines(configuration))
+    node = re.search(r"^node[.]id=(\d+)$", "\n".join(read_file_lines(meta_file)), re.MULTILINE)
+    text = "\n".join(read_file_lines(configuration))
     listens = re.search(r"^listeners=([A-Z0-9]*)://:(\d+)", text, re.MULTILINE)
-    return SeenController(
+    return ObservedController(
         **unit_fields,
         has_data=meta_file.exists(),
         silent=unit_fields["running"] and not response["answers"],
@@ -56,14 +56,17 @@ def controller(
     )
 
 
-def active_quorum(quorum: dict[str, Any]) -> SeenQuorum | None:
+def probe_quorum(quorum: dict[str, Any]) -> ObservedQuorum | None:
     """Return the active controller's view of the quorum; None if no active controller answers."""
-    status: SeenQuorum | None = told(quorum)["quorum"]
+    status: ObservedQuorum | None = query_quorum_with_timeout(quorum)["quorum"]
     return status
 
 
-def told(quorum: dict[str, Any]) -> dict[str, Any]:
+def query_quorum_with_timeout(quorum: dict[str, Any]) -> dict[str, Any]:
     """Query the KRaft quorum, and return an empty response if hanging controllers cause a
     timeout.
     """
-    return within(_LOOKS_S, lambda: look(quorum)) or _NOTHING
+    return (
+        call_with_timeout(_QUORUM_QUERY_TIMEOUT_S, lambda: probe_quorum_state(quorum))
+        or _NO_QUORUM_RESPONSE
+    )

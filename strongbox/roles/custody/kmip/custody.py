@@ -25,10 +25,10 @@ from cryptography import x509
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from strongbox.protocol.connection import in_memory
+from strongbox.protocol.connection import in_memory_pem_path
 from strongbox.roles.custody import checks
 from strongbox.roles.custody.kmip import wire
-from strongbox.roles.custody.kmip.wire import Attributes, KmipClient, Operation
+from strongbox.roles.custody.kmip.wire import KmipClient, KmipKeyAttributes, Operation
 from strongbox.roles.custody.protocol import (
     Custody,
     CustodyAway,
@@ -47,7 +47,7 @@ _ENCRYPT, _DECRYPT = 4, 8
 _ACTIVE = 2
 _STATES = {1: "is not active yet", 3: "is deactivated", 4: "is compromised"}
 _DESTROYED = (5, 6)
-_NOT_OURS = (
+_MISSING_OR_DENIED = (
     "the key does not exist, or the user of custody_kmip_certificate lacks permission for this "
     "operation: compare its permissions with `strongbox custody policy -i INVENTORY`"
 )
@@ -56,12 +56,12 @@ _NO_CBC = "the KMIP server does not support AES-CBC without padding: ask its ven
 _REASONS = {
     0x03: "the KMIP server has no user for custody_kmip_certificate: register it there",
     0x05: "the KMIP server does not support this operation: KMIP 1.2 or later is required",
-    **dict.fromkeys((0x01, 0x0C, 0x37, 0x39), _NOT_OURS),
+    **dict.fromkeys((0x01, 0x0C, 0x37, 0x39), _MISSING_OR_DENIED),
     **dict.fromkeys((0x07, 0x24, 0x3E), _NO_CBC),
 }
 
 
-def tls(
+def make_kmip_tls_context(
     ca: str,
     certificate: str,
     private_key: str,
@@ -72,7 +72,7 @@ def tls(
     :param ca: the server's CA certificates. Like *certificate* and *private_key*, PEM text.
     :param where: the source of the certificate and private key, for error messages.
     """
-    context = checks.trusting(ca, "custody_kmip_ca_file")
+    context = checks.make_key_service_tls(ca, "custody_kmip_ca_file")
     try:
         parsed = x509.load_pem_x509_certificate(certificate.encode())
     except ValueError:
@@ -90,8 +90,8 @@ def tls(
         )
     try:
         with (
-            in_memory(certificate.encode()) as certificate_path,
-            in_memory(private_key.encode()) as key_path,
+            in_memory_pem_path(certificate.encode()) as certificate_path,
+            in_memory_pem_path(private_key.encode()) as key_path,
         ):
             # Without a password argument, OpenSSL would prompt on the terminal.
             context.load_cert_chain(certificate_path, key_path, password="")
@@ -109,7 +109,8 @@ class KmipCustody(Custody):
 
     :param servers: HOST or HOST:PORT of each server. All must hold the same keys.
     :param key: the unique ID or name of the wrapping key.
-    :param context: creates the TLS context (see `tls`). It is called when a key is first needed.
+    :param context: creates the TLS context (see `make_kmip_tls_context`). It is called when a key
+        is first needed.
     """
 
     def __init__(
@@ -121,7 +122,7 @@ class KmipCustody(Custody):
     ) -> None:
         self._key, self._old_keys = key, tuple(old_keys)
         self._servers = tuple(servers)
-        self._client = KmipClient([wire.server(item) for item in servers], context)
+        self._client = KmipClient([wire.parse_kmip_server(item) for item in servers], context)
         self._lock = RLock()
         self._ids: dict[str, str] = {}
         self._fit: set[str] = set()
@@ -130,38 +131,43 @@ class KmipCustody(Custody):
         return f"KmipCustody({self._key})"
 
     def wrap(self, key: bytes, context: KeyContext) -> WrappedKey:
-        checks.key(key, context)
+        checks.check_key_length(key, context)
         if not self._key:
             raise CustodyError(
                 "custody_kmip_key is not set: set it to the unique id of the key that wraps the "
                 "volumes' keys"
             )
-        key_id = self._id(self._key, context)
-        self._check_fit(key_id, context)
+        key_id = self._resolve_key_id(self._key, context)
+        self._check_key_usable(key_id, context)
         inner, iv = secrets.token_bytes(_INNER), secrets.token_bytes(_IV)
-        wrapped = self._crypt(Operation.ENCRYPT, key_id, iv, inner, context)
+        wrapped = self._encrypt_or_decrypt(Operation.ENCRYPT, key_id, iv, inner, context)
         head = bytes([_FORMAT]) + iv + wrapped + secrets.token_bytes(_NONCE)
-        sealed = AESGCM(inner).encrypt(head[-_NONCE:], key, _associated(head, context))
+        sealed = AESGCM(inner).encrypt(head[-_NONCE:], key, _build_associated_data(head, context))
         key_label = key_id if key_id == self._key else f"{self._key}={key_id}"
         return WrappedKey(SCHEME, key_label, base64.b64encode(head + sealed).decode())
 
     def unwrap(self, wrapped: WrappedKey, context: KeyContext) -> bytes:
-        checks.scheme(wrapped, SCHEME, context)
-        key_id, blob = self._known(wrapped, context), checks.ciphertext(wrapped, context)
+        checks.check_wrapping_scheme(wrapped, SCHEME, context)
+        key_id, blob = (
+            self._find_wrapping_key_id(wrapped, context),
+            checks.decode_ciphertext(wrapped, context),
+        )
         if blob[:1] != bytes([_FORMAT]) or len(blob) < _HEAD + _SEAL:
-            raise checks.damaged(context)
+            raise checks.damaged_key_error(context)
         head, sealed = blob[:_HEAD], blob[_HEAD:]
         iv, inner = head[1 : 1 + _IV], head[1 + _IV : -_NONCE]
-        inner_key = self._crypt(Operation.DECRYPT, key_id, iv, inner, context)
+        inner_key = self._encrypt_or_decrypt(Operation.DECRYPT, key_id, iv, inner, context)
         try:
-            key = AESGCM(inner_key).decrypt(head[-_NONCE:], sealed, _associated(head, context))
+            key = AESGCM(inner_key).decrypt(
+                head[-_NONCE:], sealed, _build_associated_data(head, context)
+            )
         except InvalidTag:
             raise CustodyError(
                 f"the wrapped key does not belong to the {context}, or is damaged: check that the "
                 "disk is this host's and that common_cluster and common_hostname are unchanged; "
                 "if so, restore the key backup or the LUKS header (strongbox help volume-keys)"
             ) from None
-        return checks.key(key, context)
+        return checks.check_key_length(key, context)
 
     def try_out(self, context: KeyContext) -> None:
         """Test whether keys for a context could be unwrapped, without needing a wrapped key.
@@ -169,26 +175,26 @@ class KmipCustody(Custody):
         :raises CustodyError: if they could not.
         """
         # Without padding, the server decrypts any data of the right length.
-        key_id, iv, inner = self._id(self._key, context), bytes(_IV), bytes(_INNER)
-        self._crypt(Operation.DECRYPT, key_id, iv, inner, context)
+        key_id, iv, inner = self._resolve_key_id(self._key, context), bytes(_IV), bytes(_INNER)
+        self._encrypt_or_decrypt(Operation.DECRYPT, key_id, iv, inner, context)
 
-    def key_date(self) -> datetime.date:
+    def fetch_key_date(self) -> datetime.date:
         """Return the day (UTC) on which the wrapping key was created.
 
         :raises CustodyError: if the KMIP server does not report it.
         """
         context = KeyContext("any cluster", "any host", "any", "volume")  # only for messages
-        key_id = self._id(self._key, context)
-        with self._asking("Get Attributes", key_id, context):
-            seconds = self._client.created(key_id)
+        key_id = self._resolve_key_id(self._key, context)
+        with self._translate_errors("Get Attributes", key_id, context):
+            seconds = self._client.get_creation_time(key_id)
         return datetime.datetime.fromtimestamp(seconds, datetime.timezone.utc).date()
 
-    def _crypt(
+    def _encrypt_or_decrypt(
         self, operation: Operation, key_id: str, iv: bytes, inner: bytes, context: KeyContext
     ) -> bytes:
         """Have the KMIP server encrypt or decrypt the inner key."""
-        with self._asking(operation.name.title(), key_id, context):
-            result = self._client.crypt(operation, key_id, iv, inner)
+        with self._translate_errors(operation.name.title(), key_id, context):
+            result = self._client.encrypt_or_decrypt(operation, key_id, iv, inner)
             if len(result) != _INNER or result == inner:
                 raise wire.KmipError(_NO_CBC)
             return result
@@ -201,31 +207,35 @@ class KmipCustody(Custody):
     def describe(self) -> str:
         return f"kmip: whoever may decrypt with key {self._key} of {', '.join(self._servers)}"
 
-    def _known(self, wrapped: WrappedKey, context: KeyContext) -> str:
+    def _find_wrapping_key_id(self, wrapped: WrappedKey, context: KeyContext) -> str:
         """Return the unique ID of the KMIP key that wrapped a key; raise unless the settings list
         it.
         """
         configured = [key for key in (self._key, *self._old_keys) if key]
         key_id = wrapped.key_id.rpartition("=")[2]
-        if key_id in configured or any(self._id(key, context) == key_id for key in configured):
+        if key_id in configured or any(
+            self._resolve_key_id(key, context) == key_id for key in configured
+        ):
             return key_id
-        raise checks.other_key(context, f"KMIP key {key_id}", "custody_kmip_key", self._key)
+        raise checks.unknown_wrapping_key_error(
+            context, f"KMIP key {key_id}", "custody_kmip_key", self._key
+        )
 
-    def _id(self, key: str, context: KeyContext) -> str:
+    def _resolve_key_id(self, key: str, context: KeyContext) -> str:
         """Return the unique ID of a KMIP key, given its ID or its name."""
         with self._lock:
             if key not in self._ids:
-                with self._asking("Locate", key, context):
+                with self._translate_errors("Locate", key, context):
                     matches = {
                         located
-                        for located in self._client.locate(key)
+                        for located in self._client.locate_by_name(key)
                         if wire.KEY.fullmatch(located)
                     }
                     # Look it up as an ID too: a key could be named after another key's ID.
-                    with suppress(wire.KmipRefusal):
-                        matches.add(self._client.attributes(key).unique_id)
+                    with suppress(wire.KmipRefusedError):
+                        matches.add(self._client.get_attributes(key).unique_id)
                 if not matches:
-                    raise CustodyError(f"KMIP key {key} for the {context}: {_NOT_OURS}")
+                    raise CustodyError(f"KMIP key {key} for the {context}: {_MISSING_OR_DENIED}")
                 if len(matches) > 1:
                     raise CustodyError(
                         f"several KMIP keys are named {key}: replace the name in custody_kmip_key "
@@ -235,7 +245,7 @@ class KmipCustody(Custody):
                 self._ids[key] = matches.pop()
             return self._ids[key]
 
-    def _check_fit(self, key_id: str, context: KeyContext) -> None:
+    def _check_key_usable(self, key_id: str, context: KeyContext) -> None:
         """Raise `CustodyError` unless the KMIP key is an active AES-256 key that encrypts and
         decrypts.
 
@@ -245,32 +255,34 @@ class KmipCustody(Custody):
         with self._lock:
             if key_id in self._fit:
                 return
-            with self._asking("Get Attributes", key_id, context):
-                problem = _unfit(self._client.attributes(key_id), _ENCRYPT | _DECRYPT)
+            with self._translate_errors("Get Attributes", key_id, context):
+                problem = _describe_key_problem(
+                    self._client.get_attributes(key_id), _ENCRYPT | _DECRYPT
+                )
             if problem:
                 raise CustodyError(f"KMIP key {key_id} {problem}")
             self._fit.add(key_id)
 
     @contextmanager
-    def _asking(self, action: str, key: str, context: KeyContext) -> Iterator[None]:
+    def _translate_errors(self, action: str, key: str, context: KeyContext) -> Iterator[None]:
         """Re-raise KMIP client errors as `CustodyError`, naming the action and the key."""
         subject = f"{action} with KMIP key {key} for the {context}"
         try:
             yield
-        except wire.Away as error:
+        except wire.KmipUnavailableError as error:
             raise CustodyAway(
                 f"{subject}: {error}: check the network and custody_kmip_servers, then run it again"
             ) from None
-        except wire.KmipRefusal as error:
+        except wire.KmipRefusedError as error:
             usage = _DECRYPT if action == "Decrypt" else _ENCRYPT | _DECRYPT
-            raise CustodyError(f"{subject}: {self._why(error, key, usage)}") from None
+            raise CustodyError(f"{subject}: {self._explain_refusal(error, key, usage)}") from None
         except wire.KmipError as error:
             raise CustodyError(f"{subject}: {error}") from None
 
-    def _why(self, error: wire.KmipRefusal, key: str, usage: int) -> str:
+    def _explain_refusal(self, error: wire.KmipRefusedError, key: str, usage: int) -> str:
         # Servers give different reasons for an unusable key, but all report its state alike.
         with suppress(wire.KmipError):
-            if problem := _unfit(self._client.attributes(key), usage):
+            if problem := _describe_key_problem(self._client.get_attributes(key), usage):
                 return f"the key {problem}"
         return _REASONS.get(
             error.reason, f"the KMIP server {error}: look for the request in the server's log"
@@ -283,16 +295,16 @@ def at_boot(settings: Mapping[str, Any], identity: str) -> KmipCustody:
     :param identity: the path of the file with the host's client certificate and private key.
     """
     key, *old_keys = settings["keys"]
-    credential = checks.text(identity, "identity")
-    context = tls(settings["ca"], credential, credential, f"identity {identity}")
+    credential = checks.read_credential_file(identity, "identity")
+    context = make_kmip_tls_context(settings["ca"], credential, credential, f"identity {identity}")
     return KmipCustody(settings["servers"], key, old_keys, lambda: context)
 
 
-def _associated(head: bytes, context: KeyContext) -> bytes:
+def _build_associated_data(head: bytes, context: KeyContext) -> bytes:
     return head + json.dumps(context.as_dict(), sort_keys=True).encode()
 
 
-def _unfit(found: Attributes, usage: int) -> str:
+def _describe_key_problem(found: KmipKeyAttributes, usage: int) -> str:
     """Return why a KMIP key is unfit for *usage* and how to fix that, or "" if it is usable."""
     if found.state in _DESTROYED:
         return (

@@ -8,14 +8,19 @@ from typing import TYPE_CHECKING, ClassVar, Self
 
 from pydantic import Field, model_validator
 
-from strongbox.roles.custody.backend import AtBoot, Custodian, modules, secret
+from strongbox.roles.custody.backend import (
+    BootUnwrapConfig,
+    CustodyBackendSettings,
+    list_boot_modules,
+    read_custody_secret,
+)
 from strongbox.roles.custody.protocol import Custody
-from strongbox.system.distros import Need
+from strongbox.system.distros import PackageNeed
 
 if TYPE_CHECKING:
     import ssl
 
-_PREPARE = """\
+_SETUP_INSTRUCTIONS = """\
 Create the following on the KMIP server (the terms are CipherTrust Manager's):
 
 1. Groups {groups}.
@@ -27,12 +32,12 @@ Create the following on the KMIP server (the terms are CipherTrust Manager's):
 {rights}"""
 
 
-class Kmip(Custodian):
+class KmipSettings(CustodyBackendSettings):
     """Settings of custody ``kmip``: the servers, the keys and the operator's client certificate."""
 
     KIND: ClassVar[str] = "kmip"
     SCHEME: ClassVar[str] = "kmip"
-    # Once a key is set, `_kmip_fits` requires the other settings.
+    # Once a key is set, `_validate_kmip_settings` requires the other settings.
     NEEDS: ClassVar[Mapping[str, str]] = {"kmip_key": "is required with custody_kind = 'kmip'"}
     KEEP: ClassVar[tuple[str, ...]] = ("kmip_old_keys",)
 
@@ -71,18 +76,18 @@ class Kmip(Custodian):
     )
 
     @model_validator(mode="after")
-    def _kmip_fits(self) -> Self:
+    def _validate_kmip_settings(self) -> Self:
         if not (self.kmip_servers or self.kmip_key or self.kmip_old_keys):
             return self
         from strongbox.roles.custody.kmip import wire
 
         for server in self.kmip_servers:
             try:
-                wire.server(server)
+                wire.parse_kmip_server(server)
             except ValueError as error:
                 raise ValueError(f"custody_kmip_servers: {error}") from None
         for field in ("kmip_key", "kmip_old_keys"):
-            self.demand(field, wire.KEY, "a unique id or a name, without '='")
+            self.check_format(field, wire.KEY, "a unique id or a name, without '='")
         for field in ("kmip_servers", "kmip_ca_file", "kmip_certificate", "kmip_private_key"):
             if not getattr(self, field):
                 raise ValueError(f"{self.key(field)}: is required to connect to the KMIP server")
@@ -91,18 +96,23 @@ class Kmip(Custodian):
     def custody(self) -> Custody:
         from strongbox.roles.custody.kmip.custody import KmipCustody
 
-        return KmipCustody(self.kmip_servers, self.kmip_key, self.kmip_old_keys, self._tls)
+        return KmipCustody(
+            self.kmip_servers, self.kmip_key, self.kmip_old_keys, self._make_tls_context
+        )
 
-    def at_boot(self, cluster: str, host: str, imds: str) -> AtBoot | None:
-        return AtBoot(
-            scheme=Kmip.SCHEME,
-            modules=(*modules("kmip.custody", "kmip.wire"), "strongbox.protocol.connection"),
+    def at_boot(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
+        return BootUnwrapConfig(
+            scheme=KmipSettings.SCHEME,
+            modules=(
+                *list_boot_modules("kmip.custody", "kmip.wire"),
+                "strongbox.protocol.connection",
+            ),
             settings={
                 "servers": self.kmip_servers,
-                "ca": self.certificates("kmip_ca_file"),
+                "ca": self.read_certificate_setting("kmip_ca_file"),
                 "keys": [self.kmip_key, *self.kmip_old_keys],
             },
-            packages=(Need.CRYPTOGRAPHY,),
+            packages=(PackageNeed.CRYPTOGRAPHY,),
         )
 
     def permissions(self, cluster: str, hosts: Sequence[str]) -> str:
@@ -110,20 +120,22 @@ class Kmip(Custodian):
         groups = [operators, host_group] if hosts else [operators]
         users = "".join(f"\n   - {host}: in {host_group}" for host in hosts)
         grants = dict.fromkeys(("ReadKey", "UseKey", "DecryptWithKey"), groups)
-        return _PREPARE.format(
+        return _SETUP_INSTRUCTIONS.format(
             key=self.kmip_key,
             groups=" and ".join(groups),
             users=f"\n   - one for each operator: in {operators}{users}",
             rights=json.dumps(grants | {"EncryptWithKey": [operators]}, indent=2),
         )
 
-    def _tls(self) -> ssl.SSLContext:
+    def _make_tls_context(self) -> ssl.SSLContext:
         from strongbox.roles.custody.kmip import custody
 
-        private_key = secret("KMIP private key", self.kmip_private_key, errors="replace")
-        return custody.tls(
-            self.certificates("kmip_ca_file"),
-            self.certificates("kmip_certificate", "your KMIP client certificate"),
+        private_key = read_custody_secret(
+            "KMIP private key", self.kmip_private_key, errors="replace"
+        )
+        return custody.make_kmip_tls_context(
+            self.read_certificate_setting("kmip_ca_file"),
+            self.read_certificate_setting("kmip_certificate", "your KMIP client certificate"),
             private_key,
             f"{self.kmip_certificate} and {self.kmip_private_key}",
         )

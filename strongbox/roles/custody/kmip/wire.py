@@ -22,9 +22,9 @@ PORT = 5696
 #: Key IDs and names that are safe to print and to store, also in the form ``NAME=ID``.
 KEY = re.compile(r"[^=\x00-\x1f\x7f]{1,255}")
 VERSIONS = ((1, 4), (1, 2), (2, 0))
-LONGEST = 256 * 1024  # bytes in a response
-_DEEPEST = 16
-_SECONDS = 10.0  # timeout per server, from connecting to the end of the response
+MAX_KMIP_RESPONSE_BYTES = 256 * 1024  # bytes in a response
+_MAX_DEPTH = 16
+_TIMEOUT_S = 10.0  # timeout per server, from connecting to the end of the response
 _SERVER = re.compile(
     r"(?:\[([0-9a-fA-F:]+)\]|([\w-]{1,63}(?:\.[\w-]{1,63})*))(?::([0-9]{1,5}))?", re.ASCII
 )
@@ -37,11 +37,11 @@ class KmipError(Exception):
     """
 
 
-class Away(KmipError):
+class KmipUnavailableError(KmipError):
     """A KMIP server is unreachable or temporarily unavailable; retrying later may help."""
 
 
-class KmipRefusal(KmipError):
+class KmipRefusedError(KmipError):
     """The KMIP server refused a request.
 
     :param reason: the KMIP Result Reason code.
@@ -115,17 +115,17 @@ class Operation(IntEnum):
 
 
 _AES, _CBC, _UNPADDED = 3, 1, 1
-_TOO_SLOW = TimeoutError, socket.timeout  # distinct classes before Python 3.10
+_TIMEOUT_ERRORS = TimeoutError, socket.timeout  # distinct classes before Python 3.10
 _SUCCESS = 0
 _GENERAL_FAILURE = 0x100
 #: Internal Server Error, Server Limit Exceeded, Protection Storage Unavailable.
-_UNABLE = {0x2A, 0x3A, 0x44}
+_TEMPORARY_REASONS = {0x2A, 0x3A, 0x44}
 #: Invalid Message, Unsupported Protocol Version.
-_OTHER_VERSION = {0x04, 0x3F}
+_WRONG_VERSION_REASONS = {0x04, 0x3F}
 
 
 @dataclass(frozen=True)
-class Item:
+class TtlvItem:
     """One tag, type and value of a KMIP message."""
 
     tag: int
@@ -133,11 +133,11 @@ class Item:
     value: Items | int | str | bytes
 
 
-Items = tuple[Item, ...]
+Items = tuple[TtlvItem, ...]
 
 
 @dataclass(frozen=True)
-class Attributes:
+class KmipKeyAttributes:
     """The attributes of a key on a KMIP server, as KMIP's numeric codes; 0 if not reported."""
 
     unique_id: str
@@ -148,16 +148,16 @@ class Attributes:
     state: int = 0
 
 
-#: The tags of the numeric fields of `Attributes`, in field order.
+#: The tags of the numeric fields of `KmipKeyAttributes`, in field order.
 _ATTRIBUTES = (
     Tag.OBJECT_TYPE, Tag.CRYPTOGRAPHIC_ALGORITHM, Tag.CRYPTOGRAPHIC_LENGTH,
     Tag.CRYPTOGRAPHIC_USAGE_MASK, Tag.STATE,
 )  # fmt: skip
 
 
-def encode(item: Item) -> bytes:
+def encode_ttlv(item: TtlvItem) -> bytes:
     if isinstance(item.value, tuple):
-        value = b"".join(map(encode, item.value))
+        value = b"".join(map(encode_ttlv, item.value))
     elif isinstance(item.value, int):
         value = _NUMBERS[item.kind].pack(item.value)
     else:
@@ -165,85 +165,87 @@ def encode(item: Item) -> bytes:
     return _HEAD.pack(item.tag << 8 | item.kind, len(value)) + value + bytes(-len(value) % 8)
 
 
-def decode(data: bytes) -> Item:
+def decode_ttlv(data: bytes) -> TtlvItem:
     """Decode a TTLV message; raise `KmipError` unless it is exactly one complete item."""
-    items = _items(memoryview(data), 0)
+    items = _decode_items(memoryview(data), 0)
     if len(items) != 1:
-        raise _broken("has more than one message")
+        raise _invalid_response_error("has more than one message")
     return items[0]
 
 
-def _items(data: memoryview, depth: int) -> Items:
+def _decode_items(data: memoryview, depth: int) -> Items:
     items = []
     while data:
         if len(data) < _HEAD.size:
-            raise _broken("ends in the middle of an item")
+            raise _invalid_response_error("ends in the middle of an item")
         head, length = _HEAD.unpack_from(data)
         end = _HEAD.size + length
         if end + -length % 8 > len(data):
-            raise _broken("has an item that is longer than the message")
+            raise _invalid_response_error("has an item that is longer than the message")
         try:
             kind = head & 0xFF
-            items.append(Item(head >> 8, kind, _value(kind, data[_HEAD.size : end], depth)))
+            items.append(
+                TtlvItem(head >> 8, kind, _decode_value(kind, data[_HEAD.size : end], depth))
+            )
         except (ValueError, struct.error):
-            raise _broken("has an item that does not match its type") from None
+            raise _invalid_response_error("has an item that does not match its type") from None
         data = data[end + -length % 8 :]
     return tuple(items)
 
 
-def _value(kind: int, data: memoryview, depth: int) -> Items | int | str | bytes:
+def _decode_value(kind: int, data: memoryview, depth: int) -> Items | int | str | bytes:
     if kind == ItemType.STRUCTURE:
-        if depth == _DEEPEST:
-            raise _broken("is nested too deeply")
-        return _items(data, depth + 1)
+        if depth == _MAX_DEPTH:
+            raise _invalid_response_error("is nested too deeply")
+        return _decode_items(data, depth + 1)
     if kind in _NUMBERS:
         (number,) = _NUMBERS[kind].unpack(data)
         return int(number)
     return str(data, "utf-8") if kind == ItemType.TEXT else bytes(data)
 
 
-def _broken(how: str) -> KmipError:
+def _invalid_response_error(how: str) -> KmipError:
     return KmipError(
         f"sent an invalid KMIP response: it {how}; check that custody_kmip_servers names the "
         "server's KMIP port (usually 5696), and see the server's log"
     )
 
 
-T = TypeVar("T", int, str, bytes, tuple[Item, ...])
+T = TypeVar("T", int, str, bytes, tuple[TtlvItem, ...])
 
 
-def _all(items: Iterable[Item], tag: Tag, kind: type[T]) -> list[T]:
+def _find_values(items: Iterable[TtlvItem], tag: Tag, kind: type[T]) -> list[T]:
     """Return the values of all items with the given tag and Python type."""
     return [item.value for item in items if item.tag == tag and isinstance(item.value, kind)]
 
 
-def _one(items: Iterable[Item], tag: Tag, kind: type[T]) -> T:
+def _require_one_value(items: Iterable[TtlvItem], tag: Tag, kind: type[T]) -> T:
     """Return the value of the only item with the given tag and Python type, or raise
     `KmipError`.
     """
-    found = _all(items, tag, kind)
+    found = _find_values(items, tag, kind)
     if len(found) != 1:
-        raise _broken(f"has {len(found)} items with tag {tag:x} instead of one")
+        raise _invalid_response_error(f"has {len(found)} items with tag {tag:x} instead of one")
     return found[0]
 
 
-def structure(tag: int, *items: Item) -> Item:
-    return Item(tag, ItemType.STRUCTURE, items)
+def ttlv_structure(tag: int, *items: TtlvItem) -> TtlvItem:
+    return TtlvItem(tag, ItemType.STRUCTURE, items)
 
 
-def integer(tag: int, value: int) -> Item:
-    return Item(tag, ItemType.INTEGER, value)
+def ttlv_integer(tag: int, value: int) -> TtlvItem:
+    return TtlvItem(tag, ItemType.INTEGER, value)
 
 
-def enumeration(tag: int, value: int) -> Item:
-    return Item(tag, ItemType.ENUMERATION, value)
+def ttlv_enumeration(tag: int, value: int) -> TtlvItem:
+    return TtlvItem(tag, ItemType.ENUMERATION, value)
 
 
-def text(tag: int, value: str) -> Item:
-    return Item(tag, ItemType.TEXT, value)
+def ttlv_text(tag: int, value: str) -> TtlvItem:
+    return TtlvItem(tag, ItemType.TEXT, value)
 
 
-def server(value: str) -> tuple[str, int]:
+def parse_kmip_server(value: str) -> tuple[str, int]:
     """Return the host and port from ``HOST``, ``HOST:PORT`` or ``[IPv6]:PORT``."""
     match = _SERVER.fullmatch(value)
     port = int(match[3] or PORT) if match else 0
@@ -267,69 +269,79 @@ class KmipClient:
         self._context: ssl.SSLContext | None = None
         self._version = VERSIONS[0]
 
-    def locate(self, name: str) -> list[str]:
+    def locate_by_name(self, name: str) -> list[str]:
         """Return the unique IDs of all objects with the given name that this client may see."""
-        value = (text(Tag.NAME_VALUE, name), enumeration(Tag.NAME_TYPE, 1))
-        attribute = structure(
-            Tag.ATTRIBUTE, text(Tag.ATTRIBUTE_NAME, "Name"), structure(Tag.ATTRIBUTE_VALUE, *value)
+        value = (ttlv_text(Tag.NAME_VALUE, name), ttlv_enumeration(Tag.NAME_TYPE, 1))
+        attribute = ttlv_structure(
+            Tag.ATTRIBUTE,
+            ttlv_text(Tag.ATTRIBUTE_NAME, "Name"),
+            ttlv_structure(Tag.ATTRIBUTE_VALUE, *value),
         )
-        since_2 = structure(Tag.ATTRIBUTES, structure(Tag.NAME, *value))
-        return _all(self.ask(Operation.LOCATE, (attribute, since_2)), Tag.UNIQUE_IDENTIFIER, str)
+        since_2 = ttlv_structure(Tag.ATTRIBUTES, ttlv_structure(Tag.NAME, *value))
+        return _find_values(
+            self.send_request(Operation.LOCATE, (attribute, since_2)), Tag.UNIQUE_IDENTIFIER, str
+        )
 
-    def attributes(self, key: str) -> Attributes:
-        response = self.ask(Operation.GET_ATTRIBUTES, (text(Tag.UNIQUE_IDENTIFIER, key),))
+    def get_attributes(self, key: str) -> KmipKeyAttributes:
+        response = self.send_request(
+            Operation.GET_ATTRIBUTES, (ttlv_text(Tag.UNIQUE_IDENTIFIER, key),)
+        )
         named = {
-            _one(item, Tag.ATTRIBUTE_NAME, str): _all(item, Tag.ATTRIBUTE_VALUE, int)
-            for item in _all(response, Tag.ATTRIBUTE, tuple)
+            _require_one_value(item, Tag.ATTRIBUTE_NAME, str): _find_values(
+                item, Tag.ATTRIBUTE_VALUE, int
+            )
+            for item in _find_values(response, Tag.ATTRIBUTE, tuple)
         }
-        tagged = [item for part in _all(response, Tag.ATTRIBUTES, tuple) for item in part]
+        tagged = [item for part in _find_values(response, Tag.ATTRIBUTES, tuple) for item in part]
         values = []
         for tag in _ATTRIBUTES:
             name = tag.name.replace("_", " ").title()  # in KMIP 1.x
-            values.append([0, *named.get(name, ()), *_all(tagged, tag, int)][-1])
-        return Attributes(_one(response, Tag.UNIQUE_IDENTIFIER, str), *values)
+            values.append([0, *named.get(name, ()), *_find_values(tagged, tag, int)][-1])
+        return KmipKeyAttributes(_require_one_value(response, Tag.UNIQUE_IDENTIFIER, str), *values)
 
-    def created(self, key: str) -> int:
+    def get_creation_time(self, key: str) -> int:
         """Return when a key was created, in seconds since 1970. It may predate this server."""
-        response = self.ask(Operation.GET_ATTRIBUTES, (text(Tag.UNIQUE_IDENTIFIER, key),))
+        response = self.send_request(
+            Operation.GET_ATTRIBUTES, (ttlv_text(Tag.UNIQUE_IDENTIFIER, key),)
+        )
         tags = (Tag.INITIAL_DATE, Tag.ORIGINAL_CREATION_DATE)
         names = {tag.name.replace("_", " ").title() for tag in tags}  # in KMIP 1.x
         values = [
             value
-            for item in _all(response, Tag.ATTRIBUTE, tuple)
-            if _one(item, Tag.ATTRIBUTE_NAME, str) in names
-            for value in _all(item, Tag.ATTRIBUTE_VALUE, bytes)
+            for item in _find_values(response, Tag.ATTRIBUTE, tuple)
+            if _require_one_value(item, Tag.ATTRIBUTE_NAME, str) in names
+            for value in _find_values(item, Tag.ATTRIBUTE_VALUE, bytes)
         ]
-        for part in _all(response, Tag.ATTRIBUTES, tuple):
-            values += [value for tag in tags for value in _all(part, tag, bytes)]
+        for part in _find_values(response, Tag.ATTRIBUTES, tuple):
+            values += [value for tag in tags for value in _find_values(part, tag, bytes)]
         times = [int.from_bytes(value, "big") for value in values]
         if not times or not 0 < min(times) < 1 << 34:
             raise KmipError("the KMIP server reports no Initial Date: ask its administrator")
         return min(times)
 
-    def crypt(self, operation: Operation, key: str, iv: bytes, data: bytes) -> bytes:
+    def encrypt_or_decrypt(self, operation: Operation, key: str, iv: bytes, data: bytes) -> bytes:
         """Have the server encrypt or decrypt with AES-CBC without padding. *data* must be whole
         blocks.
         """
-        response = self.ask(
+        response = self.send_request(
             operation,
             (
-                text(Tag.UNIQUE_IDENTIFIER, key),
-                structure(
+                ttlv_text(Tag.UNIQUE_IDENTIFIER, key),
+                ttlv_structure(
                     Tag.CRYPTOGRAPHIC_PARAMETERS,
-                    enumeration(Tag.BLOCK_CIPHER_MODE, _CBC),
-                    enumeration(Tag.PADDING_METHOD, _UNPADDED),
-                    enumeration(Tag.CRYPTOGRAPHIC_ALGORITHM, _AES),
+                    ttlv_enumeration(Tag.BLOCK_CIPHER_MODE, _CBC),
+                    ttlv_enumeration(Tag.PADDING_METHOD, _UNPADDED),
+                    ttlv_enumeration(Tag.CRYPTOGRAPHIC_ALGORITHM, _AES),
                 ),
-                Item(Tag.DATA, ItemType.BYTES, data),
-                Item(Tag.IV_COUNTER_NONCE, ItemType.BYTES, iv),
+                TtlvItem(Tag.DATA, ItemType.BYTES, data),
+                TtlvItem(Tag.IV_COUNTER_NONCE, ItemType.BYTES, iv),
             ),
         )
-        if _one(response, Tag.UNIQUE_IDENTIFIER, str) != key:
-            raise _broken("refers to another key")
-        return _one(response, Tag.DATA, bytes)
+        if _require_one_value(response, Tag.UNIQUE_IDENTIFIER, str) != key:
+            raise _invalid_response_error("refers to another key")
+        return _require_one_value(response, Tag.DATA, bytes)
 
-    def ask(self, operation: int, payload: Items) -> Items:
+    def send_request(self, operation: int, payload: Items) -> Items:
         """Send a KMIP request to the first server that responds, and return the response payload.
 
         :param payload: with any attributes in both forms, KMIP 1.x and 2.0.
@@ -343,28 +355,30 @@ class KmipClient:
         failures: dict[str, KmipError] = {}
         for server in self._servers:
             try:
-                return self._settle(server, operation, payload)
+                return self._send_negotiating_version(server, operation, payload)
             except KmipError as error:
-                if isinstance(error, KmipRefusal) and error.reason != _GENERAL_FAILURE:
+                if isinstance(error, KmipRefusedError) and error.reason != _GENERAL_FAILURE:
                     raise
                 failures["{}:{}".format(*server)] = error
                 # Try this server last from now on, so that one that hangs costs only one timeout.
                 self._servers = tuple(sorted(self._servers, key=lambda item: item == server))
-        if refusals := [item for item in failures.values() if isinstance(item, KmipRefusal)]:
+        if refusals := [item for item in failures.values() if isinstance(item, KmipRefusedError)]:
             raise refusals[0]
-        is_unavailable = any(isinstance(item, Away) for item in failures.values())
+        is_unavailable = any(isinstance(item, KmipUnavailableError) for item in failures.values())
         message = "; ".join(f"{server} {failure}" for server, failure in failures.items())
-        raise (Away if is_unavailable else KmipError)(message)
+        raise (KmipUnavailableError if is_unavailable else KmipError)(message)
 
-    def _settle(self, server: tuple[str, int], operation: int, payload: Items) -> Items:
+    def _send_negotiating_version(
+        self, server: tuple[str, int], operation: int, payload: Items
+    ) -> Items:
         """Send a request in the last accepted KMIP version, falling back to the other versions."""
         for version in sorted(VERSIONS, key=lambda item: item != self._version):
             unsupported_tag = Tag.ATTRIBUTES if version < (2, 0) else Tag.ATTRIBUTE
             content = tuple(item for item in payload if item.tag != unsupported_tag)
             try:
-                response = self._exchange(server, operation, version, content)
-            except KmipRefusal as error:
-                if error.reason in _OTHER_VERSION:
+                response = self._send_to_server(server, operation, version, content)
+            except KmipRefusedError as error:
+                if error.reason in _WRONG_VERSION_REASONS:
                     continue
                 self._version = version
                 raise
@@ -376,44 +390,46 @@ class KmipClient:
             "versions on the server"
         )
 
-    def _exchange(
+    def _send_to_server(
         self, server: tuple[str, int], operation: int, version: tuple[int, int], payload: Items
     ) -> Items:
         assert self._context is not None
         request_id = secrets.token_bytes(8)
-        request = _request(operation, version, request_id, payload)
-        deadline = time.monotonic() + _SECONDS
+        request = _encode_request(operation, version, request_id, payload)
+        deadline = time.monotonic() + _TIMEOUT_S
         try:
-            with socket.create_connection(server, _SECONDS) as plain:
-                plain.settimeout(_left(deadline))
+            with socket.create_connection(server, _TIMEOUT_S) as plain:
+                plain.settimeout(_seconds_until(deadline))
                 with self._context.wrap_socket(plain, server_hostname=server[0]) as connection:
-                    connection.settimeout(_left(deadline))
+                    connection.settimeout(_seconds_until(deadline))
                     # A server that rejects our certificate may have closed already; its TLS alert
                     # can still be read.
                     with suppress(ssl.SSLEOFError, ssl.SSLZeroReturnError, ConnectionError):
                         connection.sendall(request)
-                    data = _read(connection, deadline)
+                    data = _read_response(connection, deadline)
         except ssl.SSLCertVerificationError as error:
             raise KmipError(
                 f"has a certificate that is not trusted ({error.verify_message}): check "
                 "custody_kmip_ca_file, and that the certificate is valid for that host name"
             ) from None
         except (ssl.SSLEOFError, ssl.SSLZeroReturnError):
-            raise Away(
+            raise KmipUnavailableError(
                 "closes the connection (if it always does, it may not accept "
                 "custody_kmip_certificate)"
             ) from None
         except ssl.SSLError as error:
-            raise KmipError(_refusal_of_tls(error.reason or "no reason given")) from None
+            raise KmipError(_explain_tls_failure(error.reason or "no reason given")) from None
         except OSError as error:
             reason = (
-                "timed out" if isinstance(error, _TOO_SLOW) else error.strerror or "connection lost"
+                "timed out"
+                if isinstance(error, _TIMEOUT_ERRORS)
+                else error.strerror or "connection lost"
             )
-            raise Away(f"does not answer ({reason})") from None
-        return _answer(decode(data), operation, request_id)
+            raise KmipUnavailableError(f"does not answer ({reason})") from None
+        return _extract_response_payload(decode_ttlv(data), operation, request_id)
 
 
-def _refusal_of_tls(reason: str) -> str:
+def _explain_tls_failure(reason: str) -> str:
     if "HANDSHAKE_FAILURE" in reason:
         return (
             "has no TLS cipher suite in common with this machine: enable an ECDHE suite on the "
@@ -427,71 +443,77 @@ def _refusal_of_tls(reason: str) -> str:
     )
 
 
-def _request(operation: int, version: tuple[int, int], number: bytes, payload: Items) -> bytes:
-    header = structure(
+def _encode_request(
+    operation: int, version: tuple[int, int], number: bytes, payload: Items
+) -> bytes:
+    header = ttlv_structure(
         Tag.REQUEST_HEADER,
-        structure(
+        ttlv_structure(
             Tag.PROTOCOL_VERSION,
-            integer(Tag.PROTOCOL_VERSION_MAJOR, version[0]),
-            integer(Tag.PROTOCOL_VERSION_MINOR, version[1]),
+            ttlv_integer(Tag.PROTOCOL_VERSION_MAJOR, version[0]),
+            ttlv_integer(Tag.PROTOCOL_VERSION_MINOR, version[1]),
         ),
-        integer(Tag.BATCH_COUNT, 1),
+        ttlv_integer(Tag.BATCH_COUNT, 1),
     )
-    item = structure(
+    item = ttlv_structure(
         Tag.BATCH_ITEM,
-        enumeration(Tag.OPERATION, operation),
-        Item(Tag.UNIQUE_BATCH_ITEM_ID, ItemType.BYTES, number),
-        structure(Tag.REQUEST_PAYLOAD, *payload),
+        ttlv_enumeration(Tag.OPERATION, operation),
+        TtlvItem(Tag.UNIQUE_BATCH_ITEM_ID, ItemType.BYTES, number),
+        ttlv_structure(Tag.REQUEST_PAYLOAD, *payload),
     )
-    return encode(structure(Tag.REQUEST_MESSAGE, header, item))
+    return encode_ttlv(ttlv_structure(Tag.REQUEST_MESSAGE, header, item))
 
 
-def _read(connection: ssl.SSLSocket, end: float) -> bytes:
-    head = _exactly(connection, _HEAD.size, end)
+def _read_response(connection: ssl.SSLSocket, end: float) -> bytes:
+    head = _receive_exactly(connection, _HEAD.size, end)
     tag_and_type, length = _HEAD.unpack(head)
     if tag_and_type != Tag.RESPONSE_MESSAGE << 8 | ItemType.STRUCTURE:
-        raise _broken("is not a response message")
-    if length > LONGEST:
-        raise _broken(f"is too long ({length} bytes)")
-    body = _exactly(connection, length, end)
+        raise _invalid_response_error("is not a response message")
+    if length > MAX_KMIP_RESPONSE_BYTES:
+        raise _invalid_response_error(f"is too long ({length} bytes)")
+    body = _receive_exactly(connection, length, end)
     if connection.pending():
-        raise _broken("has trailing data")
+        raise _invalid_response_error("has trailing data")
     return head + body
 
 
-def _exactly(connection: ssl.SSLSocket, length: int, end: float) -> bytes:
+def _receive_exactly(connection: ssl.SSLSocket, length: int, end: float) -> bytes:
     data = bytearray()
     while len(data) < length:
-        connection.settimeout(_left(end))
+        connection.settimeout(_seconds_until(end))
         part = connection.recv(min(length - len(data), 65536))
         if not part:
-            raise Away("closes the connection in the middle of its response")
+            raise KmipUnavailableError("closes the connection in the middle of its response")
         data += part
     return bytes(data)
 
 
-def _left(end: float) -> float:
+def _seconds_until(end: float) -> float:
     remaining = end - time.monotonic()
     if remaining <= 0:
         raise TimeoutError
     return remaining
 
 
-def _answer(message: Item, operation: int, number: bytes) -> Items:
+def _extract_response_payload(message: TtlvItem, operation: int, number: bytes) -> Items:
     """Return a response's payload, after checking that it answers our request and reports
     success.
     """
     assert isinstance(message.value, tuple)
-    _one(message.value, Tag.RESPONSE_HEADER, tuple)
-    item = _one(message.value, Tag.BATCH_ITEM, tuple)
-    succeeded = _one(item, Tag.RESULT_STATUS, int) == _SUCCESS
-    numbers = _all(item, Tag.UNIQUE_BATCH_ITEM_ID, bytes)
-    operations = _all(item, Tag.OPERATION, int)
+    _require_one_value(message.value, Tag.RESPONSE_HEADER, tuple)
+    item = _require_one_value(message.value, Tag.BATCH_ITEM, tuple)
+    succeeded = _require_one_value(item, Tag.RESULT_STATUS, int) == _SUCCESS
+    numbers = _find_values(item, Tag.UNIQUE_BATCH_ITEM_ID, bytes)
+    operations = _find_values(item, Tag.OPERATION, int)
     for received, expected in ((numbers, [number]), (operations, [operation])):
         # The response to a request that was refused as a whole has no item ID or operation.
         if received != expected and (received or succeeded):
-            raise _broken("belongs to another request")
+            raise _invalid_response_error("belongs to another request")
     if not succeeded:
-        (reason,) = _all(item, Tag.RESULT_REASON, int)[:1] or (_GENERAL_FAILURE,)
-        raise Away("is temporarily unavailable") if reason in _UNABLE else KmipRefusal(reason)
-    return _one(item, Tag.RESPONSE_PAYLOAD, tuple)
+        (reason,) = _find_values(item, Tag.RESULT_REASON, int)[:1] or (_GENERAL_FAILURE,)
+        raise (
+            KmipUnavailableError("is temporarily unavailable")
+            if reason in _TEMPORARY_REASONS
+            else KmipRefusedError(reason)
+        )
+    return _require_one_value(item, Tag.RESPONSE_PAYLOAD, tuple)

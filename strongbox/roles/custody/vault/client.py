@@ -17,14 +17,14 @@ from threading import RLock
 from typing import Any
 
 from strongbox.roles.custody import checks
-from strongbox.roles.custody.https import exchange
+from strongbox.roles.custody.https import send_http_request
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError, LoginRefused
 
 ATTEMPTS, WAIT_S = 3, 0.5  # callers that can wait longer retry
 _RENEW_S = 300
 _TOKEN = re.compile(r"[!-~]+")
 # A standby node that lags behind the active one responds with 412.
-_AWAY = {412, 429, 472, 473}
+_TEMPORARY_STATUSES = {412, 429, 472, 473}
 
 
 class VaultError(Exception):
@@ -50,7 +50,7 @@ class VaultInternalError(CustodyAway):
 
 
 @dataclass(frozen=True)
-class AppRole:
+class AppRoleCredentials:
     """The credentials for a Vault AppRole login.
 
     :param mount: the path of the auth method, prefixed with any namespace, such as
@@ -62,7 +62,7 @@ class AppRole:
     secret_id: str = field(repr=False)
 
 
-def secret_id(text: str, where: str) -> str:
+def check_approle_secret_id(text: str, where: str) -> str:
     """Return the text unchanged if it can be an AppRole secret ID: one printable line.
 
     :raises CustodyError: for anything else, such as the output of `vault` without ``-field``.
@@ -75,7 +75,7 @@ def secret_id(text: str, where: str) -> str:
     return text
 
 
-Login = Callable[[], str | AppRole]
+Login = Callable[[], str | AppRoleCredentials]
 
 
 class VaultClient:
@@ -97,7 +97,7 @@ class VaultClient:
         self._held: str | CustodyError = ""
         self._renewed = 0.0
 
-    def ask(self, path: str, body: Mapping[str, str] | None = None) -> dict[str, Any]:
+    def send_request(self, path: str, body: Mapping[str, str] | None = None) -> dict[str, Any]:
         """Send an authenticated request to Vault and return the ``data`` object of the response.
 
         :param body: the JSON to POST. With None the path is read, or listed if it ends in a slash.
@@ -106,17 +106,17 @@ class VaultClient:
             Vault.
         :raises VaultError: if Vault refuses the request.
         """
-        token = self._token()
+        token = self._get_token()
         try:
-            response = self._ask(path, body, token)
+            response = self._send_with_retries(path, body, token)
         except VaultError as refusal:
-            if refusal.status != 403 or self._lives(token):
+            if refusal.status != 403 or self._is_token_valid(token):
                 raise
-            response = self._ask(path, body, self._token(instead_of=token))
+            response = self._send_with_retries(path, body, self._get_token(instead_of=token))
         data = response.get("data")
         return data if isinstance(data, dict) else {}
 
-    def _token(self, instead_of: str = "") -> str:
+    def _get_token(self, instead_of: str = "") -> str:
         """Return the Vault token, logging in first if there is none or it equals *instead_of*."""
         with self._lock:
             if self._held == instead_of:
@@ -135,12 +135,12 @@ class VaultClient:
                 self._renewed = time.monotonic()
                 # Not every token is renewable, and a token still works if renewal fails.
                 with suppress(VaultError, CustodyAway):
-                    self._ask("auth/token/renew-self", {}, self._held)
+                    self._send_with_retries("auth/token/renew-self", {}, self._held)
             return self._held
 
     def _log_in(self, instead_of: str) -> str:
         credential = self._login()
-        token = credential if isinstance(credential, str) else self._by_role(credential)
+        token = credential if isinstance(credential, str) else self._log_in_with_approle(credential)
         if not _TOKEN.fullmatch(token):
             raise CustodyError("the Vault token is empty or malformed: log in with `vault login`")
         if token == instead_of:
@@ -150,10 +150,10 @@ class VaultClient:
             )
         return token
 
-    def _by_role(self, role: AppRole) -> str:
+    def _log_in_with_approle(self, role: AppRoleCredentials) -> str:
         body = {"role_id": role.role_id, "secret_id": role.secret_id}
         try:
-            return str(self._ask(f"{role.mount}/login", body)["auth"]["client_token"])
+            return str(self._send_with_retries(f"{role.mount}/login", body)["auth"]["client_token"])
         except VaultInternalError:
             raise VaultInternalError("") from None
         except VaultError as refusal:
@@ -176,17 +176,19 @@ class VaultClient:
                 "path"
             ) from None
 
-    def _lives(self, token: str) -> bool:
+    def _is_token_valid(self, token: str) -> bool:
         """Return whether Vault accepts a token. HTTP 403 alone can also mean a missing
         permission.
         """
         try:
-            self._ask("auth/token/lookup-self", None, token)
+            self._send_with_retries("auth/token/lookup-self", None, token)
         except VaultError as refusal:
             return refusal.status != 403
         return True
 
-    def _ask(self, path: str, body: Mapping[str, str] | None, token: str = "") -> dict[str, Any]:
+    def _send_with_retries(
+        self, path: str, body: Mapping[str, str] | None, token: str = ""
+    ) -> dict[str, Any]:
         headers = {"X-Vault-Request": "true", "Content-Type": "application/json"}
         if token:
             headers["X-Vault-Token"] = token
@@ -195,19 +197,21 @@ class VaultClient:
         setting = f"{self._settings}address"
         settings = f"{setting} and {self._settings}ca_file"
         url = f"{self.address}/v1/{path}"
-        send = partial(exchange, "Vault", settings, method, url, headers, content, self._tls)
+        send = partial(
+            send_http_request, "Vault", settings, method, url, headers, content, self._tls_context
+        )
         for attempt in range(1, ATTEMPTS):
             with suppress(CustodyAway):
-                return _meaning(*send(), setting)
+                return _parse_response(*send(), setting)
             time.sleep(WAIT_S * attempt)
-        return _meaning(*send(), setting)
+        return _parse_response(*send(), setting)
 
     @cached_property
-    def _tls(self) -> ssl.SSLContext:
-        return checks.trusting(self._ca, f"{self._settings}ca_file")
+    def _tls_context(self) -> ssl.SSLContext:
+        return checks.make_key_service_tls(self._ca, f"{self._settings}ca_file")
 
 
-def _meaning(status: int, content: bytes, setting: str) -> dict[str, Any]:
+def _parse_response(status: int, content: bytes, setting: str) -> dict[str, Any]:
     """Return the JSON body of a Vault response, or raise the error that its status stands for.
 
     :param setting: the name of the setting with Vault's address, for error messages.
@@ -227,7 +231,7 @@ def _meaning(status: int, content: bytes, setting: str) -> dict[str, Any]:
         )
     if status == 500:
         raise VaultInternalError(text)
-    if status in _AWAY or status >= 500:
+    if status in _TEMPORARY_STATUSES or status >= 500:
         raise CustodyAway(f"Vault is temporarily unavailable (HTTP {status}): run it again later")
     if not isinstance(body, dict) or 300 <= status < 400:
         raise CustodyError(

@@ -23,19 +23,24 @@ from strongbox.roles.custody.protocol import (
     LoginRefused,
     WrappedKey,
 )
-from strongbox.roles.custody.vault.client import AppRole, VaultClient, VaultError, secret_id
+from strongbox.roles.custody.vault.client import (
+    AppRoleCredentials,
+    VaultClient,
+    VaultError,
+    check_approle_secret_id,
+)
 
 SCHEME = "vault"
 _CIPHERTEXT = re.compile(r"vault:v([1-9][0-9]{0,8}):[A-Za-z0-9+/]+={0,2}")
 # No key decrypts this. Vault checks that the key exists and may be used before it tries to.
-_NOBODYS = f"vault:v1:{base64.b64encode(bytes(12 + 16)).decode()}"
+_DUMMY_CIPHERTEXT = f"vault:v1:{base64.b64encode(bytes(12 + 16)).decode()}"
 
 
-class _NotOpened(CustodyError):
+class _DecryptionFailedError(CustodyError):
     """The transit key exists and may be used, but does not decrypt this ciphertext."""
 
 
-def associated_data(context: KeyContext) -> str:
+def encode_associated_data(context: KeyContext) -> str:
     """Return a key's context as JSON, for Vault's ``associated_data`` parameter.
 
     The volume is the last field, so that a policy can match all the others by prefix.
@@ -67,48 +72,48 @@ class VaultCustody(Custody):
         return f"VaultCustody({self._key})"
 
     def wrap(self, key: bytes, context: KeyContext) -> WrappedKey:
-        plaintext = base64.b64encode(checks.key(key, context)).decode()
+        plaintext = base64.b64encode(checks.check_key_length(key, context)).decode()
         if not self._binds:
             # Check that the key exists: encrypting would create it, if the token is allowed to.
             self.try_out(context)
         ciphertext = self._ask("encrypt", self._key, context, "ciphertext", plaintext=plaintext)
         match = _CIPHERTEXT.fullmatch(ciphertext)
         if not match:
-            raise self._odd("encrypt")
+            raise self._unexpected_response_error("encrypt")
         if int(match[1]) < self._min_version:
             raise CustodyError(
                 f"the newest version of key {self._key} of {self._client.address} is {match[1]}, "
                 f"older than custody_vault_min_version ({self._min_version}): rotate the key, or "
                 "lower that setting"
             )
-        self._prove_binding(ciphertext, context)
+        self._check_context_enforced(ciphertext, context)
         wrapped = base64.b64encode(ciphertext.encode()).decode()
         return WrappedKey(SCHEME, self._key, wrapped)
 
     def unwrap(self, wrapped: WrappedKey, context: KeyContext) -> bytes:
-        checks.scheme(wrapped, SCHEME, context)
+        checks.check_wrapping_scheme(wrapped, SCHEME, context)
         if wrapped.key_id not in {self._key, *self._old_keys}:
             under = f"Vault key {wrapped.key_id}"
-            raise checks.other_key(context, under, "custody_vault_key", self._key)
-        ciphertext = checks.ciphertext(wrapped, context).decode("ascii", "replace")
+            raise checks.unknown_wrapping_key_error(context, under, "custody_vault_key", self._key)
+        ciphertext = checks.decode_ciphertext(wrapped, context).decode("ascii", "replace")
         if not _CIPHERTEXT.fullmatch(ciphertext):
-            raise checks.damaged(context)
+            raise checks.damaged_key_error(context)
         plaintext = self._ask(
             "decrypt", wrapped.key_id, context, "plaintext", ciphertext=ciphertext
         )
         try:
-            return checks.key(base64.b64decode(plaintext, validate=True), context)
+            return checks.check_key_length(base64.b64decode(plaintext, validate=True), context)
         except ValueError:
-            raise self._odd("decrypt") from None
+            raise self._unexpected_response_error("decrypt") from None
 
     def try_out(self, context: KeyContext) -> None:
         """Test whether keys for a context could be unwrapped, without needing a wrapped key.
 
         :raises CustodyError: if they could not.
         """
-        with suppress(_NotOpened):
-            self._ask("decrypt", self._key, context, "plaintext", ciphertext=_NOBODYS)
-            raise self._odd("decrypt")
+        with suppress(_DecryptionFailedError):
+            self._ask("decrypt", self._key, context, "plaintext", ciphertext=_DUMMY_CIPHERTEXT)
+            raise self._unexpected_response_error("decrypt")
 
     def is_current(self, wrapped: WrappedKey) -> bool:
         if (wrapped.scheme, wrapped.key_id) != (SCHEME, self._key):
@@ -127,23 +132,23 @@ class VaultCustody(Custody):
         *wanted*.
         """
         mount, _, name = key.rpartition("/")
-        data = base64.b64encode(associated_data(context).encode()).decode()
+        data = base64.b64encode(encode_associated_data(context).encode()).decode()
         subject = f"{action} with key {key} of {self._client.address} for the {context}"
         try:
-            value = self._client.ask(
+            value = self._client.send_request(
                 f"{mount}/{action}/{name}", body | {"associated_data": data}
             ).get(wanted)
         except VaultError as refusal:
-            raise _meaning(refusal, subject, key, context) from None
+            raise _translate_vault_error(refusal, subject, key, context) from None
         except LoginRefused:
             raise
         except CustodyError as error:
             raise type(error)(f"{subject}: {error}") from None
         if not isinstance(value, str):
-            raise self._odd(action)
+            raise self._unexpected_response_error(action)
         return value
 
-    def _prove_binding(self, ciphertext: str, context: KeyContext) -> None:
+    def _check_context_enforced(self, ciphertext: str, context: KeyContext) -> None:
         """Raise `CustodyError` if Vault decrypts a ciphertext under the wrong context.
 
         Vault before 1.13 silently ignores associated data, which would let every host unwrap every
@@ -154,7 +159,7 @@ class VaultCustody(Custody):
         other = replace(context, purpose="proof")
         try:
             self._ask("decrypt", self._key, other, "plaintext", ciphertext=ciphertext)
-        except _NotOpened:
+        except _DecryptionFailedError:
             self._binds = True
             return
         raise CustodyError(
@@ -162,23 +167,25 @@ class VaultCustody(Custody):
             "to their host and volume: it must be Vault 1.13 or later, or OpenBao"
         )
 
-    def _odd(self, action: str) -> CustodyError:
+    def _unexpected_response_error(self, action: str) -> CustodyError:
         return CustodyError(
             f"{action}: the response from {self._client.address} is not that of a transit engine: "
             "correct custody_vault_address and custody_vault_key"
         )
 
 
-def _meaning(refusal: VaultError, what: str, key: str, context: KeyContext) -> CustodyError:
+def _translate_vault_error(
+    refusal: VaultError, what: str, key: str, context: KeyContext
+) -> CustodyError:
     """Convert a refusal by the transit engine into a `CustodyError` that names the fix."""
     mount, _, name = key.rpartition("/")
     if "message authentication failed" in refusal.text:
-        return _NotOpened(
+        return _DecryptionFailedError(
             f"{what}: the ciphertext does not belong to the {context}, or is damaged: restore the "
             "key backup or the LUKS header (strongbox help volume-keys)"
         )
     if "(too old)" in refusal.text:
-        return _NotOpened(
+        return _DecryptionFailedError(
             f"{what}: it was wrapped by a key version below min_decryption_version: lower that "
             "until all keys are rewrapped; if the version was trimmed, only a printed recovery key "
             "opens the volume"
@@ -228,8 +235,10 @@ def at_boot(settings: Mapping[str, Any], identity: str) -> VaultCustody:
 
     :param identity: the path of the file with the secret ID of the host's AppRole.
     """
-    credential = secret_id(checks.text(identity, "identity"), f"identity {identity}")
-    role = AppRole(settings["mount"], settings["role_id"], credential)
+    credential = check_approle_secret_id(
+        checks.read_credential_file(identity, "identity"), f"identity {identity}"
+    )
+    role = AppRoleCredentials(settings["mount"], settings["role_id"], credential)
     client = VaultClient(settings["address"], lambda: role, settings["ca"])
     key, *old_keys = settings["keys"]
     return VaultCustody(client, key, old_keys)

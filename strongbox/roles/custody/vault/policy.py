@@ -12,13 +12,13 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from strongbox.roles.custody.protocol import KeyContext
-from strongbox.roles.custody.vault.custody import associated_data
+from strongbox.roles.custody.vault.custody import encode_associated_data
 
 if TYPE_CHECKING:
-    from strongbox.roles.custody.vault.settings import Vault
+    from strongbox.roles.custody.vault.settings import VaultSettings
 
 
-def commands(cluster: str, hosts: Sequence[str], settings: Vault) -> str:
+def render_vault_setup(cluster: str, hosts: Sequence[str], settings: VaultSettings) -> str:
     """Return the `vault` commands that create a cluster's transit key, policies and AppRoles.
 
     :param hosts: the names of the hosts that unlock their own volumes.
@@ -31,8 +31,8 @@ def commands(cluster: str, hosts: Sequence[str], settings: Vault) -> str:
     namespace_prefix = f"{namespace}/" if namespace else ""
     old_keys = (item for item in settings.vault_old_keys if item.startswith(namespace_prefix))
     decrypt_keys = [wrapping_key, *(item.removeprefix(namespace_prefix) for item in old_keys)]
-    cluster_prefix = _beginning(KeyContext(cluster, "", "", ""), "host")
-    operator = role(cluster)
+    cluster_prefix = _associated_data_glob(KeyContext(cluster, "", "", ""), "host")
+    operator = vault_role_name(cluster)
     lines = [
         "# For an administrator of Vault; bao takes the same commands.",
         f"export VAULT_ADDR={settings.vault_address}",
@@ -50,8 +50,8 @@ def commands(cluster: str, hosts: Sequence[str], settings: Vault) -> str:
         "",
         "# For the operators who run the deploys.",
         f"vault policy write {operator} - <<'END'",
-        path("encrypt", wrapping_key, [cluster_prefix]),
-        *(path("decrypt", item, [cluster_prefix]) for item in decrypt_keys),
+        render_transit_rule("encrypt", wrapping_key, [cluster_prefix]),
+        *(render_transit_rule("decrypt", item, [cluster_prefix]) for item in decrypt_keys),
         f'path "{key}" {{ capabilities = ["read"] }}  # its dates, for deploys/verify.py',
         "END",
     ]
@@ -61,12 +61,15 @@ def commands(cluster: str, hosts: Sequence[str], settings: Vault) -> str:
             f"vault auth enable -path={approle} approle  # unless already enabled",
         ]
     for host in hosts:
-        name, host_prefix = role(cluster, host), _beginning(KeyContext(cluster, host, "", "volume"))
+        name, host_prefix = (
+            vault_role_name(cluster, host),
+            _associated_data_glob(KeyContext(cluster, host, "", "volume")),
+        )
         lines += [
             "",
             f"# For {host}: its own machine keys, and no recovery keys.",
             f"vault policy write {name} - <<'END'",
-            *(path("decrypt", item, [host_prefix]) for item in decrypt_keys),
+            *(render_transit_rule("decrypt", item, [host_prefix]) for item in decrypt_keys),
             "END",
             f"vault write auth/{approle}/role/{name} token_policies={name} "
             "token_type=batch token_ttl=10m",
@@ -78,14 +81,16 @@ def commands(cluster: str, hosts: Sequence[str], settings: Vault) -> str:
     return "\n".join(lines)
 
 
-def role(cluster: str, host: str = "") -> str:
+def vault_role_name(cluster: str, host: str = "") -> str:
     """Return the name of a host's policy, AppRole and role ID, or without a host the operator's
     policy.
     """
     return "-".join(filter(None, ("strongbox", cluster, host)))
 
 
-def path(action: str, key: str, data: Sequence[str], denied: Sequence[str] = ()) -> str:
+def render_transit_rule(
+    action: str, key: str, data: Sequence[str], denied: Sequence[str] = ()
+) -> str:
     """Return the ``path`` block of a Vault policy that allows encrypting or decrypting with a key.
 
     :param data: the allowed values of ``associated_data``.
@@ -103,9 +108,9 @@ def path(action: str, key: str, data: Sequence[str], denied: Sequence[str] = ())
 {denied_line if denied else ""}}}"""
 
 
-def _beginning(context: KeyContext, free: str = "volume") -> str:
+def _associated_data_glob(context: KeyContext, free: str = "volume") -> str:
     """Return a glob for base64 associated data that matches *context* up to the field *free*."""
-    text = associated_data(context)
+    text = encode_associated_data(context)
     fixed = text.partition(f'{free}":"')[0]
     # Base64 encodes three bytes at a time. The bytes cut off here are the same in every context.
     return f"{base64.b64encode(fixed[: len(fixed) // 3 * 3].encode()).decode()}*"

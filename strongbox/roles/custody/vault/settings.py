@@ -9,12 +9,17 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Self
 
 from pydantic import BeforeValidator, Field, model_validator
 
-from strongbox.operator_io.secret_source import command_words
-from strongbox.roles.custody.backend import AtBoot, Custodian, modules, secret
+from strongbox.operator_io.secret_source import parse_command_setting
+from strongbox.roles.custody.backend import (
+    BootUnwrapConfig,
+    CustodyBackendSettings,
+    list_boot_modules,
+    read_custody_secret,
+)
 from strongbox.roles.custody.protocol import Custody, CustodyError
 
 if TYPE_CHECKING:
-    from strongbox.roles.custody.vault.client import AppRole
+    from strongbox.roles.custody.vault.client import AppRoleCredentials
 
 ADDRESS = re.compile(r"https://([A-Za-z0-9.-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?/?")
 _PATH = r"[A-Za-z0-9_][A-Za-z0-9_.-]*(/[A-Za-z0-9_][A-Za-z0-9_.-]*)"
@@ -22,7 +27,7 @@ _KEY = re.compile(rf"((?!.*/keys/){_PATH}+)?")
 _NAMESPACE = re.compile(_PATH + "*/?")
 
 
-def token(file: str, otherwise: str, command: tuple[str, ...] = ()) -> str:
+def read_vault_token(file: str, otherwise: str, command: tuple[str, ...] = ()) -> str:
     """Return the operator's Vault token from a command or a file.
 
     :param otherwise: an alternative to `vault login`, for the error message.
@@ -34,10 +39,10 @@ def token(file: str, otherwise: str, command: tuple[str, ...] = ()) -> str:
             f"there is no Vault token in {file}: log in with `vault login`, or {otherwise} "
             "(VAULT_TOKEN is not read)"
         )
-    return secret("Vault token", file, command, word=True)
+    return read_custody_secret("Vault token", file, command, word=True)
 
 
-class Vault(Custodian):
+class VaultSettings(CustodyBackendSettings):
     """Settings of custody ``vault``: the server, the transit keys and the operator's login."""
 
     KIND: ClassVar[str] = "vault"
@@ -81,7 +86,7 @@ class Vault(Custodian):
         description="File on the operator's machine with the Vault token, mode 0600. The default "
         "is the file that `vault login` writes.",
     )
-    vault_token_command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = Field(
+    vault_token_command: Annotated[tuple[str, ...], BeforeValidator(parse_command_setting)] = Field(
         default=(),
         description="Command that prints the Vault token, used instead of the file. It runs "
         "without a shell, and only when Vault has to be contacted.",
@@ -98,13 +103,13 @@ class Vault(Custodian):
     )
 
     @model_validator(mode="after")
-    def _vault_fits(self) -> Self:
-        self.demand("vault_address", ADDRESS, "https://HOST:PORT, without a path")
-        self.demand("vault_namespace", _NAMESPACE, "a namespace path, such as team/kafka")
+    def _validate_vault_settings(self) -> Self:
+        self.check_format("vault_address", ADDRESS, "https://HOST:PORT, without a path")
+        self.check_format("vault_namespace", _NAMESPACE, "a namespace path, such as team/kafka")
         if not _NAMESPACE.fullmatch(self.vault_approle):
             raise ValueError("custody_vault_approle: must be the path of a mount, such as approle")
         for field in ("vault_key", "vault_old_keys"):
-            self.demand(field, _KEY, "MOUNT/NAME, such as transit/kafka")
+            self.check_format(field, _KEY, "MOUNT/NAME, such as transit/kafka")
         if bool(self.vault_role_id) != bool(self.vault_secret_id_file):
             raise ValueError(
                 "custody_vault_role_id and custody_vault_secret_id_file: set both to log in with "
@@ -124,44 +129,48 @@ class Vault(Custodian):
         from strongbox.roles.custody.vault.custody import VaultCustody
 
         client = VaultClient(
-            self.vault_address.rstrip("/"), self._login, self.certificates("vault_ca_file")
+            self.vault_address.rstrip("/"),
+            self._read_credentials,
+            self.read_certificate_setting("vault_ca_file"),
         )
-        key = self._path(self.vault_key) if self.vault_key else ""
+        key = self._namespaced_path(self.vault_key) if self.vault_key else ""
         return VaultCustody(client, key, self.vault_old_keys, self.vault_min_version)
 
-    def at_boot(self, cluster: str, host: str, imds: str) -> AtBoot | None:
+    def at_boot(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         from strongbox.roles.custody.vault import policy
 
-        return AtBoot(
-            scheme=Vault.SCHEME,
-            modules=modules("vault.custody", "vault.client", "https"),
+        return BootUnwrapConfig(
+            scheme=VaultSettings.SCHEME,
+            modules=list_boot_modules("vault.custody", "vault.client", "https"),
             settings={
                 "address": self.vault_address.rstrip("/"),
-                "ca": self.certificates("vault_ca_file"),
-                "keys": [self._path(self.vault_key), *self.vault_old_keys],
-                "mount": self._path(f"auth/{self.vault_approle}"),
-                "role_id": policy.role(cluster, host),
+                "ca": self.read_certificate_setting("vault_ca_file"),
+                "keys": [self._namespaced_path(self.vault_key), *self.vault_old_keys],
+                "mount": self._namespaced_path(f"auth/{self.vault_approle}"),
+                "role_id": policy.vault_role_name(cluster, host),
             },
         )
 
     def permissions(self, cluster: str, hosts: Sequence[str]) -> str:
         from strongbox.roles.custody.vault import policy
 
-        return policy.commands(cluster, hosts, self)
+        return policy.render_vault_setup(cluster, hosts, self)
 
-    def _path(self, path: str) -> str:
+    def _namespaced_path(self, path: str) -> str:
         """Prefix a path with the Vault namespace, which Vault accepts instead of a namespace
         header.
         """
         return "/".join(filter(None, (self.vault_namespace.strip("/"), path.strip("/"))))
 
-    def _login(self) -> str | AppRole:
+    def _read_credentials(self) -> str | AppRoleCredentials:
         from strongbox.roles.custody.vault import client
 
         if not self.vault_role_id:
             otherwise = "set custody_vault_token_command"
-            return token(self.vault_token_file, otherwise, self.vault_token_command)
+            return read_vault_token(self.vault_token_file, otherwise, self.vault_token_command)
         file = self.vault_secret_id_file
-        secret_id = client.secret_id(secret("Vault secret id", file), file)
-        mount = self._path(f"auth/{self.vault_approle}")
-        return client.AppRole(mount, self.vault_role_id, secret_id)
+        secret_id = client.check_approle_secret_id(
+            read_custody_secret("Vault secret id", file), file
+        )
+        mount = self._namespaced_path(f"auth/{self.vault_approle}")
+        return client.AppRoleCredentials(mount, self.vault_role_id, secret_id)

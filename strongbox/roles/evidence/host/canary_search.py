@@ -30,7 +30,7 @@ _PTRACE_ATTACH, _PTRACE_DETACH = 16, 17
 _DUMPS = re.compile(r".*\.hprof|core(\.\d+)?|core\..*\.(zst|lz4|xz)|.*\.core|java_pid.*")
 
 
-def occurrences(path: str, canary: bytes) -> int:
+def count_canaries(path: str, canary: bytes) -> int:
     """Return how often the canary occurs in a file or block device, reading it in chunks."""
     count, overlap = 0, b""
     with Path(path).open("rb", buffering=0) as file:
@@ -40,7 +40,7 @@ def occurrences(path: str, canary: bytes) -> int:
     return count
 
 
-def files_below(folders: list[str]) -> Iterator[str]:
+def walk_regular_files(folders: list[str]) -> Iterator[str]:
     for folder in folders:
         for directory, _, names in os.walk(folder):
             for name in names:
@@ -49,7 +49,7 @@ def files_below(folders: list[str]) -> Iterator[str]:
                     yield path
 
 
-def network(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
+def search_network_traffic(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
     """Capture packets until the end marker or the deadline, and count those with the canary."""
     ready, end_marker = Path(question["ready"]), question["last"].encode()
     result = {"packets": 0, "canary": 0, "complete": False}
@@ -73,7 +73,7 @@ def network(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
     return result
 
 
-def disks(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
+def search_raw_disks(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
     """Count the canary on each raw disk and, as a control, in the folders that must contain it."""
     os.sync()
     counts = {}
@@ -81,20 +81,20 @@ def disks(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
         node = f"/dev/{device.name}"
         if re.match(r"dm-|loop|ram|zram|sr|fd", device.name) or not Path(node).is_block_device():
             continue
-        counts[node] = occurrences(node, canary)
-    inside = sum(occurrences(path, canary) for path in files_below(question["holding"]))
+        counts[node] = count_canaries(node, canary)
+    inside = sum(count_canaries(path, canary) for path in walk_regular_files(question["holding"]))
     return {"disks": counts, "inside": inside}
 
 
-def files(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
+def search_files_and_journal(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
     """Return the files, or the journal, that contain the canary, and any recent dump files."""
     holding, dumps, since = [], [], int(time.time()) - question["ago"]
     read = 0
-    for path in files_below(question["folders"]):
+    for path in walk_regular_files(question["folders"]):
         if _DUMPS.fullmatch(Path(path).name) and Path(path).stat().st_mtime > since:
             dumps.append(path)
         try:
-            if occurrences(path, canary):
+            if count_canaries(path, canary):
                 holding.append(path)
         except OSError:
             continue  # the file has been deleted
@@ -108,7 +108,7 @@ def files(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
     return {"holding": holding, "dumps": dumps, "read": read, "journal": not journal.returncode}
 
 
-def trace(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
+def try_ptrace_attach(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
     """Return, for each given user, whether that user can attach to the process with ptrace."""
     can_attach = {}
     for user in question["users"]:
@@ -129,5 +129,10 @@ def trace(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    act = {"network": network, "disks": disks, "files": files, "trace": trace}[sys.argv[1]]
+    act = {
+        "network": search_network_traffic,
+        "disks": search_raw_disks,
+        "files": search_files_and_journal,
+        "trace": try_ptrace_attach,
+    }[sys.argv[1]]
     print(json.dumps(act(json.loads(sys.argv[2]), sys.stdin.buffer.read().strip())))

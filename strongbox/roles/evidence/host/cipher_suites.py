@@ -22,7 +22,12 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
-from strongbox.protocol.tls_hello import ALL_GROUPS, CLASSICAL_GROUPS, greeting, read_tls_record
+from strongbox.protocol.tls_hello import (
+    ALL_GROUPS,
+    CLASSICAL_GROUPS,
+    build_client_hello,
+    read_tls_record,
+)
 
 # Numbers and names: https://www.iana.org/assignments/tls-parameters.
 SUITES_13 = {
@@ -97,7 +102,7 @@ _ALERT = b"\x15"
 _TIMEOUT_S, _QUORUM_TIMEOUT_S = 20.0, 60.0
 
 
-class AbsentError(OSError):
+class NoConnectionError(OSError):
     """No TCP connection to the port could be made."""
 
 
@@ -109,7 +114,7 @@ class ServerHello(NamedTuple):
     group: int
 
 
-class Port:
+class ClientHelloSender:
     """Sends ClientHellos to one port, each on a new connection."""
 
     def __init__(self, target: dict[str, Any]) -> None:
@@ -118,7 +123,7 @@ class Port:
         self._timeout = _QUORUM_TIMEOUT_S if target["protocol"] == "quorum" else _TIMEOUT_S
         self._last_accepted = b""
 
-    def server_hello(self, hello: bytes) -> ServerHello | None:
+    def request_server_hello(self, hello: bytes) -> ServerHello | None:
         """Send a ClientHello and return the server's choices, or None if the server rejects it.
 
         A server also closes without an alert when it is at a connection limit or is stopping. That
@@ -126,26 +131,26 @@ class Port:
 
         :raises OSError, ValueError: if the server neither accepts nor rejects the ClientHello.
         """
-        if not (record := self._exchange(hello)):
-            if self._last_accepted and self._exchange(self._last_accepted)[:1] in (b"", _ALERT):
+        if not (record := self._send_hello(hello)):
+            if self._last_accepted and self._send_hello(self._last_accepted)[:1] in (b"", _ALERT):
                 raise ValueError("it stopped answering: check its connection limits and run again")
-            record = self._exchange(hello)
+            record = self._send_hello(hello)
         if record[:1] in (b"", _ALERT):
             return None
         self._last_accepted = hello
         try:
-            return _parse_hello(record)
+            return _parse_server_hello(record)
         except (IndexError, struct.error):
             raise ValueError("its ServerHello is truncated") from None
 
-    def _exchange(self, hello: bytes) -> bytes:
+    def _send_hello(self, hello: bytes) -> bytes:
         """Send a ClientHello and return the first TLS record received; empty if the
         server closes.
         """
         try:
             connection = socket.create_connection(self._address, self._timeout)
         except OSError as error:
-            raise AbsentError(error.strerror or str(error)) from None
+            raise NoConnectionError(error.strerror or str(error)) from None
         with connection:
             try:
                 connection.sendall(hello)
@@ -154,7 +159,7 @@ class Port:
                 return b""
 
 
-def _parse_hello(record: bytes) -> ServerHello:
+def _parse_server_hello(record: bytes) -> ServerHello:
     if record[0] != 0x16 or record[5] != 2:
         raise ValueError("it does not answer with TLS")
     body = record[9 : 9 + int.from_bytes(record[6:9], "big")]
@@ -170,7 +175,9 @@ def _parse_hello(record: bytes) -> ServerHello:
     return ServerHello(version, suite, group)
 
 
-def _accepted(offers: Iterable[int], choose: Callable[[tuple[int, ...]], int | None]) -> list[int]:
+def _enumerate_accepted(
+    offers: Iterable[int], choose: Callable[[tuple[int, ...]], int | None]
+) -> list[int]:
     """Return the offers that a server accepts, by removing each one it chooses and offering the
     rest.
     """
@@ -183,16 +190,20 @@ def _accepted(offers: Iterable[int], choose: Callable[[tuple[int, ...]], int | N
     return sorted(chosen)
 
 
-def _of_tls_13(port: Port) -> dict[str, list[str]]:
+def _enumerate_tls_13(port: ClientHelloSender) -> dict[str, list[str]]:
     """Return the cipher suites and key exchange groups that a port accepts with TLS 1.3."""
     names = ALL_GROUPS
 
     def offer(suites: Iterable[int], groups: Iterable[int]) -> ServerHello | None:
-        hello = greeting(0x0303, (*suites,), port.name, (*groups,), (*_TLS_13, _ANY_CHAIN))
-        return port.server_hello(hello)
+        hello = build_client_hello(
+            0x0303, (*suites,), port.name, (*groups,), (*_TLS_13, _ANY_CHAIN)
+        )
+        return port.request_server_hello(hello)
 
-    suites = _accepted(SUITES_13, lambda some: it.suite if (it := offer(some, names)) else None)
-    groups = _accepted(
+    suites = _enumerate_accepted(
+        SUITES_13, lambda some: it.suite if (it := offer(some, names)) else None
+    )
+    groups = _enumerate_accepted(
         names if suites else (), lambda some: it.group if (it := offer(suites, some)) else None
     )
     if suites and not groups:
@@ -200,7 +211,7 @@ def _of_tls_13(port: Port) -> dict[str, list[str]]:
     return {"suites": [SUITES_13[it] for it in suites], "groups": [names[it] for it in groups]}
 
 
-def _of_older_versions(port: Port) -> dict[str, dict[str, list[str]]]:
+def _enumerate_older_tls(port: ClientHelloSender) -> dict[str, dict[str, list[str]]]:
     """Return the cipher suites that a port accepts with each TLS version before 1.3.
 
     A server answers with its newest version up to the offered one, so the next offer is the version
@@ -209,11 +220,11 @@ def _of_older_versions(port: Port) -> dict[str, dict[str, list[str]]]:
     all_suites = (*SUITES_12,)
 
     def offer(version: int, suites: tuple[int, ...]) -> ServerHello | None:
-        hello = greeting(version, suites, port.name, (*CLASSICAL_GROUPS,), (_ANY_CHAIN,))
-        return port.server_hello(hello)
+        hello = build_client_hello(version, suites, port.name, (*CLASSICAL_GROUPS,), (_ANY_CHAIN,))
+        return port.request_server_hello(hello)
 
     def accepted_suites(version: int) -> list[int]:
-        return _accepted(
+        return _enumerate_accepted(
             all_suites,
             lambda some: it.suite if (it := offer(version, some)) and it[0] == version else None,
         )
@@ -228,12 +239,12 @@ def _of_older_versions(port: Port) -> dict[str, dict[str, list[str]]]:
     return by_version
 
 
-def enumerate_port(target: dict[str, Any]) -> dict[str, Any]:
+def enumerate_tls_support(target: dict[str, Any]) -> dict[str, Any]:
     """Return the TLS versions, suites and groups that a port accepts, or why the scan failed."""
-    port = Port(target)
+    port = ClientHelloSender(target)
     try:
-        versions = {"1.3": _of_tls_13(port), **_of_older_versions(port)}
-    except AbsentError as error:
+        versions = {"1.3": _enumerate_tls_13(port), **_enumerate_older_tls(port)}
+    except NoConnectionError as error:
         return {"absent": str(error)}
     except (OSError, ValueError) as error:
         return {"error": str(error)[:200]}
@@ -243,4 +254,8 @@ def enumerate_port(target: dict[str, Any]) -> dict[str, Any]:
 
 if __name__ == "__main__":
     with ThreadPoolExecutor(8) as workers:
-        print(json.dumps({"ports": [*workers.map(enumerate_port, json.load(sys.stdin)["ports"])]}))
+        print(
+            json.dumps(
+                {"ports": [*workers.map(enumerate_tls_support, json.load(sys.stdin)["ports"])]}
+            )
+        )

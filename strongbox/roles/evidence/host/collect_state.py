@@ -1,8 +1,9 @@
 """Collects a host's state for a verification. Changes nothing and prints no secret.
 
 Runs on hosts, as root: ``python3 -I -c THIS``, see `engine.bundler`. Reads JSON from
-standard input, see `roles.evidence.facts.question`, and prints one line of JSON. A value that
-cannot be read is replaced by an ``error``, so that the caller can distinguish absent from unknown.
+standard input, see `roles.evidence.facts.build_host_state_query`, and prints one line of JSON. A
+value that cannot be read is replaced by an ``error``, so that the caller can distinguish absent
+from unknown.
 """
 
 from __future__ import annotations
@@ -22,34 +23,34 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from strongbox.engine.host.paths import has_acl, named, path_state, regular
-from strongbox.protocol.connection import context, conversation
+from strongbox.engine.host.paths import has_acl, lookup_id_name, open_nofollow, read_path_state
+from strongbox.protocol.connection import make_client_context, open_transport
 from strongbox.protocol.zookeeper_api import (
     END_OF_SESSION,
     ZOOKEEPER_SESSION,
-    children,
-    grants,
-    node_acl,
-    node_children,
+    parse_znode_acl,
+    parse_znode_children,
+    znode_acl_request,
+    znode_children_request,
 )
 from strongbox.services.host.service_state import (
     RENEWED,
-    said_by,
-    started_with,
-    stores_digest,
-    unit_state,
+    compute_stores_digest,
+    read_runtime_file,
+    read_startup_digests,
+    read_unit_properties,
 )
 
-_PATIENCE_S = 20.0  # allows for a busy service
-_SHOWN = 20  # paths listed for each kind of anomaly; all are counted
+_SERVICE_TIMEOUT_S = 20.0  # allows for a busy service
+_MAX_EXAMPLES = 20  # paths listed for each kind of anomaly; all are counted
 _LISTEN, _UNCONNECTED = "0A", "07"
-_OF_UNIT = (
+_UNIT_PROPERTIES = (
     "ActiveState", "UnitFileState", "MainPID", "NeedDaemonReload", "DropInPaths", "FragmentPath",
 )  # fmt: skip
 _STATUS = ("CapEff", "CapBnd", "NoNewPrivs", "Umask")
 
 
-def answered(look: Callable[[], Any]) -> Any:
+def call_or_report_error(look: Callable[[], Any]) -> Any:
     """Return the result of `look()`, or ``{"error": ...}`` if it raises an exception."""
     try:
         return look()
@@ -58,7 +59,7 @@ def answered(look: Callable[[], Any]) -> Any:
         return {"error": f"{type(error).__name__}: {error}"}
 
 
-def walk(root: str) -> Iterator[tuple[str, os.stat_result]]:
+def walk_with_stat(root: str) -> Iterator[tuple[str, os.stat_result]]:
     """Yield the path and lstat of a folder and everything below it, skipping entries that
     vanish.
     """
@@ -79,7 +80,9 @@ def walk(root: str) -> Iterator[tuple[str, os.stat_result]]:
             continue
 
 
-def below(root: str, rules: dict[str, dict[str, Any]], declared: set[str]) -> dict[str, Any]:
+def find_tree_anomalies(
+    root: str, rules: dict[str, dict[str, Any]], declared: set[str]
+) -> dict[str, Any]:
     """Return the number of paths in a folder tree, and those that break its rules, by anomaly.
 
     :param rules: by folder: the allowed owners and groups, the forbidden mode bits, and whether
@@ -94,7 +97,7 @@ def below(root: str, rules: dict[str, dict[str, Any]], declared: set[str]) -> di
         folder: {grp.getgrnam(name).gr_gid for name in rules[folder]["groups"]} for folder in rules
     }
     count = 0
-    for path, info in walk(root):
+    for path, info in walk_with_stat(root):
         if path in declared:
             continue
         count += 1
@@ -120,61 +123,66 @@ def below(root: str, rules: dict[str, dict[str, Any]], declared: set[str]) -> di
     return {
         "count": count,
         "odd": {
-            kind: {"count": len(p), "paths": sorted(p)[:_SHOWN]} for kind, p in anomalies.items()
+            kind: {"count": len(p), "paths": sorted(p)[:_MAX_EXAMPLES]}
+            for kind, p in anomalies.items()
         },
     }
 
 
-def installed(folder: str, record: str) -> dict[str, Any]:
+def find_modified_software(folder: str, record: str) -> dict[str, Any]:
     """Return the software files that differ from the checksums recorded at installation.
 
     A ctime cannot be forged, so only files whose ctime has changed are read.
     """
     try:
-        with regular(record) as file:
+        with open_nofollow(record) as file:
             lines = [line.split(None, 2) for line in file.read().decode().splitlines()]
     except FileNotFoundError:
         return {"recorded": False, "changed": []}
     recorded = {
         f"{folder}/{name.removeprefix('./')}": (ctime, digest) for ctime, digest, name in lines
     }
-    current = {path: item for path, item in walk(folder) if not stat.S_ISDIR(item.st_mode)}
+    current = {
+        path: item for path, item in walk_with_stat(folder) if not stat.S_ISDIR(item.st_mode)
+    }
     changed = recorded.keys() ^ current.keys()
     for path in recorded.keys() & current.keys():
         ctime, digest = recorded[path]
         seconds, rest = divmod(current[path].st_ctime_ns, 10**9)
-        if ctime != f"{seconds}.{rest:09}0" and path_state(path).sha256 != digest:
+        if ctime != f"{seconds}.{rest:09}0" and read_path_state(path).sha256 != digest:
             changed.add(path)
-    return {"recorded": True, "changed": sorted(changed)[:_SHOWN]}
+    return {"recorded": True, "changed": sorted(changed)[:_MAX_EXAMPLES]}
 
 
-def account_state(name: str) -> dict[str, list[str]]:
+def read_group_memberships(name: str) -> dict[str, list[str]]:
     """Return the other members of a service account's group, and the account's other groups."""
     account = pwd.getpwnam(name)
     groups = [item for item in grp.getgrall() if item.gr_gid == account.pw_gid]
     listed = {member for item in groups for member in item.gr_mem}
     primary = {item.pw_name for item in pwd.getpwall() if item.pw_gid == account.pw_gid}
-    others = {named(grp.getgrgid, number) for number in os.getgrouplist(name, account.pw_gid)}
+    others = {
+        lookup_id_name(grp.getgrgid, number) for number in os.getgrouplist(name, account.pw_gid)
+    }
     return {
         "members": sorted((listed | primary) - {name}),
-        "groups": sorted(others - {named(grp.getgrgid, account.pw_gid)}),
+        "groups": sorted(others - {lookup_id_name(grp.getgrgid, account.pw_gid)}),
     }
 
 
-def unused_stores(unit: str, paths: list[str]) -> list[str]:
+def explain_unloaded_stores(unit: str, paths: list[str]) -> list[str]:
     """Return the reasons why a service has not loaded the given stores; empty if it
     reports it has.
     """
     if not paths:
         return []
-    status = said_by(unit, "stores")
-    if f"{RENEWED} {stores_digest(paths)}\n" in status:
+    status = read_runtime_file(unit, "stores")
+    if f"{RENEWED} {compute_stores_digest(paths)}\n" in status:
         return []
     reasons = re.findall(r"^refused [0-9a-f]{64} ([ -~]{1,300})", status, re.MULTILINE)
     return reasons or ["the process gives no reason: see `strongbox help rotation`"]
 
 
-def _told(argument: str, declared: list[str]) -> str:
+def _mask_undeclared_argument(argument: str, declared: list[str]) -> str:
     """Return a declared argument unchanged, and only the name of another, which may hold
     a secret.
     """
@@ -184,7 +192,7 @@ def _told(argument: str, declared: list[str]) -> str:
     return name[0] if name else ""
 
 
-def process_state(pid: int, roots: list[str], declared: list[str]) -> dict[str, Any]:
+def inspect_service_process(pid: int, roots: list[str], declared: list[str]) -> dict[str, Any]:
     """Return a process's arguments, environment names, privileges, limits and sandbox state.
 
     Values of environment variables and of undeclared arguments are omitted.
@@ -198,23 +206,23 @@ def process_state(pid: int, roots: list[str], declared: list[str]) -> dict[str, 
     lines = map(str.split, (proc / "mountinfo").read_text().splitlines())
     mounts = {line[4]: line[5].split(",") for line in lines}  # the last mount on a path wins
     return {
-        "arguments": [_told(item, declared) for item in arguments],
+        "arguments": [_mask_undeclared_argument(item, declared) for item in arguments],
         "environment": sorted({item.split(b"=")[0].decode(errors="replace") for item in environment}
                               - {""}),
-        "user": named(pwd.getpwuid, int(status["Uid"].split()[1])),
+        "user": lookup_id_name(pwd.getpwuid, int(status["Uid"].split()[1])),
         "groups": sorted(
-            named(grp.getgrgid, int(number))
+            lookup_id_name(grp.getgrgid, int(number))
             for number in set(status["Groups"].split()) - set(status["Gid"].split())
         ),
         "status": {name: status.get(name, "").strip() for name in _STATUS},
         "core": list(core.groups()) if core else [],
         "root_read_only": "ro" in mounts.get("/", []),
         "private_tmp": not (proc / "root/tmp").samefile("/tmp"),  # noqa: S108
-        "written": sorted(written_outside(proc, roots))[:_SHOWN],
+        "written": sorted(find_writes_outside(proc, roots))[:_MAX_EXAMPLES],
     }  # fmt: skip
 
 
-def written_outside(proc: Path, roots: list[str]) -> set[str]:
+def find_writes_outside(proc: Path, roots: list[str]) -> set[str]:
     """Return the regular files outside `roots` that the process has open for writing."""
     paths = set()
     for link in (proc / "fd").iterdir():
@@ -234,7 +242,7 @@ def written_outside(proc: Path, roots: list[str]) -> set[str]:
     return paths
 
 
-def _address(text: str) -> tuple[str, int]:
+def _parse_proc_net_address(text: str) -> tuple[str, int]:
     """Return IP address and port from a /proc/net field, which has 32-bit words in host
     byte order.
     """
@@ -247,7 +255,7 @@ def _address(text: str) -> tuple[str, int]:
     return socket.inet_ntop(family, packed), int(port, 16)
 
 
-def sockets() -> list[dict[str, Any]]:
+def list_listening_sockets() -> list[dict[str, Any]]:
     """Return all listening TCP sockets and unconnected UDP sockets, with their owners."""
     listening = []
     for protocol, state in (("tcp", _LISTEN), ("udp", _UNCONNECTED)):
@@ -257,15 +265,15 @@ def sockets() -> list[dict[str, Any]]:
                 fields = line.split()
                 if fields[3] != state:
                     continue
-                address, port = _address(fields[1])
+                address, port = _parse_proc_net_address(fields[1])
                 listening.append({
                     "protocol": protocol, "address": address, "port": port,
-                    "user": named(pwd.getpwuid, int(fields[7])),
+                    "user": lookup_id_name(pwd.getpwuid, int(fields[7])),
                 })  # fmt: skip
     return listening
 
 
-def guard(script: str, folders: list[str]) -> dict[str, Any]:
+def run_start_guard(script: str, folders: list[str]) -> dict[str, Any]:
     """Run the start guard, which tests that folders are on declared, encrypted volumes.
 
     Return its exit status and error output.
@@ -277,7 +285,7 @@ def guard(script: str, folders: list[str]) -> dict[str, Any]:
     return {"status": result.returncode, "said": result.stderr.strip()}
 
 
-def versions(java: str, software: str) -> dict[str, str]:
+def read_software_versions(java: str, software: str) -> dict[str, str]:
     """Return the versions of the distribution, kernel, Java, Kafka and ZooKeeper."""
     names = re.findall(r"^PRETTY_NAME=(.*)$", Path("/etc/os-release").read_text(), re.MULTILINE)
     by_software = {"system": shlex.split(names[-1])[0], "kernel": os.uname().release}
@@ -292,27 +300,27 @@ def versions(java: str, software: str) -> dict[str, str]:
     return by_software
 
 
-def talk(asked: dict[str, Any]) -> list[str]:
+def send_broker_requests(asked: dict[str, Any]) -> list[str]:
     """Send Kafka requests to a broker and return its responses. Both are encoded in base64."""
-    tls_context = context(asked["keystore"], asked["password"])
-    with conversation(asked["name"], asked["port"], tls_context, _PATIENCE_S) as send:
+    tls_context = make_client_context(asked["keystore"], asked["password"])
+    with open_transport(asked["name"], asked["port"], tls_context, _SERVICE_TIMEOUT_S) as send:
         return [
             base64.b64encode(send(base64.b64decode(frame))).decode() for frame in asked["frames"]
         ]
 
 
-def node_acls(asked: dict[str, Any]) -> dict[str, Any]:
+def read_znode_acls(asked: dict[str, Any]) -> dict[str, Any]:
     """Return the ACLs of the requested znodes, by path. ``more`` is true if the limit was
     reached.
     """
     acls: dict[str, list[tuple[int, str, str]]] = {}
     todo = [(path, False) for path in asked["nodes"]] + [(path, True) for path in asked["trees"]]
-    tls_context = context(asked["keystore"], asked["password"])
-    with conversation(asked["name"], asked["port"], tls_context, _PATIENCE_S) as send:
+    tls_context = make_client_context(asked["keystore"], asked["password"])
+    with open_transport(asked["name"], asked["port"], tls_context, _SERVICE_TIMEOUT_S) as send:
         send(ZOOKEEPER_SESSION)
         while todo and len(acls) < asked["most"]:
             path, with_children = todo.pop(0)
-            granted = grants(send(node_acl(path)))
+            granted = parse_znode_acl(send(znode_acl_request(path)))
             if granted is None:
                 continue
             # Omit the ID of a digest ACL: it contains a password hash.
@@ -321,15 +329,15 @@ def node_acls(asked: dict[str, Any]) -> dict[str, Any]:
                 for item in granted
             ]
             if with_children:
-                names = children(send(node_children(path)))
+                names = parse_znode_children(send(znode_children_request(path)))
                 todo[:0] = [(f"{path}/{name}", True) for name in names]
         send(END_OF_SESSION)
     return {"acls": acls, "more": bool(todo)}
 
 
-def look(question: dict[str, Any]) -> dict[str, Any]:
+def collect_host_state(question: dict[str, Any]) -> dict[str, Any]:
     """Return the state of the host's service, process, files and sockets that the checks need."""
-    unit = answered(lambda: unit_state(question["unit"], *_OF_UNIT))
+    unit = call_or_report_error(lambda: read_unit_properties(question["unit"], *_UNIT_PROPERTIES))
     pid = int(unit.get("MainPID") or 0)
     process_args = question["roots"], question["command"]
     kafka, zookeeper, script = question["kafka"], question["zookeeper"], question["guard"]
@@ -337,28 +345,30 @@ def look(question: dict[str, Any]) -> dict[str, Any]:
     # A nested folder is scanned with its ancestor, which applies the nested folder's rule.
     tops = [tree for tree in trees if not any(tree.startswith(f"{other}/") for other in trees)]
     parts: dict[str, Callable[[], Any]] = {
-        "account": lambda: account_state(question["user"]),
-        "started_with": lambda: started_with(question["unit"]),
-        "unused_stores": lambda: unused_stores(question["unit"], question["stores"]),
-        "process": lambda: process_state(pid, *process_args) if pid else None,
-        "kafka": lambda: talk(kafka) if kafka else None,
-        "zookeeper": lambda: node_acls(zookeeper) if zookeeper else None,
-        "sockets": sockets,
-        "guard": lambda: guard(script, question["folders"]) if script else None,
-        "versions": lambda: versions(question["java"], question["software"]),
+        "account": lambda: read_group_memberships(question["user"]),
+        "started_with": lambda: read_startup_digests(question["unit"]),
+        "unused_stores": lambda: explain_unloaded_stores(question["unit"], question["stores"]),
+        "process": lambda: inspect_service_process(pid, *process_args) if pid else None,
+        "kafka": lambda: send_broker_requests(kafka) if kafka else None,
+        "zookeeper": lambda: read_znode_acls(zookeeper) if zookeeper else None,
+        "sockets": list_listening_sockets,
+        "guard": lambda: run_start_guard(script, question["folders"]) if script else None,
+        "versions": lambda: read_software_versions(question["java"], question["software"]),
     }
     return {
         "unit": unit,
         "below": {
-            top: answered(partial(below, top, trees, paths)) for top in tops if Path(top).is_dir()
+            top: call_or_report_error(partial(find_tree_anomalies, top, trees, paths))
+            for top in tops
+            if Path(top).is_dir()
         },
         "installed": {
-            folder: answered(partial(installed, folder, record))
+            folder: call_or_report_error(partial(find_modified_software, folder, record))
             for folder, record in question["installed"].items()
         },
-        **{name: answered(part) for name, part in parts.items()},
+        **{name: call_or_report_error(part) for name, part in parts.items()},
     }
 
 
 if __name__ == "__main__":
-    print(json.dumps(look(json.load(sys.stdin))))
+    print(json.dumps(collect_host_state(json.load(sys.stdin))))

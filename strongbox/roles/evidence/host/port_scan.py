@@ -1,9 +1,9 @@
 """Scans other hosts' ports for their certificates and for connections that they must reject.
 
 Runs on hosts, as root: ``python3 -I -c THIS``, see `engine.bundler`. Reads JSON from
-standard input, see `roles.evidence.facts.ports`, and prints one line of JSON. Every attempt sends
-data at once and ends within seconds, so that no port is kept busy. Rejected attempts appear in the
-scanned service's log.
+standard input, see `roles.evidence.facts.build_port_scan_query`, and prints one line of JSON. Every
+attempt sends data at once and ends within seconds, so that no port is kept busy. Rejected attempts
+appear in the scanned service's log.
 
 The result for each port has ``met``: the handshake of a client without a certificate, and whether
 that client is accepted. Where requested, it also has:
@@ -34,24 +34,29 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
-from strongbox.protocol.connection import context, in_memory
-from strongbox.protocol.tls_hello import ALL_GROUPS, CLASSICAL_GROUPS, HYBRID_GROUPS, selected_group
-from strongbox.protocol.tls_hello import greeting as greeting
+from strongbox.protocol.connection import in_memory_pem_path, make_client_context
+from strongbox.protocol.tls_hello import (
+    ALL_GROUPS,
+    CLASSICAL_GROUPS,
+    HYBRID_GROUPS,
+    probe_selected_group,
+)
+from strongbox.protocol.tls_hello import build_client_hello as build_client_hello
 
 # Allows for a busy host. Others accept or reject a client at once.
-PATIENCE_S = 20.0
+SCAN_TIMEOUT_S = 20.0
 # A ZooKeeper quorum port serves one connection at a time, and may wait for a silent one. These are
 # the timeouts for its reaction to a connection, and for that connection's turn in the queue.
 _TURN_S, _QUEUE_S = 15.0, 60.0
 _GREETING_BYTES = 7  # of the eight that the server expects next
 _ALERT, _HANDSHAKE = b"\x15", b"\x16"  # the first byte of a TLS record
 # ApiVersions v0, the only request that Kafka answers before authentication.
-_KAFKA = struct.pack(">ihhih", 15, 18, 0, 7, 5) + b"probe"
+_API_VERSIONS_REQUEST = struct.pack(">ihhih", 15, 18, 0, 7, 5) + b"probe"
 # Metadata v0, which Kafka does not answer before SASL authentication.
-_TOPICS = struct.pack(">ihhih", 19, 3, 0, 7, 5) + b"probe" + b"\0\0\0\0"
-_QUESTIONS = {
-    "kafka": (_KAFKA, b"\0\0\0\x07"),
-    "kafka-login": (_TOPICS, b"\0\0\0\x07"),
+_METADATA_REQUEST = struct.pack(">ihhih", 19, 3, 0, 7, 5) + b"probe" + b"\0\0\0\0"
+_TEST_EXCHANGES = {
+    "kafka": (_API_VERSIONS_REQUEST, b"\0\0\0\x07"),
+    "kafka-login": (_METADATA_REQUEST, b"\0\0\0\x07"),
     "zookeeper": (b"ruok", b"imok"),
     "quorum": (b"", b""),
     "https": (b"GET /metrics HTTP/1.0\r\n\r\n", b"HTTP/1."),
@@ -72,13 +77,13 @@ _WEAK = (
 _STRONG = (0xC02B, 0xC02C, 0xC02F, 0xC030, 0xCCA8, 0xCCA9)
 
 
-def _let_in(connection: socket.socket, protocol: str, asked: bool = False) -> dict[str, Any]:
+def _test_access(connection: socket.socket, protocol: str, asked: bool = False) -> dict[str, Any]:
     """Send the protocol's test request, and return whether the peer serves it, with the reason.
 
     :param asked: the caller has already sent the request.
     """
-    request, expected = _QUESTIONS[protocol]
-    connection.settimeout(PATIENCE_S if expected else _TURN_S)
+    request, expected = _TEST_EXCHANGES[protocol]
+    connection.settimeout(SCAN_TIMEOUT_S if expected else _TURN_S)
     if request and not asked:
         connection.sendall(request)
     received = b""
@@ -97,29 +102,29 @@ def _let_in(connection: socket.socket, protocol: str, asked: bool = False) -> di
     return {"let_in": True, "why": "answered"}
 
 
-class Absent(OSError):
+class PortUnreachableError(OSError):
     """No connection could be made. Not a ConnectionError, which here means a rejection."""
 
 
-def _connect(target: dict[str, Any]) -> socket.socket:
-    timeout_s = _QUEUE_S if target.get("protocol") == "quorum" else PATIENCE_S
+def _connect_to_target(target: dict[str, Any]) -> socket.socket:
+    timeout_s = _QUEUE_S if target.get("protocol") == "quorum" else SCAN_TIMEOUT_S
     try:
         return socket.create_connection((target["name"], target["port"]), timeout_s)
     except OSError as error:
-        raise Absent(_reason(error)) from None
+        raise PortUnreachableError(_describe_socket_error(error)) from None
 
 
-def _reason(error: Exception) -> str:
+def _describe_socket_error(error: Exception) -> str:
     description = getattr(error, "reason", None) or getattr(error, "strerror", None) or error
     return str(description)[:200]
 
 
-def _is_refusal(error: OSError) -> bool:
+def _is_rejection(error: OSError) -> bool:
     closed = isinstance(error, (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError))
-    return closed or "ALERT" in _reason(error)
+    return closed or "ALERT" in _describe_socket_error(error)
 
 
-def shake(target: dict[str, Any], using: ssl.SSLContext) -> dict[str, Any]:
+def try_tls_handshake(target: dict[str, Any], using: ssl.SSLContext) -> dict[str, Any]:
     """Connect with TLS. Return the version, cipher and certificate, and whether access is granted.
 
     ``version`` is empty if the peer rejects the handshake, and missing if it does not respond.
@@ -127,7 +132,7 @@ def shake(target: dict[str, Any], using: ssl.SSLContext) -> dict[str, Any]:
     handshake: dict[str, Any] = {}
     try:
         with (
-            _connect(target) as raw,
+            _connect_to_target(target) as raw,
             using.wrap_socket(raw, server_hostname=target["name"]) as secure,
         ):
             cipher = secure.cipher()
@@ -136,13 +141,13 @@ def shake(target: dict[str, Any], using: ssl.SSLContext) -> dict[str, Any]:
                 "cipher": cipher[0] if cipher else "",
                 "certificate": base64.b64encode(secure.getpeercert(True) or b"").decode(),
             }
-            return handshake | _let_in(secure, target["protocol"])
+            return handshake | _test_access(secure, target["protocol"])
     except OSError as error:
-        reason = _reason(error)
-        if isinstance(error, Absent):
+        reason = _describe_socket_error(error)
+        if isinstance(error, PortUnreachableError):
             return {"absent": reason, "let_in": None, "why": reason}
         if handshake:
-            return handshake | {"let_in": False if _is_refusal(error) else None, "why": reason}
+            return handshake | {"let_in": False if _is_rejection(error) else None, "why": reason}
         # Before TLS 1.3, a certificate is rejected during the handshake. Any other handshake
         # failure says nothing about certificates.
         refused = re.search(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA)", reason)
@@ -151,7 +156,7 @@ def shake(target: dict[str, Any], using: ssl.SSLContext) -> dict[str, Any]:
         return handshake | {"let_in": False if refused else None, "why": reason}
 
 
-def untrusted(target: dict[str, Any]) -> str | None:
+def validate_port_chain(target: dict[str, Any]) -> str | None:
     """Validate the port's certificate chain as a client does.
 
     Return the reason for a rejection, "" if the chain is valid, or None if the connection failed.
@@ -160,7 +165,10 @@ def untrusted(target: dict[str, Any]) -> str | None:
         tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         tls_context.check_hostname = False  # another check compares the names
         tls_context.load_verify_locations(cadata=target["roots"])
-        with _connect(target) as raw, tls_context.wrap_socket(raw, server_hostname=target["name"]):
+        with (
+            _connect_to_target(target) as raw,
+            tls_context.wrap_socket(raw, server_hostname=target["name"]),
+        ):
             return ""
     except ssl.SSLCertVerificationError as error:
         return error.verify_message or "certificate verify failed"
@@ -168,21 +176,24 @@ def untrusted(target: dict[str, Any]) -> str | None:
         return None
 
 
-def plain(target: dict[str, Any]) -> dict[str, Any]:
+def try_plaintext_access(target: dict[str, Any]) -> dict[str, Any]:
     """Return whether the port serves a client without TLS, with the reason."""
     try:
-        with _connect(target) as raw:
+        with _connect_to_target(target) as raw:
             if target["protocol"] == "quorum":
-                return _greet_slowly(raw)
+                return _try_plaintext_election(raw)
             if target["protocol"] == "zookeeper":
                 # A server that expects TLS waits for more bytes than a four-letter command has.
                 raw.sendall(b"ruok" + b"\n" * 12)
-            return _let_in(raw, target["protocol"], asked=target["protocol"] == "zookeeper")
+            return _test_access(raw, target["protocol"], asked=target["protocol"] == "zookeeper")
     except OSError as error:
-        return {"let_in": False if _is_refusal(error) else None, "why": _reason(error)}
+        return {
+            "let_in": False if _is_rejection(error) else None,
+            "why": _describe_socket_error(error),
+        }
 
 
-def _greet_slowly(raw: socket.socket) -> dict[str, Any]:
+def _try_plaintext_election(raw: socket.socket) -> dict[str, Any]:
     """Test whether a quorum port accepts plaintext by slowly sending part of an election greeting.
 
     A complete greeting could take a member's place. A server that expects TLS closes at once. Any
@@ -199,7 +210,7 @@ def _greet_slowly(raw: socket.socket) -> dict[str, Any]:
     return {"let_in": True, "why": "waits for more"}
 
 
-def greet(
+def try_client_hello(
     target: dict[str, Any], version: int, ciphers: tuple[int, ...], closed: str | None = ""
 ) -> str | None:
     """Send a ClientHello and return the TLS version negotiated: "" if rejected, None if unclear.
@@ -208,12 +219,12 @@ def greet(
     """
     answer = b""
     try:
-        with _connect(target) as raw:
-            raw.sendall(greeting(version, ciphers, target["name"]))
+        with _connect_to_target(target) as raw:
+            raw.sendall(build_client_hello(version, ciphers, target["name"]))
             while len(answer) < 11 and answer[:1] != _ALERT and (chunk := raw.recv(4096)):
                 answer += chunk
     except OSError as error:
-        return closed if _is_refusal(error) else None
+        return closed if _is_rejection(error) else None
     if answer[:1] in (b"", _ALERT):
         return "" if answer else closed
     if len(answer) < 11 or answer[:1] != _HANDSHAKE or answer[5] != 2:
@@ -222,76 +233,76 @@ def greet(
     return _VERSIONS.get(agreed, hex(agreed))
 
 
-def _select(target: dict[str, Any], groups: tuple[int, ...]) -> str | None:
+def _negotiate_group(target: dict[str, Any], groups: tuple[int, ...]) -> str | None:
     """Return the key exchange group that the port selects from `groups`; None on a socket error."""
     try:
-        with _connect(target) as raw:
-            return selected_group(raw, target["name"], groups)
+        with _connect_to_target(target) as raw:
+            return probe_selected_group(raw, target["name"], groups)
     except OSError:
         return None
 
 
-def exchange(target: dict[str, Any]) -> str:
+def find_preferred_group(target: dict[str, Any]) -> str:
     """Return the key exchange group that the port selects when offered all; empty if it
     names none.
     """
-    return _select(target, tuple(ALL_GROUPS)) or ""
+    return _negotiate_group(target, tuple(ALL_GROUPS)) or ""
 
 
-def classical(target: dict[str, Any]) -> str | None:
+def try_classical_exchange(target: dict[str, Any]) -> str | None:
     """Return the group, or TLS version before 1.3, that a port negotiates without hybrid groups.
 
     The result is empty if the port rejects both kinds of ClientHello with an alert, and None if
     that is unclear.
     """
-    if group := _select(target, tuple(CLASSICAL_GROUPS)):
+    if group := _negotiate_group(target, tuple(CLASSICAL_GROUPS)):
         return group
-    version = greet(target, 0x0303, (*_STRONG, *_WEAK), closed=None)
+    version = try_client_hello(target, 0x0303, (*_STRONG, *_WEAK), closed=None)
     return version or (None if None in (group, version) else "")
 
 
-def stranger() -> ssl.SSLContext:
+def make_self_signed_context() -> ssl.SSLContext:
     """Return a TLS client context that presents a new self-signed certificate."""
     command = (
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=stranger "
         "-keyout /dev/stdout"
     )
-    tls_context = context()
-    pem = subprocess.run(command.split(), capture_output=True, check=True, timeout=PATIENCE_S)
-    with in_memory(pem.stdout) as path:
+    tls_context = make_client_context()
+    pem = subprocess.run(command.split(), capture_output=True, check=True, timeout=SCAN_TIMEOUT_S)
+    with in_memory_pem_path(pem.stdout) as path:
         tls_context.load_cert_chain(path)
     return tls_context
 
 
-def ask(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> dict[str, Any]:
+def scan_port(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> dict[str, Any]:
     """Run the requested tests against one port. The module's docstring describes the result.
 
     :param contexts: TLS client contexts by the CA of their certificate; "" has no certificate.
     """
-    anonymous = shake(target, contexts[""])
+    anonymous = try_tls_handshake(target, contexts[""])
     if "absent" in anonymous:
         return anonymous
     result: dict[str, Any] = {"met": anonymous}
     if target.get("roots"):
-        result["untrusted"] = untrusted(target)
+        result["untrusted"] = validate_port_chain(target)
     if not target["refusals"]:
         return result
     old_hello = (0x0303 if target["only_13"] else 0x0302, (*_STRONG, *_WEAK))
     if target["plaintext"]:
-        result["plain"] = plain(target)
-    old = greet(target, *old_hello)
+        result["plain"] = try_plaintext_access(target)
+    old = try_client_hello(target, *old_hello)
     result |= {
         "old": old,
         # For a port with only TLS 1.3, the old ClientHello has already offered the weak ciphers, so
         # its rejection or timeout counts for both tests.
-        "weak": old if target["only_13"] and not old else greet(target, 0x0303, _WEAK),
-        "group": exchange(target),
+        "weak": old if target["only_13"] and not old else try_client_hello(target, 0x0303, _WEAK),
+        "group": find_preferred_group(target),
     }
     if result["group"] in HYBRID_GROUPS.values():
-        result["classical"] = classical(target)
+        result["classical"] = try_classical_exchange(target)
     others = [name for name in contexts if name not in ("", target["authority"])]
     if others:
-        attempt = shake(target, contexts[others[0]])
+        attempt = try_tls_handshake(target, contexts[others[0]])
         result["other"] = {
             "authority": others[0],
             "let_in": attempt["let_in"],
@@ -302,16 +313,16 @@ def ask(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> dict[str
 
 def main() -> None:
     question = json.load(sys.stdin)
-    contexts = {"": context()}
+    contexts = {"": make_client_context()}
     for authority, identity in question["identities"].items():
         # If no host can present a certificate, the port's check reports that.
         with suppress(OSError):
-            contexts[authority] = context(**identity)
+            contexts[authority] = make_client_context(**identity)
     if len(contexts) < 3:  # ports of the only CA would get no certificate from another one
         with suppress(OSError, subprocess.SubprocessError):
-            contexts["nobody"] = stranger()
+            contexts["nobody"] = make_self_signed_context()
     with ThreadPoolExecutor(8) as pool:
-        answers = list(pool.map(lambda target: ask(target, contexts), question["targets"]))
+        answers = list(pool.map(lambda target: scan_port(target, contexts), question["targets"]))
     print(json.dumps({"answers": answers}))
 
 

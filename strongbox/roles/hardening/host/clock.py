@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.engine.host.commands import printed
+from strongbox.engine.host.commands import command_stdout
 
 _SYNCHRONIZED = "/run/systemd/timesync/synchronized"
 _LATE_S = 2 * 2048  # systemd-timesyncd polls at least every 2048 seconds
@@ -26,8 +26,11 @@ class TimeSource:
     names: list[str]
 
 
-def time_source() -> TimeSource:
-    for keeper, query_server in (("chronyd", _chrony), ("systemd-timesyncd", _timesyncd)):
+def probe_time_source() -> TimeSource:
+    for keeper, query_server in (
+        ("chronyd", _query_chrony_server),
+        ("systemd-timesyncd", _query_timesyncd_server),
+    ):
         try:
             return TimeSource(keeper, query_server())
         except (OSError, subprocess.SubprocessError):
@@ -35,18 +38,21 @@ def time_source() -> TimeSource:
     return TimeSource("", [])
 
 
-def _chrony() -> list[str]:
+def _query_chrony_server() -> list[str]:
     reports = [
-        printed("chronyc", "-c", flag, "tracking").strip().split(",") for flag in ("-n", "-N")
+        command_stdout("chronyc", "-c", flag, "tracking").strip().split(",")
+        for flag in ("-n", "-N")
     ]
     is_synchronized = all(fields[-1] != "Not synchronised" for fields in reports)
     return list(dict.fromkeys(fields[1] for fields in reports)) if is_synchronized else []
 
 
-def _timesyncd() -> list[str]:
-    printed("systemctl", "is-active", "systemd-timesyncd")
+def _query_timesyncd_server() -> list[str]:
+    command_stdout("systemctl", "is-active", "systemd-timesyncd")
     names = ("ServerName", "ServerAddress")
-    output = printed("timedatectl", "show-timesync", *(f"--property={name}" for name in names))
+    output = command_stdout(
+        "timedatectl", "show-timesync", *(f"--property={name}" for name in names)
+    )
     properties = dict(line.partition("=")[::2] for line in output.splitlines())
     last = Path(_SYNCHRONIZED)
     is_synchronized = last.exists() and time.time() - last.stat().st_mtime < _LATE_S

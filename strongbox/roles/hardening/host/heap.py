@@ -8,11 +8,11 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.engine.host.commands import lines, printed
+from strongbox.engine.host.commands import command_stdout, read_file_lines
 
 
 @dataclass(frozen=True)
-class Process:
+class HeapDumpState:
     """The state of a service's process and volume that decides whether a heap dump is possible.
 
     :param pid: the service's process id, 0 if it is not running.
@@ -30,22 +30,24 @@ class Process:
     exposed: str
 
 
-def heap(unit: str, root: str, folder: str, guard: str) -> Process:
+def probe_heap_dump_state(unit: str, root: str, folder: str, guard: str) -> HeapDumpState:
     """Return the service's process id and size, the free space, and whether the dump would be
     encrypted.
 
     :param guard: shell command that fails, and prints the reason, if the directory is not
         encrypted.
     """
-    pid = int(printed("systemctl", "show", "-P", "MainPID", unit))
-    scope = lines("/proc/sys/kernel/yama/ptrace_scope")
-    size = re.search(r"^VmSize:\s+(\d+)", "\n".join(lines(f"/proc/{pid}/status")), re.MULTILINE)
+    pid = int(command_stdout("systemctl", "show", "-P", "MainPID", unit))
+    scope = read_file_lines("/proc/sys/kernel/yama/ptrace_scope")
+    size = re.search(
+        r"^VmSize:\s+(\d+)", "\n".join(read_file_lines(f"/proc/{pid}/status")), re.MULTILINE
+    )
     filesystem = os.statvfs(root) if Path(root).exists() else None
     guard_result = subprocess.run(
         ["sh", "-c", guard], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
         check=False, timeout=60,
     )  # fmt: skip
-    return Process(
+    return HeapDumpState(
         pid=pid,
         ptrace_scope=int(scope[0]) if scope else -1,
         dump=Path(folder).exists(),

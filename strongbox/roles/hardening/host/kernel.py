@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.engine.host.commands import lines, printed
+from strongbox.engine.host.commands import command_stdout, read_file_lines
 
 _SETTINGS, _UNITS = Path("/proc/sys"), Path("/etc/systemd/system")
 _BLOCK = Path("/sys/class/block")
@@ -17,7 +17,7 @@ _OPENS_AT_RANDOM = re.compile(r"\s*([^#\s]\S*)\s+\S+\s+/dev/u?random(\s|$)")
 
 
 @dataclass(frozen=True)
-class Swap:
+class SwapArea:
     """An active swap device or file.
 
     :param mapping: its device-mapper name. Like ``uuid``, it is empty for other kinds of swap.
@@ -32,7 +32,7 @@ class Swap:
 
 
 @dataclass(frozen=True)
-class Kernel:
+class KernelState:
     """The observed kernel settings that decide whether memory can reach a disk or another process.
 
     :param sysctl: the value of each requested sysctl that this kernel has.
@@ -46,45 +46,50 @@ class Kernel:
 
     sysctl: Mapping[str, str]
     available_kib: int = 0
-    swaps: tuple[Swap, ...] = ()
+    swaps: tuple[SwapArea, ...] = ()
     fstab: tuple[str, ...] = ()
     random: frozenset[str] = frozenset()
     masked: frozenset[str] = frozenset()
     crash_kernel: bool = False
 
 
-def kernel(keys: list[str], units: list[str]) -> Kernel:
+def probe_kernel_state(keys: list[str], units: list[str]) -> KernelState:
     settings = {key: _SETTINGS / key.replace(".", "/") for key in keys}
-    memory = dict(line.split(":") for line in lines("/proc/meminfo"))
-    random_key_matches = map(_OPENS_AT_RANDOM.match, lines(_CRYPTTAB))
-    return Kernel(
+    memory = dict(line.split(":") for line in read_file_lines("/proc/meminfo"))
+    random_key_matches = map(_OPENS_AT_RANDOM.match, read_file_lines(_CRYPTTAB))
+    return KernelState(
         sysctl={key: path.read_text().strip() for key, path in settings.items() if path.exists()},
         available_kib=int(memory["MemAvailable"].split()[0]),
-        swaps=tuple(map(swap, lines("/proc/swaps")[1:])),
-        fstab=tuple(filter(_NAMES_SWAP.match, lines(_FSTAB))),
+        swaps=tuple(map(parse_swap_line, read_file_lines("/proc/swaps")[1:])),
+        fstab=tuple(filter(_NAMES_SWAP.match, read_file_lines(_FSTAB))),
         random=frozenset(entry[1] for entry in random_key_matches if entry),
         masked=frozenset(unit for unit in units if is_masked(_UNITS / unit)),
-        crash_kernel=lines("/sys/kernel/kexec_crash_loaded") == ["1"],
+        crash_kernel=read_file_lines("/sys/kernel/kexec_crash_loaded") == ["1"],
     )
 
 
-def swap(line: str) -> Swap:
+def parse_swap_line(line: str) -> SwapArea:
     path, kind, _size, used, _priority = line.split()
     device = _BLOCK / Path(path).resolve().name
     if kind != "partition":
-        return Swap(path, int(used))
-    name, uuid = ("".join(lines(device / "dm" / attribute)) for attribute in ("name", "uuid"))
-    is_memory = device.name.startswith("zram") and lines(device / "backing_dev") in ([], ["none"])
-    return Swap(path, int(used), name, uuid, is_memory)
+        return SwapArea(path, int(used))
+    name, uuid = (
+        "".join(read_file_lines(device / "dm" / attribute)) for attribute in ("name", "uuid")
+    )
+    is_memory = device.name.startswith("zram") and read_file_lines(device / "backing_dev") in (
+        [],
+        ["none"],
+    )
+    return SwapArea(path, int(used), name, uuid, is_memory)
 
 
 def is_masked(unit: Path) -> bool:
     return unit.is_symlink() and unit.resolve() == Path("/dev/null")
 
 
-def in_force(configuration: str) -> dict[str, str]:
+def probe_systemd_config(configuration: str) -> dict[str, str]:
     """Return the effective settings of a systemd configuration file, merged with all its
     drop-ins.
     """
-    output = printed("systemd-analyze", "cat-config", configuration)
+    output = command_stdout("systemd-analyze", "cat-config", configuration)
     return dict(re.findall(r"^(\w+)[ \t]*=[ \t]*(.*?)[ \t]*$", output, re.MULTILINE))

@@ -9,7 +9,7 @@ import subprocess
 _MOST_NAMED = 20
 
 
-def loose(searches: list[list[str]]) -> list[str]:
+def probe_file_permissions(searches: list[list[str]]) -> list[str]:
     """Run `find` with each argument list, and return up to 20 matching paths.
 
     Errors are suppressed, because files can disappear during the search.

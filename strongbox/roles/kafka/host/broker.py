@@ -7,15 +7,19 @@ from dataclasses import dataclass
 from datetime import date
 from pathlib import Path
 
-from strongbox.engine.host.commands import lines
-from strongbox.protocol.connection import context, conversation
-from strongbox.services.host.service_state import Service, service, unit_state
+from strongbox.engine.host.commands import read_file_lines
+from strongbox.protocol.connection import make_client_context, open_transport
+from strongbox.services.host.service_state import (
+    ServiceState,
+    read_service_fields,
+    read_unit_properties,
+)
 
 _ANSWERS_S = 5.0
 
 
 @dataclass(frozen=True)
-class SeenBroker(Service):
+class ObservedBroker(ServiceState):
     """The observed state of a broker's systemd unit, configuration and log directories.
 
     :param broker_id: the ID in meta.properties; None if there is none.
@@ -37,37 +41,39 @@ class SeenBroker(Service):
     joins: bool = False
 
 
-def broker(
+def probe_broker(
     unit: str,
     stores: list[str],
     configuration: str,
     declared_dirs: list[str],
     asked: tuple[str, int, str, str],
-) -> SeenBroker:
+) -> ObservedBroker:
     """Return the state of this host's broker.
 
     :param stores: the keystore and truststore files, sorted by name.
     :param configuration: the path of server.properties.
-    :param asked: the arguments for `answers`.
+    :param asked: the arguments for `is_broker_responding`.
     """
-    config_lines = lines(configuration)
+    config_lines = read_file_lines(configuration)
     text = "\n".join(config_lines)
     configured = re.findall(r"^log[.]dirs=(.*)$", text, re.MULTILINE)
     log_dirs = [path for item in configured for path in item.split(",") if path]
     meta_files = [Path(path, "meta.properties") for path in log_dirs or declared_dirs]
     ids = re.findall(
-        r"^(?:broker|node)[.]id=(\d+)$", "\n".join(map(text_of, meta_files)), re.MULTILINE
+        r"^(?:broker|node)[.]id=(\d+)$",
+        "\n".join(map(read_text_or_empty, meta_files)),
+        re.MULTILINE,
     )
     port = re.search(r"^listeners=INTERNAL://:(\d+)", text, re.MULTILINE)
-    unit_fields = service(unit, declared_dirs, stores)
+    unit_fields = read_service_fields(unit, declared_dirs, stores)
     names = {line.partition("=")[0] for line in config_lines}
     has_plaintext_zookeeper = (
         "zookeeper.connect" in names and "zookeeper.ssl.client.enable" not in names
     )
-    return SeenBroker(
+    return ObservedBroker(
         **unit_fields,
         has_data=all(path.exists() for path in meta_files),
-        silent=unit_fields["running"] and not answers(*asked),
+        silent=unit_fields["running"] and not is_broker_responding(*asked),
         broker_id=int(ids[0]) if ids else None,
         internal_port=int(port[1]) if port else None,
         log_dirs=tuple(log_dirs),
@@ -78,7 +84,7 @@ def broker(
     )
 
 
-def joined_since(folder: str) -> str:
+def read_join_date(folder: str) -> str:
     """Return the date of a log directory's meta.properties, which is written once; empty
     if none.
     """
@@ -88,8 +94,8 @@ def joined_since(folder: str) -> str:
     return str(date.fromtimestamp(meta_file.stat().st_mtime))
 
 
-def text_of(path: Path) -> str:
-    return "\n".join(lines(path))
+def read_text_or_empty(path: Path) -> str:
+    return "\n".join(read_file_lines(path))
 
 
 def has_partitions(folder: Path) -> bool:
@@ -98,32 +104,34 @@ def has_partitions(folder: Path) -> bool:
     return any(path.is_dir() for path in found)
 
 
-def answers(name: str, port: int, keystore: str, password: str) -> bool:
+def is_broker_responding(name: str, port: int, keystore: str, password: str) -> bool:
     """Return whether the INTERNAL listener accepts a TLS connection; True without a keystore.
 
     The broker's own certificate is presented, as an incomplete handshake would be logged. The
     server is not verified: the process may use another certificate than the one on disk.
     """
-    if not lines(keystore):
+    if not read_file_lines(keystore):
         return True
     try:
-        with conversation(name, port, context(keystore, password), _ANSWERS_S):
+        with open_transport(name, port, make_client_context(keystore, password), _ANSWERS_S):
             return True
     except OSError:
         return False
 
 
-def runs_kafka_3(unit: str) -> bool:
+def is_running_kafka_3(unit: str) -> bool:
     """Return whether the unit's process has Kafka 3 on its class path, whatever is
     configured now.
     """
-    return has_kafka_3(Path("/proc", unit_state(unit, "MainPID")["MainPID"], "cmdline"))
+    return has_kafka_3_classpath(
+        Path("/proc", read_unit_properties(unit, "MainPID")["MainPID"], "cmdline")
+    )
 
 
-def has_kafka_3(command_line: Path) -> bool:
+def has_kafka_3_classpath(command_line: Path) -> bool:
     """Return whether the class path in a ``/proc/PID/cmdline`` file has a ZooKeeper jar.
 
     Kafka 4 has none, so this identifies Kafka 3 however a vendor numbers its releases.
     """
-    folders = re.findall(r"(/[^\0:]*)/\*", text_of(command_line))
+    folders = re.findall(r"(/[^\0:]*)/\*", read_text_or_empty(command_line))
     return any(any(Path(folder).glob("zookeeper-*.jar")) for folder in folders)

@@ -2,12 +2,12 @@
 
 Runs on hosts, as root: ``python3 -I -c THIS QUESTION [in|out]``, see `engine.bundler`. It
 takes a few hundredths of a second, where Kafka's own tools start a JVM. QUESTION is JSON, see
-`roles.kafka.commands.question`.
+`roles.kafka.commands.build_connection_query`.
 
 Prints one line of JSON: ``controller`` (None while there is none) and ``partitions``, each with
 topic, number, leader (None while offline), replicas, ISR, the topic's own ``min.insync.replicas``
 (None if unset) and the effective one; or ``problem``, if no broker answered. ``racks`` lists the ID
-and rack of each live broker. Long output is compressed, see `answer_line`.
+and rack of each live broker. Long output is compressed, see `encode_output_line`.
 
 With ``in`` it prints nothing, and succeeds if this host's broker itself reports that it is in the
 ISR of all its partitions. With ``out`` it succeeds if a broker reports that this one is in no ISR.
@@ -23,25 +23,30 @@ import zlib
 from contextlib import suppress
 from typing import Any
 
-from strongbox.protocol.bootstrap import Ask, active, cluster, first_answer
+from strongbox.protocol.bootstrap import (
+    Transport,
+    fetch_cluster_metadata,
+    fetch_quorum,
+    query_any_server,
+)
 from strongbox.protocol.kafka_api import (
     MIN_ISR,
     OF_TOPIC,
     TOPIC,
     UNKNOWN_TOPIC,
-    FrameError,
-    Metadata,
-    configs_of,
-    describe_configs,
+    ClusterMetadata,
+    ProtocolError,
+    describe_configs_request,
+    parse_configs_by_resource,
 )
 
-_AT_ONCE = 500
+_TOPICS_PER_REQUEST = 500
 _PAUSE_S = 0.5
 _PLAIN_BYTES = 64 << 10
-_LOOKS = 10  # all brokers lag briefly after the active controller changes
+_CATCH_UP_ATTEMPTS = 10  # all brokers lag briefly after the active controller changes
 
 
-def informed(question: dict[str, Any]) -> dict[str, Any]:
+def limit_to_caught_up_brokers(question: dict[str, Any]) -> dict[str, Any]:
     """Return the query with its servers limited to brokers that have caught up with the metadata
     log.
 
@@ -53,14 +58,14 @@ def informed(question: dict[str, Any]) -> dict[str, Any]:
     """
     if not question["quorum"]:
         return question
-    for _ in range(_LOOKS):
-        cluster_metadata = first_answer(question, cluster)
-        quorum = first_answer(question | {"servers": question["quorum"]}, active)
+    for _ in range(_CATCH_UP_ATTEMPTS):
+        cluster_metadata = query_any_server(question, fetch_cluster_metadata)
+        quorum = query_any_server(question | {"servers": question["quorum"]}, fetch_quorum)
         caught_up = [
             server
             for node, server in cluster_metadata.brokers.items()
             # In an adopted cluster, a broker may also be a controller.
-            if quorum.follows(node, False) or quorum.follows(node, True)
+            if quorum.is_node_caught_up(node, False) or quorum.is_node_caught_up(node, True)
         ]
         if servers := [server for server in question["servers"] if server in caught_up]:
             return question | {"servers": servers}
@@ -71,10 +76,10 @@ def informed(question: dict[str, Any]) -> dict[str, Any]:
     )
 
 
-def describe(ask: Ask) -> dict[str, Any]:
+def describe_partition_state(ask: Transport) -> dict[str, Any]:
     """Return the controller, the partitions and the racks of the live brokers."""
-    meta = cluster(ask)
-    min_isr_of = min_isr(ask, sorted({item.topic for item in meta.partitions}))
+    meta = fetch_cluster_metadata(ask)
+    min_isr_of = fetch_min_isr(ask, sorted({item.topic for item in meta.partitions}))
     return {
         "controller": meta.controller if meta.controller >= 0 else None,
         "partitions": [
@@ -87,7 +92,7 @@ def describe(ask: Ask) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def answer_line(answer: dict[str, Any]) -> str:
+def encode_output_line(answer: dict[str, Any]) -> str:
     """Return the result as one line of JSON, compressed if long, as it can reach megabytes."""
     text = json.dumps(answer)
     if len(text) <= _PLAIN_BYTES:
@@ -95,18 +100,20 @@ def answer_line(answer: dict[str, Any]) -> str:
     return json.dumps({"zlib": base64.b64encode(zlib.compress(text.encode(), 4)).decode()})
 
 
-def min_isr(ask: Ask, topics: list[str]) -> dict[str, tuple[int | None, int]]:
+def fetch_min_isr(ask: Transport, topics: list[str]) -> dict[str, tuple[int | None, int]]:
     """Return each topic's own min.insync.replicas (None if unset) and the effective value.
 
     Topics that were deleted meanwhile are omitted.
     """
     by_topic = {}
     # A broker reads each topic's settings from ZooKeeper before it answers.
-    for first in range(0, len(topics), _AT_ONCE):
-        batch = topics[first : first + _AT_ONCE]
-        answer = configs_of(ask(describe_configs(TOPIC, *batch, setting=MIN_ISR)))
+    for first in range(0, len(topics), _TOPICS_PER_REQUEST):
+        batch = topics[first : first + _TOPICS_PER_REQUEST]
+        answer = parse_configs_by_resource(
+            ask(describe_configs_request(TOPIC, *batch, setting=MIN_ISR))
+        )
         for topic, settings in answer.items():
-            if isinstance(settings, FrameError):
+            if isinstance(settings, ProtocolError):
                 if settings.code == UNKNOWN_TOPIC:
                     continue
                 raise settings
@@ -116,29 +123,32 @@ def min_isr(ask: Ask, topics: list[str]) -> dict[str, tuple[int | None, int]]:
     return by_topic
 
 
-def in_sync(known: Metadata, broker: int) -> bool:
+def is_broker_in_sync(known: ClusterMetadata, broker: int) -> bool:
     """Return whether the broker is live and in the ISR of all its partitions."""
     return broker in known.brokers and all(
         broker in item.isr for item in known.partitions if broker in item.replicas
     )
 
 
-def dropped(known: Metadata, broker: int) -> bool:
+def is_out_of_all_isrs(known: ClusterMetadata, broker: int) -> bool:
     """Return whether no partition counts the broker as in sync; see `plan.counted_on`."""
     return not any(broker in (item.isr or item.replicas) for item in known.partitions)
 
 
-def wait(question: dict[str, Any], until: str) -> bool:
+def poll_isr_membership(question: dict[str, Any], until: str) -> bool:
     """Test once whether the broker is in all its ISRs (``in``) or in none (``out``).
 
     Sleeps briefly before returning False, so that callers can loop.
     """
-    condition = {"in": in_sync, "out": dropped}[until]
+    condition = {"in": is_broker_in_sync, "out": is_out_of_all_isrs}[until]
     if until == "in":
         # Ask only this broker: the others may not have noticed yet that it was down.
         question = question | {"servers": question["servers"][:1]}
     with suppress(OSError):
-        if condition(first_answer(informed(question), cluster), question["broker"]):
+        if condition(
+            query_any_server(limit_to_caught_up_brokers(question), fetch_cluster_metadata),
+            question["broker"],
+        ):
             return True
     time.sleep(_PAUSE_S)
     return False
@@ -146,9 +156,13 @@ def wait(question: dict[str, Any], until: str) -> bool:
 
 def main(question: dict[str, Any], until: str = "") -> None:
     if until:
-        sys.exit(not wait(question, until))
+        sys.exit(not poll_isr_membership(question, until))
     try:
-        print(answer_line(first_answer(informed(question), describe)))
+        print(
+            encode_output_line(
+                query_any_server(limit_to_caught_up_brokers(question), describe_partition_state)
+            )
+        )
     except OSError as error:
         print(json.dumps({"problem": str(error)}))
 

@@ -16,24 +16,27 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from strongbox.protocol.bootstrap import cluster, first_answer, identified
-from strongbox.protocol.kafka_api import FrameError, describe_log_dirs, folders
+from strongbox.protocol.bootstrap import fetch_cluster_metadata, make_connector, query_any_server
+from strongbox.protocol.kafka_api import ProtocolError, describe_log_dirs_request, parse_log_dirs
 
 Partition = tuple[str, int]
 
 
-def at_leaders(question: dict[str, Any]) -> dict[Partition, int]:
+def fetch_leader_sizes(question: dict[str, Any]) -> dict[Partition, int]:
     """Return the size in bytes, on its leader, of each partition assigned to this broker."""
-    cluster_metadata, broker = first_answer(question, cluster), question["broker"]
+    cluster_metadata, broker = (
+        query_any_server(question, fetch_cluster_metadata),
+        question["broker"],
+    )
     leaders = {
         (item.topic, item.number): item.leader
         for item in cluster_metadata.partitions
         if broker in item.replicas and item.leader in cluster_metadata.brokers.keys() - {broker}
     }
-    sizes, connect = {}, identified(question)
+    sizes, connect = {}, make_connector(question)
     for leader in {*leaders.values()}:
         with connect(cluster_metadata.brokers[leader]) as ask:
-            for folder in folders(ask(describe_log_dirs(old=True)), old=True):
+            for folder in parse_log_dirs(ask(describe_log_dirs_request(old=True)), old=True):
                 on_disk = folder.partitions.items()
                 sizes.update({item: size for item, size in on_disk if leaders.get(item) == leader})
     return sizes
@@ -42,13 +45,13 @@ def at_leaders(question: dict[str, Any]) -> dict[Partition, int]:
 def main(question: dict[str, Any], *paths: str) -> None:
     try:
         topics = Counter[str]()
-        for (topic, number), size in at_leaders(question).items():
+        for (topic, number), size in fetch_leader_sizes(question).items():
             if not any(Path(path, f"{topic}-{number}").exists() for path in paths):
                 topics[topic] += size
         disks = {Path(path).stat().st_dev: os.statvfs(path) for path in paths}
         free = sum(disk.f_bavail * disk.f_frsize for disk in disks.values())
         print(json.dumps({"free": free, "topics": topics}))
-    except (OSError, FrameError) as error:
+    except (OSError, ProtocolError) as error:
         print(json.dumps({"problem": str(error)}))
 
 

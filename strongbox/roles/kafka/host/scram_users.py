@@ -1,8 +1,8 @@
 """Finds the SCRAM passwords that differ from the declared ones, and sets them.
 
 Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|set``, see `engine.bundler`.
-QUESTION is JSON, see `roles.kafka.commands.users_question`. The passwords come on stdin as JSON, by
-user and mechanism.
+QUESTION is JSON, see `roles.kafka.commands.build_scram_query`. The passwords come on stdin as JSON,
+by user and mechanism.
 
 With ``look`` it prints one line of JSON: ``due`` lists the user and mechanism of each password to
 set, and ``gone`` of each to remove; or ``problem``, if the broker could not be queried. With
@@ -20,38 +20,44 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from strongbox.protocol.bootstrap import PATIENCE_S, identified
-from strongbox.protocol.connection import context, conversation, trust
-from strongbox.protocol.kafka_api import FrameError, Salted, Slot, alter_users, users
-from strongbox.protocol.scram import REFUSED, log_in_as, salted
+from strongbox.protocol.bootstrap import PATIENCE_S, make_connector
+from strongbox.protocol.connection import load_truststore, make_client_context, open_transport
+from strongbox.protocol.kafka_api import (
+    ProtocolError,
+    ScramCredential,
+    ScramUserKey,
+    alter_scram_users,
+    fetch_scram_users,
+)
+from strongbox.protocol.scram import REFUSED, derive_salted_password, scram_login
 
 _SETTLES_S, _PAUSE_S = 60.0, 0.2
 _ITERATIONS = 16384  # Kafka's maximum
 _NO_SUCH_MECHANISM = 33
 _NOT_CONTROLLER = 41
-Passwords = dict[Slot, str]
+Passwords = dict[ScramUserKey, str]
 
 
-def logs_in(question: dict[str, Any], slot: Slot, password: str) -> bool:
+def can_log_in(question: dict[str, Any], slot: ScramUserKey, password: str) -> bool:
     """Return whether this broker accepts the password for a user and SCRAM mechanism.
 
     :raises OSError: if the broker cannot be reached.
     """
     name, mechanism = slot
-    tls = context(*question["shown"])
+    tls = make_client_context(*question["shown"])
     # Trust only the broker's own keystore, so that no other server gets the login, whichever CA
     # signed the certificate.
-    trust(tls, *question["shown"])
-    with conversation(question["host"], question["login"], tls, PATIENCE_S) as ask:
+    load_truststore(tls, *question["shown"])
+    with open_transport(question["host"], question["login"], tls, PATIENCE_S) as ask:
         try:
-            log_in_as(ask, name, mechanism, password)
-        except FrameError as error:
+            scram_login(ask, name, mechanism, password)
+        except ProtocolError as error:
             if error.code == REFUSED:
                 return False
             why = str(error)
             if error.code == _NO_SUCH_MECHANISM:
                 why = f"the listener accepts only {why}"
-            raise FrameError(
+            raise ProtocolError(
                 f"the {mechanism} login of {name} at {question['host']}:{question['login']} could "
                 f"not be tested: {why}; check that this broker listens on that port, and see its "
                 "server.log",
@@ -60,18 +66,20 @@ def logs_in(question: dict[str, Any], slot: Slot, password: str) -> bool:
     return True
 
 
-def look(question: dict[str, Any], wanted: Passwords) -> tuple[list[Slot], list[Slot]]:
+def diff_scram_credentials(
+    question: dict[str, Any], wanted: Passwords
+) -> tuple[list[ScramUserKey], list[ScramUserKey]]:
     """Return the SCRAM credentials to set and those to remove, as (user, mechanism) pairs.
 
     :raises OSError, FrameError: if the broker cannot be queried.
     """
-    with identified(question)(question["servers"][0]) as ask:
-        existing = users(ask)
+    with make_connector(question)(question["servers"][0]) as ask:
+        existing = fetch_scram_users(ask)
     to_set = [
         slot
         for slot, password in wanted.items()
         # Failed logins are logged, so credentials that do not exist are not tried.
-        if slot not in existing or not logs_in(question, slot, password)
+        if slot not in existing or not can_log_in(question, slot, password)
     ]
     declared_users = {name for name, _ in wanted}
     to_remove = [
@@ -82,7 +90,11 @@ def look(question: dict[str, Any], wanted: Passwords) -> tuple[list[Slot], list[
     return to_set, to_remove
 
 
-def alter(question: dict[str, Any], gone: Sequence[Slot], new: Mapping[Slot, Salted]) -> None:
+def alter_scram_credentials(
+    question: dict[str, Any],
+    gone: Sequence[ScramUserKey],
+    new: Mapping[ScramUserKey, ScramCredential],
+) -> None:
     """Remove and set SCRAM credentials, trying each broker until the active controller accepts.
 
     :raises OSError, FrameError: if the controller refuses, or none is found in time.
@@ -91,22 +103,22 @@ def alter(question: dict[str, Any], gone: Sequence[Slot], new: Mapping[Slot, Sal
     while True:
         for server in question["servers"]:
             try:
-                with identified(question)(server) as ask:
-                    return alter_users(ask, gone, new)
-            except (OSError, FrameError) as error:
+                with make_connector(question)(server) as ask:
+                    return alter_scram_users(ask, gone, new)
+            except (OSError, ProtocolError) as error:
                 is_retriable = isinstance(error, OSError) or error.code == _NOT_CONTROLLER
                 if not is_retriable or time.monotonic() > deadline:
                     raise
         time.sleep(_PAUSE_S)
 
 
-def apart(slots: Iterable[Slot]) -> list[list[Slot]]:
+def batch_credentials_by_user(slots: Iterable[ScramUserKey]) -> list[list[ScramUserKey]]:
     """Split credentials into the fewest batches in which no user occurs twice, as Kafka requires.
 
     Each user's credentials keep their order, so that no password is removed before its replacement
     is set.
     """
-    parts: list[dict[str, Slot]] = []
+    parts: list[dict[str, ScramUserKey]] = []
     for slot in slots:
         part = next((part for part in parts if slot[0] not in part), None)
         if part is None:
@@ -115,23 +127,25 @@ def apart(slots: Iterable[Slot]) -> list[list[Slot]]:
     return [list(part.values()) for part in parts]
 
 
-def change(question: dict[str, Any], wanted: Passwords) -> None:
+def apply_scram_passwords(question: dict[str, Any], wanted: Passwords) -> None:
     """Set and remove SCRAM credentials as declared, and wait until this broker reflects that.
 
     :raises OSError, FrameError: if the broker refuses.
     """
-    to_set, to_remove = look(question, wanted)
+    to_set, to_remove = diff_scram_credentials(question, wanted)
     new = {}
     for slot in to_set:
         salt = secrets.token_bytes(32)
-        new[slot] = Salted(_ITERATIONS, salt, salted(slot[1], wanted[slot], salt, _ITERATIONS))
-    for part in apart([*new, *to_remove]):
+        new[slot] = ScramCredential(
+            _ITERATIONS, salt, derive_salted_password(slot[1], wanted[slot], salt, _ITERATIONS)
+        )
+    for part in batch_credentials_by_user([*new, *to_remove]):
         changed = {slot: new[slot] for slot in part if slot in new}
-        alter(question, [slot for slot in part if slot not in new], changed)
+        alter_scram_credentials(question, [slot for slot in part if slot not in new], changed)
     deadline = time.monotonic() + _SETTLES_S
-    while any(look(question, wanted)):
+    while any(diff_scram_credentials(question, wanted)):
         if time.monotonic() > deadline:
-            raise FrameError(
+            raise ProtocolError(
                 f"the broker accepted the change, but it had not taken effect after {_SETTLES_S:g} "
                 "s: check the broker's server.log, then run again"
             )
@@ -146,11 +160,11 @@ def main(question: dict[str, Any], step: str) -> None:
     }
     try:
         if step == "set":
-            change(question, desired)
+            apply_scram_passwords(question, desired)
         else:
-            due, gone = look(question, desired)
+            due, gone = diff_scram_credentials(question, desired)
             print(json.dumps({"due": due, "gone": gone}))
-    except (OSError, FrameError) as error:
+    except (OSError, ProtocolError) as error:
         reason = getattr(error, "strerror", None) or error
         if step == "set":
             sys.exit(f"the SCRAM passwords were not set: {reason}")

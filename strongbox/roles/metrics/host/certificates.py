@@ -16,7 +16,7 @@ KEYS = {
 }
 
 
-def lasts(store: Path) -> tuple[float, float]:
+def read_validity_period(store: Path) -> tuple[float, float]:
     """Return notBefore and notAfter of a keystore's certificate, in seconds since 1970."""
     script = KEYS[store.suffix].format('"$1"', '"${1%.*}"') + " | openssl x509 -noout -dates"
     output = subprocess.run(
@@ -32,7 +32,7 @@ def main() -> None:
     for store in sorted(path for folder in folders for path in Path(folder).iterdir()):
         if store.suffix not in KEYS or store.stem.endswith("-trust"):
             continue
-        begin, end = lasts(store)
+        begin, end = read_validity_period(store)
         for name, time in (("not_after", end), ("renewal", end - (end - begin) * fraction)):
             lines.append(
                 f'strongbox_certificate_{name}_timestamp_seconds{{name="{store.stem}"}} {time:.0f}'

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.engine.host.commands import lines, listens
-from strongbox.services.host.service_state import is_older, unit_state
+from strongbox.engine.host.commands import is_port_listening, read_file_lines
+from strongbox.services.host.service_state import is_older_than_files, read_unit_properties
 
 
 @dataclass(frozen=True)
-class Exporter:
+class ExporterState:
     """The observed state of node_exporter on a host.
 
     :param enabled: its unit is enabled, so it starts with the service.
@@ -23,24 +23,26 @@ class Exporter:
     taken: bool
 
 
-def exporter(unit: str, file: str, port: int) -> Exporter:
+def probe_exporter(unit: str, file: str, port: int) -> ExporterState:
     """Return whether node_exporter is enabled and up to date, and whether its port is taken.
 
     :param file: the path of its unit file.
     """
-    properties = unit_state(unit, "ActiveState", "UnitFileState", "MainPID", "ActiveEnterTimestamp")
+    properties = read_unit_properties(
+        unit, "ActiveState", "UnitFileState", "MainPID", "ActiveEnterTimestamp"
+    )
     is_active = properties["ActiveState"] == "active"
-    is_open = listens(port)
-    return Exporter(
+    is_open = is_port_listening(port)
+    return ExporterState(
         enabled=properties["UnitFileState"] == "enabled",
         current=is_active
         and is_open
-        and not is_older(properties["ActiveEnterTimestamp"], Path(file)),
-        taken=is_open and not (is_active and is_asked_for(port, properties["MainPID"])),
+        and not is_older_than_files(properties["ActiveEnterTimestamp"], Path(file)),
+        taken=is_open and not (is_active and has_listen_port_option(port, properties["MainPID"])),
     )
 
 
-def is_asked_for(port: int, pid: str) -> bool:
+def has_listen_port_option(port: int, pid: str) -> bool:
     """Return whether a process's command line tells it to listen on the port."""
-    arguments = "".join(lines(f"/proc/{pid}/cmdline")).split("\0")
+    arguments = "".join(read_file_lines(f"/proc/{pid}/cmdline")).split("\0")
     return any(argument.endswith(f"address=:{port}") for argument in arguments)

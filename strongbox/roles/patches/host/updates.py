@@ -1,8 +1,8 @@
 """Reports a host's pending operating system updates, without changing anything.
 
 Runs as root: ``python3 -I -c THIS UNIT [MANAGER JAVA]``, see `engine.bundler`. Prints one
-line of JSON with the fields of `roles.patches.facts.Updates`; without MANAGER, only the fields that
-need no package lists.
+line of JSON with the fields of `roles.patches.facts.PendingUpdates`; without MANAGER, only the
+fields that need no package lists.
 """
 
 from __future__ import annotations
@@ -23,11 +23,14 @@ _REBUILD = re.compile(r"([.+~](?:deb|el|amzn)\d+(?:uek)?)((?:[._+u]\d+(?![^\W_u]
 
 
 def main(unit: str, manager: str = "", java: str = "") -> None:
-    found = {"kernel": newer_kernel(os.uname().release, kernels()), "stale": is_stale(unit)}
+    found = {
+        "kernel": find_newer_kernel(os.uname().release, list_kernels_since_boot()),
+        "stale": has_replaced_libraries(unit),
+    }
     print(json.dumps(found | (MANAGERS[manager].updates(java) if manager else {})))
 
 
-def kernels() -> list[str]:
+def list_kernels_since_boot() -> list[str]:
     """Return the releases of the kernels that were installed since the last boot.
 
     A kernel that was already installed at boot, and is not running, was not chosen for booting.
@@ -41,7 +44,7 @@ def kernels() -> list[str]:
     ]
 
 
-def newer_kernel(runs: str, installed: list[str]) -> str:
+def find_newer_kernel(runs: str, installed: list[str]) -> str:
     """Return the newest installed kernel of the running flavour, such as ``cloud-amd64``.
 
     The result is empty unless that kernel is newer than the running one, or was reinstalled under
@@ -66,7 +69,7 @@ def newer_kernel(runs: str, installed: list[str]) -> str:
     )
 
 
-def is_stale(unit: str) -> bool:
+def has_replaced_libraries(unit: str) -> bool:
     """Return whether the unit's process has libraries loaded that have since been replaced."""
     main_pid = subprocess.run(["systemctl", "show", "-P", "MainPID", f"{unit}.service"],
                            capture_output=True, text=True, check=False).stdout  # fmt: skip

@@ -13,7 +13,7 @@ _HEAD = 65536
 
 
 @dataclass
-class Log:
+class LogHistory:
     """The number of rotated files of one log, and the time of its oldest line.
 
     :param closed: the number of rotated files.
@@ -24,7 +24,7 @@ class Log:
     since: float
 
 
-def logs(folder: str) -> dict[str, Log]:
+def probe_log_history(folder: str) -> dict[str, LogHistory]:
     """Return the rotated file count and oldest timestamp of each non-empty log in *folder*, by file
     name.
     """
@@ -40,5 +40,5 @@ def logs(folder: str) -> dict[str, Log]:
             timestamp = _TIME.search(file.read(_HEAD))
         if timestamp:
             at = time.strptime(timestamp[1].decode(), "%Y-%m-%d %H:%M:%S")
-            histories[current.name] = Log(len(rotated), time.mktime(at))
+            histories[current.name] = LogHistory(len(rotated), time.mktime(at))
     return histories

@@ -7,15 +7,15 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from strongbox.engine.host.paths import path_state
-from strongbox.engine.plan import Kind, PathState
+from strongbox.engine.host.paths import read_path_state
+from strongbox.engine.plan import PathKind, PathState
 
 #: A file beside the stores, which records that the cluster's CA directory is signed.
 CA_SIGNED = "ca-signed"
 
 
 @dataclass(frozen=True)
-class AskedStore:
+class StoreQuery:
     """The paths of the files to inspect for one store.
 
     :param password: the password file; empty for PEM.
@@ -31,7 +31,7 @@ class AskedStore:
 
 
 @dataclass(frozen=True)
-class StoreThere:
+class StoreReport:
     """A host's report on one store: certificates and public keys in PEM, empty if missing or
     unreadable.
 
@@ -51,7 +51,7 @@ class StoreThere:
 
 
 @dataclass(frozen=True)
-class StoresThere:
+class HostStoresReport:
     """A host's report on all its keystores and truststores.
 
     :param stores: the report on each requested store, by base path.
@@ -59,28 +59,28 @@ class StoresThere:
     :param all: the base paths of all stores that have a truststore in the same folders.
     """
 
-    stores: dict[str, StoreThere]
+    stores: dict[str, StoreReport]
     files: dict[str, PathState]
     all: list[str]
 
 
-def stores(asked: dict[str, dict[str, Any]]) -> StoresThere:
+def probe_stores(asked: dict[str, dict[str, Any]]) -> HostStoresReport:
     """Report the certificates, public keys and file permissions of the requested stores.
 
-    :param asked: the fields of an `AskedStore` for each base path.
+    :param asked: the fields of an `StoreQuery` for each base path.
     """
-    queries = {base: AskedStore(**item) for base, item in asked.items()}
+    queries = {base: StoreQuery(**item) for base, item in asked.items()}
     paths = [
         path
         for query in queries.values()
         for path in (query.keystore, query.truststore, query.password)
         if path
     ]
-    states = {path: replace(path_state(path), sha256="") for path in paths}
+    states = {path: replace(read_path_state(path), sha256="") for path in paths}
     folders = sorted({base.rpartition("/")[0] for base in queries})
-    return StoresThere(
-        {base: store(item) for base, item in queries.items()},
-        {path: state for path, state in states.items() if state.kind is not Kind.ABSENT},
+    return HostStoresReport(
+        {base: inspect_store(item) for base, item in queries.items()},
+        {path: state for path, state in states.items() if state.kind is not PathKind.ABSENT},
         # Built from the folders as they were given, so that they compare equal to the base paths.
         sorted(
             f"{folder}/{path.name.rpartition('-trust.')[0]}"
@@ -91,21 +91,23 @@ def stores(asked: dict[str, dict[str, Any]]) -> StoresThere:
     )
 
 
-def store(asked: AskedStore) -> StoreThere:
-    key, trusted = (content(path, asked.password) for path in (asked.keystore, asked.truststore))
-    return StoreThere(
+def inspect_store(asked: StoreQuery) -> StoreReport:
+    key, trusted = (
+        read_store_as_pem(path, asked.password) for path in (asked.keystore, asked.truststore)
+    )
+    return StoreReport(
         keystore=Path(asked.keystore).exists(),
-        chain=certificates(key),
-        key=public(key),
+        chain=extract_certificate_blocks(key),
+        key=extract_public_key(key),
         truststore=Path(asked.truststore).exists(),
-        trusted=certificates(trusted),
+        trusted=extract_certificate_blocks(trusted),
         left_over=any(Path(path).exists() for path in asked.others),
-        new_key=public(content(asked.new_key, "")),
+        new_key=extract_public_key(read_store_as_pem(asked.new_key, "")),
         ca_signed=Path(asked.keystore).with_name(CA_SIGNED).exists(),
     )
 
 
-def content(path: str, password: str) -> bytes:
+def read_store_as_pem(path: str, password: str) -> bytes:
     """Return a store file's contents as PEM; empty if the file is missing or its password is wrong.
 
     :param password: path of the PKCS#12 password file; empty for a PEM file.
@@ -113,11 +115,11 @@ def content(path: str, password: str) -> bytes:
     if not Path(path).is_file():
         return b""
     if password:
-        return openssl("pkcs12", "-in", path, "-passin", f"file:{password}", "-nodes")
+        return run_openssl_or_empty("pkcs12", "-in", path, "-passin", f"file:{password}", "-nodes")
     return Path(path).read_bytes()
 
 
-def certificates(pem: bytes) -> str:
+def extract_certificate_blocks(pem: bytes) -> str:
     """Return only the certificate blocks of PEM data, never a key.
 
     A truncated block is kept too, because it makes the store unusable for Java.
@@ -131,11 +133,15 @@ def certificates(pem: bytes) -> str:
     return "".join(lines)
 
 
-def public(pem: bytes) -> str:
-    return openssl("pkey", "-pubout", given=pem).decode() if b"PRIVATE KEY-----" in pem else ""
+def extract_public_key(pem: bytes) -> str:
+    return (
+        run_openssl_or_empty("pkey", "-pubout", given=pem).decode()
+        if b"PRIVATE KEY-----" in pem
+        else ""
+    )
 
 
-def openssl(*words: str, given: bytes = b"") -> bytes:
+def run_openssl_or_empty(*words: str, given: bytes = b"") -> bytes:
     """Run openssl and return its standard output; empty if it fails."""
     result = subprocess.run(
         ["openssl", *words], input=given, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,

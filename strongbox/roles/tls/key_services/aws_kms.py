@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Any
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.mute_aws_logs import quiet
+from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.tls.key_services.service import (
     POLICY,
     KeyInfo,
-    KeyServiceAwayError,
     KeyServiceError,
-    missing,
-    name_prefix,
+    KeyServiceUnavailableError,
+    ca_key_name_prefix,
+    make_key_missing_error,
 )
 from strongbox.roles.tls.pki.keys import KeyType
 
@@ -43,7 +43,7 @@ _STATES = {
 }
 
 
-class AwsKms:
+class AwsKmsKeyService:
     """The `KeyService` that creates CA keys in AWS KMS and signs with them."""
 
     has_one_role = False
@@ -56,7 +56,7 @@ class AwsKms:
         return f"AWS KMS in {self._region}"
 
     def find(self, name: str) -> KeyInfo | None:
-        response = self._ask("describe_key", name, KeyId=f"alias/{name}")
+        response = self._call_kms("describe_key", name, KeyId=f"alias/{name}")
         if response is None:
             return None
         key = response["KeyMetadata"]
@@ -64,13 +64,13 @@ class AwsKms:
         unusable = _STATES.get(key.get("KeyState"), "")
         if unusable or key.get("KeyUsage") != "SIGN_VERIFY":
             return KeyInfo(None, exposure, unusable)
-        public = self._ask("get_public_key", name, KeyId=key["Arn"])
+        public = self._call_kms("get_public_key", name, KeyId=key["Arn"])
         return KeyInfo(load_der_public_key(public["PublicKey"]) if public else None, exposure)
 
     def names(self, prefix: str) -> list[str]:
         aliases, request = [], dict[str, str]()
         while True:
-            page = self._ask("list_aliases", f"{prefix}*", **request)
+            page = self._call_kms("list_aliases", f"{prefix}*", **request)
             aliases += [item["AliasName"].removeprefix("alias/") for item in page["Aliases"]]
             if not page.get("Truncated"):
                 break
@@ -83,7 +83,7 @@ class AwsKms:
         ]
 
     def create(self, name: str, key_type: KeyType) -> None:
-        key = self._ask(
+        key = self._call_kms(
             "create_key", name, KeyUsage="SIGN_VERIFY", Origin="AWS_KMS", MultiRegion=False,
             KeySpec="RSA_3072" if key_type is KeyType.RSA_3072 else "ECC_NIST_P256",
             Description=name, Tags=[{"TagKey": _TAG, "TagValue": name}],
@@ -91,20 +91,22 @@ class AwsKms:
         self._new_until[name] = time.monotonic() + _PROPAGATION_S
         try:
             alias = {"AliasName": f"alias/{name}", "TargetKeyId": key["KeyId"]}
-            if self._ask("create_alias", name, **alias) is None:
-                raise KeyServiceAwayError(f"{self} does not find the new key {name}: run again")
+            if self._call_kms("create_alias", name, **alias) is None:
+                raise KeyServiceUnavailableError(
+                    f"{self} does not find the new key {name}: run again"
+                )
         except KeyServiceError as error:
             raise type(error)(f"{error}. The key {key['Arn']} stays unused: delete it") from None
 
     def sign(self, name: str, data: bytes, is_rsa: bool) -> bytes:
         fits = len(data) <= _LONGEST_MESSAGE
-        response = self._ask(
+        response = self._call_kms(
             "sign", name, KeyId=f"alias/{name}", MessageType="RAW" if fits else "DIGEST",
             Message=data if fits else hashlib.sha256(data).digest(),
             SigningAlgorithm="RSASSA_PKCS1_V1_5_SHA_256" if is_rsa else "ECDSA_SHA_256",
         )  # fmt: skip
         if response is None:
-            raise missing(self, name)
+            raise make_key_missing_error(self, name)
         return bytes(response["Signature"])
 
     def destroy_command(self, name: str, unfinished: bool = False) -> str:
@@ -123,7 +125,7 @@ class AwsKms:
         )
 
     def policy(self, cluster: str) -> str:
-        names = f"{name_prefix(cluster)}*"
+        names = f"{ca_key_name_prefix(cluster)}*"
         partition = {"cn": "aws-cn", "us-gov": "aws-us-gov"}.get(self._region.rsplit("-", 2)[0])
         arn = f"arn:{partition or 'aws'}:kms:{self._region}:*"
 
@@ -166,7 +168,7 @@ class AwsKms:
         }
         return json.dumps(documents, indent=2)
 
-    def _ask(self, operation: str, name: str, **request: Any) -> Any:
+    def _call_kms(self, operation: str, name: str, **request: Any) -> Any:
         """Call a KMS operation for the key *name*, and return the response, or None if the key does
         not exist.
 
@@ -176,15 +178,15 @@ class AwsKms:
 
         while True:
             try:
-                with quiet():
-                    client = aws_kms.client(self._region, self._endpoint)
+                with mute_aws_logging():
+                    client = aws_kms.get_kms_client(self._region, self._endpoint)
                     return getattr(client, operation)(**request)
             except ClientError as error:
                 code = error.response.get("Error", {}).get("Code", "")
                 status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
             # botocore also passes on arbitrary errors from credential files and programs.
             except Exception as error:
-                raise KeyServiceAwayError(
+                raise KeyServiceUnavailableError(
                     f"{self} could not be asked ({type(error).__name__}): check the network and "
                     "your AWS credentials, then run again"
                 ) from None
@@ -196,6 +198,6 @@ class AwsKms:
             fix = _FIXES.get(code, "check your AWS credentials and CloudTrail, then run again")
             kind = KeyServiceError
             if status >= 500:
-                kind, fix = KeyServiceAwayError, "run again later"
+                kind, fix = KeyServiceUnavailableError, "run again later"
             action = operation.title().replace("_", "")
             raise kind(f"{self} refuses kms:{action} for the key {name} ({code}): {fix}")

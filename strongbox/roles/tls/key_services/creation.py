@@ -13,16 +13,16 @@ from strongbox.roles.tls.key_services import reference
 from strongbox.roles.tls.key_services.reference import KeyReference
 from strongbox.roles.tls.key_services.service import (
     KeyService,
-    KeyServiceAwayError,
     KeyServiceError,
-    remote_key,
+    KeyServiceUnavailableError,
+    make_remote_key,
 )
-from strongbox.roles.tls.key_services.settings import KeyServiceSettings, connect
+from strongbox.roles.tls.key_services.settings import KeyServiceSettings, get_key_service_client
 from strongbox.roles.tls.pki import keys
 from strongbox.roles.tls.pki.keys import KeyType, PrivateKey
 
 
-def create_key(
+def create_ca_key_in_service(
     path: Path, cluster: str, settings: KeyServiceSettings, key_type: KeyType
 ) -> tuple[KeyReference, PrivateKey]:
     """Create a CA key in a key service, or resume with the key that the reference file *path*
@@ -30,31 +30,36 @@ def create_key(
 
     The file is written first, so that a killed command leaves no unrecorded key.
     """
-    service = connect(settings)
-    if path.exists() and not service.find(reference.read(path, cluster).name):
-        set_aside(path, cluster, [settings])  # KMS may hold the key without its alias
+    service = get_key_service_client(settings)
+    if path.exists() and not service.find(reference.read_key_reference(path, cluster).name):
+        abandon_key_reference(path, cluster, [settings])  # KMS may hold the key without its alias
     if path.exists():
-        ref = reference.read(path, cluster)
+        ref = reference.read_key_reference(path, cluster)
     else:
-        ref = reference.new(path, cluster, settings.kind)
+        ref = reference.generate_key_reference(path, cluster, settings.kind)
         _require_reachable(service, ref.name)
-        atomic_write.write_new(path, ref.encode(), 0o644)
+        atomic_write.create_atomically(path, ref.encode(), 0o644)
         try:
             service.create(ref.name, key_type)
         except KeyServiceError as error:
-            if not isinstance(error, KeyServiceAwayError):
+            if not isinstance(error, KeyServiceUnavailableError):
                 path.unlink()
             raise
     info = service.find(ref.name)
     public_key = info.public_key if info else None
-    if not info or not public_key or keys.type_of(public_key) is not key_type or info.exposure:
+    if (
+        not info
+        or not public_key
+        or keys.detect_key_type(public_key) is not key_type
+        or info.exposure
+    ):
         why = " and ".join(info.exposure) if info else "is missing"
         why = why or f"is not of type {key_type} or cannot sign"
         raise KeyServiceError(
             f"the key {ref.name} in {service} {why}, so no CA is created with it: remove {path} "
             "and run again"
         )
-    return ref, remote_key(service, ref.name, public_key)
+    return ref, make_remote_key(service, ref.name, public_key)
 
 
 def _require_reachable(service: KeyService, name: str) -> None:
@@ -65,29 +70,29 @@ def _require_reachable(service: KeyService, name: str) -> None:
     try:
         service.find(name)
     except KeyServiceError as error:
-        if isinstance(error, KeyServiceAwayError):
+        if isinstance(error, KeyServiceUnavailableError):
             raise
 
 
-def set_aside(path: Path, cluster: str, declared: Sequence[KeyServiceSettings]) -> None:
+def abandon_key_reference(path: Path, cluster: str, declared: Sequence[KeyServiceSettings]) -> None:
     """Rename the reference file of a key that has no certificate, and log how to destroy
     the key.
     """
-    unused = reference.read(path, cluster)
+    unused = reference.read_key_reference(path, cluster)
     path.rename(f"{path}.unused-{secrets.token_hex(4)}")
     logger.warning(
         f"an interrupted run may have left the unused key {unused.name}: "
-        f"{destroy_commands(unused, declared, unfinished=True)}"
+        f"{explain_key_destruction(unused, declared, unfinished=True)}"
     )
 
 
-def destroy_commands(
+def explain_key_destruction(
     key: KeyReference, declared: Sequence[KeyServiceSettings], unfinished: bool = False
 ) -> str:
     """Return instructions to destroy a key, with a command for each declared service that may hold
     it.
     """
-    services = [connect(item) for item in declared if item.kind == key.kind]
+    services = [get_key_service_client(item) for item in declared if item.kind == key.kind]
     if commands := [service.destroy_command(key.name, unfinished) for service in services]:
         return f"destroy it with: {' or: '.join(commands)}"
-    return f"destroy {key.name} in {reference.PLACES[key.kind]}, if it still exists"
+    return f"destroy {key.name} in {reference.KEY_SERVICE_LABELS[key.kind]}, if it still exists"

@@ -18,9 +18,9 @@ from strongbox.operator_io import secret_source
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.key_services.service import (
     KeyInfo,
-    KeyServiceAwayError,
     KeyServiceError,
-    missing,
+    KeyServiceUnavailableError,
+    make_key_missing_error,
 )
 from strongbox.roles.tls.pki.keys import KeyType
 
@@ -31,7 +31,7 @@ T = TypeVar("T")
 _SHA256_INFO = bytes.fromhex("3031300d060960864801650304020105000420")  # RFC 8017, 9.2
 
 
-def _library() -> Any:
+def _import_pkcs11() -> Any:
     try:
         return import_module("pkcs11")
     except ImportError:
@@ -41,11 +41,11 @@ def _library() -> Any:
         ) from None
 
 
-def _id(name: str) -> bytes:
+def _derive_object_id(name: str) -> bytes:
     return hashlib.sha256(name.encode()).digest()[:16]
 
 
-class Token:
+class Pkcs11KeyService:
     """The `KeyService` that creates CA keys in a PKCS#11 token and signs with them."""
 
     has_one_role = True
@@ -61,7 +61,7 @@ class Token:
 
     def find(self, name: str) -> KeyInfo | None:
         def describe(p11: Any) -> KeyInfo | None:
-            private = self._object(p11.ObjectClass.PRIVATE_KEY, name)
+            private = self._find_key_object(p11.ObjectClass.PRIVATE_KEY, name)
             if private is None:
                 return None
             required = {
@@ -74,7 +74,7 @@ class Token:
                 for attribute, text in required.items()
                 if not private[p11.Attribute[attribute]]
             )
-            public = self._object(p11.ObjectClass.PUBLIC_KEY, name)
+            public = self._find_key_object(p11.ObjectClass.PUBLIC_KEY, name)
             encode = {
                 p11.KeyType.RSA: p11.util.rsa.encode_rsa_public_key,
                 p11.KeyType.EC: p11.util.ec.encode_ec_public_key,
@@ -83,22 +83,22 @@ class Token:
                 return KeyInfo(None, exposure)
             return KeyInfo(load_der_public_key(encode(public)), exposure)
 
-        return self._run(describe)
+        return self._run_in_session(describe)
 
     def names(self, prefix: str) -> list[str]:
         def labels(p11: Any) -> list[str]:
             found = self._session.get_objects({p11.Attribute.CLASS: p11.ObjectClass.PRIVATE_KEY})
             return [key.label for key in list(found) if key.label.startswith(prefix)]
 
-        return self._run(labels)
+        return self._run_in_session(labels)
 
     def create(self, name: str, key_type: KeyType) -> None:
         def generate(p11: Any) -> None:
-            if self._object(p11.ObjectClass.PRIVATE_KEY, name):  # created before a retry
+            if self._find_key_object(p11.ObjectClass.PRIVATE_KEY, name):  # created before a retry
                 return
             attribute = p11.Attribute
             arguments = {
-                "label": name, "id": _id(name), "store": True,
+                "label": name, "id": _derive_object_id(name), "store": True,
                 "capabilities": p11.MechanismFlag.SIGN | p11.MechanismFlag.VERIFY,
                 "private_template": {attribute.SENSITIVE: True, attribute.EXTRACTABLE: False},
             }  # fmt: skip
@@ -108,13 +108,13 @@ class Token:
             curve = {attribute.EC_PARAMS: p11.util.ec.encode_named_curve_parameters("secp256r1")}
             self._session.generate_keypair(p11.KeyType.EC, public_template=curve, **arguments)
 
-        self._run(generate)
+        self._run_in_session(generate)
 
     def sign(self, name: str, data: bytes, is_rsa: bool) -> bytes:
         def sign_digest(p11: Any) -> bytes:
-            key = self._object(p11.ObjectClass.PRIVATE_KEY, name)
+            key = self._find_key_object(p11.ObjectClass.PRIVATE_KEY, name)
             if key is None:
-                raise missing(self, name)
+                raise make_key_missing_error(self, name)
             digest = hashlib.sha256(data).digest()
             if is_rsa:
                 return bytes(key.sign(_SHA256_INFO + digest, mechanism=p11.Mechanism.RSA_PKCS))
@@ -122,12 +122,13 @@ class Token:
             half = len(raw) // 2
             return encode_dss_signature(int.from_bytes(raw[:half]), int.from_bytes(raw[half:]))
 
-        return self._run(sign_digest)
+        return self._run_in_session(sign_digest)
 
     def destroy_command(self, name: str, unfinished: bool = False) -> str:
         return shlex.join([
             "pkcs11-tool", "--module", self._settings.pkcs11, "--token-label", self._settings.token,
-            "--login", "--delete-object", "--type", "privkey", "--id", _id(name).hex(),
+            "--login", "--delete-object", "--type", "privkey", "--id",
+            _derive_object_id(name).hex(),
         ])  # fmt: skip
 
     def policy(self, cluster: str) -> str:
@@ -138,11 +139,15 @@ class Token:
             "# To create keys: CKM_EC_KEY_PAIR_GEN, or CKM_RSA_PKCS_KEY_PAIR_GEN for RSA."
         )
 
-    def _object(self, kind: Any, name: str) -> Any:
+    def _find_key_object(self, kind: Any, name: str) -> Any:
         # Match the label too, so that only keys that `names` lists can be used. Avoid `get_key`: on
         # several matches it leaves its search open, which blocks the session.
-        attribute = _library().Attribute
-        template = {attribute.CLASS: kind, attribute.ID: _id(name), attribute.LABEL: name}
+        attribute = _import_pkcs11().Attribute
+        template = {
+            attribute.CLASS: kind,
+            attribute.ID: _derive_object_id(name),
+            attribute.LABEL: name,
+        }
         matches = list(self._session.get_objects(template))
         if len(matches) > 1:
             raise KeyServiceError(
@@ -151,11 +156,11 @@ class Token:
             )
         return matches[0] if matches else None
 
-    def _run(self, work: Callable[[Any], T]) -> T:
+    def _run_in_session(self, work: Callable[[Any], T]) -> T:
         """Call *work* with a logged-in session, and retry once if the HSM has closed the
         session.
         """
-        p11 = _library()
+        p11 = _import_pkcs11()
         with self._lock:
             try:
                 try:
@@ -169,7 +174,7 @@ class Token:
                     self._session = self._log_in(p11)
                     return work(p11)
             except p11.PKCS11Error as error:
-                raise KeyServiceAwayError(
+                raise KeyServiceUnavailableError(
                     f"{self} failed ({type(error).__name__}): check the HSM's log, then run again"
                 ) from None
 
@@ -179,15 +184,15 @@ class Token:
         if self._refusal:
             raise self._refusal
         try:
-            return self._open(p11)
+            return self._open_session(p11)
         except OperatorError as error:
             self._refusal = error
             raise
 
-    def _token(self, p11: Any) -> Any:
+    def _find_token(self, p11: Any) -> Any:
         path = self._settings.pkcs11
         if not Path(path).is_file():
-            raise KeyServiceAwayError(
+            raise KeyServiceUnavailableError(
                 f"the library {path} for {self} does not exist: install the HSM's client, or "
                 "correct 'pkcs11'"
             )
@@ -197,23 +202,23 @@ class Token:
                 return library.get_token(token_label=self._settings.token)
             labels = ", ".join(repr(item.label) for item in library.get_tokens() if item.label)
         except (RuntimeError, OSError) as error:
-            raise KeyServiceAwayError(
+            raise KeyServiceUnavailableError(
                 f"{self} is not available through {path} ({type(error).__name__}): check the "
                 "configuration of the HSM's client, and the connection to the HSM"
             ) from None
-        raise KeyServiceAwayError(
+        raise KeyServiceUnavailableError(
             f"{self} is not among the tokens of {path} ({labels or 'none'}): correct 'token', or "
             "check the connection to the HSM"
         )
 
-    def _open(self, p11: Any) -> Any:
-        settings, token = self._settings, self._token(p11)
+    def _open_session(self, p11: Any) -> Any:
+        settings, token = self._settings, self._find_token(p11)
         if token.flags & (p11.TokenFlag.USER_PIN_FINAL_TRY | p11.TokenFlag.USER_PIN_LOCKED):
             raise KeyServiceError(
                 f"{self} is locked, or one more wrong PIN would lock it, so no PIN was tried: log "
                 "in with the HSM's own tools, or have the PIN reset"
             )
-        pin = secret_source.text("PKCS#11 PIN", settings.pin_file, settings.pin_command)
+        pin = secret_source.read_secret_text("PKCS#11 PIN", settings.pin_file, settings.pin_command)
         try:
             return token.open(rw=True, user_pin=pin)
         except p11.PKCS11Error as error:

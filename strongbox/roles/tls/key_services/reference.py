@@ -17,18 +17,22 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.key_services.service import (
     KeyService,
     KeyServiceError,
-    name_prefix,
-    tested_key,
+    ca_key_name_prefix,
+    make_verified_remote_key,
 )
-from strongbox.roles.tls.key_services.settings import KINDS, KeyServiceSettings, connect
+from strongbox.roles.tls.key_services.settings import (
+    KINDS,
+    KeyServiceSettings,
+    get_key_service_client,
+)
 from strongbox.roles.tls.pki.keys import PrivateKey
 
 SUFFIX = ".key.json"
-PLACES = {"pkcs11": "an HSM (PKCS#11)", "vault": "Vault transit", "aws_kms": "AWS KMS"}
+KEY_SERVICE_LABELS = {"pkcs11": "an HSM (PKCS#11)", "vault": "Vault transit", "aws_kms": "AWS KMS"}
 _FORMAT = 5
 
 
@@ -43,58 +47,60 @@ class KeyReference:
         content = {"format": _FORMAT, "service": self.kind, "id": self.name.rpartition("_")[2]}
         return json.dumps(content, indent=2).encode() + b"\n"
 
-    def place(self, declared: Sequence[KeyServiceSettings]) -> str:
+    def describe_location(self, declared: Sequence[KeyServiceSettings]) -> str:
         """Name the declared key services that may hold the key, without contacting them."""
-        found = [str(connect(item)) for item in declared if item.kind == self.kind]
-        return " or ".join(found) or f"{PLACES[self.kind]}, which is not declared"
+        found = [str(get_key_service_client(item)) for item in declared if item.kind == self.kind]
+        return " or ".join(found) or f"{KEY_SERVICE_LABELS[self.kind]}, which is not declared"
 
-    def services(self, declared: Sequence[KeyServiceSettings]) -> list[KeyService]:
+    def candidate_services(self, declared: Sequence[KeyServiceSettings]) -> list[KeyService]:
         """Return the declared key services that may hold the key. Raise KeyServiceError if there is
         none.
         """
-        if found := [connect(item) for item in declared if item.kind == self.kind]:
+        if found := [get_key_service_client(item) for item in declared if item.kind == self.kind]:
             return found
         raise KeyServiceError(
-            f"the key {self.name} is in {PLACES[self.kind]}, but no {self.kind!r} key service is "
-            "declared: add it to tls_ca_old_key_services until that CA is retired"
+            f"the key {self.name} is in {KEY_SERVICE_LABELS[self.kind]}, but no {self.kind!r} key "
+            "service is declared: add it to tls_ca_old_key_services until that CA is retired"
         )
 
-    def open(self, declared: Sequence[KeyServiceSettings], public: PublicKeyTypes) -> PrivateKey:
+    def open_key(
+        self, declared: Sequence[KeyServiceSettings], public: PublicKeyTypes
+    ) -> PrivateKey:
         """Return a handle for signing with the key, after a test signature has shown that it
         matches *public*.
         """
         errors = []
-        for service in self.services(declared):
+        for service in self.candidate_services(declared):
             try:
-                return tested_key(service, self.name, public)
+                return make_verified_remote_key(service, self.name, public)
             except OperatorError as error:
                 errors.append(error)
         raise type(errors[0])("; ".join(map(str, errors)))
 
 
-def _named(path: Path, cluster: str, kind: str, identifier: str) -> KeyReference:
+def _build_reference(path: Path, cluster: str, kind: str, identifier: str) -> KeyReference:
     return KeyReference(
-        kind, f"{name_prefix(cluster)}{path.name.removesuffix(SUFFIX)}_{identifier}"
+        kind, f"{ca_key_name_prefix(cluster)}{path.name.removesuffix(SUFFIX)}_{identifier}"
     )
 
 
-def new(path: Path, cluster: str, kind: str) -> KeyReference:
+def generate_key_reference(path: Path, cluster: str, kind: str) -> KeyReference:
     """Return a reference with an unpredictable key name, so that no key can be created and used
     ahead of its CA.
     """
-    return _named(path, cluster, kind, secrets.token_hex(8))
+    return _build_reference(path, cluster, kind, secrets.token_hex(8))
 
 
-def read(path: Path, cluster: str) -> KeyReference:
+def read_key_reference(path: Path, cluster: str) -> KeyReference:
     try:
-        content = json.loads(decode(path.read_bytes()))
+        content = json.loads(decode_text(path.read_bytes()))
         kind, identifier = content["service"], content["id"]
         if (
             content["format"] == _FORMAT
             and kind in KINDS
             and re.fullmatch("[0-9a-f]{16}", identifier)
         ):
-            return _named(path, cluster, kind, identifier)
+            return _build_reference(path, cluster, kind, identifier)
     except OSError as error:
         raise KeyServiceError(f"{path}: {error.strerror}: restore it from Git") from None
     except (ValueError, KeyError, TypeError, RecursionError):

@@ -21,7 +21,7 @@ class KeyServiceError(OperatorError):
     """A request to a key service failed. The message is one line with the fix."""
 
 
-class KeyServiceAwayError(KeyServiceError):
+class KeyServiceUnavailableError(KeyServiceError):
     """The key service did not respond, so a request may or may not have been carried out."""
 
 
@@ -79,14 +79,14 @@ class KeyService(Protocol):
         """Return the text of the least-privilege policies that a cluster needs in this service."""
 
 
-def name_prefix(cluster: str) -> str:
+def ca_key_name_prefix(cluster: str) -> str:
     """Return the prefix of a cluster's key names. It is unambiguous, as no cluster name has an
     underscore.
     """
     return f"strongbox_{cluster}_"
 
 
-def missing(service: KeyService, name: str) -> KeyServiceError:
+def make_key_missing_error(service: KeyService, name: str) -> KeyServiceError:
     return KeyMissingError(
         f"{service} has no key {name}: restore the key, or declare the service that has it in "
         "tls_ca_old_key_services. If it is lost, see `strongbox help ca-keys`"
@@ -124,7 +124,7 @@ class _RemoteEcKey(_RemoteKey): ...
 class _RemoteRsaKey(_RemoteKey): ...
 
 
-def remote_key(service: KeyService, name: str, public_key: PublicKeyTypes) -> PrivateKey:
+def make_remote_key(service: KeyService, name: str, public_key: PublicKeyTypes) -> PrivateKey:
     """Return a private key object that signs through the service, and verifies each signature with
     *public_key*.
     """
@@ -132,18 +132,20 @@ def remote_key(service: KeyService, name: str, public_key: PublicKeyTypes) -> Pr
     return cast(PrivateKey, kind(service, name, public_key))
 
 
-def tested_key(service: KeyService, name: str, public_key: PublicKeyTypes) -> PrivateKey:
+def make_verified_remote_key(
+    service: KeyService, name: str, public_key: PublicKeyTypes
+) -> PrivateKey:
     """Return a key that signs through the service, after a test signature has shown that it matches
     *public_key*.
     """
     is_rsa = isinstance(public_key, rsa.RSAPublicKey)
     algorithm = (padding.PKCS1v15(), hashes.SHA256()) if is_rsa else (ec.ECDSA(hashes.SHA256()),)
-    key = remote_key(service, name, public_key)
+    key = make_remote_key(service, name, public_key)
     key.sign(b"strongbox key test\n" + secrets.token_bytes(16), *algorithm)
     return key
 
 
-def service_of(key: PrivateKey) -> KeyService | None:
+def get_signing_service(key: PrivateKey) -> KeyService | None:
     """Return the service that signs for *key*, or None if the key is in memory."""
     remote: object = key
     return remote.service if isinstance(remote, _RemoteKey) else None

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Self
 from pydantic import BeforeValidator, Field, model_validator
 
 from strongbox.engine.settings import Settings
-from strongbox.operator_io.secret_source import command_words
+from strongbox.operator_io.secret_source import parse_command_setting
 from strongbox.roles.custody.aws_regions import REGION
 from strongbox.roles.custody.vault.settings import ADDRESS
 from strongbox.roles.tls.key_services.service import KeyService
@@ -39,7 +39,7 @@ class KeyServiceSettings(Settings):
     )
     token: str = Field(default="", description="Label of the PKCS#11 token.")
     pin_file: str = Field(default="", description="File with the token's user PIN, mode 0600.")
-    pin_command: Annotated[tuple[str, ...], BeforeValidator(command_words)] = Field(
+    pin_command: Annotated[tuple[str, ...], BeforeValidator(parse_command_setting)] = Field(
         default=(), description="Command that prints the PIN, used instead of `pin_file`."
     )
     vault: str = Field(default="", description="Mount path of a Vault or OpenBao transit engine.")
@@ -67,7 +67,7 @@ class KeyServiceSettings(Settings):
 
     @model_validator(mode="before")
     @classmethod
-    def _has_no_pin(cls, data: Any) -> Any:
+    def _reject_inline_pin(cls, data: Any) -> Any:
         if isinstance(data, dict) and "pin" in data:
             raise ValueError("'pin' is not a setting: set 'pin_file' or 'pin_command'")
         return data
@@ -98,7 +98,7 @@ class KeyServiceSettings(Settings):
         return self
 
 
-def refuse_shared_logins(declared: Sequence[KeyServiceSettings]) -> None:
+def reject_shared_credentials(declared: Sequence[KeyServiceSettings]) -> None:
     """Raise ValueError if a PKCS#11 token is declared twice, or two Vault servers would be sent the
     same secret.
     """
@@ -119,12 +119,16 @@ def refuse_shared_logins(declared: Sequence[KeyServiceSettings]) -> None:
 
 
 @cache
-def connect(settings: KeyServiceSettings) -> KeyService:
+def get_key_service_client(settings: KeyServiceSettings) -> KeyService:
     """Return the client for a key service. There is one per process, so that a failed login is not
     repeated.
     """
     from strongbox.roles.tls.key_services import aws_kms, pkcs11, vault
 
     if settings.pkcs11:
-        return pkcs11.Token(settings)
-    return vault.Transit(settings) if settings.vault else aws_kms.AwsKms(settings)
+        return pkcs11.Pkcs11KeyService(settings)
+    return (
+        vault.VaultTransitKeyService(settings)
+        if settings.vault
+        else aws_kms.AwsKmsKeyService(settings)
+    )

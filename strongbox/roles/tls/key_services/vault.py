@@ -12,14 +12,14 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from strongbox.roles.custody import backend
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError
 from strongbox.roles.custody.vault import client
-from strongbox.roles.custody.vault.settings import token
+from strongbox.roles.custody.vault.settings import read_vault_token
 from strongbox.roles.tls.key_services.service import (
     POLICY,
     KeyInfo,
-    KeyServiceAwayError,
     KeyServiceError,
-    missing,
-    name_prefix,
+    KeyServiceUnavailableError,
+    ca_key_name_prefix,
+    make_key_missing_error,
 )
 from strongbox.roles.tls.pki.keys import KeyType
 
@@ -36,7 +36,7 @@ _EXPOSURE = {
 }
 
 
-class Transit:
+class VaultTransitKeyService:
     """The `KeyService` that creates CA keys in Vault's transit engine and signs with them."""
 
     has_one_role = False
@@ -48,7 +48,7 @@ class Transit:
         return f"the transit engine {self._mount!r} of {self._settings.address}"
 
     def find(self, name: str) -> KeyInfo | None:
-        response = self._ask("keys", name)
+        response = self._call_vault("keys", name)
         if response is None:
             return None
         exposure = tuple(text for flag, text in _EXPOSURE.items() if response.get(flag))
@@ -59,12 +59,12 @@ class Transit:
         return KeyInfo(public_key, exposure)
 
     def names(self, prefix: str) -> list[str]:
-        response = self._ask("keys", "") or {}
+        response = self._call_vault("keys", "") or {}
         return [name for name in map(str, response.get("keys") or ()) if name.startswith(prefix)]
 
     def create(self, name: str, key_type: KeyType) -> None:
         body = {"type": "rsa-3072" if key_type is KeyType.RSA_3072 else "ecdsa-p256"}
-        if self._ask("keys", name, body) is None:
+        if self._call_vault("keys", name, body) is None:
             raise KeyServiceError(f"{self} does not exist: see `strongbox ca policy -i INVENTORY`")
 
     def sign(self, name: str, data: bytes, is_rsa: bool) -> bytes:
@@ -75,9 +75,9 @@ class Transit:
             "key_version": _VERSION,
             "signature_algorithm": "pkcs1v15",
         }
-        response = self._ask("sign", f"{name}/sha2-256", body)
+        response = self._call_vault("sign", f"{name}/sha2-256", body)
         if response is None:
-            raise missing(self, name)
+            raise make_key_missing_error(self, name)
         try:
             return base64.b64decode(str(response.get("signature")).rpartition(":")[2])
         except ValueError:
@@ -88,7 +88,7 @@ class Transit:
         return f"vault write {where}/config deletion_allowed=true && vault delete {where}"
 
     def policy(self, cluster: str) -> str:
-        mount, names = self._mount, f"{name_prefix(cluster)}*"
+        mount, names = self._mount, f"{ca_key_name_prefix(cluster)}*"
         return f"""\
 # For an administrator of Vault; bao takes the same commands.
 export VAULT_ADDR={self._settings.address}
@@ -128,7 +128,7 @@ path "{mount}/keys/{names}" {{
 }}
 END"""
 
-    def _ask(
+    def _call_vault(
         self, action: str, name: str, body: Mapping[str, str] | None = None
     ) -> dict[str, Any] | None:
         """Send a request to the transit engine, and return the response, or None if the key or
@@ -136,7 +136,7 @@ END"""
         """
         path = f"{self._mount}/{action}/{name}"
         try:
-            return self._client.ask(path, body)
+            return self._client.send_request(path, body)
         except (client.VaultError, client.VaultInternalError) as error:
             if "minimum encryption" in error.text:
                 raise KeyServiceError(
@@ -144,24 +144,30 @@ END"""
                     "min_encryption_version to 0"
                 ) from None
             if isinstance(error, client.VaultInternalError):
-                raise KeyServiceAwayError(f"{self}: {error}") from None
+                raise KeyServiceUnavailableError(f"{self}: {error}") from None
             if error.status == 404 or "key not found" in error.text:
                 return None
             fix = POLICY if error.status == 403 else "check Vault's log"
             raise KeyServiceError(f"{self} refuses {path} ({error}): {fix}") from None
         except CustodyAway as error:
-            raise KeyServiceAwayError(f"{self}: {error}") from None
+            raise KeyServiceUnavailableError(f"{self}: {error}") from None
         except CustodyError as error:
             raise KeyServiceError(f"{self}: {error}") from None
 
     @cached_property
     def _client(self) -> client.VaultClient:
-        roots = backend.certificates(self._settings.ca_file, f"{_SETTING}ca_file")
-        return client.VaultClient(self._settings.address.rstrip("/"), self._login, roots, _SETTING)
+        roots = backend.read_pem_setting(self._settings.ca_file, f"{_SETTING}ca_file")
+        return client.VaultClient(
+            self._settings.address.rstrip("/"), self._read_credentials, roots, _SETTING
+        )
 
-    def _login(self) -> str | client.AppRole:
+    def _read_credentials(self) -> str | client.AppRoleCredentials:
         settings, file = self._settings, self._settings.secret_id_file
         if not settings.role_id:
-            return token(settings.token_file, f"set {_SETTING}role_id and .secret_id_file")
-        secret_id = client.secret_id(backend.secret("Vault secret ID", file), file)
-        return client.AppRole(settings.approle, settings.role_id, secret_id)
+            return read_vault_token(
+                settings.token_file, f"set {_SETTING}role_id and .secret_id_file"
+            )
+        secret_id = client.check_approle_secret_id(
+            backend.read_custody_secret("Vault secret ID", file), file
+        )
+        return client.AppRoleCredentials(settings.approle, settings.role_id, secret_id)

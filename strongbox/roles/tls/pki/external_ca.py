@@ -7,8 +7,8 @@ response: the host's certificate and any intermediates, in any order.
 
 The private key is generated on the host and stays there. No listener trusts this CA, so its other
 certificates grant no access. Connect workers trust it to verify brokers, as applications do.
-`issuers` reads a separate set of external CAs: those that a listener is declared to trust for
-client certificates.
+`read_external_client_cas` reads a separate set of external CAs: those that a listener is declared
+to trust for client certificates.
 """
 
 from __future__ import annotations
@@ -36,25 +36,29 @@ from cryptography.x509.verification import (
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.pki import keys, keystores, unsupported_algorithms
-from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
 from strongbox.roles.tls.pki.keystores import StoreError
-from strongbox.roles.tls.pki.profiles import LeafSpec, general_name
+from strongbox.roles.tls.pki.profiles import LeafSpec, parse_san
 
 FOLDER = "external"
 ROOTS = "trusted.pem"
 SERVER_PROFILE = "have the CA revoke it, and sign with a TLS server profile"
 
 
-def _signs(_: Policy, issuer: x509.Certificate, usage: x509.KeyUsage | None) -> None:
+def _require_key_cert_sign(
+    _: Policy, issuer: x509.Certificate, usage: x509.KeyUsage | None
+) -> None:
     if usage and not usage.key_cert_sign:
         raise ValueError(
             f"{issuer.subject.rfc4514_string()}, a CA in its chain, lacks the key usage keyCertSign"
         )
 
 
-def _for_servers(_: Policy, issuer: x509.Certificate, usages: x509.ExtendedKeyUsage | None) -> None:
+def _require_server_auth_usage(
+    _: Policy, issuer: x509.Certificate, usages: x509.ExtendedKeyUsage | None
+) -> None:
     allowed = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
     if usages and not allowed & {*usages}:
         raise ValueError(
@@ -63,27 +67,27 @@ def _for_servers(_: Policy, issuer: x509.Certificate, usages: x509.ExtendedKeyUs
         )
 
 
-_OF_AUTHORITIES = (
+_CA_EXTENSION_POLICY = (
     ExtensionPolicy.permit_all()
     .require_present(x509.BasicConstraints, Criticality.AGNOSTIC, None)
-    .may_be_present(x509.KeyUsage, Criticality.AGNOSTIC, _signs)
-    .may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, _for_servers)
+    .may_be_present(x509.KeyUsage, Criticality.AGNOSTIC, _require_key_cert_sign)
+    .may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, _require_server_auth_usage)
 )
-_OF_HOSTS = ExtensionPolicy.permit_all().require_present(
+_LEAF_EXTENSION_POLICY = ExtensionPolicy.permit_all().require_present(
     x509.SubjectAlternativeName, Criticality.AGNOSTIC, None
 )
 
 Chain = tuple[x509.Certificate, ...]
 
 
-class ExternalError(OperatorError):
+class ExternalCaError(OperatorError):
     """A certificate or file of an external CA cannot be used. The message is one line with the
     reason.
     """
 
 
 @dataclass(frozen=True)
-class External:
+class ExternalCaExchange:
     """One host's CSR for the external CA, the CA's response, and the roots that verify the
     response.
 
@@ -96,31 +100,33 @@ class External:
     folder: Path
     hostname: str
     roots: Chain
-    identities: tuple[Identity, ...] = ()
+    identities: tuple[ClientIdentity, ...] = ()
     request: bytes = b""
     answer: bytes = b""
     suffix: str = ""
     at_once: bool = False
 
     @property
-    def request_path(self) -> Path:
+    def csr_path(self) -> Path:
         return self.folder / f"{self.hostname}{self.suffix}.csr"
 
     @property
-    def answer_path(self) -> Path:
+    def signed_chain_path(self) -> Path:
         return self.folder / f"{self.hostname}{self.suffix}.crt"
 
-    def of(self, store: str) -> External:
+    def load_for_store(self, store: str) -> ExternalCaExchange:
         """Return a copy with the named store's CSR and response, read from their files.
 
         The files of the ``client`` store are named after the host alone, without a suffix.
         """
         exchange = replace(self, suffix="" if store == "client" else f"_{store}")
         return replace(
-            exchange, request=_content(exchange.request_path), answer=_content(exchange.answer_path)
+            exchange,
+            request=_read_file_or_empty(exchange.csr_path),
+            answer=_read_file_or_empty(exchange.signed_chain_path),
         )
 
-    def verified(self, chain: Chain, now: datetime.datetime) -> Chain:
+    def verify_chain(self, chain: Chain, now: datetime.datetime) -> Chain:
         """Verify the chain's first certificate for this host, and return the path from it to a
         root, inclusive.
 
@@ -128,38 +134,40 @@ class External:
             certificate.
         """
         leaf, *others = chain
-        if capabilities := ca_powers(leaf):
-            raise ExternalError(f"it is a CA certificate ({capabilities}); {SERVER_PROFILE}")
+        if capabilities := describe_ca_capabilities(leaf):
+            raise ExternalCaError(f"it is a CA certificate ({capabilities}); {SERVER_PROFILE}")
         policy = PolicyBuilder().store(Store(list(self.roots))).time(now)
         # Applications do not enforce the CA/Browser Forum's profile, which is the verifier's
         # default.
-        policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_HOSTS)
-        verifier = policy.build_server_verifier(general_name(self.hostname))
+        policy = policy.extension_policies(
+            ca_policy=_CA_EXTENSION_POLICY, ee_policy=_LEAF_EXTENSION_POLICY
+        )
+        verifier = policy.build_server_verifier(parse_san(self.hostname))
         try:
             cert_path = tuple(verifier.verify(leaf, others))
         except VerificationError as error:
-            cert_path, reason = self._way(chain), _reason(error)
+            cert_path, reason = self._build_issuer_path(chain), _format_verification_error(error)
             if cert_path[-1] not in self.roots:  # the verifier does not name the missing issuer
                 reason = (
                     f"the certificate of {cert_path[-1].issuer.rfc4514_string()} is neither in the "
                     f"signed chain nor in {ROOTS}"
                 )
             elif "AlgorithmIdentifier" in reason:  # the verifier's debug output
-                reason = unsupported_algorithms.unsupported(cert_path)
-            elif "unsupported" in reason and self._openssl_accepts(chain, now):
+                reason = unsupported_algorithms.explain_unsupported_algorithm(cert_path)
+            elif "unsupported" in reason and self._is_accepted_by_openssl(chain, now):
                 reason = ""
             if reason:
-                raise ExternalError(reason) from None
+                raise ExternalCaError(reason) from None
         for issuer in cert_path[1:]:
             if issuer.not_valid_after_utc < leaf.not_valid_after_utc:
-                raise ExternalError(
+                raise ExternalCaError(
                     f"{issuer.subject.rfc4514_string()}, a CA in its chain, expires before it, on "
                     f"{issuer.not_valid_after_utc:%Y-%m-%d}; have it signed for a shorter time, "
                     "or renew that CA"
                 )
         return cert_path
 
-    def _way(self, chain: Chain) -> Chain:
+    def _build_issuer_path(self, chain: Chain) -> Chain:
         """Follow issuer names from the leaf as far as the certificates allow, stopping at
         a root.
         """
@@ -171,7 +179,7 @@ class External:
             cert_path.append(issuer)
         return tuple(cert_path)
 
-    def _openssl_accepts(self, chain: Chain, now: datetime.datetime) -> bool:
+    def _is_accepted_by_openssl(self, chain: Chain, now: datetime.datetime) -> bool:
         """Return whether ``openssl verify`` accepts the chain for this host.
 
         Decides on constraints that cryptography's verifier does not support, as most applications
@@ -182,7 +190,7 @@ class External:
             for path, content in ((leaf, chain[:1]), (others, chain), (trusted, self.roots)):
                 path.write_bytes(b"".join(item.public_bytes(Encoding.PEM) for item in content))
             moment = str(int(now.timestamp()))
-            is_address = isinstance(general_name(self.hostname), x509.IPAddress)
+            is_address = isinstance(parse_san(self.hostname), x509.IPAddress)
             command: list[str | Path] = [
                 "openssl", "verify", "-purpose", "sslserver",
                 "-verify_ip" if is_address else "-verify_hostname", self.hostname,
@@ -193,7 +201,7 @@ class External:
             except OSError:
                 return False
 
-    def needed(self, spec: LeafSpec) -> list[x509.GeneralName]:
+    def required_sans(self, spec: LeafSpec) -> list[x509.GeneralName]:
         """Return the SANs that an externally signed certificate must have.
 
         Private IP addresses are optional, unless declared as a host name: public CAs do not sign
@@ -206,7 +214,7 @@ class External:
             or str(name.value) in spec.dns_names
         ]
 
-    def asked_for(self, spec: LeafSpec) -> LeafSpec:
+    def make_csr_spec(self, spec: LeafSpec) -> LeafSpec:
         """Return the spec for the host's CSR, without optional addresses if an external signer is
         used.
 
@@ -214,11 +222,11 @@ class External:
         """
         if not self.at_once:
             return spec
-        required = self.needed(spec)
-        addresses = tuple(item for item in spec.addresses if general_name(item) in required)
+        required = self.required_sans(spec)
+        addresses = tuple(item for item in spec.addresses if parse_san(item) in required)
         return replace(spec, addresses=addresses)
 
-    def answered(self, public_key: str) -> Chain:
+    def find_signed_chain(self, public_key: str) -> Chain:
         """Return the certificates in the CA's response, the one for *public_key* first; empty if
         none is for that key.
 
@@ -227,22 +235,22 @@ class External:
         if not self.answer:
             return ()
         try:
-            delivered = keystores.read_delivered(self.answer)
+            delivered = keystores.parse_certificates_any_format(self.answer)
         except StoreError as error:
-            raise ExternalError(f"it {error}") from None
-        matching = [item for item in delivered if _has_key(item, public_key)]
+            raise ExternalCaError(f"it {error}") from None
+        matching = [item for item in delivered if _has_public_key(item, public_key)]
         return (
             (*matching[:1], *(item for item in delivered if item not in matching))
             if matching
             else ()
         )
 
-    def requests(self, public_key: str, spec: LeafSpec) -> bool:
+    def has_matching_csr(self, public_key: str, spec: LeafSpec) -> bool:
         """Return whether the saved CSR is for *public_key*, and has the subject and SANs
         of *spec*.
         """
         try:
-            request = x509.load_pem_x509_csr(decode(self.request, "replace").encode())
+            request = x509.load_pem_x509_csr(decode_text(self.request, "replace").encode())
             names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         except (ValueError, x509.ExtensionNotFound):
             return False
@@ -253,11 +261,11 @@ class External:
         )
 
 
-def ca_powers(leaf: x509.Certificate) -> str:
+def describe_ca_capabilities(leaf: x509.Certificate) -> str:
     """List the extensions that would let a broker's key sign for the external CA; empty if it has
     none.
     """
-    capabilities = {"CA:TRUE": _is_authority(leaf)}
+    capabilities = {"CA:TRUE": _is_ca_certificate(leaf)}
     with suppress(ValueError, x509.ExtensionNotFound):
         usage = leaf.extensions.get_extension_for_class(x509.KeyUsage).value
         capabilities |= {"keyCertSign": usage.key_cert_sign, "cRLSign": usage.crl_sign}
@@ -267,20 +275,23 @@ def ca_powers(leaf: x509.Certificate) -> str:
     return ", ".join(name for name, is_set in capabilities.items() if is_set)
 
 
-def _has_key(certificate: x509.Certificate, public_key: str) -> bool:
+def _has_public_key(certificate: x509.Certificate, public_key: str) -> bool:
     try:
         return keys.spki_sha256(certificate) == public_key
-    except (ValueError, UnsupportedAlgorithm):  # a CA's key; `External.verified` reports it
+    except (
+        ValueError,
+        UnsupportedAlgorithm,
+    ):  # a CA's key; `ExternalCaExchange.verify_chain` reports it
         return False
 
 
-def _reason(error: VerificationError) -> str:
+def _format_verification_error(error: VerificationError) -> str:
     text = str(error).removeprefix("validation failed: ").removeprefix("candidates exhausted: ")
     text = text.replace("Python extension validator failed: ValueError: ", "")
     return text.partition(" (encountered processing")[0]
 
 
-def roots(authorities: Path, now: datetime.datetime) -> Chain:
+def read_external_roots(authorities: Path, now: datetime.datetime) -> Chain:
     """Return the unexpired external root CAs in ``trusted.pem``, which applications must trust.
 
     Returns an empty tuple if the file does not exist.
@@ -289,19 +300,19 @@ def roots(authorities: Path, now: datetime.datetime) -> Chain:
     """
     path = authorities / FOLDER / ROOTS
     try:
-        certificates = keystores.read_delivered(path.read_bytes())
+        certificates = keystores.parse_certificates_any_format(path.read_bytes())
     except FileNotFoundError:
         return ()
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error
-        raise ExternalError(
+        raise ExternalCaError(
             f"{path}: {reason}: put the external CA's root certificates there, in PEM"
         ) from None
     for root in certificates:
         # A root's self-signature protects nothing and is not checked, so an old SHA-1 root is
         # accepted.
-        if root.subject != root.issuer or not _is_authority(root):
-            raise ExternalError(
+        if root.subject != root.issuer or not _is_ca_certificate(root):
+            raise ExternalCaError(
                 f"{path}: {root.subject.rfc4514_string()} is not a root CA: only roots belong "
                 "there, as not every client accepts other trust anchors; put intermediate CAs "
                 "into each host's .crt"
@@ -309,87 +320,87 @@ def roots(authorities: Path, now: datetime.datetime) -> Chain:
     return tuple(root for root in certificates if now <= root.not_valid_after_utc)
 
 
-def issuers(file: str) -> Chain:
+def read_external_client_cas(file: str) -> Chain:
     """Read the file of external CAs whose client certificates a listener accepts, including expired
     CAs.
     """
     path = Path(file).expanduser()
     try:
-        certificates = keystores.read_delivered(path.read_bytes())
+        certificates = keystores.parse_certificates_any_format(path.read_bytes())
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error
-        raise ExternalError(
+        raise ExternalCaError(
             f"{path}: {reason}: put the certificates of the CAs that sign your applications' "
             "certificates there"
         ) from None
     for ca in certificates:
-        if not _is_authority(ca):
-            raise ExternalError(
+        if not _is_ca_certificate(ca):
+            raise ExternalCaError(
                 f"{path}: {ca.subject.rfc4514_string()} is not a CA: list only the CAs that "
                 "sign your applications' certificates"
             )
     return certificates
 
 
-def _is_authority(certificate: x509.Certificate) -> bool:
+def _is_ca_certificate(certificate: x509.Certificate) -> bool:
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except (ValueError, x509.ExtensionNotFound):
         return False
 
 
-def load(
+def load_external_ca_exchange(
     authorities: Path,
     hostname: str,
-    identities: Sequence[Identity],
+    identities: Sequence[ClientIdentity],
     now: datetime.datetime,
     at_once: bool = False,
-) -> External:
-    """Return a host's `External` with the external roots. Raise `ExternalError` if there is no
-    valid root.
+) -> ExternalCaExchange:
+    """Return a host's `ExternalCaExchange` with the external roots. Raise `ExternalCaError` if
+    there is no valid root.
 
     :param authorities: the cluster's CA directory.
     """
     folder = authorities / FOLDER
-    trusted = roots(authorities, now)
+    trusted = read_external_roots(authorities, now)
     if not trusted:
-        raise ExternalError(
+        raise ExternalCaError(
             f"tls_client_issuer is 'external', but {folder / ROOTS} has no valid root: put the "
             "external CA's root certificate there, in PEM"
         )
-    applications = tuple(i for i in identities if not i.operator and not i.ended(now))
-    return External(folder, hostname, trusted, applications, at_once=at_once)
+    applications = tuple(i for i in identities if not i.operator and not i.is_expired(now))
+    return ExternalCaExchange(folder, hostname, trusted, applications, at_once=at_once)
 
 
-def _content(path: Path) -> bytes:
+def _read_file_or_empty(path: Path) -> bytes:
     try:
         return path.read_bytes()
     except FileNotFoundError:
         return b""
     except OSError as error:
-        raise ExternalError(
+        raise ExternalCaError(
             f"{path}: {error.strerror}: make this CSR or certificate file readable, then run again"
         ) from None
 
 
-def write_answer(external: External, chain: Chain) -> External:
+def save_signed_chain(external: ExternalCaExchange, chain: Chain) -> ExternalCaExchange:
     """Save the chain that the external CA signed, until it is installed on the host and as a
     record.
     """
-    content = keystores.pem_truststore(chain)
+    content = keystores.encode_pem_certificates(chain)
     try:
-        atomic_write.write(external.answer_path, content, 0o644)
+        atomic_write.write_atomically(external.signed_chain_path, content, 0o644)
     except OSError as error:
-        raise ExternalError(
-            f"cannot save the signed certificate as {external.answer_path}: {error.strerror}: "
-            "check permissions and free space, then run again"
+        raise ExternalCaError(
+            f"cannot save the signed certificate as {external.signed_chain_path}: "
+            f"{error.strerror}: check permissions and free space, then run again"
         ) from None
     return replace(external, answer=content)
 
 
-def write_request(external: External, request: bytes) -> None:
+def save_csr(external: ExternalCaExchange, request: bytes) -> None:
     """Save a CSR for the external CA, and delete any earlier response, so that it is not taken for
     this CSR's.
     """
-    external.answer_path.unlink(missing_ok=True)
-    atomic_write.write(external.request_path, request, 0o644)
+    external.signed_chain_path.unlink(missing_ok=True)
+    atomic_write.write_atomically(external.csr_path, request, 0o644)

@@ -24,27 +24,27 @@ from cryptography.x509.oid import NameOID
 from strongbox.engine.settings import CLIENT_NAME
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.pki.keystores import StoreError
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.profiles import CaName
 
 FOLDER = "issued"
 # The pseudo listener name of the certificate that Prometheus presents to hosts.
 METRICS = "METRICS"
 _FILE = re.compile(rf"(client|operator)-({CLIENT_NAME.pattern})(?:@([A-Z0-9]+))?\.pem")
 _CODEC = re.compile(r"[a-z0-9]*")
-_TOLD = re.compile(r"^(out|location|days|compression): *(.+?) *$", re.MULTILINE)
+_OPTION_LINE = re.compile(r"^(out|location|days|compression): *(.+?) *$", re.MULTILINE)
 
 
-class IdentityError(OperatorError):
+class IssuedRecordError(OperatorError):
     """A record of an issued certificate is missing or unusable. The message is one line with the
     fix.
     """
 
 
 @dataclass(frozen=True)
-class Told:
+class RecordedBundleOptions:
     """The options with which a client bundle was created, recorded for its renewal.
 
     :param out: the folder that holds the bundle; empty if it was not recorded.
@@ -60,7 +60,7 @@ class Told:
 
 
 @dataclass(frozen=True)
-class Identity:
+class ClientIdentity:
     """The recorded certificate and trusted CAs of an application, an operator or Prometheus."""
 
     name: str
@@ -68,9 +68,9 @@ class Identity:
     certificate: x509.Certificate
     trusts: tuple[x509.Certificate, ...]
     listener: str = ""
-    told: Told = Told()
+    told: RecordedBundleOptions = RecordedBundleOptions()
 
-    def ended(self, now: datetime.datetime) -> bool:
+    def is_expired(self, now: datetime.datetime) -> bool:
         return now > self.certificate.not_valid_after_utc
 
     @property
@@ -81,7 +81,7 @@ class Identity:
         return self.certificate.subject != self.certificate.issuer
 
     @property
-    def is_application(self) -> bool:
+    def is_mtls_application(self) -> bool:
         """Whether the client is an application that authenticates with its certificate alone."""
         units = self.certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)
         return [unit.value for unit in units] == ["clients"]
@@ -92,8 +92,8 @@ class Identity:
         return self.operator and self.listener == METRICS
 
     @property
-    def authority(self) -> AuthorityName:
-        return AuthorityName.CLUSTER if self.operator else AuthorityName.CLIENTS
+    def ca_name(self) -> CaName:
+        return CaName.CLUSTER if self.operator else CaName.CLIENTS
 
     @property
     def principal(self) -> str:
@@ -102,7 +102,7 @@ class Identity:
         """
         if self.is_prometheus:
             return f"{self.name}@metrics"
-        return principal(self.name, self.operator)
+        return format_client_principal(self.name, self.operator)
 
     @property
     def command(self) -> str:
@@ -114,114 +114,120 @@ class Identity:
         return f"strongbox client -i INVENTORY --renew {operator}{listener}{self.name}"
 
 
-def principal(name: str, operator: bool) -> str:
+def format_client_principal(name: str, operator: bool) -> str:
     """Return the Kafka principal of an application or operator, without ``User:``."""
     return f"{name}@operators" if operator else name
 
 
-def _path(folder: Path, name: str, operator: bool, listener: str = "") -> Path:
+def _record_path(folder: Path, name: str, operator: bool, listener: str = "") -> Path:
     kind, suffix = "operator" if operator else "client", f"@{listener}" if listener else ""
     return folder / FOLDER / f"{kind}-{name}{suffix}.pem"
 
 
-def record(folder: Path, identity: Identity) -> None:
+def save_identity_record(folder: Path, identity: ClientIdentity) -> None:
     """Write the record of a client's newest certificate, replacing the previous one."""
-    path = _path(folder, identity.name, identity.operator, identity.listener)
+    path = _record_path(folder, identity.name, identity.operator, identity.listener)
     path.parent.mkdir(mode=0o755, exist_ok=True)
     options = "".join(f"{name}: {value}\n" for name, value in vars(identity.told).items() if value)
-    certificates = keystores.pem_truststore((identity.certificate, *identity.trusts))
-    atomic_write.write(path, options.encode() + certificates, 0o644)
+    certificates = keystores.encode_pem_certificates((identity.certificate, *identity.trusts))
+    atomic_write.write_atomically(path, options.encode() + certificates, 0o644)
 
 
-def _recorded(folder: Path, name: str, operator: bool, listener: str | None) -> list[Path]:
-    own = _path(folder, name, operator, listener or "")
+def _find_record_files(folder: Path, name: str, operator: bool, listener: str | None) -> list[Path]:
+    own = _record_path(folder, name, operator, listener or "")
     # For an operator, the pattern would match Prometheus's record, which is a different client.
     more = own.parent.glob(f"{own.stem}@*.pem") if listener is None and not operator else ()
     return [path for path in (own, *more) if path.exists()]
 
 
-def on_record(folder: Path, name: str, operator: bool, listener: str | None = "") -> bool:
+def has_identity_record(folder: Path, name: str, operator: bool, listener: str | None = "") -> bool:
     """Return whether the list of issued certificates has a record for the client.
 
     :param listener: None for any listener.
     """
-    return bool(_recorded(folder, name, operator, listener))
+    return bool(_find_record_files(folder, name, operator, listener))
 
 
-def forget(folder: Path, name: str, operator: bool, listener: str | None = None) -> None:
+def delete_identity_records(
+    folder: Path, name: str, operator: bool, listener: str | None = None
+) -> None:
     """Remove a client that is no longer used from the list of issued certificates.
 
     :param listener: None for all listeners.
     """
-    for path in _recorded(folder, name, operator, listener):
+    for path in _find_record_files(folder, name, operator, listener):
         path.unlink(missing_ok=True)
 
 
-def load(folder: Path) -> Sequence[Identity]:
+def load_identity_records(folder: Path) -> Sequence[ClientIdentity]:
     paths = sorted((folder / FOLDER).glob("*.pem"))
-    return [_read(path, match) for path in paths if (match := _FILE.fullmatch(path.name))]
+    return [_read_record(path, match) for path in paths if (match := _FILE.fullmatch(path.name))]
 
 
-def _read(path: Path, name: re.Match[str]) -> Identity:
+def _read_record(path: Path, name: re.Match[str]) -> ClientIdentity:
     try:
         data = path.read_bytes()
-        certificate, *trusts = keystores.read_pem(data)
+        certificate, *trusts = keystores.parse_pem_certificates(data)
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error
-        raise IdentityError(
+        raise IssuedRecordError(
             f"{path}: {reason}: make this record of an issued certificate readable, restore it "
             "from a backup, or remove it and issue the client's bundle again"
         ) from None
-    opts = dict(_TOLD.findall(decode(data, "replace")))
+    opts = dict(_OPTION_LINE.findall(decode_text(data, "replace")))
     # The record is not signed, and its values go into a bundle's configuration files.
     if not "".join(opts.values()).isprintable() or not _CODEC.fullmatch(
         opts.get("compression", "")
     ):
-        raise IdentityError(
+        raise IssuedRecordError(
             f"{path} records an invalid 'out', 'location' or 'compression': find out who changed "
             "the file, and restore it from Git"
         )
     days = int(opts["days"]) if opts.get("days", "").isdecimal() else None
-    return Identity(
+    return ClientIdentity(
         name[2], name[1] == "operator", certificate, tuple(trusts), name[3] or "",
-        Told(opts.get("out", ""), opts.get("location", ""), days, opts.get("compression", "")),
-    )  # fmt: skip
+        RecordedBundleOptions(opts.get("out", ""), opts.get("location", ""), days, opts.get("compression", "")),
+    )
 
 
-def last(folder: Path, name: str, operator: bool, listener: str = "") -> Identity | None:
+def find_identity_record(
+    folder: Path, name: str, operator: bool, listener: str = ""
+) -> ClientIdentity | None:
     """Return the record of the certificate last issued to the client, or None if there is none."""
-    path = _path(folder, name, operator, listener)
+    path = _record_path(folder, name, operator, listener)
     match = _FILE.fullmatch(path.name)
-    return _read(path, match) if match and path.exists() else None
+    return _read_record(path, match) if match and path.exists() else None
 
 
-def named(issued: Sequence[Identity], principal: str) -> Identity:
-    """Return the client with the given principal, or raise `IdentityError` suggesting a similar
+def get_identity_by_principal(issued: Sequence[ClientIdentity], principal: str) -> ClientIdentity:
+    """Return the client with the given principal, or raise `IssuedRecordError` suggesting a similar
     name.
 
-    :param principal: in the form of `Identity.principal`.
+    :param principal: in the form of `ClientIdentity.principal`.
     """
     names = {identity.principal: identity for identity in issued}
     if principal not in names:
         close = difflib.get_close_matches(principal, names, n=1, cutoff=0.5)
         hint = f"did you mean {close[0]}?" if close else "`strongbox certs INVENTORY` lists all"
-        raise IdentityError(f"{principal} is not in the list of issued certificates: {hint}")
+        raise IssuedRecordError(f"{principal} is not in the list of issued certificates: {hint}")
     return names[principal]
 
 
-def given(folder: Path, principal: str, listener: str | None) -> list[Identity]:
-    """Return a principal's records of issued certificates for a listener. Raise `IdentityError` if
-    it has none.
+def load_principal_records(
+    folder: Path, principal: str, listener: str | None
+) -> list[ClientIdentity]:
+    """Return a principal's records of issued certificates for a listener. Raise `IssuedRecordError`
+    if it has none.
 
     :param listener: None for all listeners.
     """
-    issued = load(folder)
-    named(issued, principal)
+    issued = load_identity_records(folder)
+    get_identity_by_principal(issued, principal)
     records = [identity for identity in issued if identity.principal == principal]
     matching = [identity for identity in records if listener in (None, identity.listener)]
     if not matching:
         commands = " and ".join(f"`{identity.command}`" for identity in records)
-        raise IdentityError(
+        raise IssuedRecordError(
             f"{principal} has no bundle for {listener or 'CLIENT'}: to renew its bundles for "
             f"other listeners, run {commands}"
         )

@@ -27,14 +27,14 @@ class KeyType(StrEnum):
     RSA_3072 = "rsa-3072"
 
 
-def generate(key_type: KeyType) -> PrivateKey:
+def generate_private_key(key_type: KeyType) -> PrivateKey:
     """Generate a private key. RSA takes about 0.2 s, EC far less than a millisecond."""
     if key_type is KeyType.RSA_3072:
         return rsa.generate_private_key(public_exponent=65537, key_size=3072)
     return ec.generate_private_key(ec.SECP256R1())
 
 
-def type_of(public_key: PublicKeyTypes) -> KeyType | None:
+def detect_key_type(public_key: PublicKeyTypes) -> KeyType | None:
     """Return the type of a public key, or None for a type that strongbox does not issue."""
     if isinstance(public_key, ec.EllipticCurvePublicKey):
         return KeyType.EC_P256 if isinstance(public_key.curve, ec.SECP256R1) else None
@@ -43,12 +43,12 @@ def type_of(public_key: PublicKeyTypes) -> KeyType | None:
     return None
 
 
-def to_pem(key: PrivateKey) -> bytes:
+def private_key_to_pem(key: PrivateKey) -> bytes:
     """Encode a private key as unencrypted PKCS#8 PEM."""
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
-def from_pem(data: bytes) -> PrivateKey:
+def private_key_from_pem(data: bytes) -> PrivateKey:
     """Parse an unencrypted EC or RSA private key in PEM. Raise ValueError for anything else."""
     try:
         key = load_pem_private_key(data, None)

@@ -25,16 +25,16 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from strongbox.operator_io.certificate_files import CertificateFileError, read_certificates
-from strongbox.operator_io.text import decode
-from strongbox.roles.tls.pki.keys import to_pem
-from strongbox.roles.tls.pki.profiles import Leaf, common_name
+from strongbox.operator_io.text import decode_text
+from strongbox.roles.tls.pki.keys import private_key_to_pem
+from strongbox.roles.tls.pki.profiles import IssuedLeaf, get_common_name
 
 ALIAS = "strongbox"
 # Few rounds suffice, as passwords have 192 random bits, and Java reads a store again at each
 # renewal.
 _ROUNDS = 10_000
 # The password of a truststore in transit. Not a secret: it protects only public certificates.
-_ON_THE_WAY = "public certificates"
+_TRANSIT_PASSWORD = "public certificates"
 
 
 class StoreType(StrEnum):
@@ -48,23 +48,25 @@ class StoreError(Exception):
     """
 
 
-def new_password() -> str:
+def generate_store_password() -> str:
     """Return 192 random bits as 32 characters of base64url, which are safe in properties files and
     on stdin.
     """
     return secrets.token_urlsafe(24)
 
 
-def truststore(store_type: StoreType, trusted: Sequence[x509.Certificate]) -> bytes:
-    """Encode a truststore for upload to a host. For PKCS#12, `trust_command` then sets the host's
-    password.
+def encode_truststore_for_upload(
+    store_type: StoreType, trusted: Sequence[x509.Certificate]
+) -> bytes:
+    """Encode a truststore for upload to a host. For PKCS#12, `truststore_import_command` then sets
+    the host's password.
     """
     if store_type is StoreType.PEM:
-        return pem_truststore(trusted)
-    return pkcs12_truststore(trusted, _ON_THE_WAY)
+        return encode_pem_certificates(trusted)
+    return encode_pkcs12_truststore(trusted, _TRANSIT_PASSWORD)
 
 
-def trust_command(java: str, password_file: str, source: str, target: str) -> list[str]:
+def truststore_import_command(java: str, password_file: str, source: str, target: str) -> list[str]:
     """Return the keytool command that copies an uploaded PKCS#12 truststore under the host's store
     password.
 
@@ -73,12 +75,12 @@ def trust_command(java: str, password_file: str, source: str, target: str) -> li
     """
     return [
         str(PurePosixPath(java).with_name("keytool")), "-importkeystore", "-noprompt",
-        "-srckeystore", source, "-srcstoretype", "PKCS12", "-srcstorepass", _ON_THE_WAY,
+        "-srckeystore", source, "-srcstoretype", "PKCS12", "-srcstorepass", _TRANSIT_PASSWORD,
         "-destkeystore", target, "-deststoretype", "PKCS12", "-deststorepass:file", password_file,
     ]  # fmt: skip
 
 
-def key_command(password_file: str, pem: str, target: str) -> list[str]:
+def pem_to_pkcs12_command(password_file: str, pem: str, target: str) -> list[str]:
     """Return the openssl command that converts a PEM keystore to PKCS#12 with the host's store
     password.
     """
@@ -89,12 +91,12 @@ def key_command(password_file: str, pem: str, target: str) -> list[str]:
     ]  # fmt: skip
 
 
-def new_key(base: str) -> str:
+def pending_key_path(base: str) -> str:
     """Return the path on the host of a store's key that awaits an external CA's certificate."""
     return f"{base}-new.key"
 
 
-def certified_command(password_file: str, key: str, chain: str, target: str) -> list[str]:
+def assemble_keystore_command(password_file: str, key: str, chain: str, target: str) -> list[str]:
     """Return the command that builds a keystore from a key generated on the host and its signed
     chain.
 
@@ -102,19 +104,19 @@ def certified_command(password_file: str, key: str, chain: str, target: str) -> 
     """
     if not password_file:
         return ["sh", "-c", 'cat "$0" "$1" >"$2"', key, chain, target]
-    return [*key_command(password_file, chain, target), "-inkey", key]
+    return [*pem_to_pkcs12_command(password_file, chain, target), "-inkey", key]
 
 
-def pem_keystore(leaf: Leaf) -> bytes:
+def encode_pem_keystore(leaf: IssuedLeaf) -> bytes:
     """Encode a private key (PKCS#8) and its certificate as one PEM file."""
-    return to_pem(leaf.key) + pem_truststore([leaf.certificate])
+    return private_key_to_pem(leaf.key) + encode_pem_certificates([leaf.certificate])
 
 
-def pem_truststore(certificates: Iterable[x509.Certificate]) -> bytes:
+def encode_pem_certificates(certificates: Iterable[x509.Certificate]) -> bytes:
     return b"".join(certificate.public_bytes(Encoding.PEM) for certificate in certificates)
 
 
-def _encryption(password: str) -> KeySerializationEncryption:
+def _pkcs12_encryption(password: str) -> KeySerializationEncryption:
     return (
         PrivateFormat.PKCS12.encryption_builder()
         .kdf_rounds(_ROUNDS)
@@ -124,41 +126,41 @@ def _encryption(password: str) -> KeySerializationEncryption:
     )
 
 
-def pkcs12_keystore(leaf: Leaf, password: str) -> bytes:
+def encode_pkcs12_keystore(leaf: IssuedLeaf, password: str) -> bytes:
     return pkcs12.serialize_key_and_certificates(
-        ALIAS.encode(), leaf.key, leaf.certificate, None, _encryption(password)
+        ALIAS.encode(), leaf.key, leaf.certificate, None, _pkcs12_encryption(password)
     )
 
 
-def pkcs12_truststore(certificates: Iterable[x509.Certificate], password: str) -> bytes:
+def encode_pkcs12_truststore(certificates: Iterable[x509.Certificate], password: str) -> bytes:
     entries = [
-        pkcs12.PKCS12Certificate(certificate, _alias(certificate).encode())
+        pkcs12.PKCS12Certificate(certificate, _truststore_alias(certificate).encode())
         for certificate in certificates
     ]
-    return pkcs12.serialize_java_truststore(entries, _encryption(password))
+    return pkcs12.serialize_java_truststore(entries, _pkcs12_encryption(password))
 
 
-def _alias(certificate: x509.Certificate) -> str:
+def _truststore_alias(certificate: x509.Certificate) -> str:
     # Java compares aliases in lower case, and two entries with one alias become one.
-    name = common_name(certificate.subject).lower().replace(" ", "-")
-    return f"{name}-{fingerprint(certificate)[:8]}"
+    name = get_common_name(certificate.subject).lower().replace(" ", "-")
+    return f"{name}-{certificate_fingerprint(certificate)[:8]}"
 
 
-def fingerprint(certificate: x509.Certificate) -> str:
+def certificate_fingerprint(certificate: x509.Certificate) -> str:
     """Return the SHA-256 digest of the certificate's DER encoding, in lower-case hex."""
     return hashlib.sha256(certificate.public_bytes(Encoding.DER)).hexdigest()
 
 
-def fingerprints(certificates: Iterable[x509.Certificate]) -> frozenset[str]:
-    return frozenset(fingerprint(certificate) for certificate in certificates)
+def certificate_fingerprints(certificates: Iterable[x509.Certificate]) -> frozenset[str]:
+    return frozenset(certificate_fingerprint(certificate) for certificate in certificates)
 
 
-def read_pem(data: bytes) -> tuple[x509.Certificate, ...]:
+def parse_pem_certificates(data: bytes) -> tuple[x509.Certificate, ...]:
     """Return the certificates in PEM data in order, ignoring any private key. Raise StoreError if
     none is readable.
     """
     try:
-        _, begin, rest = decode(data, "replace").partition("-----BEGIN CERTIFICATE-----")
+        _, begin, rest = decode_text(data, "replace").partition("-----BEGIN CERTIFICATE-----")
         if begin:
             return tuple(x509.load_pem_x509_certificates(f"{begin}{rest}".encode()))
     except ValueError:
@@ -166,7 +168,7 @@ def read_pem(data: bytes) -> tuple[x509.Certificate, ...]:
     raise StoreError("holds no certificate")
 
 
-def read_delivered(data: bytes) -> tuple[x509.Certificate, ...]:
+def parse_certificates_any_format(data: bytes) -> tuple[x509.Certificate, ...]:
     """Return the certificates of a file from a CA, in any format of `read_certificates`."""
     try:
         return read_certificates(data)
@@ -174,7 +176,7 @@ def read_delivered(data: bytes) -> tuple[x509.Certificate, ...]:
         raise StoreError(str(error)) from None
 
 
-def read_pkcs12(data: bytes, password: str) -> tuple[x509.Certificate, ...]:
+def parse_pkcs12_certificates(data: bytes, password: str) -> tuple[x509.Certificate, ...]:
     """Return the certificates in a PKCS#12 store, the private key's certificate first."""
     if "\0" in password:  # cryptography panics on it
         raise StoreError("cannot have a password with a NUL character")
@@ -194,11 +196,11 @@ class StorePaths:
     truststore: str
     password: str = ""
 
-    def all(self) -> list[str]:
+    def all_paths(self) -> list[str]:
         return [path for path in (self.keystore, self.truststore, self.password) if path]
 
 
-def paths(base: str, store_type: StoreType) -> StorePaths:
+def build_store_paths(base: str, store_type: StoreType) -> StorePaths:
     """Return a store's file paths: the *base* ``…/internal`` gives ``internal.pem``,
     ``internal-trust.pem`` and so on.
     """

@@ -1,6 +1,6 @@
 """Authenticates the CA directory, with one signed manifest for each CA.
 
-``<CA>.manifest.json`` is a `Statement` that lists the CA's generations, which of them are not
+``<CA>.manifest.json`` is a `SignedStatement` that lists the CA's generations, which of them are not
 retired, and the output folders of its bundles. The manifest of ``clients`` also lists external
 roots and writers' public keys. It is signed by the issuing generation and by its successor, so each
 generation signs the next.
@@ -29,8 +29,8 @@ from pathlib import Path
 from cryptography import x509
 
 from strongbox.operator_io import atomic_write
-from strongbox.operator_io.text import few
-from strongbox.roles.tls.key_services.service import KeyMissingError, service_of
+from strongbox.operator_io.text import abbreviate
+from strongbox.roles.tls.key_services.service import KeyMissingError, get_signing_service
 from strongbox.roles.tls.pki import (
     external_ca,
     issued_certificates,
@@ -40,18 +40,18 @@ from strongbox.roles.tls.pki import (
     writer_keys,
 )
 from strongbox.roles.tls.pki.authority import (
-    Authorities,
-    Authority,
-    AuthorityError,
+    CaError,
+    CaKeyring,
+    CertificateAuthority,
+    ClusterCas,
     KeyFileRefusedError,
-    Keyring,
-    Stage,
-    key_label,
+    RotationStage,
+    format_ca_key_label,
 )
-from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
 from strongbox.roles.tls.pki.keys import PrivateKey
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.pki.signed_statement import Statement
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki.signed_statement import SignedStatement
 
 SIGN = "strongbox ca sign -i INVENTORY"
 _RESTORE = "find out who changed the CA directory, and restore it from Git or a backup"
@@ -62,48 +62,48 @@ _OUTPUT, _TRUSTED, _LOST = "output ", "trusted ", "lost "
 Entries = Mapping[str, str]
 
 
-class ManifestError(AuthorityError):
+class ManifestError(CaError):
     """The CA directory failed authentication."""
 
 
-def path_of(folder: Path, name: AuthorityName) -> Path:
+def manifest_path(folder: Path, name: CaName) -> Path:
     return folder / f"{name}.manifest.json"
 
 
-def previous_path_of(folder: Path, name: AuthorityName) -> Path:
+def previous_manifest_path(folder: Path, name: CaName) -> Path:
     """Return the path of the backup manifest, valid until the successor of a lost CA key has its
     certificate.
     """
     return folder / f"{name}.manifest.previous.json"
 
 
-def _lost_entry(item: Authority) -> str:
+def _make_lost_key_entry(item: CertificateAuthority) -> str:
     return f"{_LOST}g{item.generation} {keys.spki_sha256(item.certificate)}"
 
 
-def generation_entries(item: Authority) -> dict[str, str]:
+def make_generation_entries(item: CertificateAuthority) -> dict[str, str]:
     """Return the manifest entries for one CA generation, each with its description."""
     digest = keys.spki_sha256(item.certificate)
-    described = f"{item.path.name} (sha256 {keystores.fingerprint(item.certificate)})"
+    described = f"{item.path.name} (sha256 {keystores.certificate_fingerprint(item.certificate)})"
     entries = {f"generation g{item.generation} {digest}": described}
     if key_reference := item.reference:
         entries[f"key g{item.generation} {key_reference.kind} {key_reference.name}"] = (
             item.key_path.name
         )
-    if item.stage is not Stage.RETIRED:
+    if item.stage is not RotationStage.RETIRED:
         entries[f"{_TRUSTED}g{item.generation} {digest}"] = described
     return entries
 
 
-def writer_entry(writer: str, key: str) -> dict[str, str]:
+def make_writer_key_entry(writer: str, key: str) -> dict[str, str]:
     """Return the manifest entry for a message writer's public key, given as
-    `writer_keys.as_text`.
+    `writer_keys.encode_writer_public_key`.
     """
-    path = writer_keys.path_of(Path(issued_certificates.FOLDER), writer)
+    path = writer_keys.writer_keys_path(Path(issued_certificates.FOLDER), writer)
     return {f"writer {writer} {key}": f"the key ending in {key[-14:]} in {path}"}
 
 
-def output_entry(identity: Identity, out: str) -> dict[str, str]:
+def make_output_folder_entry(identity: ClientIdentity, out: str) -> dict[str, str]:
     """Return the manifest entry that lets a renewal write a client's private key below *out*.
 
     The default folder needs no entry, so the result is then empty.
@@ -115,116 +115,125 @@ def output_entry(identity: Identity, out: str) -> dict[str, str]:
 
 
 @dataclass(frozen=True)
-class Manifest:
+class CaManifest:
     """One CA's manifest, together with the directory contents that it must cover.
 
     ``signed`` is None if the CA has no manifest file.
     """
 
-    authorities: Authorities
-    name: AuthorityName
+    authorities: ClusterCas
+    name: CaName
     now: datetime.datetime
-    signed: Statement | None
+    signed: SignedStatement | None
 
     @property
     def path(self) -> Path:
-        return path_of(self.authorities.folder, self.name)
+        return manifest_path(self.authorities.folder, self.name)
 
     @property
-    def generations(self) -> tuple[Authority, ...]:
+    def generations(self) -> tuple[CertificateAuthority, ...]:
         return self.authorities.generations[self.name]
 
     @property
-    def trusted(self) -> list[Authority]:
+    def trusted_generations(self) -> list[CertificateAuthority]:
         """The CA's generations that belong in truststores."""
-        certificates = self.authorities.trusted(self.name, self.now)
+        certificates = self.authorities.trusted_certificates(self.name, self.now)
         return [item for item in self.generations if item.certificate in certificates]
 
     @property
-    def lost(self) -> list[Authority]:
+    def lost_key_generations(self) -> list[CertificateAuthority]:
         """The generations in use whose keys are recorded as lost."""
         entries = self.signed.entries if self.signed else frozenset()
-        used = [item for item in self.generations if item.stage is not Stage.RETIRED]
-        return [item for item in used if _lost_entry(item) in entries]
+        used = [item for item in self.generations if item.stage is not RotationStage.RETIRED]
+        return [item for item in used if _make_lost_key_entry(item) in entries]
 
     @property
-    def signers(self) -> list[Authority]:
+    def signing_generations(self) -> list[CertificateAuthority]:
         """The CA generations that must sign: the issuing one, unless its key is lost, and any
         successor.
         """
-        successor = self.authorities.successor(self.name)
-        issuing = self.authorities.newest(self.name, Stage.ISSUING)
-        if successor and issuing in self.lost:
+        successor = self.authorities.get_pending_successor(self.name)
+        issuing = self.authorities.get_newest_at_stage(self.name, RotationStage.ISSUING)
+        if successor and issuing in self.lost_key_generations:
             return [successor]
         return [issuing, successor] if successor else [issuing]
 
     @cached_property
-    def roots(self) -> external_ca.Chain:
+    def external_roots(self) -> external_ca.Chain:
         """The external roots that this CA's bundles trust."""
-        if self.name is not AuthorityName.CLIENTS:
+        if self.name is not CaName.CLIENTS:
             return ()
-        return external_ca.roots(self.authorities.folder, self.now)
+        return external_ca.read_external_roots(self.authorities.folder, self.now)
 
     @cached_property
-    def foreign_keys(self) -> dict[str, str]:
+    def external_key_entries(self) -> dict[str, str]:
         """The entries for external roots and writers' keys, which no passphrase or truststore can
         authenticate.
         """
         entries = {}
-        for root in self.roots:
-            digest = keystores.fingerprint(root)
+        for root in self.external_roots:
+            digest = keystores.certificate_fingerprint(root)
             entries[f"root {digest}"] = (
                 f"the root {root.subject.rfc4514_string()!r} (sha256 {digest}) in "
                 f"{external_ca.FOLDER}/{external_ca.ROOTS}"
             )
         issued = self.authorities.folder / issued_certificates.FOLDER
-        for writer in writer_keys.writers(issued) if self.name is AuthorityName.CLIENTS else ():
-            for key in writer_keys.load(issued, writer):
-                entries |= writer_entry(writer, writer_keys.as_text(key))
+        for writer in (
+            writer_keys.list_recorded_writers(issued) if self.name is CaName.CLIENTS else ()
+        ):
+            for key in writer_keys.load_writer_public_keys(issued, writer):
+                entries |= make_writer_key_entry(writer, writer_keys.encode_writer_public_key(key))
         return entries
 
     @property
-    def contents(self) -> dict[str, str]:
+    def required_entries(self) -> dict[str, str]:
         """The entries that the manifest must have to cover the files now in the CA directory."""
         # An expired generation is not listed as trusted: nothing authenticates it, and its key
         # could be given a new certificate.
         own = {
             entry: text
             for item in self.generations
-            for entry, text in generation_entries(item).items()
-            if item in self.trusted or not entry.startswith(_TRUSTED)
+            for entry, text in make_generation_entries(item).items()
+            if item in self.trusted_generations or not entry.startswith(_TRUSTED)
         }
-        lost = {_lost_entry(it): f"the loss of the key of {it.id}" for it in self.lost}
-        return own | lost | self.foreign_keys
+        lost = {
+            _make_lost_key_entry(it): f"the loss of the key of {it.id}"
+            for it in self.lost_key_generations
+        }
+        return own | lost | self.external_key_entries
 
-    def outputs(self) -> dict[str, str]:
+    def load_output_entries(self) -> dict[str, str]:
         """Return the manifest entries for the bundle output folders named by the records in
         ``issued/``.
         """
-        records = issued_certificates.load(self.authorities.folder)
-        issued = [identity for identity in records if identity.authority is self.name]
+        records = issued_certificates.load_identity_records(self.authorities.folder)
+        issued = [identity for identity in records if identity.ca_name is self.name]
         return dict(
             pair
             for identity in issued
-            for pair in output_entry(identity, identity.told.out).items()
+            for pair in make_output_folder_entry(identity, identity.told.out).items()
         )
 
-    def unsigned(self, entries: Entries) -> list[str]:
+    def describe_unsigned(self, entries: Entries) -> list[str]:
         """Return the descriptions of the given entries that the signed manifest lacks."""
         signed = self.signed.entries if self.signed else frozenset()
         return list(dict.fromkeys(text for entry, text in entries.items() if entry not in signed))
 
-    def require(self, entries: Entries) -> None:
+    def require_entries(self, entries: Entries) -> None:
         """Raise ManifestError if there is a manifest and it lacks one of the entries."""
-        if self.signed and (unsigned := self.unsigned(entries)):
-            raise ManifestError(f"{self.path} has no signature for {few(unsigned)}: {_REMEDY}")
+        if self.signed and (unsigned := self.describe_unsigned(entries)):
+            raise ManifestError(
+                f"{self.path} has no signature for {abbreviate(unsigned)}: {_REMEDY}"
+            )
 
     @property
     def lists_retired_as_trusted(self) -> bool:
         entries = self.signed.entries if self.signed else frozenset()
-        return any(entry.startswith(_TRUSTED) for entry in entries - self.contents.keys())
+        return any(entry.startswith(_TRUSTED) for entry in entries - self.required_entries.keys())
 
-    def unproven(self, anchors: Collection[x509.Certificate] = ()) -> list[Authority]:
+    def list_unauthenticated(
+        self, anchors: Collection[x509.Certificate] = ()
+    ) -> list[CertificateAuthority]:
         """Return the CA generations whose private keys must be opened to authenticate this
         manifest.
 
@@ -232,34 +241,40 @@ class Manifest:
             them vouches for others, as the key of an older one may have leaked.
         """
         if not self.signed:
-            needed = self.trusted if anchors else [*self.trusted, *self.signers]
+            needed = (
+                self.trusted_generations
+                if anchors
+                else [*self.trusted_generations, *self.signing_generations]
+            )
             return [ca for ca in dict.fromkeys(needed) if ca.certificate not in anchors]
         anchored = [ca for ca in self.generations if ca.certificate in anchors]
         if anchored and self.signed.is_signed_by(anchored[-1].certificate):
             return []
         # Only a generation that signed the manifest can authenticate it. Prefer the one that issues
         # client certificates, as bundles need its key anyway.
-        offered = [ca for ca in self.signers if ca.stage is not Stage.ANNOUNCED]
-        return (offered or self.signers)[-1:]
+        offered = [ca for ca in self.signing_generations if ca.stage is not RotationStage.ANNOUNCED]
+        return (offered or self.signing_generations)[-1:]
 
-    def prove(self, keyring: Keyring, anchors: Collection[x509.Certificate] = ()) -> Manifest:
+    def authenticate(
+        self, keyring: CaKeyring, anchors: Collection[x509.Certificate] = ()
+    ) -> CaManifest:
         """Authenticate and return this manifest, opening CA keys where the trust anchors do not
         suffice.
         """
-        for item in self.unproven(anchors):
-            self.prove_key(item, keyring)
-            if not self.signed and keyring.label(item):
-                raise removed(self.path)
+        for item in self.list_unauthenticated(anchors):
+            self.authenticate_generation(item, keyring)
+            if not self.signed and keyring.get_key_label(item):
+                raise make_missing_manifest_error(self.path)
         return self
 
-    def prove_key(self, item: Authority, keyring: Keyring) -> None:
+    def authenticate_generation(self, item: CertificateAuthority, keyring: CaKeyring) -> None:
         """Raise unless the passphrase or a key service yields a key that was created for this CA
         generation.
         """
         try:
-            label = keyring.label(item)
+            label = keyring.get_key_label(item)
         except KeyMissingError as error:
-            if not self.lost:
+            if not self.lost_key_generations:
                 raise
             raise KeyMissingError(
                 f"{error}. If it was lost before the hosts trusted {item.id}, first restore the CA "
@@ -267,15 +282,18 @@ class Manifest:
             ) from None
         except KeyFileRefusedError:
             raise
-        except AuthorityError as error:
+        except CaError as error:
             raise type(error)(
                 f"{error}. {item.path.name} is not trusted until its key can be decrypted. If the "
                 f"passphrase is correct and no file was lost, {_RESTORE}"
             ) from None
-        if label not in ("", key_label(self.authorities.cluster, self.name, item.generation)):
+        if label not in (
+            "",
+            format_ca_key_label(self.authorities.cluster, self.name, item.generation),
+        ):
             raise ManifestError(f"{item.key_path} is a copy of another CA's key: {_RESTORE}")
         # Otherwise anyone who once had the PIN could import a key of their own, and use it later.
-        service = service_of(keyring.key(item))
+        service = get_signing_service(keyring.get_private_key(item))
         if service and service.has_one_role and item.reference:
             info = service.find(item.reference.name)
             if info and info.exposure:
@@ -285,41 +303,47 @@ class Manifest:
                     "replace it like a lost key (`strongbox help ca-keys`)"
                 )
 
-    def write(self, entries: Iterable[str], signers: Iterable[PrivateKey]) -> None:
-        write(self.authorities.folder, self.authorities.cluster, self.name, entries, signers)
+    def sign_and_write(self, entries: Iterable[str], signers: Iterable[PrivateKey]) -> None:
+        write_ca_manifest(
+            self.authorities.folder, self.authorities.cluster, self.name, entries, signers
+        )
 
 
-def removed(path: Path) -> ManifestError:
+def make_missing_manifest_error(path: Path) -> ManifestError:
     return ManifestError(f"{path} is missing, though this CA directory was signed: {_REMEDY}")
 
 
-def read(authorities: Authorities, name: AuthorityName, now: datetime.datetime) -> Manifest:
+def read_ca_manifest(authorities: ClusterCas, name: CaName, now: datetime.datetime) -> CaManifest:
     """Read a CA's manifest and verify its signatures, without comparing it with the directory."""
-    path, previous = path_of(authorities.folder, name), previous_path_of(authorities.folder, name)
+    path, previous = (
+        manifest_path(authorities.folder, name),
+        previous_manifest_path(authorities.folder, name),
+    )
     try:
-        return _read(path, authorities, name, now)
+        return _read_and_verify(path, authorities, name, now)
     except ManifestError:
-        if not (previous.exists() and _records_loss(path)):
+        if not (previous.exists() and _has_lost_key_entry(path)):
             raise
-        return _read(previous, authorities, name, now)
+        return _read_and_verify(previous, authorities, name, now)
 
 
-def _records_loss(path: Path) -> bool:
+def _has_lost_key_entry(path: Path) -> bool:
     try:
         return any(
-            entry.startswith(_LOST) for entry in signed_statement.parse(path.read_bytes()).entries
+            entry.startswith(_LOST)
+            for entry in signed_statement.parse_signed_statement(path.read_bytes()).entries
         )
     except (OSError, ValueError):
         return False
 
 
-def _read(
-    path: Path, authorities: Authorities, name: AuthorityName, now: datetime.datetime
-) -> Manifest:
+def _read_and_verify(
+    path: Path, authorities: ClusterCas, name: CaName, now: datetime.datetime
+) -> CaManifest:
     try:
-        signed = signed_statement.parse(path.read_bytes())
+        signed = signed_statement.parse_signed_statement(path.read_bytes())
     except FileNotFoundError:
-        return Manifest(authorities, name, now, None)
+        return CaManifest(authorities, name, now, None)
     except OSError as error:
         raise ManifestError(
             f"{path}: {error.strerror}: make this CA manifest readable, or restore it from Git or "
@@ -327,10 +351,10 @@ def _read(
         ) from None
     except ValueError:
         raise ManifestError(f"{path} is damaged: {_REMEDY}") from None
-    if signed.type != _label(authorities.cluster, name):
+    if signed.type != _statement_type(authorities.cluster, name):
         raise ManifestError(f"{path} is of type {signed.type!r}, not this CA's manifest: {_REMEDY}")
-    manifest = Manifest(authorities, name, now, signed)
-    for signer in manifest.signers:
+    manifest = CaManifest(authorities, name, now, signed)
+    for signer in manifest.signing_generations:
         if not signed.is_signed_by(signer.certificate):
             raise ManifestError(
                 f"{path} and {signer.path.name} do not match (the manifest is not signed by that "
@@ -339,25 +363,30 @@ def _read(
     return manifest
 
 
-def load(authorities: Authorities, name: AuthorityName, now: datetime.datetime) -> Manifest:
+def load_checked_manifest(
+    authorities: ClusterCas, name: CaName, now: datetime.datetime
+) -> CaManifest:
     """Read a CA's manifest, and raise ManifestError unless it covers the directory. Needs no
     passphrase.
 
-    This uses no trust anchor: call `Manifest.prove` before trusting the result.
+    This uses no trust anchor: call `CaManifest.authenticate` before trusting the result.
     """
-    refuse_reversed_rotation(authorities, name)
-    manifest = read(authorities, name, now)
+    reject_impossible_generations(authorities, name)
+    manifest = read_ca_manifest(authorities, name, now)
     if manifest.signed:
-        manifest.require(manifest.contents)
+        manifest.require_entries(manifest.required_entries)
     return manifest
 
 
-def refuse_reversed_rotation(authorities: Authorities, name: AuthorityName) -> None:
+def reject_impossible_generations(authorities: ClusterCas, name: CaName) -> None:
     """Raise ManifestError if a CA's generations have keys or stages that no rotation can
     produce.
     """
-    issuing, newest = authorities.newest(name, Stage.ISSUING), authorities.generations[name][-1]
-    by_key: dict[str, Authority] = {}
+    issuing, newest = (
+        authorities.get_newest_at_stage(name, RotationStage.ISSUING),
+        authorities.generations[name][-1],
+    )
+    by_key: dict[str, CertificateAuthority] = {}
     for ca in authorities.generations[name]:
         first = by_key.setdefault(keys.spki_sha256(ca.certificate), ca)
         if first is not ca:
@@ -365,72 +394,79 @@ def refuse_reversed_rotation(authorities: Authorities, name: AuthorityName) -> N
                 f"{ca.path} has the same key as {first.path.name}, which no CA rotation "
                 f"produces: {_RESTORE}"
             )
-        if ca.stage in (Stage.ANNOUNCED, Stage.OFFERED) and ca is not newest:
+        if ca.stage in (RotationStage.ANNOUNCED, RotationStage.OFFERED) and ca is not newest:
             raise ManifestError(
                 f"{ca.path} is marked as the next CA but is older than {newest.path.name}, "
                 f"which no CA rotation produces: {_RESTORE}"
             )
-        if ca.stage is Stage.RETIRED and ca.generation > issuing.generation:
+        if ca.stage is RotationStage.RETIRED and ca.generation > issuing.generation:
             raise ManifestError(
                 f"{ca.path} is newer than the issuing CA {issuing.path.name} but is marked as "
                 f"retired, which no CA rotation produces: {_RESTORE}"
             )
 
 
-def update(
-    authorities: Authorities,
-    name: AuthorityName,
-    keyring: Keyring,
+def update_ca_manifest(
+    authorities: ClusterCas,
+    name: CaName,
+    keyring: CaKeyring,
     now: datetime.datetime,
     added: Iterable[str] = (),
     successor: PrivateKey | None = None,
 ) -> None:
     """Sign a manifest again, with the *added* entries and without those whose files are gone.
 
-    If the CA has no manifest yet, one is created, which takes `Manifest.foreign_keys` and
-    `Manifest.outputs` on trust.
+    If the CA has no manifest yet, one is created, which takes `CaManifest.external_key_entries` and
+    `CaManifest.load_output_entries` on trust.
 
     :param successor: the key of a generation that is being created, which signs too.
     """
     # Without the lock, two concurrent commands would each drop the entry that the other adds.
-    with atomic_write.locked(authorities.folder, _busy(authorities.folder)):
-        manifest = load(authorities, name, now).prove(keyring)
+    with atomic_write.lock_folder(authorities.folder, _make_busy_error(authorities.folder)):
+        manifest = load_checked_manifest(authorities, name, now).authenticate(keyring)
         outputs: Iterable[str]
         if manifest.signed:
             outputs = [entry for entry in manifest.signed.entries if entry.startswith(_OUTPUT)]
             if successor:  # only those that the rotation lists for review
-                outputs = manifest.outputs().keys() & outputs
+                outputs = manifest.load_output_entries().keys() & outputs
         else:
-            outputs = manifest.outputs()
-        signers = [*map(keyring.key, manifest.signers), *([successor] if successor else [])]
-        manifest.write([*manifest.contents, *outputs, *added], signers)
+            outputs = manifest.load_output_entries()
+        signers = [
+            *map(keyring.get_private_key, manifest.signing_generations),
+            *([successor] if successor else []),
+        ]
+        manifest.sign_and_write([*manifest.required_entries, *outputs, *added], signers)
 
 
-def record_loss(
-    found: Manifest, lost: Iterable[Authority], added: Entries, key: PrivateKey
+def record_lost_ca_keys(
+    found: CaManifest, lost: Iterable[CertificateAuthority], added: Entries, key: PrivateKey
 ) -> None:
     """Add the *lost* CA generations to an authenticated manifest, and sign it with the successor's
     *key* alone.
     """
     folder = found.authorities.folder
-    outputs = set(found.outputs())
-    with atomic_write.locked(folder, _busy(folder)):
-        if read(found.authorities, found.name, found.now).signed != found.signed:
-            raise _busy(folder)
+    outputs = set(found.load_output_entries())
+    with atomic_write.lock_folder(folder, _make_busy_error(folder)):
+        if read_ca_manifest(found.authorities, found.name, found.now).signed != found.signed:
+            raise _make_busy_error(folder)
         if found.signed:
             outputs &= found.signed.entries
-            atomic_write.write(previous_path_of(folder, found.name), found.signed.encode(), 0o644)
-        found.write([*found.contents, *outputs, *map(_lost_entry, lost), *added], [key])
+            atomic_write.write_atomically(
+                previous_manifest_path(folder, found.name), found.signed.encode(), 0o644
+            )
+        found.sign_and_write(
+            [*found.required_entries, *outputs, *map(_make_lost_key_entry, lost), *added], [key]
+        )
 
 
-def _busy(folder: Path) -> ManifestError:
+def _make_busy_error(folder: Path) -> ManifestError:
     return ManifestError(f"another command is signing {folder}: run this again")
 
 
-def add(
-    authorities: Authorities,
-    name: AuthorityName,
-    keyring: Keyring,
+def add_manifest_entries(
+    authorities: ClusterCas,
+    name: CaName,
+    keyring: CaKeyring,
     now: datetime.datetime,
     entries: Entries,
 ) -> None:
@@ -439,23 +475,25 @@ def add(
     Does nothing if there is no manifest: only hosts can show that the directory was never signed,
     so a deploy must create the first one.
     """
-    manifest = load(authorities, name, now) if entries else None
-    if manifest and manifest.signed and manifest.unsigned(entries):
-        update(authorities, name, keyring, now, entries)
+    manifest = load_checked_manifest(authorities, name, now) if entries else None
+    if manifest and manifest.signed and manifest.describe_unsigned(entries):
+        update_ca_manifest(authorities, name, keyring, now, entries)
 
 
-def write(
+def write_ca_manifest(
     folder: Path,
     cluster: str,
-    name: AuthorityName,
+    name: CaName,
     entries: Iterable[str],
     signers: Iterable[PrivateKey],
 ) -> None:
     """Replace a manifest atomically with one that lists exactly these entries."""
-    signed = Statement(_label(cluster, name), frozenset(entries)).signed_with(signers)
-    path = path_of(folder, name)
+    signed = SignedStatement(_statement_type(cluster, name), frozenset(entries)).signed_with(
+        signers
+    )
+    path = manifest_path(folder, name)
     try:
-        atomic_write.write(path, signed.encode(), 0o644)
+        atomic_write.write_atomically(path, signed.encode(), 0o644)
     except OSError as error:
         raise ManifestError(
             f"{path}: {error.strerror}: check permissions and free space in the CA directory, "
@@ -463,5 +501,5 @@ def write(
         ) from None
 
 
-def _label(cluster: str, name: AuthorityName) -> str:
+def _statement_type(cluster: str, name: CaName) -> str:
     return f"manifest of the {name} CA of {cluster}"

@@ -13,8 +13,8 @@ from pathlib import Path
 from threading import Lock
 
 from strongbox.operator_io import secret_source
-from strongbox.operator_io.secret_source import Secret, SecretError, Source
-from strongbox.operator_io.text import decode, trim
+from strongbox.operator_io.secret_source import Secret, SecretError, SecretSource
+from strongbox.operator_io.text import decode_text, strip_invisible
 
 DEFAULT_VARIABLE = "STRONGBOX_CA_PASSPHRASE"
 SHORTEST = 12  # characters, for a passphrase that protects new keys
@@ -32,10 +32,12 @@ class Passphrase(Secret):
         self.readings = tuple(dict.fromkeys((value, former or value)))
 
 
-PassphraseSource, PassphraseError = Source, SecretError  # their former names
+PassphraseSource, PassphraseError = SecretSource, SecretError  # their former names
 
 
-def read(source: Source, environment: MutableMapping[str, str] = os.environ) -> Passphrase:
+def read_ca_passphrase(
+    source: SecretSource, environment: MutableMapping[str, str] = os.environ
+) -> Passphrase:
     """Read the CA passphrase from its source, and trim the whitespace and byte order mark that
     editors add.
 
@@ -43,11 +45,11 @@ def read(source: Source, environment: MutableMapping[str, str] = os.environ) -> 
     it. Later calls return the remembered value.
     """
     if source.file:
-        data = secret_source.from_file(Path(source.file), "passphrase")
+        data = secret_source.read_secret_file(Path(source.file), "passphrase")
     elif source.command:
-        data = secret_source.from_command(source.command, "passphrase")
+        data = secret_source.run_secret_command(source.command, "passphrase")
     else:
-        take(source.variable, environment)
+        capture_passphrase_variable(source.variable, environment)
         if source.variable not in _taken:
             raise SecretError(
                 f"no passphrase for the CA keys: set {source.variable}, or tls_passphrase_file or "
@@ -55,7 +57,7 @@ def read(source: Source, environment: MutableMapping[str, str] = os.environ) -> 
             )
         data = _taken[source.variable]
     try:
-        text = trim(decode(data))
+        text = strip_invisible(decode_text(data))
     except ValueError as error:
         raise SecretError(f"passphrase from {source} {error}") from None
     if not text:
@@ -71,14 +73,16 @@ def read(source: Source, environment: MutableMapping[str, str] = os.environ) -> 
     return Passphrase(text, former)
 
 
-def is_available(source: Source, environment: MutableMapping[str, str] = os.environ) -> bool:
+def is_passphrase_available(
+    source: SecretSource, environment: MutableMapping[str, str] = os.environ
+) -> bool:
     """Return whether the passphrase's source is present. Runs no command and reads no file."""
     if source.file:
         return os.access(Path(source.file).expanduser(), os.R_OK)
     return bool(source.command) or source.variable in _taken or source.variable in environment
 
 
-def require_strong(passphrase: Passphrase) -> None:
+def require_strong_passphrase(passphrase: Passphrase) -> None:
     """Raise SecretError if the passphrase is too short to protect new keys."""
     if len(passphrase.reveal()) < SHORTEST:
         raise SecretError(
@@ -91,9 +95,11 @@ _taken: dict[str, bytes] = {}
 _taking = Lock()
 
 
-def take(variable: str, environment: MutableMapping[str, str] = os.environ) -> None:
+def capture_passphrase_variable(
+    variable: str, environment: MutableMapping[str, str] = os.environ
+) -> None:
     """Remove the passphrase variable from this process's environment, and remember its value for
-    `read`.
+    `read_ca_passphrase`.
 
     Also for runs that may never need the passphrase: no child inherits it, and ``/proc`` no longer
     shows it.
@@ -102,10 +108,10 @@ def take(variable: str, environment: MutableMapping[str, str] = os.environ) -> N
         value = environment.pop(variable, None)
         if value is not None:
             _taken[variable] = os.fsencode(value)
-            _scrub(variable)
+            _scrub_proc_environ(variable)
 
 
-def _scrub(variable: str) -> None:
+def _scrub_proc_environ(variable: str) -> None:
     """Overwrite the variable's value in the memory that ``/proc/PID/environ`` shows.
 
     Unsetting a variable leaves that memory as it was when the process started.

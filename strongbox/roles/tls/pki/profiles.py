@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.pki.keys import KeyType, PrivateKey, generate
+from strongbox.roles.tls.pki.keys import KeyType, PrivateKey, generate_private_key
 
 # X.520 allows no longer common name; Java and OpenSSL refuse to encode one.
 COMMON_NAME_LIMIT = 64
@@ -37,7 +37,7 @@ CLIENT_AUTH = ExtendedKeyUsageOID.CLIENT_AUTH
 EXPORTER_NAME = "node-exporter.strongbox.invalid"
 
 
-class AuthorityName(StrEnum):
+class CaName(StrEnum):
     """The names of a cluster's three CAs.
 
     ``cluster`` signs for inter-broker traffic and operators, ``zookeeper`` for the ensemble and the
@@ -49,7 +49,7 @@ class AuthorityName(StrEnum):
     CLIENTS = "clients"
 
 
-def subject(common_name: str, organization: str, unit: str = "") -> x509.Name:
+def build_subject(common_name: str, organization: str, unit: str = "") -> x509.Name:
     """Build the distinguished name ``CN=common_name[,OU=unit],O=organization``."""
     parts = [(NameOID.ORGANIZATION_NAME, organization)]
     if unit:
@@ -58,20 +58,20 @@ def subject(common_name: str, organization: str, unit: str = "") -> x509.Name:
     return x509.Name([x509.NameAttribute(oid, value) for oid, value in parts])
 
 
-def common_name(name: x509.Name) -> str:
+def get_common_name(name: x509.Name) -> str:
     """Return the CN of a distinguished name, or the whole name if it has no CN."""
     found = name.get_attributes_for_oid(NameOID.COMMON_NAME)
     return str(found[0].value) if found else name.rfc4514_string()
 
 
-def authority_subject(cluster: str, name: AuthorityName, generation: int) -> x509.Name:
+def build_ca_subject(cluster: str, name: CaName, generation: int) -> x509.Name:
     """Build the subject of a CA certificate. It includes the generation, so that an issuer name
     identifies one key.
     """
-    return subject(f"{cluster} {name} CA g{generation}", cluster)
+    return build_subject(f"{cluster} {name} CA g{generation}", cluster)
 
 
-class LeafError(OperatorError):
+class CertificateIssueError(OperatorError):
     """A certificate cannot be issued. The message is one line with the reason."""
 
 
@@ -81,10 +81,10 @@ class LeafSpec:
 
     ``usages`` are the extended key usages. ``dns_names`` and ``addresses`` are the SANs, which a
     client-only certificate may lack. ``legacy_names`` are SANs of an earlier release that peers may
-    still check: see `succeeding`.
+    still check: see `for_renewal_of`.
     """
 
-    authority: AuthorityName
+    authority: CaName
     common_name: str
     unit: str
     organization: str
@@ -97,7 +97,7 @@ class LeafSpec:
 
     @property
     def subject(self) -> x509.Name:
-        return subject(self.common_name, self.organization, self.unit)
+        return build_subject(self.common_name, self.organization, self.unit)
 
     @property
     def general_names(self) -> list[x509.GeneralName]:
@@ -106,27 +106,31 @@ class LeafSpec:
         An IP address in ``dns_names`` becomes an IP SAN, as no client matches an address against
         DNS SANs.
         """
-        return list(dict.fromkeys(map(general_name, (*self.dns_names, *self.addresses))))
+        return list(dict.fromkeys(map(parse_san, (*self.dns_names, *self.addresses))))
 
-    def succeeding(self, current: x509.Certificate | None) -> LeafSpec:
+    def for_renewal_of(self, current: x509.Certificate | None) -> LeafSpec:
         """Return the spec for renewing *current*, which keeps the legacy SANs only if *current* has
         one of them.
         """
-        if current is None or not self.legacy_names or not sans_among(current, self.legacy_names):
+        if (
+            current is None
+            or not self.legacy_names
+            or not find_matching_sans(current, self.legacy_names)
+        ):
             return self
         return replace(self, dns_names=(*self.dns_names, *self.legacy_names), legacy_names=())
 
 
-def sans_among(certificate: x509.Certificate, names: Iterable[str]) -> list[str]:
+def find_matching_sans(certificate: x509.Certificate, names: Iterable[str]) -> list[str]:
     """Return those of the host names and IP addresses that are SANs of the certificate."""
     try:
         sans = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
         return []
-    return [name for name in names if general_name(name) in sans]
+    return [name for name in names if parse_san(name) in sans]
 
 
-def general_name(text: str) -> x509.DNSName | x509.IPAddress:
+def parse_san(text: str) -> x509.DNSName | x509.IPAddress:
     try:
         return x509.IPAddress(ipaddress.ip_address(text))
     except ValueError:
@@ -134,7 +138,7 @@ def general_name(text: str) -> x509.DNSName | x509.IPAddress:
 
 
 @dataclass(frozen=True)
-class Leaf:
+class IssuedLeaf:
     """A newly issued certificate with its private key, which exists only in memory until it is
     delivered.
     """
@@ -143,8 +147,8 @@ class Leaf:
     certificate: x509.Certificate
 
 
-def _of_host(
-    authority: AuthorityName,
+def _host_cert_spec(
+    authority: CaName,
     unit: str,
     cluster: str,
     hostname: str,
@@ -163,20 +167,20 @@ def _of_host(
 
 
 # An ensemble member: server for brokers, server and client for the other members.
-zookeeper_server = partial(_of_host, AuthorityName.ZOOKEEPER, "zookeepers")
+zookeeper_server = partial(_host_cert_spec, CaName.ZOOKEEPER, "zookeepers")
 # A broker on the internal listener. Kafka tests the certificate with both usages at startup.
-broker_internal = partial(_of_host, AuthorityName.CLUSTER, "brokers")
+broker_internal = partial(_host_cert_spec, CaName.CLUSTER, "brokers")
 # Server for brokers, server and client for the other controllers.
-controller = partial(_of_host, AuthorityName.CLUSTER, "controllers")
+controller = partial(_host_cert_spec, CaName.CLUSTER, "controllers")
 # A Kafka Connect worker, for operators and the other workers. No principal mapping rule matches its
 # OU.
-worker = partial(_of_host, AuthorityName.CLUSTER, "workers")
-# A broker on a client listener. `logs_in` adds clientAuth, as when the listener requires a
+worker = partial(_host_cert_spec, CaName.CLUSTER, "workers")
+# A broker on a client listener. `can_log_in` adds clientAuth, as when the listener requires a
 # certificate and the broker logs in to it to test users' passwords.
-broker_client_listener = partial(_of_host, AuthorityName.CLIENTS, "brokers", logs_in=False)
+broker_client_listener = partial(_host_cert_spec, CaName.CLIENTS, "brokers", logs_in=False)
 
 
-def exporter(
+def node_exporter_cert_spec(
     cluster: str, hostname: str, addresses: Iterable[str] = (), keeps_host_sans: bool = False
 ) -> LeafSpec:
     """Return the spec of the server certificate that node_exporter presents to Prometheus.
@@ -189,43 +193,43 @@ def exporter(
     """
     legacy = (hostname, *addresses) if keeps_host_sans else ()
     return LeafSpec(
-        AuthorityName.CLUSTER, hostname, "metrics", cluster, (SERVER_AUTH,), (EXPORTER_NAME,),
+        CaName.CLUSTER, hostname, "metrics", cluster, (SERVER_AUTH,), (EXPORTER_NAME,),
         legacy_names=legacy,
     )  # fmt: skip
 
 
-def sender(cluster: str, hostname: str) -> LeafSpec:
+def audit_forwarder_cert_spec(cluster: str, hostname: str) -> LeafSpec:
     """Return the spec of the audit forwarder's client certificate for the SIEM, which may check the
     host name.
 
     Without serverAuth it cannot pass as a server, and no principal mapping rule matches its OU.
     """
-    return LeafSpec(AuthorityName.CLUSTER, hostname, "audit", cluster, (CLIENT_AUTH,), (hostname,))
+    return LeafSpec(CaName.CLUSTER, hostname, "audit", cluster, (CLIENT_AUTH,), (hostname,))
 
 
-def broker_zookeeper_client(cluster: str) -> LeafSpec:
+def zookeeper_client_cert_spec(cluster: str) -> LeafSpec:
     """Return the spec of the client certificate that brokers present to ZooKeeper.
 
     All brokers share one subject, as it is the owner in ZooKeeper's ACLs. It has no SAN, so that it
     cannot pass as a member of the quorum.
     """
-    return LeafSpec(AuthorityName.ZOOKEEPER, "brokers", "brokers", cluster, (CLIENT_AUTH,))
+    return LeafSpec(CaName.ZOOKEEPER, "brokers", "brokers", cluster, (CLIENT_AUTH,))
 
 
-def _outside(authority: AuthorityName, unit: str, cluster: str, name: str) -> LeafSpec:
+def _client_cert_spec(authority: CaName, unit: str, cluster: str, name: str) -> LeafSpec:
     return LeafSpec(authority, name, unit, cluster, (CLIENT_AUTH,), backdated=BACKDATED)
 
 
 # An application that uses the CLIENT listener as ``User:<name>``.
-client = partial(_outside, AuthorityName.CLIENTS, "clients")
+client = partial(_client_cert_spec, CaName.CLIENTS, "clients")
 # An application that also logs in with a password: the certificate alone maps to no principal.
-user = partial(_outside, AuthorityName.CLIENTS, "users")
+user = partial(_client_cert_spec, CaName.CLIENTS, "users")
 # A person or tool that administers the cluster through the INTERNAL listener.
-operator = partial(_outside, AuthorityName.CLUSTER, "operators")
-prometheus = partial(_outside, AuthorityName.CLUSTER, "metrics", name="prometheus")
+operator = partial(_client_cert_spec, CaName.CLUSTER, "operators")
+prometheus = partial(_client_cert_spec, CaName.CLUSTER, "metrics", name="prometheus")
 
 
-def expiry(
+def compute_leaf_expiry(
     issuer: x509.Certificate, lifetime: datetime.timedelta, now: datetime.datetime
 ) -> datetime.datetime:
     """Return when a certificate issued at *now* would expire, which is never later than
@@ -235,31 +239,31 @@ def expiry(
     return end.replace(microsecond=0)
 
 
-def issue(
+def issue_leaf_certificate(
     spec: LeafSpec,
     issuer: x509.Certificate,
     issuer_key: PrivateKey,
     lifetime: datetime.timedelta,
     now: datetime.datetime,
-) -> Leaf:
+) -> IssuedLeaf:
     """Generate a private key, and issue a certificate for it according to *spec*."""
     if len(spec.common_name) > COMMON_NAME_LIMIT:
-        raise LeafError(
+        raise CertificateIssueError(
             f"{spec.common_name!r} is longer than {COMMON_NAME_LIMIT} characters, the most that a "
             "certificate's subject can hold: choose a shorter host or client name"
         )
     ca_time_left = issuer.not_valid_after_utc - now
     if ca_time_left < min(LEAST_LIFETIME, lifetime):
-        raise LeafError(
+        raise CertificateIssueError(
             f"{issuer.subject.rfc4514_string()} expires on "
             f"{issuer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC, too soon to issue anything: rotate "
             "the CA first, with pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
         )
-    key = generate(spec.key_type)
+    key = generate_private_key(spec.key_type)
     start = max(now - spec.backdated, issuer.not_valid_before_utc)
     extensions = [
         x509.BasicConstraints(ca=False, path_length=None),
-        key_usage(spec.key_type),
+        build_key_usage(spec.key_type),
         x509.ExtendedKeyUsage(spec.usages),
         x509.SubjectKeyIdentifier.from_public_key(key.public_key()),
         x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(
@@ -268,11 +272,13 @@ def issue(
     ]
     if spec.general_names:
         extensions.append(x509.SubjectAlternativeName(spec.general_names))
-    builder = certificate(spec.subject, key, start, expiry(issuer, lifetime, now), extensions)
-    return Leaf(key, builder.issuer_name(issuer.subject).sign(issuer_key, hashes.SHA256()))
+    builder = make_certificate_builder(
+        spec.subject, key, start, compute_leaf_expiry(issuer, lifetime, now), extensions
+    )
+    return IssuedLeaf(key, builder.issuer_name(issuer.subject).sign(issuer_key, hashes.SHA256()))
 
 
-def certificate(
+def make_certificate_builder(
     subject: x509.Name,
     key: PrivateKey,
     start: datetime.datetime,
@@ -289,7 +295,7 @@ def certificate(
     return builder
 
 
-def key_usage(key_type: KeyType | None) -> x509.KeyUsage:
+def build_key_usage(key_type: KeyType | None) -> x509.KeyUsage:
     """Build the KeyUsage extension of a leaf or CA certificate.
 
     A leaf gets digitalSignature, and with RSA also keyEncipherment, which some verifiers require of

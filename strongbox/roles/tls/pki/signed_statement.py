@@ -18,14 +18,14 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.pki.keys import PrivateKey
 
 _PREFIX = b"strongbox signed statement 1\n"
 
 
 @dataclass(frozen=True)
-class Statement:
+class SignedStatement:
     """A type label and a set of text entries, with the CA signatures over them."""
 
     type: str
@@ -34,12 +34,14 @@ class Statement:
 
     def is_signed_by(self, certificate: x509.Certificate) -> bool:
         """Whether the certificate's key made one of the signatures. Its expiry is ignored."""
-        return any(_is_valid(certificate, item, self._signed_bytes()) for item in self.signatures)
+        return any(
+            _is_valid_signature(certificate, item, self._signed_bytes()) for item in self.signatures
+        )
 
-    def signed_with(self, keys: Iterable[PrivateKey]) -> Statement:
+    def signed_with(self, keys: Iterable[PrivateKey]) -> SignedStatement:
         """Return this statement with the signatures of these keys only."""
         signatures = tuple(_sign(key, self._signed_bytes()) for key in keys)
-        return Statement(self.type, self.entries, signatures)
+        return SignedStatement(self.type, self.entries, signatures)
 
     def encode(self) -> bytes:
         signatures = [base64.b64encode(item).decode() for item in self.signatures]
@@ -51,10 +53,10 @@ class Statement:
         return _PREFIX + json.dumps(content, separators=(",", ":")).encode()
 
 
-def parse(data: bytes) -> Statement:
+def parse_signed_statement(data: bytes) -> SignedStatement:
     """Read a statement without verifying it. Raises ValueError if it is malformed."""
     try:
-        content = json.loads(decode(data))
+        content = json.loads(decode_text(data))
         label, entries = content["type"], frozenset(content["entries"])
         signatures = tuple(base64.b64decode(item) for item in content["signatures"])
     except (KeyError, TypeError, RecursionError):
@@ -63,7 +65,7 @@ def parse(data: bytes) -> Statement:
         ) from None
     if not all(isinstance(item, str) for item in (label, *entries)):
         raise ValueError("not a CA manifest: it needs a type, entries and signatures in JSON")
-    return Statement(label, entries, signatures)
+    return SignedStatement(label, entries, signatures)
 
 
 def _sign(key: PrivateKey, data: bytes) -> bytes:
@@ -72,7 +74,7 @@ def _sign(key: PrivateKey, data: bytes) -> bytes:
     return key.sign(data, ec.ECDSA(hashes.SHA256()))
 
 
-def _is_valid(certificate: x509.Certificate, signature: bytes, data: bytes) -> bool:
+def _is_valid_signature(certificate: x509.Certificate, signature: bytes, data: bytes) -> bool:
     key = certificate.public_key()
     try:
         if isinstance(key, rsa.RSAPublicKey):

@@ -20,19 +20,19 @@ _KEYS = {
 _EXPLICIT_CURVE = bytes.fromhex("06072a8648ce3d020130")
 
 
-def unsupported(chain: Sequence[x509.Certificate]) -> str:
+def explain_unsupported_algorithm(chain: Sequence[x509.Certificate]) -> str:
     """Return a message naming the certificate whose algorithm not all clients accept, and the fix.
 
     :param chain: from the leaf up to the root.
     """
     for cert in chain[1:]:
-        if key := _unsupported_key(cert):
+        if key := _describe_unsupported_key(cert):
             return (
                 f"the CA {cert.subject.rfc4514_string()} has {key}, which not all Kafka clients "
                 "accept; use a CA with an RSA key or a named curve P-256, P-384 or P-521"
             )
     for cert in chain[:-1]:
-        if (digest := _digest(cert)) not in ("SHA256", "SHA384", "SHA512"):
+        if (digest := _signature_hash_name(cert)) not in ("SHA256", "SHA384", "SHA512"):
             return (
                 f"{cert.subject.rfc4514_string()} is signed with {digest}; have it signed with "
                 "SHA-256, SHA-384 or SHA-512"
@@ -43,7 +43,7 @@ def unsupported(chain: Sequence[x509.Certificate]) -> str:
     )
 
 
-def _unsupported_key(certificate: x509.Certificate) -> str:
+def _describe_unsupported_key(certificate: x509.Certificate) -> str:
     """Describe the certificate's key if not all clients accept it; otherwise return an empty
     string.
     """
@@ -62,7 +62,7 @@ def _unsupported_key(certificate: x509.Certificate) -> str:
     return "" if isinstance(key.curve, _CURVES) else f"a key on the curve {key.curve.name}"
 
 
-def _digest(certificate: x509.Certificate) -> str:
+def _signature_hash_name(certificate: x509.Certificate) -> str:
     try:
         digest = certificate.signature_hash_algorithm
     except UnsupportedAlgorithm:

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import decode
+from strongbox.operator_io.text import decode_text
 
 _PEM = re.compile(rb"-----BEGIN PUBLIC KEY-----[^-]+-----END PUBLIC KEY-----\n?")
 
@@ -21,22 +21,22 @@ class SigningKeyError(OperatorError):
     """
 
 
-def path_of(folder: Path, writer: str) -> Path:
+def writer_keys_path(folder: Path, writer: str) -> Path:
     return folder / f"writer-{writer}.pem"
 
 
-def writers(folder: Path) -> list[str]:
+def list_recorded_writers(folder: Path) -> list[str]:
     """Return the names of the message writers that have a public key file in the folder."""
     return sorted(path.stem.removeprefix("writer-") for path in folder.glob("writer-*.pem"))
 
 
-def load(folder: Path, writer: str) -> list[ec.EllipticCurvePublicKey]:
+def load_writer_public_keys(folder: Path, writer: str) -> list[ec.EllipticCurvePublicKey]:
     """Return a message writer's public signing keys, newest first, without authenticating them."""
-    path = path_of(folder, writer)
+    path = writer_keys_path(folder, writer)
     if not path.exists():
         return []
     try:
-        data = decode(path.read_bytes()).encode()
+        data = decode_text(path.read_bytes()).encode()
         parsed = [load_pem_public_key(item) for item in _PEM.findall(data)]
     except (OSError, ValueError):
         parsed = []
@@ -49,7 +49,7 @@ def load(folder: Path, writer: str) -> list[ec.EllipticCurvePublicKey]:
     return keys
 
 
-def as_text(key: ec.EllipticCurvePublicKey) -> str:
+def encode_writer_public_key(key: ec.EllipticCurvePublicKey) -> str:
     """Encode a public key as base64 DER, the form used in the library setting
     ``strongbox.writers``.
     """

@@ -14,51 +14,66 @@ from functools import partial
 
 from pyinfra import host, logger
 
-from strongbox.engine.operations import barrier, once
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.roles.tls import trust_anchors
-from strongbox.roles.tls.csr import all_are_signed
-from strongbox.roles.tls.deploy import open_keys, refuse_answers, refuse_strangers
-from strongbox.roles.tls.facts import look, served
-from strongbox.roles.tls.manifest_signing import sign_ca_directory, sign_retirements
-from strongbox.roles.tls.operations import key_and_trust_stores, loose
+from strongbox.roles.tls.csr import fail_on_unsigned_csrs
+from strongbox.roles.tls.deploy import (
+    open_ca_keys,
+    reject_unusable_external_certs,
+    require_matching_ca_directory,
+)
+from strongbox.roles.tls.facts import fetch_current_stores, fetch_port_handshakes
+from strongbox.roles.tls.manifest_signing import sign_ca_directory, sign_ca_retirements
+from strongbox.roles.tls.operations import find_wrong_store_permissions, key_and_trust_stores
 from strongbox.roles.tls.pki import manifest
-from strongbox.roles.tls.pki.authority import Authorities, Stage
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.plan import Decision
+from strongbox.roles.tls.pki.authority import ClusterCas, RotationStage
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.rotation import operations, plan_table
-from strongbox.roles.tls.rotation.operations import on_this_machine
-from strongbox.roles.tls.rotation.participants import Fleet, forwards_to_siem, load, successions
-from strongbox.roles.tls.rotation.plan import Place, Step, foresee
-from strongbox.roles.tls.rotation.settings import Rotate
-from strongbox.roles.tls.store_state import CertificateError, Reading, decided, now, reading
+from strongbox.roles.tls.rotation.operations import run_on_operator_machine
+from strongbox.roles.tls.rotation.participants import (
+    RotationHosts,
+    build_ca_rotation_states,
+    forwards_to_siem,
+    load_cas_and_clients,
+)
+from strongbox.roles.tls.rotation.plan import RotationStep, StoreRef, simulate_ca_rotation
+from strongbox.roles.tls.rotation.settings import CertRotationMode
+from strongbox.roles.tls.store_state import (
+    CertificateError,
+    HostStorePlan,
+    get_host_store_plan,
+    get_run_time,
+    plan_host_stores,
+)
 
 
 @dataclass(frozen=True)
-class Outlook:
+class RotationPlan:
     """The forecast changes of a rotation run.
 
     ``announces`` are the CAs that get a new generation. For each step, ``changes`` has the hosts on
     which it changes anything, and ``writes`` those on which it writes stores that the service uses.
     """
 
-    announces: frozenset[AuthorityName]
-    changes: Mapping[Step, Set[str]]
-    writes: Mapping[Step, Set[str]]
+    announces: frozenset[CaName]
+    changes: Mapping[RotationStep, Set[str]]
+    writes: Mapping[RotationStep, Set[str]]
 
-    def changed_by(self, step: Step) -> Callable[[str], bool]:
+    def make_changed_host_filter(self, step: RotationStep) -> Callable[[str], bool]:
         """Return a predicate on host names: whether *step* writes stores that the host's service
         uses.
         """
         return self.writes[step].__contains__
 
 
-def outlook(fleet: Fleet) -> Outlook:
+def plan_cert_rotation(fleet: RotationHosts) -> RotationPlan:
     """Read all hosts' stores and return the rotation's plan, printing its changes and obstacles
     once per run.
     """
     # All hosts read their own stores in parallel; then one of them combines the results.
-    reading(fleet.hosts[host.name])
-    plan = once("rotation", lambda: _outlook(fleet))
+    get_host_store_plan(fleet.hosts[host.name])
+    plan = once_per_run("rotation", lambda: _build_and_print_plan(fleet))
     if fleet.former(host.name):
         raise CertificateError(
             f"{host.name}: Kafka was started by an older strongbox release or with other "
@@ -68,14 +83,14 @@ def outlook(fleet: Fleet) -> Outlook:
     return plan
 
 
-def _outlook(fleet: Fleet) -> Outlook:
+def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
     """Check the rotation's preconditions, forecast and print its steps, and open the CA keys that
     it needs.
     """
-    authorities, issued = load(fleet)
-    observed = {name: reading(item).seen.stores for name, item in fleet.hosts.items()}
+    authorities, issued = load_cas_and_clients(fleet)
+    observed = {name: get_host_store_plan(item).seen.stores for name, item in fleet.hosts.items()}
     for name, item in fleet.hosts.items():
-        refuse_strangers(item, observed[name])
+        require_matching_ca_directory(item, observed[name])
         if not any(it.keystore for base, it in observed[name].items() if base not in item.pem):
             missing = f"no {item.settings.store_type} stores"
         elif missing := ", ".join(base for base in item.pem if not observed[name][base].keystore):
@@ -85,71 +100,85 @@ def _outlook(fleet: Fleet) -> Outlook:
                 f"{name}: has {missing}: run deploys/site.py first, which creates the keystores. "
                 "Nothing was changed on any host"
             )
-    _refuse_cut_off(fleet)
-    decisions: dict[Place, Decision] = {}
+    _require_skipped_hosts_down(fleet)
+    decisions: dict[StoreRef, StoreDecision] = {}
     for name, item in fleet.hosts.items():
-        host_decisions = decided(item, reading(item).seen, fleet.renew_before()).decisions
-        refuse_answers(item, host_decisions)
+        host_decisions = plan_host_stores(
+            item, get_host_store_plan(item).seen, fleet.forced_renewal_cutoffs()
+        ).decisions
+        reject_unusable_external_certs(item, host_decisions)
         decisions |= {(name, base): decision for base, decision in host_decisions.items()}
     renew = {place for place, decision in decisions.items() if decision.issue}
     trust_updates = {
         place
         for place, decision in decisions.items()
-        if decision.shut_out or (decision.trust_differs and decision.wanted.trusts_outside)
+        if decision.needs_immediate_reissue
+        or (decision.trust_differs and decision.wanted.trusts_external_cas)
     }
-    announces = frozenset(_to_replace(fleet, authorities))
+    announces = frozenset(_select_cas_to_rotate(fleet, authorities))
     confirmed = fleet.settings.siem_trusts
-    _refuse_unknown_generation(confirmed, authorities)
-    ca_states = successions(authorities, fleet.hosts, observed, issued, now(), confirmed)
+    _validate_siem_confirmation(confirmed, authorities)
+    ca_states = build_ca_rotation_states(
+        authorities, fleet.hosts, observed, issued, get_run_time(), confirmed
+    )
     forecasts = {
-        name: foresee(item, renew, name in announces, trust_updates)
+        name: simulate_ca_rotation(item, renew, name in announces, trust_updates)
         for name, item in ca_states.items()
     }
-    plan_table.show(decisions, authorities, announces, forecasts, fleet.settings.left_alone)
+    plan_table.print_rotation_plan(
+        decisions, authorities, announces, forecasts, fleet.settings.skipped_recent_note
+    )
     issuing = {
         name
         for name, item in forecasts.items()
-        if item.steps[Step.ISSUE] and not fleet.first.settings.signed_outside(name)
+        if item.steps[RotationStep.ISSUE] and not fleet.first.settings.uses_external_ca(name)
     }
-    lost = _lost(fleet, authorities)
-    open_keys(fleet.first, announces | issuing, lost=lost)
+    lost = _collect_lost_key_ids(fleet, authorities)
+    open_ca_keys(fleet.first, announces | issuing, lost=lost)
     changes, writes = {}, {}
-    for step in Step:
+    for step in RotationStep:
         places = {place for item in forecasts.values() for place in item.steps[step]}
         changes[step] = {name for name, _ in places}
         writes[step] = {name for name, base in places if base not in fleet.hosts[name].pem}
     # Also count files with a wrong owner or mode, and CSRs for an external CA.
-    changes[Step.TRUST] |= {
-        name for name, item in fleet.hosts.items() if loose(reading(item).seen, item.owner)
+    changes[RotationStep.TRUST] |= {
+        name
+        for name, item in fleet.hosts.items()
+        if find_wrong_store_permissions(get_host_store_plan(item).seen, item.owner)
     }
-    changes[Step.ISSUE] |= {name for (name, _), it in decisions.items() if it.request}
-    return Outlook(announces, changes, writes)
+    changes[RotationStep.ISSUE] |= {name for (name, _), it in decisions.items() if it.request}
+    return RotationPlan(announces, changes, writes)
 
 
-def _lost(fleet: Fleet, authorities: Authorities) -> set[str]:
+def _collect_lost_key_ids(fleet: RotationHosts, authorities: ClusterCas) -> set[str]:
     """Return the IDs of the generations whose keys this run, or an earlier one, declared lost."""
-    known_ids = [item.id for item in authorities.all() if item.name in fleet.settings.authority]
+    known_ids = [
+        item.id for item in authorities.all_generations() if item.name in fleet.settings.authority
+    ]
     if unknown := [item for item in fleet.settings.lost_keys if item not in known_ids]:
         raise CertificateError(
             f"rotate_lost_keys: {unknown[0]} is not among the CAs that this run rotates: choose "
             f"from {', '.join(known_ids)}. Nothing was changed on any host"
         )
-    manifests = [manifest.read(authorities, name, now()) for name in authorities.generations]
+    manifests = [
+        manifest.read_ca_manifest(authorities, name, get_run_time())
+        for name in authorities.generations
+    ]
     return {
         *fleet.settings.lost_keys,
-        *(item.id for ca_manifest in manifests for item in ca_manifest.lost),
+        *(item.id for ca_manifest in manifests for item in ca_manifest.lost_key_generations),
     }
 
 
-def _issuable(fleet: Fleet, found: Reading) -> Reading:
+def _postpone_lost_key_renewals(fleet: RotationHosts, found: HostStorePlan) -> HostStorePlan:
     """Return the plan without the certificates that a lost CA key would have to sign; its successor
     issues them later.
     """
-    authorities = load(fleet)[0]
-    lost = _lost(fleet, authorities)
+    authorities = load_cas_and_clients(fleet)[0]
+    lost = _collect_lost_key_ids(fleet, authorities)
 
-    def postpone_if_lost(item: Decision) -> Decision:
-        issuer = authorities.newest(item.wanted.spec.authority, Stage.ISSUING)
+    def postpone_if_lost(item: StoreDecision) -> StoreDecision:
+        issuer = authorities.get_newest_at_stage(item.wanted.spec.authority, RotationStage.ISSUING)
         return (
             replace(item, issue=False) if issuer.id in lost and not item.wanted.external else item
         )
@@ -160,11 +189,11 @@ def _issuable(fleet: Fleet, found: Reading) -> Reading:
     )
 
 
-def _refuse_unknown_generation(confirmed: str, authorities: Authorities) -> None:
+def _validate_siem_confirmation(confirmed: str, authorities: ClusterCas) -> None:
     """Raise CertificateError if ``rotate_siem_trusts`` names a CA generation that does
     not exist.
     """
-    ids = [f"cluster-g{ca.generation}" for ca in authorities.generations[AuthorityName.CLUSTER]]
+    ids = [f"cluster-g{ca.generation}" for ca in authorities.generations[CaName.CLUSTER]]
     if confirmed and confirmed not in ids:
         raise CertificateError(
             f"rotate_siem_trusts: the CA {confirmed} does not exist; the newest is {ids[-1]}: "
@@ -173,12 +202,12 @@ def _refuse_unknown_generation(confirmed: str, authorities: Authorities) -> None
         )
 
 
-def _refuse_cut_off(fleet: Fleet) -> None:
+def _require_skipped_hosts_down(fleet: RotationHosts) -> None:
     """Raise CertificateError if a skipped host's service is running: the other hosts might stop
     trusting it.
     """
     for name, item in fleet.absent.items():
-        if any(port.leaf for port in served(item, asker=host.name).values()):
+        if any(port.leaf for port in fetch_port_handshakes(item, asker=host.name).values()):
             raise CertificateError(
                 f"{name}: is skipped (rotate_without), but its service is running and might be "
                 "cut off when the other hosts change CAs: stop the service, or make the host "
@@ -186,37 +215,42 @@ def _refuse_cut_off(fleet: Fleet) -> None:
             )
 
 
-def _to_replace(fleet: Fleet, authorities: Authorities) -> Sequence[AuthorityName]:
+def _select_cas_to_rotate(fleet: RotationHosts, authorities: ClusterCas) -> Sequence[CaName]:
     """Return the CAs that get a new generation in this run.
 
     A CA whose rotation is in progress or recent is left out with a warning, unless its key is lost.
     """
-    if fleet.settings.rotate is not Rotate.CA:
+    if fleet.settings.rotate is not CertRotationMode.CA:
         return []
     names = [name for name in fleet.settings.authority if name in authorities.generations]
     if not names:
         raise CertificateError(
-            f"{fleet.settings.as_written('rotate_ca')}: {fleet.first.cluster} has no CA named "
-            f"{' or '.join(fleet.settings.authority)}: choose from "
+            f"{fleet.settings.with_user_spelling('rotate_ca')}: {fleet.first.cluster} has no CA "
+            f"named {' or '.join(fleet.settings.authority)}: choose from "
             f"{', '.join(authorities.generations)}"
         )
-    recent_since = now() - fleet.settings.fresh
+    recent_since = get_run_time() - fleet.settings.min_rotation_age
     due = []
     for name in names:
-        successor, newest = authorities.successor(name), authorities.generations[name][-1]
-        if successor and successor.certificate not in authorities.trusted(name, now()):
+        successor, newest = (
+            authorities.get_pending_successor(name),
+            authorities.generations[name][-1],
+        )
+        if successor and successor.certificate not in authorities.trusted_certificates(
+            name, get_run_time()
+        ):
             raise CertificateError(
                 f"{successor.path}, the new CA of an unfinished rotation, has expired: remove it "
                 f"and {successor.key_path.name}, then run again to create another. Nothing was "
                 "changed on any host"
             )
-        issuing = authorities.newest(name, Stage.ISSUING)
+        issuing = authorities.get_newest_at_stage(name, RotationStage.ISSUING)
         if {issuing.id, newest.id} & {*fleet.settings.lost_keys}:
             due.append(name)
             continue
-        if authorities.replacing(name):
+        if authorities.is_rotating(name):
             reason = "this run continues the rotation to it; run again afterwards"
-        elif authorities.replaced_since(name, recent_since):
+        elif authorities.was_rotated_since(name, recent_since):
             reason = "it is more recent than rotate_again_after_minutes; set that to 0"
         else:
             due.append(name)
@@ -227,113 +261,133 @@ def _to_replace(fleet: Fleet, authorities: Authorities) -> Sequence[AuthorityNam
     return due
 
 
-def announce(fleet: Fleet, foreseen: Outlook) -> None:
+def run_create_cas_step(fleet: RotationHosts, foreseen: RotationPlan) -> None:
     """Create the planned new CA generations, which nothing trusts yet, and wait for all hosts."""
     names = sorted(foreseen.announces)
     sign_ca_directory(fleet.hosts[host.name])
-    once_for_all(fleet, "TLS: create new CAs", announce_authorities, names)
+    run_once_locally(fleet, "TLS: create new CAs", create_planned_cas, names)
     barrier(name="wait for all hosts: CAs are created", label="CAs are created")
 
 
-def write_trust(fleet: Fleet, foreseen: Outlook, step: Step) -> None:
+def run_truststore_step(fleet: RotationHosts, foreseen: RotationPlan, step: RotationStep) -> None:
     """Add new CAs to this host's truststores and drop retired ones, then wait for all hosts."""
-    _write(fleet, foreseen, step, f"truststores ({step})")
+    _write_stores_for_step(fleet, foreseen, step, f"truststores ({step})")
     barrier(
         name=f"wait for all hosts: truststores are written ({step})", label=f"truststores ({step})"
     )
 
 
-def issue(fleet: Fleet, foreseen: Outlook) -> None:
+def run_issue_step(fleet: RotationHosts, foreseen: RotationPlan) -> None:
     """Write new keys and certificates to this host's keystores that need them."""
-    _write(fleet, foreseen, Step.ISSUE, f"keys and certificates of {host.name}")
+    _write_stores_for_step(
+        fleet, foreseen, RotationStep.ISSUE, f"keys and certificates of {host.name}"
+    )
 
 
-def _write(fleet: Fleet, foreseen: Outlook, step: Step, what: str) -> None:
+def _write_stores_for_step(
+    fleet: RotationHosts, foreseen: RotationPlan, step: RotationStep, what: str
+) -> None:
     certificates = fleet.hosts[host.name]
     key_and_trust_stores(
         name=f"TLS: {what}",
         certificates=certificates,
-        read=lambda: _issuable(
-            fleet, decided(certificates, look(certificates), fleet.renew_before())
+        read=lambda: _postpone_lost_key_renewals(
+            fleet,
+            plan_host_stores(
+                certificates, fetch_current_stores(certificates), fleet.forced_renewal_cutoffs()
+            ),
         ),
-        only_trust=step is not Step.ISSUE,
+        only_trust=step is not RotationStep.ISSUE,
         foreseen=host.name in foreseen.changes[step],
         goes_on=True,
     )
 
 
-def advance(fleet: Fleet, after: Step) -> None:
+def run_advance_cas_step(fleet: RotationHosts, after: RotationStep) -> None:
     """Move each CA that is ready to its next rotation stage. Call once all hosts have loaded their
     stores.
     """
-    once_for_all(fleet, f"TLS: advance the CA rotation ({after})", advance_authorities)
+    run_once_locally(fleet, f"TLS: advance the CA rotation ({after})", advance_and_sign_cas)
     barrier(name=f"wait for all hosts: {after} is complete", label=f"{after} is complete")
 
 
-def finish(fleet: Fleet) -> None:
+def check_rotation_complete(fleet: RotationHosts) -> None:
     """Fail the run if the external signer left a CSR unsigned, or a client, host or the SIEM still
     needs an old CA.
     """
-    all_are_signed(name="TLS: every certificate was signed", certificates=fleet.hosts[host.name])
+    fail_on_unsigned_csrs(
+        name="TLS: every certificate was signed", certificates=fleet.hosts[host.name]
+    )
     # Decided while the run is planned: by its end, a CA may have been replaced completely.
-    replaces = bool(fleet.absent) and _replaces_ca(fleet)
-    once_for_all(fleet, "TLS: check that nothing needs an old CA", nobody_waits, replaces)
+    replaces = bool(fleet.absent) and _is_rotating_any_ca(fleet)
+    run_once_locally(
+        fleet, "TLS: check that nothing needs an old CA", check_old_cas_unused, replaces
+    )
 
 
-def _replaces_ca(fleet: Fleet) -> bool:
-    authorities, _ = load(fleet)
-    is_under_way = any(map(authorities.replacing, authorities.generations))
-    return is_under_way or fleet.settings.rotate is Rotate.CA
+def _is_rotating_any_ca(fleet: RotationHosts) -> bool:
+    authorities, _ = load_cas_and_clients(fleet)
+    is_under_way = any(map(authorities.is_rotating, authorities.generations))
+    return is_under_way or fleet.settings.rotate is CertRotationMode.CA
 
 
-def once_for_all(fleet: Fleet, name: str, work: Callable[..., None], *more: object) -> None:
+def run_once_locally(
+    fleet: RotationHosts, name: str, work: Callable[..., None], *more: object
+) -> None:
     """Add an operation for only one host that calls ``work(fleet, *more)`` on the operator's
     machine.
     """
     if host.name == min(fleet.hosts):
-        on_this_machine(name=name, work=partial(work, fleet, *more))
+        run_on_operator_machine(name=name, work=partial(work, fleet, *more))
 
 
-def announce_authorities(fleet: Fleet, names: Sequence[AuthorityName]) -> None:
+def create_planned_cas(fleet: RotationHosts, names: Sequence[CaName]) -> None:
     """Create the next generation of the named CAs. If a key is lost, the hosts' trust anchors
     authenticate the directory.
     """
-    lost, authorities = fleet.settings.lost_keys, load(fleet)[0]
+    lost, authorities = fleet.settings.lost_keys, load_cas_and_clients(fleet)[0]
     trusted = [
         certificate
         for host_certificates in (fleet.hosts.values() if lost else ())
-        for _, host_anchors in trust_anchors.manifests(
-            host_certificates, reading(host_certificates).seen.stores, authorities, now()
+        for _, host_anchors in trust_anchors.load_manifests_with_anchors(
+            host_certificates,
+            get_host_store_plan(host_certificates).seen.stores,
+            authorities,
+            get_run_time(),
         )
         for certificate in host_anchors
     ]
-    operations.announce_authorities(
-        names, partial(load, fleet), fleet.first.settings, lost, trusted
+    operations.create_successor_cas(
+        names, partial(load_cas_and_clients, fleet), fleet.first.settings, lost, trusted
     )
 
 
-def replace_expired(fleet: Fleet) -> None:
+def recover_expired_cas(fleet: RotationHosts) -> None:
     """Replace every expired CA, and warn if the SIEM must be given the new ``cluster`` CA."""
-    expired = load(fleet)[0].expired(AuthorityName.CLUSTER, now())
-    operations.replace_expired(partial(load, fleet), fleet.first.settings)
+    expired = load_cas_and_clients(fleet)[0].is_issuer_expired(CaName.CLUSTER, get_run_time())
+    operations.replace_expired_cas(partial(load_cas_and_clients, fleet), fleet.first.settings)
     if expired and forwards_to_siem(fleet.hosts):
-        path = load(fleet)[0].generations[AuthorityName.CLUSTER][-1].path
+        path = load_cas_and_clients(fleet)[0].generations[CaName.CLUSTER][-1].path
         logger.warning(f"the SIEM (audit_siem) rejects all hosts until it trusts {path}")
-    sign_retirements(fleet.first)
+    sign_ca_retirements(fleet.first)
 
 
-def advance_authorities(fleet: Fleet) -> None:
+def advance_and_sign_cas(fleet: RotationHosts) -> None:
     """Advance the CAs that are ready, and remove the retired generations from the manifests'
     trusted entries.
     """
-    operations.advance_authorities(
-        fleet.hosts, partial(load, fleet), fleet.service, fleet.settings.siem_trusts
+    operations.advance_ready_cas(
+        fleet.hosts, partial(load_cas_and_clients, fleet), fleet.service, fleet.settings.siem_trusts
     )
-    sign_retirements(fleet.first)
+    sign_ca_retirements(fleet.first)
 
 
-def nobody_waits(fleet: Fleet, replaces: bool = False) -> None:
+def check_old_cas_unused(fleet: RotationHosts, replaces: bool = False) -> None:
     """Fail if a host, a client or the SIEM still relies on a CA that is being replaced."""
-    operations.nobody_waits(
-        fleet.hosts, partial(load, fleet), fleet.absent, fleet.settings.siem_trusts, replaces
+    operations.report_rotation_blockers(
+        fleet.hosts,
+        partial(load_cas_and_clients, fleet),
+        fleet.absent,
+        fleet.settings.siem_trusts,
+        replaces,
     )

@@ -13,32 +13,32 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import Commands
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.facts import look
-from strongbox.roles.tls.key_services.creation import destroy_commands
-from strongbox.roles.tls.operations import keyring
+from strongbox.roles.tls.facts import fetch_current_stores
+from strongbox.roles.tls.key_services.creation import explain_key_destruction
+from strongbox.roles.tls.operations import get_run_keyring
 from strongbox.roles.tls.pki import ca_lifecycle, manifest
-from strongbox.roles.tls.pki.authority import Authorities, Authority, Stage
-from strongbox.roles.tls.pki.issued_certificates import Identity
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.rotation.participants import successions
-from strongbox.roles.tls.rotation.plan import SIEM, Succession
+from strongbox.roles.tls.pki.authority import CertificateAuthority, ClusterCas, RotationStage
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
+from strongbox.roles.tls.rotation.plan import SIEM, CaRotationState
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_state import now
-from strongbox.services.systemd import Service
+from strongbox.roles.tls.store_state import get_run_time
+from strongbox.services.systemd import ServiceState
 
 Hosts = Mapping[str, HostCertificates]
 # Reads the current CAs, and the records of the clients to which they issued certificates.
-Load = Callable[[], tuple[Authorities, Sequence[Identity]]]
+Load = Callable[[], tuple[ClusterCas, Sequence[ClientIdentity]]]
 
-_SAID = {
-    Stage.OFFERED: "is trusted by every host of this run, and issues client certificates",
-    Stage.ISSUING: "issues all certificates from now on",
-    Stage.RETIRED: "has no certificate in use any more",
+_STAGE_MESSAGES = {
+    RotationStage.OFFERED: "is trusted by every host of this run, and issues client certificates",
+    RotationStage.ISSUING: "issues all certificates from now on",
+    RotationStage.RETIRED: "has no certificate in use any more",
 }
 
 
 @operation()
-def on_this_machine(work: Callable[[], None]) -> Commands:
+def run_on_operator_machine(work: Callable[[], None]) -> Commands:
     """Call *work* on the operator's machine when this operation executes. Changes nothing on the
     host.
     """
@@ -48,8 +48,8 @@ def on_this_machine(work: Callable[[], None]) -> Commands:
     yield from ()
 
 
-def announce_authorities(
-    names: Sequence[AuthorityName],
+def create_successor_cas(
+    names: Sequence[CaName],
     load: Load,
     settings: TlsSettings,
     lost: Collection[str] = (),
@@ -59,50 +59,54 @@ def announce_authorities(
     review.
     """
     for name in names:
-        before = manifest.load(load()[0], name, now())
-        if not before.signed and not before.authorities.successor(name):
-            unverified = "; ".join(before.unsigned(before.contents | before.outputs()))
+        before = manifest.load_checked_manifest(load()[0], name, get_run_time())
+        if not before.signed and not before.authorities.get_pending_successor(name):
+            unverified = "; ".join(
+                before.describe_unsigned(before.required_entries | before.load_output_entries())
+            )
             logger.warning(
                 f"{before.path} is signed now (commit it), taking on trust: {unverified}"
             )
-        elif inherited := before.foreign_keys | before.outputs():
+        elif inherited := before.external_key_entries | before.load_output_entries():
             # Anyone with the old CA's key could have signed these.
             logger.warning(
                 f"the new {name} CA signs these too; review them: {'; '.join(inherited.values())}"
             )
-        successor = ca_lifecycle.announce(
-            load()[0], name, keyring(settings), now(), lost=lost, anchors=anchors,
+        successor = ca_lifecycle.create_next_generation(
+            load()[0], name, get_run_keyring(settings), get_run_time(), lost=lost, anchors=anchors,
             days=settings.authority_days, key_type=settings.key_type,
         )  # fmt: skip
         host.log(f"CA {name} g{successor.generation} was created: back up {successor.key_path}")
 
 
-def replace_expired(load: Load, settings: TlsSettings) -> None:
+def replace_expired_cas(load: Load, settings: TlsSettings) -> None:
     """Replace each expired CA with a new generation that issues immediately, and retire the old
     one.
 
     No staged rotation is needed, as peers already reject all certificates of an expired CA.
     """
     for name in load()[0].generations:
-        if load()[0].expired(name, now()):
-            announce_authorities([name], load, settings)
-            ca_lifecycle.advance(load()[0].generations[name][-1], Stage.ISSUING)
-            for old in load()[0].replaced(name):
-                _tell_how_to_destroy(ca_lifecycle.advance(old, Stage.RETIRED), settings)
+        if load()[0].is_issuer_expired(name, get_run_time()):
+            create_successor_cas([name], load, settings)
+            ca_lifecycle.set_rotation_stage(load()[0].generations[name][-1], RotationStage.ISSUING)
+            for old in load()[0].list_superseded(name):
+                _log_key_destruction_hint(
+                    ca_lifecycle.set_rotation_stage(old, RotationStage.RETIRED), settings
+                )
 
 
-def advance_authorities(
-    hosts: Hosts, load: Load, service: Callable[[str], Service], siem_trusts: str = ""
+def advance_ready_cas(
+    hosts: Hosts, load: Load, service: Callable[[str], ServiceState], siem_trusts: str = ""
 ) -> None:
     """Move CA generations to the rotation stages that the current state of all hosts allows.
 
     :raises OperationError: if a CA could advance, but a service may not have loaded the stores on
         its disk.
     """
-    rotations = _in_progress(hosts, load, siem_trusts)
-    advances = any(rotation.advance() for rotation in rotations.values())
+    rotations = _fetch_rotations_in_progress(hosts, load, siem_trusts)
+    advances = any(rotation.next_stage_change() for rotation in rotations.values())
     # An unresponsive service may resume at any moment, with the stores that it loaded earlier.
-    if stale_hosts := [name for name in hosts if advances and not service(name).uses_stores]:
+    if stale_hosts := [name for name in hosts if advances and not service(name).has_current_stores]:
         raise OperationError(
             f"{', '.join(stale_hosts)}: the service there may not have loaded the keystores and "
             "truststores on disk, so the CA rotation cannot continue: restart Kafka or ZooKeeper "
@@ -110,27 +114,29 @@ def advance_authorities(
             "without it, then run again"
         )
     for name, rotation in rotations.items():
-        for number, stage in rotation.changes():
-            advanced = ca_lifecycle.advance(load()[0].generation(name, number), stage)
-            host.log(f"CA {name} g{number} {_SAID[stage]}")
-            if stage is Stage.RETIRED:
-                _tell_how_to_destroy(advanced, next(iter(hosts.values())).settings)
-            if (name, stage) == (AuthorityName.ZOOKEEPER, Stage.RETIRED):
+        for number, stage in rotation.list_stage_changes():
+            advanced = ca_lifecycle.set_rotation_stage(
+                load()[0].get_generation(name, number), stage
+            )
+            host.log(f"CA {name} g{number} {_STAGE_MESSAGES[stage]}")
+            if stage is RotationStage.RETIRED:
+                _log_key_destruction_hint(advanced, next(iter(hosts.values())).settings)
+            if (name, stage) == (CaName.ZOOKEEPER, RotationStage.RETIRED):
                 host.log(
                     "existing ZooKeeper connections stay open: if a key may have leaked, run sudo "
                     "systemctl restart zookeeper on each of its hosts, one at a time"
                 )
 
 
-def _tell_how_to_destroy(retired: Authority, settings: TlsSettings) -> None:
+def _log_key_destruction_hint(retired: CertificateAuthority, settings: TlsSettings) -> None:
     if retired.reference:
-        how = destroy_commands(retired.reference, settings.ca_key_services)
+        how = explain_key_destruction(retired.reference, settings.ca_key_services)
         host.log(f"the key of {retired.id} is no longer needed: {how}")
     elif settings.ca_key_service:
         host.log(f"the key of {retired.id} is no longer needed: remove {retired.key_path}")
 
 
-def nobody_waits(
+def report_rotation_blockers(
     hosts: Hosts,
     load: Load,
     absent: Collection[str] = (),
@@ -143,7 +149,7 @@ def nobody_waits(
     :raises OperationError: while clients, the SIEM, or hosts that wait for an external CA still
         rely on the old CA.
     """
-    problems, rotations = [], _in_progress(hosts, load, siem_trusts)
+    problems, rotations = [], _fetch_rotations_in_progress(hosts, load, siem_trusts)
     if absent:
         effect = "They keep their certificates"
         if replaces or rotations:
@@ -156,7 +162,7 @@ def nobody_waits(
     if behind := [
         f"    {name}: {base} has a certificate of {authority} g{item.stores[name, base].issued_by}"
         for authority, item in rotations.items()
-        for name, base in item.behind(item.stores)
+        for name, base in item.find_on_old_generation(item.stores)
     ]:
         problems += [
             "a replaced CA is still trusted, as hosts use certificates that it issued. Their new "
@@ -164,7 +170,7 @@ def nobody_waits(
             "signed, run this again without rotate=ca:",
             *behind,
         ]
-    waiting = [name for item in rotations.values() for name in item.waits_for()]
+    waiting = [name for item in rotations.values() for name in item.blocking_clients()]
     if renew_commands := [command for command in waiting if command != SIEM]:
         problems += [
             "a CA that is being replaced is still needed by clients that have not been renewed. "
@@ -175,7 +181,7 @@ def nobody_waits(
             "    If a key has leaked and you cannot wait: strongbox help revocation",
         ]
     if SIEM in waiting:
-        new = load()[0].generations[AuthorityName.CLUSTER][-1]
+        new = load()[0].generations[CaName.CLUSTER][-1]
         problems += [
             "the SIEM (audit_siem) would reject the hosts' certificates from the new cluster CA. "
             f"Add a copy of {new.path} to the CAs that it trusts, keep the old CA there until the "
@@ -187,12 +193,16 @@ def nobody_waits(
         raise OperationError("\n".join(problems))
 
 
-def _in_progress(hosts: Hosts, load: Load, siem_trusts: str) -> dict[AuthorityName, Succession]:
+def _fetch_rotations_in_progress(
+    hosts: Hosts, load: Load, siem_trusts: str
+) -> dict[CaName, CaRotationState]:
     """Return the state of each CA that is being rotated. No host is queried if there is none."""
     authorities, issued = load()
-    names = [name for name in authorities.generations if authorities.replacing(name)]
+    names = [name for name in authorities.generations if authorities.is_rotating(name)]
     if not names:
         return {}
-    observed = {name: look(item).stores for name, item in hosts.items()}
-    states = successions(authorities, hosts, observed, issued, now(), siem_trusts)
+    observed = {name: fetch_current_stores(item).stores for name, item in hosts.items()}
+    states = build_ca_rotation_states(
+        authorities, hosts, observed, issued, get_run_time(), siem_trusts
+    )
     return {name: states[name] for name in names}

@@ -10,18 +10,24 @@ from cryptography import x509
 
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.pki import authority, issued_certificates
-from strongbox.roles.tls.pki.authority import Authorities, Authority, Stage
-from strongbox.roles.tls.pki.issued_certificates import Identity
-from strongbox.roles.tls.pki.profiles import AuthorityName, sender
-from strongbox.roles.tls.rotation.plan import ELSEWHERE, SIEM, Member, Place, Succession
-from strongbox.roles.tls.rotation.settings import Rotate, RotateSettings
-from strongbox.roles.tls.store_diff import StoreObservation, signed_by
-from strongbox.roles.tls.store_state import now
-from strongbox.services.systemd import Service
+from strongbox.roles.tls.pki.authority import CertificateAuthority, ClusterCas, RotationStage
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
+from strongbox.roles.tls.pki.profiles import CaName, audit_forwarder_cert_spec
+from strongbox.roles.tls.rotation.plan import (
+    EXTERNAL_GENERATION,
+    SIEM,
+    CaRotationState,
+    RotationParticipant,
+    StoreRef,
+)
+from strongbox.roles.tls.rotation.settings import CertRotationMode, RotateSettings
+from strongbox.roles.tls.store_diff import ObservedStore, is_issued_by
+from strongbox.roles.tls.store_state import get_run_time
+from strongbox.services.systemd import ServiceState
 
 
 @dataclass(frozen=True)
-class Fleet:
+class RotationHosts:
     """The hosts of a rotation with their declared stores, the skipped hosts, and the rotation's
     settings.
 
@@ -33,7 +39,7 @@ class Fleet:
     hosts: Mapping[str, HostCertificates]
     absent: Mapping[str, HostCertificates]
     settings: RotateSettings
-    service: Callable[[str], Service]
+    service: Callable[[str], ServiceState]
     former: Callable[[str], bool]
 
     @property
@@ -42,70 +48,81 @@ class Fleet:
         return next(iter(self.hosts.values()))
 
     @property
-    def order(self) -> list[str]:
+    def issue_order(self) -> list[str]:
         """The host names in the order in which they get new certificates: as given, ZooKeeper
         first.
         """
         return list(self.hosts)
 
     @property
-    def recovers(self) -> bool:
-        return self.settings.rotate is Rotate.RECOVER
+    def is_recovery(self) -> bool:
+        return self.settings.rotate is CertRotationMode.RECOVER
 
-    def renew_before(self) -> dict[AuthorityName, datetime.datetime]:
+    def forced_renewal_cutoffs(self) -> dict[CaName, datetime.datetime]:
         """Return, by CA, the time before which certificates were issued that ``rotate=leaf``
         renews.
         """
-        if self.settings.rotate is not Rotate.LEAF:
+        if self.settings.rotate is not CertRotationMode.LEAF:
             return {}
-        return dict.fromkeys(self.settings.authority, now() - self.settings.fresh)
+        return dict.fromkeys(
+            self.settings.authority, get_run_time() - self.settings.min_rotation_age
+        )
 
 
-def load(fleet: Fleet) -> tuple[Authorities, Sequence[Identity]]:
+def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
     """Read the current CAs and client records from the CA directory, without the clients in
     ``rotate_cut_off``.
     """
     certificates = fleet.first
-    authorities = authority.load(certificates.settings.authority_dir, certificates.cluster)
-    issued = issued_certificates.load(authorities.folder)
-    cut_off = {issued_certificates.named(issued, name).principal for name in fleet.settings.cut_off}
+    authorities = authority.load_cluster_cas(
+        certificates.settings.authority_dir, certificates.cluster
+    )
+    issued = issued_certificates.load_identity_records(authorities.folder)
+    cut_off = {
+        issued_certificates.get_identity_by_principal(issued, name).principal
+        for name in fleet.settings.cut_off
+    }
     return authorities, [item for item in issued if item.principal not in cut_off]
 
 
-def successions(
-    authorities: Authorities,
+def build_ca_rotation_states(
+    authorities: ClusterCas,
     hosts: Mapping[str, HostCertificates],
-    seen: Mapping[str, Mapping[str, StoreObservation]],
-    identities: Sequence[Identity],
+    seen: Mapping[str, Mapping[str, ObservedStore]],
+    identities: Sequence[ClientIdentity],
     now: datetime.datetime,
     siem_trusts: str = "",
-) -> dict[AuthorityName, Succession]:
+) -> dict[CaName, CaRotationState]:
     """Return each CA's rotation state: its generations, and the stores and clients that rely on
     them.
 
     :param siem_trusts: the value of ``rotate_siem_trusts``.
     """
-    stores: dict[AuthorityName, dict[Place, Member]] = {name: {} for name in AuthorityName}
+    stores: dict[CaName, dict[StoreRef, RotationParticipant]] = {name: {} for name in CaName}
     for host, certificates in hosts.items():
         for base, store in certificates.stores.items():
             name, observed = store.spec.authority, seen[host][base]
-            member = _member(observed.leaf, observed.trusted, authorities.generations[name])
-            if not member.issued_by and certificates.signed_outside(base):
-                member = replace(member, issued_by=ELSEWHERE)
+            member = _build_participant(
+                observed.leaf, observed.trusted, authorities.generations[name]
+            )
+            if not member.issued_by and certificates.is_externally_signed(base):
+                member = replace(member, issued_by=EXTERNAL_GENERATION)
             stores[name][host, base] = replace(member, elsewhere=bool(store.issuers))
     return {
-        name: Succession(
+        name: CaRotationState(
             stages={ca.generation: ca.stage for ca in generations},
             expired=frozenset(
                 ca.generation for ca in generations if now > ca.certificate.not_valid_after_utc
             ),
             stores=stores[name],
             identities={
-                identity.command: _member(identity.certificate, identity.trusts, generations)
+                identity.command: _build_participant(
+                    identity.certificate, identity.trusts, generations
+                )
                 for identity in identities
-                if identity.authority is name and not identity.ended(now)
+                if identity.ca_name is name and not identity.is_expired(now)
             }
-            | _siem(hosts, name, generations, siem_trusts),
+            | _build_siem_participant(hosts, name, generations, siem_trusts),
         )
         for name, generations in authorities.generations.items()
     }
@@ -114,38 +131,38 @@ def successions(
 def forwards_to_siem(hosts: Mapping[str, HostCertificates]) -> bool:
     """Whether a host presents a certificate from the cluster CA to a SIEM."""
     return any(
-        store.spec == sender(item.cluster, item.hostname)
+        store.spec == audit_forwarder_cert_spec(item.cluster, item.hostname)
         for item in hosts.values()
         for store in item.stores.values()
     )
 
 
-def _siem(
+def _build_siem_participant(
     hosts: Mapping[str, HostCertificates],
-    name: AuthorityName,
-    generations: Sequence[Authority],
+    name: CaName,
+    generations: Sequence[CertificateAuthority],
     confirmed: str,
-) -> dict[str, Member]:
+) -> dict[str, RotationParticipant]:
     """Return the SIEM as a participant in this CA's rotation; empty if it does not rely on the CA.
 
     Its truststore cannot be read, so it is assumed to trust the issuing generations, and the one
     that the operator confirms.
     """
-    if name is not AuthorityName.CLUSTER or not forwards_to_siem(hosts):
+    if name is not CaName.CLUSTER or not forwards_to_siem(hosts):
         return {}
     trusts = {
         item.generation
         for item in generations
-        if item.stage is Stage.ISSUING or confirmed == f"{name}-g{item.generation}"
+        if item.stage is RotationStage.ISSUING or confirmed == f"{name}-g{item.generation}"
     }
-    return {SIEM: Member(ELSEWHERE, frozenset(trusts))}
+    return {SIEM: RotationParticipant(EXTERNAL_GENERATION, frozenset(trusts))}
 
 
-def _member(
+def _build_participant(
     leaf: x509.Certificate | None,
     trusted: Sequence[x509.Certificate],
-    generations: Sequence[Authority],
-) -> Member:
-    issuers = [ca.generation for ca in generations if leaf and signed_by(leaf, ca.certificate)]
+    generations: Sequence[CertificateAuthority],
+) -> RotationParticipant:
+    issuers = [ca.generation for ca in generations if leaf and is_issued_by(leaf, ca.certificate)]
     accepted = {ca.generation for ca in generations if ca.certificate in trusted}
-    return Member(issuers[0] if issuers else 0, frozenset(accepted))
+    return RotationParticipant(issuers[0] if issuers else 0, frozenset(accepted))

@@ -20,15 +20,15 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TypeVar
 
-from strongbox.roles.tls.pki.authority import Stage
+from strongbox.roles.tls.pki.authority import RotationStage
 
-Place = tuple[str, str]
+StoreRef = tuple[str, str]
 """A host, and the path without ending of one of its stores."""
 
-M = TypeVar("M", str, Place)
+M = TypeVar("M", str, StoreRef)
 
 
-ELSEWHERE = 2**31
+EXTERNAL_GENERATION = 2**31
 """Stands for the generation of a certificate that an authority outside has signed: the replacement
 of ours does not touch it."""
 
@@ -36,14 +36,14 @@ SIEM = "the SIEM"
 """Among the identities: the receiver that verifies the audit forwarders' certificates."""
 
 
-class Step(StrEnum):
+class RotationStep(StrEnum):
     TRUST = "trust"
     ISSUE = "issue"
     DROP = "drop"
 
 
 @dataclass(frozen=True)
-class Member:
+class RotationParticipant:
     """A host's store, a client or the SIEM, described by the generations of one CA that it relies
     on.
 
@@ -58,78 +58,82 @@ class Member:
 
 
 @dataclass(frozen=True)
-class Succession:
+class CaRotationState:
     """The stages of one CA's generations, and the stores and clients that rely on them."""
 
-    stages: Mapping[int, Stage]
-    stores: Mapping[Place, Member]
-    identities: Mapping[str, Member]
+    stages: Mapping[int, RotationStage]
+    stores: Mapping[StoreRef, RotationParticipant]
+    identities: Mapping[str, RotationParticipant]
     expired: frozenset[int] = frozenset()
 
     @property
-    def trusted(self) -> frozenset[int]:
+    def trusted_generations(self) -> frozenset[int]:
         """The generations that every truststore must hold now."""
         return frozenset(
             number
             for number, stage in self.stages.items()
-            if stage is not Stage.RETIRED and number not in self.expired
+            if stage is not RotationStage.RETIRED and number not in self.expired
         )
 
     @property
     def issuer(self) -> int:
         """The generation that issues host certificates."""
-        return max(number for number, stage in self.stages.items() if stage is Stage.ISSUING)
+        return max(
+            number for number, stage in self.stages.items() if stage is RotationStage.ISSUING
+        )
 
-    def advance(self) -> tuple[int, Stage] | None:
+    def next_stage_change(self) -> tuple[int, RotationStage] | None:
         """Return the next generation that can advance, with its new stage, or None if none is
         ready.
         """
         newest = max(self.stages)
         is_trusted = all(item.elsewhere or newest in item.trusts for item in self.stores.values())
         match self.stages.get(newest):
-            case Stage.ANNOUNCED if is_trusted:
-                return newest, Stage.OFFERED
-            case Stage.OFFERED if is_trusted and not self.unaware():
-                return newest, Stage.ISSUING
-        for number in self._replaced():
+            case RotationStage.ANNOUNCED if is_trusted:
+                return newest, RotationStage.OFFERED
+            case RotationStage.OFFERED if is_trusted and not self.clients_not_trusting_newest():
+                return newest, RotationStage.ISSUING
+        for number in self._superseded_generations():
             participants = (*self.stores.values(), *self.identities.values())
             if not any(member.issued_by == number for member in participants):
-                return number, Stage.RETIRED
+                return number, RotationStage.RETIRED
         return None
 
-    def changes(self) -> Iterator[tuple[int, Stage]]:
+    def list_stage_changes(self) -> Iterator[tuple[int, RotationStage]]:
         """Yield every stage change that is possible now, in order, as a generation and its new
         stage.
         """
         state = self
-        while change := state.advance():
+        while change := state.next_stage_change():
             yield change
             state = replace(state, stages={**state.stages, change[0]: change[1]})
 
-    def unaware(self) -> list[str]:
+    def clients_not_trusting_newest(self) -> list[str]:
         """Return the clients that would reject a host certificate from the newest generation."""
         newest = max(self.stages)
         return sorted(
             name for name, member in self.identities.items() if newest not in member.trusts
         )
 
-    def behind(self, members: Mapping[M, Member]) -> list[M]:
+    def find_on_old_generation(self, members: Mapping[M, RotationParticipant]) -> list[M]:
         """Return the keys of the *members* whose certificates are from a superseded generation."""
-        replaced = self._replaced()
+        replaced = self._superseded_generations()
         return sorted(key for key, member in members.items() if member.issued_by in replaced)
 
-    def waits_for(self) -> list[str]:
+    def blocking_clients(self) -> list[str]:
         """Return the clients that must be renewed before the CA rotation can continue."""
-        if self.stages.get(max(self.stages)) is Stage.OFFERED:
-            return self.unaware()
-        return self.behind(self.identities)
+        if self.stages.get(max(self.stages)) is RotationStage.OFFERED:
+            return self.clients_not_trusting_newest()
+        return self.find_on_old_generation(self.identities)
 
-    def _replaced(self) -> list[int]:
-        return sorted(item for item, stage in self.stages.items() if stage is Stage.ISSUING)[:-1]
+    def _superseded_generations(self) -> list[int]:
+        return sorted(
+            item for item, stage in self.stages.items() if stage is RotationStage.ISSUING
+        )[:-1]
 
 
 @dataclass(frozen=True)
-class Forecast:
+class CaRotationForecast:
     """The predicted effect of a rotation run on one CA.
 
     ``steps`` has the stores that each step writes, and ``trusted`` the generations in truststores
@@ -137,15 +141,18 @@ class Forecast:
     renewed before the rotation can continue.
     """
 
-    steps: Mapping[Step, frozenset[Place]]
-    trusted: Mapping[Step, frozenset[int]]
+    steps: Mapping[RotationStep, frozenset[StoreRef]]
+    trusted: Mapping[RotationStep, frozenset[int]]
     issuer: int
     waits_for: tuple[str, ...]
 
 
-def foresee(
-    now: Succession, renew: Collection[Place], announce: bool, teach: Set[Place] = frozenset()
-) -> Forecast:
+def simulate_ca_rotation(
+    now: CaRotationState,
+    renew: Collection[StoreRef],
+    announce: bool,
+    teach: Set[StoreRef] = frozenset(),
+) -> CaRotationForecast:
     """Simulate the three steps of a rotation run for one CA, without contacting a host.
 
     :param renew: stores that get a new certificate regardless of their current issuer.
@@ -153,26 +160,26 @@ def foresee(
         change.
     """
     if announce:
-        now = replace(now, stages={**now.stages, max(now.stages) + 1: Stage.ANNOUNCED})
+        now = replace(now, stages={**now.stages, max(now.stages) + 1: RotationStage.ANNOUNCED})
     steps, trusted, issuer = {}, {}, 0
-    for step in Step:
-        trusted[step] = now.trusted
-        if step is Step.ISSUE:
+    for step in RotationStep:
+        trusted[step] = now.trusted_generations
+        if step is RotationStep.ISSUE:
             issuer = now.issuer
             # A store's truststore is rewritten together with its certificate.
             changed = {
-                place: replace(member, issued_by=issuer, trusts=now.trusted)
+                place: replace(member, issued_by=issuer, trusts=now.trusted_generations)
                 for place, member in now.stores.items()
                 if place in renew or member.issued_by < issuer
             }
         else:
             changed = {
-                place: replace(member, trusts=now.trusted)
+                place: replace(member, trusts=now.trusted_generations)
                 for place, member in now.stores.items()
-                if not member.elsewhere and member.trusts != now.trusted
+                if not member.elsewhere and member.trusts != now.trusted_generations
             }
         steps[step] = frozenset(changed)
         now = replace(now, stores={**now.stores, **changed})
-        now = replace(now, stages={**now.stages, **dict(now.changes())})
-    steps[Step.TRUST] |= now.stores.keys() & teach
-    return Forecast(steps, trusted, issuer, tuple(now.waits_for()))
+        now = replace(now, stages={**now.stages, **dict(now.list_stage_changes())})
+    steps[RotationStep.TRUST] |= now.stores.keys() & teach
+    return CaRotationForecast(steps, trusted, issuer, tuple(now.blocking_clients()))

@@ -11,19 +11,19 @@ from cryptography import x509
 from rich.console import Console
 from rich.table import Table
 
-from strongbox.roles.tls.pki.authority import Authorities
-from strongbox.roles.tls.pki.profiles import AuthorityName, common_name
-from strongbox.roles.tls.plan import Decision
-from strongbox.roles.tls.rotation.plan import SIEM, Forecast, Place, Step
+from strongbox.roles.tls.pki.authority import ClusterCas
+from strongbox.roles.tls.pki.profiles import CaName, get_common_name
+from strongbox.roles.tls.plan import StoreDecision
+from strongbox.roles.tls.rotation.plan import SIEM, CaRotationForecast, RotationStep, StoreRef
 
 _COLUMNS = ("step", "host", "store", "current certificate", "then", "why")
 
 
-def rows(
-    decisions: Mapping[Place, Decision], forecasts: Mapping[AuthorityName, Forecast]
+def build_rotation_rows(
+    decisions: Mapping[StoreRef, StoreDecision], forecasts: Mapping[CaName, CaRotationForecast]
 ) -> Iterator[tuple[str, ...]]:
     """Yield a table row for each planned change to a store, in the order of the steps."""
-    for step in Step:
+    for step in RotationStep:
         changes = [(place, name) for name, item in forecasts.items() for place in item.steps[step]]
         for place, name in sorted(changes):
             forecast, decision = forecasts[name], decisions[place]
@@ -31,33 +31,37 @@ def rows(
                 str(step),
                 place[0],
                 place[1].rpartition("/")[2],
-                _now(decision.old),
-                _then(step, name, forecast, decision),
-                _why(decision) if step is Step.ISSUE else "",
+                _format_current_certificate(decision.current_certificate),
+                _format_planned_state(step, name, forecast, decision),
+                _format_reissue_reasons(decision) if step is RotationStep.ISSUE else "",
             )
 
 
-def _now(leaf: x509.Certificate | None) -> str:
+def _format_current_certificate(leaf: x509.Certificate | None) -> str:
     if leaf is None:
         return "none"
     return f"{leaf.serial_number:x}"[:8] + f", until {leaf.not_valid_after_utc:%Y-%m-%d}"
 
 
-def _then(step: Step, name: AuthorityName, forecast: Forecast, decision: Decision) -> str:
-    if step is Step.ISSUE:
+def _format_planned_state(
+    step: RotationStep, name: CaName, forecast: CaRotationForecast, decision: StoreDecision
+) -> str:
+    if step is RotationStep.ISSUE:
         return "external CA" if decision.wanted.external else f"{name} g{forecast.issuer}"
-    if decision.wanted.trusts_outside:
-        return f"trusts {', '.join(common_name(item.subject) for item in decision.wanted.trusted)}"
+    if decision.wanted.trusts_external_cas:
+        return (
+            f"trusts {', '.join(get_common_name(item.subject) for item in decision.wanted.trusted)}"
+        )
     trusted = ", ".join(f"g{number}" for number in sorted(forecast.trusted.get(step, ())))
     return f"trusts {name} {trusted}"
 
 
-def _why(decision: Decision) -> str:
+def _format_reissue_reasons(decision: StoreDecision) -> str:
     reasons = [item.reason.value for item in decision.findings] if decision.issue else []
     return ", ".join(reasons) or "its CA is replaced"
 
 
-def waits(forecasts: Mapping[AuthorityName, Forecast]) -> list[str]:
+def list_client_renew_commands(forecasts: Mapping[CaName, CaRotationForecast]) -> list[str]:
     """Return the commands that renew the clients for which a CA rotation waits."""
     context = click.get_current_context(silent=True)
     inventory = shlex.quote((context.params.get("inventory") if context else "") or "INVENTORY")
@@ -69,11 +73,11 @@ def waits(forecasts: Mapping[AuthorityName, Forecast]) -> list[str]:
     ]
 
 
-def show(
-    decisions: Mapping[Place, Decision],
-    authorities: Authorities,
-    announces: Collection[AuthorityName],
-    forecasts: Mapping[AuthorityName, Forecast],
+def print_rotation_plan(
+    decisions: Mapping[StoreRef, StoreDecision],
+    authorities: ClusterCas,
+    announces: Collection[CaName],
+    forecasts: Mapping[CaName, CaRotationForecast],
     left_alone: str,
 ) -> None:
     """Print the rotation's planned changes to standard error, as standard output is for programs.
@@ -87,7 +91,7 @@ def show(
         number = authorities.generations[name][-1].generation + 1
         console.print(f"CA {name} g{number} is created to replace the current one")
     table = Table(*_COLUMNS, box=None, pad_edge=False)
-    for row in rows(decisions, forecasts):
+    for row in build_rotation_rows(decisions, forecasts):
         table.add_row(*row)
     if table.row_count:
         console.print(table)
@@ -97,7 +101,7 @@ def show(
     for (host, base), decision in decisions.items():
         if decision.waits:
             console.print(f"{host}: {base}: {decision.waits}", soft_wrap=True)
-    if renew_commands := waits(forecasts):
+    if renew_commands := list_client_renew_commands(forecasts):
         console.print("the run then stops until these clients are renewed and use their bundles:")
         for line in renew_commands:
             console.print(f"  {line}", markup=False, soft_wrap=True)

@@ -12,17 +12,22 @@ from dataclasses import replace
 import click
 from pyinfra import host
 
-from strongbox.engine.operations import barrier, once
-from strongbox.roles.tls.deploy import open_keys, refuse_strangers
-from strongbox.roles.tls.facts import look, served
+from strongbox.engine.operations import barrier, once_per_run
+from strongbox.roles.tls.deploy import open_ca_keys, require_matching_ca_directory
+from strongbox.roles.tls.facts import fetch_current_stores, fetch_port_handshakes
 from strongbox.roles.tls.manifest_signing import sign_ca_directory
 from strongbox.roles.tls.operations import key_and_trust_stores
-from strongbox.roles.tls.rotation.deploy import once_for_all, replace_expired
-from strongbox.roles.tls.rotation.participants import Fleet, load
-from strongbox.roles.tls.store_state import CertificateError, decided, found, now
+from strongbox.roles.tls.rotation.deploy import recover_expired_cas, run_once_locally
+from strongbox.roles.tls.rotation.participants import RotationHosts, load_cas_and_clients
+from strongbox.roles.tls.store_state import (
+    CertificateError,
+    get_initial_stores,
+    get_run_time,
+    plan_host_stores,
+)
 
 
-def outlook(fleet: Fleet, serves: Callable[[], bool]) -> None:
+def plan_expiry_recovery(fleet: RotationHosts, serves: Callable[[], bool]) -> None:
     """Check that a recovery is needed, and print once what has expired and what will be done.
 
     :param serves: returns whether the cluster is still available; called only if no CA has expired.
@@ -30,17 +35,19 @@ def outlook(fleet: Fleet, serves: Callable[[], bool]) -> None:
         does not match the hosts. Nothing has been changed then.
     """
     # All hosts read their own stores in parallel; then one of them combines the results.
-    _of_host(host.name, fleet)
-    once("recovery", lambda: _outlook(fleet, serves))
+    _get_cached_expiries(host.name, fleet)
+    once_per_run("recovery", lambda: _check_and_print_recovery(fleet, serves))
 
 
-def _outlook(fleet: Fleet, serves: Callable[[], bool]) -> None:
-    authorities, issued = load(fleet)
+def _check_and_print_recovery(fleet: RotationHosts, serves: Callable[[], bool]) -> None:
+    authorities, issued = load_cas_and_clients(fleet)
     for item in fleet.hosts.values():
-        refuse_strangers(item, found(item).stores)
+        require_matching_ca_directory(item, get_initial_stores(item).stores)
     ca_names = authorities.generations.keys()
-    expired = frozenset(name for name in ca_names if authorities.expired(name, now()))
-    expired_lines = [line for name in fleet.hosts for line in _of_host(name, fleet)]
+    expired = frozenset(
+        name for name in ca_names if authorities.is_issuer_expired(name, get_run_time())
+    )
+    expired_lines = [line for name in fleet.hosts for line in _get_cached_expiries(name, fleet)]
     if not expired and not expired_lines:
         raise CertificateError(
             "no host certificate has expired, so there is nothing to recover: run without "
@@ -63,43 +70,43 @@ def _outlook(fleet: Fleet, serves: Callable[[], bool]) -> None:
         *expired_lines,
         "every host gets valid certificates, then all services restart",
     ]
-    lines += [f"expired too: {item.command}" for item in issued if item.ended(now())]
+    lines += [f"expired too: {item.command}" for item in issued if item.is_expired(get_run_time())]
     click.echo("\n".join(["", *lines]), err=True)
-    open_keys(fleet.first, ca_names - expired)
+    open_ca_keys(fleet.first, ca_names - expired)
 
 
-def _of_host(name: str, fleet: Fleet) -> list[str]:
-    return once(f"ended on {name}", lambda: list(_ended(name, fleet)))
+def _get_cached_expiries(name: str, fleet: RotationHosts) -> list[str]:
+    return once_per_run(f"ended on {name}", lambda: list(_describe_expired_certs(name, fleet)))
 
 
-def _ended(name: str, fleet: Fleet) -> Iterator[str]:
+def _describe_expired_certs(name: str, fleet: RotationHosts) -> Iterator[str]:
     """Yield a line for each missing or expired certificate in a host's keystores or on its ports.
 
     A port can still present an expired one if a killed run did not restart the service.
     """
     certificates = fleet.hosts[name]
-    for base, store in found(certificates).stores.items():
+    for base, store in get_initial_stores(certificates).stores.items():
         if certificates.stores[base].pem:
             continue  # the cluster's availability does not depend on non-Java processes
         if store.leaf is None:
             yield f"{name}: {base}: there is no certificate"
-        elif now() > store.leaf.not_valid_after_utc:
+        elif get_run_time() > store.leaf.not_valid_after_utc:
             yield f"{name}: {base}: expired on {store.leaf.not_valid_after_utc:%Y-%m-%d %H:%M} UTC"
-    for port, handshake in served(certificates).items():
-        if handshake.leaf and now() > handshake.leaf.not_valid_after_utc:
+    for port, handshake in fetch_port_handshakes(certificates).items():
+        if handshake.leaf and get_run_time() > handshake.leaf.not_valid_after_utc:
             yield f"{name}: port {port} presents an expired certificate"
 
 
-def write_stores(fleet: Fleet) -> None:
+def write_recovery_stores(fleet: RotationHosts) -> None:
     """Replace expired CAs, then write this host's missing or invalid stores, and wait for all
     hosts.
     """
     certificates = fleet.hosts[host.name]
     sign_ca_directory(certificates)
-    once_for_all(fleet, "TLS: replace expired CAs", replace_expired)
+    run_once_locally(fleet, "TLS: replace expired CAs", recover_expired_cas)
     barrier(name="wait for all hosts: CAs are valid", label="CAs are valid")
     # Skip non-Java stores that deploys/site.py has not created yet: their folders do not exist.
-    existing = found(certificates).stores
+    existing = get_initial_stores(certificates).stores
     stores = {
         base: store
         for base, store in certificates.stores.items()
@@ -109,7 +116,7 @@ def write_stores(fleet: Fleet) -> None:
     key_and_trust_stores(
         name="TLS: keys, certificates and truststores",
         certificates=certificates,
-        read=lambda: decided(certificates, look(certificates)),
+        read=lambda: plan_host_stores(certificates, fetch_current_stores(certificates)),
         foreseen=True,
     )
     barrier(name="wait for all hosts: certificates are in place", label="certificates are in place")

@@ -13,17 +13,17 @@ from typing import Annotated, ClassVar, Self
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
 from strongbox.engine.settings import Names, RoleSettings
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.profiles import CaName
 
 
-class Rotate(StrEnum):
+class CertRotationMode(StrEnum):
     DUE = "due"
     LEAF = "leaf"
     CA = "ca"
     RECOVER = "recover"
 
 
-def _choice(kind: type[StrEnum], value: object) -> object:
+def _parse_enum_choice(kind: type[StrEnum], value: object) -> object:
     choices = [str(item) for item in kind]
     if isinstance(value, str) and value in choices:
         return kind(value)
@@ -32,14 +32,14 @@ def _choice(kind: type[StrEnum], value: object) -> object:
     raise ValueError(f"{value!r} is not a valid value: {hint} are {', '.join(choices)}")
 
 
-def _authorities(value: object) -> object:
+def _parse_ca_names(value: object) -> object:
     names = value.split(",") if isinstance(value, str) else value
     if not isinstance(names, (list, tuple)):
         raise ValueError("must be CA names, separated by commas, such as cluster,clients")
-    return tuple(_choice(AuthorityName, name) for name in names if name)
+    return tuple(_parse_enum_choice(CaName, name) for name in names if name)
 
 
-def _cluster_generation(value: str) -> str:
+def _validate_cluster_generation(value: str) -> str:
     if value and not re.fullmatch(r"cluster-g[1-9]\d*", value):
         raise ValueError("must name a generation of the cluster CA, such as cluster-g2")
     return value
@@ -54,14 +54,16 @@ class RotateSettings(RoleSettings):
         "force_replace": "rotate",
     }
 
-    rotate: Annotated[Rotate, BeforeValidator(partial(_choice, Rotate))] = Field(
-        default=Rotate.DUE,
+    rotate: Annotated[
+        CertRotationMode, BeforeValidator(partial(_parse_enum_choice, CertRotationMode))
+    ] = Field(
+        default=CertRotationMode.DUE,
         description="What deploys/rotate_certs.py does: renew the certificates that are due "
         "(`due`), renew all certificates (`leaf`), replace CAs (`ca`), or recover a cluster whose "
         "certificates have expired (`recover`). For one run: --data rotate=leaf.",
     )
-    authority: Annotated[tuple[AuthorityName, ...], BeforeValidator(_authorities)] = Field(
-        default=tuple(AuthorityName),
+    authority: Annotated[tuple[CaName, ...], BeforeValidator(_parse_ca_names)] = Field(
+        default=tuple(CaName),
         validation_alias=AliasChoices("ca", "authority"),
         description="The CAs that rotate=ca replaces, or whose certificates rotate=leaf renews. "
         "For one run: --data rotate_ca=zookeeper,cluster.",
@@ -89,7 +91,7 @@ class RotateSettings(RoleSettings):
         description="CA generations whose keys are lost. rotate=ca replaces them without their "
         "signature. For one run: --data rotate_lost_keys=cluster-g2,clients-g2.",
     )
-    siem_trusts: Annotated[str, AfterValidator(_cluster_generation)] = Field(
+    siem_trusts: Annotated[str, AfterValidator(_validate_cluster_generation)] = Field(
         default="",
         description="Confirms that the SIEM in audit_siem trusts this new generation of the "
         "`cluster` CA. A rotation of that CA waits for it. For one run: --data "
@@ -97,22 +99,25 @@ class RotateSettings(RoleSettings):
     )
 
     @model_validator(mode="after")
-    def _authority_of_what(self) -> Self:
-        if "authority" in self.model_fields_set and self.rotate not in (Rotate.LEAF, Rotate.CA):
+    def _validate_options_for_mode(self) -> Self:
+        if "authority" in self.model_fields_set and self.rotate not in (
+            CertRotationMode.LEAF,
+            CertRotationMode.CA,
+        ):
             raise ValueError(
                 "rotate_ca only selects CAs: add --data rotate=ca to replace them, or --data "
                 "rotate=leaf to renew their certificates"
             )
-        if self.lost_keys and self.rotate is not Rotate.CA:
+        if self.lost_keys and self.rotate is not CertRotationMode.CA:
             raise ValueError("rotate_lost_keys needs a CA rotation: add --data rotate=ca")
         return self
 
     @property
-    def left_alone(self) -> str:
+    def skipped_recent_note(self) -> str:
         """A suffix for messages, saying that rotate=leaf or rotate=ca skipped recent items; empty
         in other modes.
         """
-        if self.rotate not in (Rotate.LEAF, Rotate.CA):
+        if self.rotate not in (CertRotationMode.LEAF, CertRotationMode.CA):
             return ""
         return (
             f"; what is less than {self.again_after_minutes} minutes old was left alone "
@@ -120,6 +125,6 @@ class RotateSettings(RoleSettings):
         )
 
     @property
-    def fresh(self) -> datetime.timedelta:
+    def min_rotation_age(self) -> datetime.timedelta:
         """The age below which rotate=leaf and rotate=ca skip a certificate or CA."""
         return datetime.timedelta(minutes=self.again_after_minutes)

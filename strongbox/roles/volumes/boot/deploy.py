@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-from strongbox.engine.operations import managed_paths
+from strongbox.engine.operations import ensure_paths
 from strongbox.roles.volumes.boot import files
-from strongbox.roles.volumes.boot.operations import known_to_custody, listening, removed
+from strongbox.roles.volumes.boot.operations import (
+    enable_unlock_socket,
+    install_host_credential,
+    uninstall_unlock_service,
+)
 
 
-def install(service: files.KeyService) -> None:
+def install_boot_unlock(service: files.BootUnlockConfig) -> None:
     """Install and enable the boot unlock service. Call this before crypttab refers to its
     socket.
     """
     if service.custody.by_identity:  # before the unit that loads the credential
-        known_to_custody(
+        install_host_credential(
             name="Volumes: install the host credential for unlocking at boot", service=service
         )
-    used = service.sealed if service.custody.by_identity else ""
-    managed_paths(
+    used = service.sealed_credential_path if service.custody.by_identity else ""
+    ensure_paths(
         name="Volumes: install the boot unlock service",
-        wanted=files.wanted(service),
+        wanted=files.render_boot_unlock_files(service),
         # Restarting the socket does not interrupt a request that is being served.
         after=[
             "systemctl daemon-reload",
@@ -26,9 +30,9 @@ def install(service: files.KeyService) -> None:
             f"rm -f {' '.join(path for path in files.IDENTITIES.values() if path != used)}",
         ],
     )
-    listening(name="Volumes: enable the boot unlock socket")
+    enable_unlock_socket(name="Volumes: enable the boot unlock socket")
 
 
-def remove() -> None:
+def remove_boot_unlock() -> None:
     """Remove the boot unlock service. Call this once crypttab no longer refers to its socket."""
-    removed(name="Volumes: remove the boot unlock service")
+    uninstall_unlock_service(name="Volumes: remove the boot unlock service")

@@ -12,13 +12,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import strongbox
-from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
-from strongbox.roles.custody.backend import AtBoot
+from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
+from strongbox.roles.custody.backend import BootUnwrapConfig
 from strongbox.roles.volumes import names
-from strongbox.system.distros import Need
+from strongbox.system.distros import PackageNeed
 
 #: Needed to run `key_service.py` (python3-minimal has neither json nor http) and to open volumes.
-PACKAGES = (Need.PYTHON, Need.CERTIFICATES, Need.CRYPTSETUP, Need.CRYPTTAB)
+PACKAGES = (
+    PackageNeed.PYTHON,
+    PackageNeed.CERTIFICATES,
+    PackageNeed.CRYPTSETUP,
+    PackageNeed.CRYPTTAB,
+)
 #: The key field of a volume's line in crypttab. Its options must have ``_netdev``: otherwise
 #: sysinit.target waits for the volume, and the key service for sysinit.target.
 SOCKET = "/run/strongbox/key.sock"
@@ -43,7 +48,7 @@ _HERE = Path(__file__).parent
 
 
 @dataclass(frozen=True)
-class KeyService:
+class BootUnlockConfig:
     """The configuration of one host's boot unlock service.
 
     :param host: the host's `common_hostname`, as used in the encryption context.
@@ -56,39 +61,39 @@ class KeyService:
     cluster: str
     host: str
     volumes: Mapping[str, str]
-    custody: AtBoot
+    custody: BootUnwrapConfig
     identity: str = ""
     sealed_by: str = "tpm2"
 
     @property
-    def sealed(self) -> str:
+    def sealed_credential_path(self) -> str:
         return IDENTITIES[self.sealed_by]
 
 
-def packages(service: KeyService) -> Sequence[str]:
+def list_boot_unlock_packages(service: BootUnlockConfig) -> Sequence[str]:
     if not service.custody.by_identity:
         return (*PACKAGES, *service.custody.packages)
     # systemd loads the TPM libraries at run time, but does not depend on their packages.
-    tpm = (Need.TPM,) if service.sealed_by == "tpm2" else ()
-    return (*PACKAGES, *service.custody.packages, Need.SEAL, *tpm)
+    tpm = (PackageNeed.TPM,) if service.sealed_by == "tpm2" else ()
+    return (*PACKAGES, *service.custody.packages, PackageNeed.SEAL, *tpm)
 
 
-def wanted(service: KeyService) -> list[ManagedDirectory | ManagedFile]:
+def render_boot_unlock_files(service: BootUnlockConfig) -> list[ManagedDirectory | ManagedFile]:
     """Return the boot unlock service's directories and files in write order: the program after its
     dependencies.
     """
-    identity = f"\nLoadCredentialEncrypted=identity:{service.sealed}\n"
+    identity = f"\nLoadCredentialEncrypted=identity:{service.sealed_credential_path}\n"
     return [
         ManagedDirectory("/etc/strongbox", "root", "root", "755"),
-        _unit(SERVICE_UNIT, identity if service.custody.by_identity else ""),
-        ManagedFile(MODULES, _modules(service.custody), "root", "root", "644"),
+        _render_systemd_unit(SERVICE_UNIT, identity if service.custody.by_identity else ""),
+        ManagedFile(MODULES, _build_modules_zip(service.custody), "root", "root", "644"),
         ManagedFile(PROGRAM, (_HERE / "key_service.py").read_bytes(), "root", "root", "755"),
-        ManagedFile(CONFIG, _config(service), "root", "root", "600"),
-        _unit(SOCKET_UNIT),
+        ManagedFile(CONFIG, _render_config_json(service), "root", "root", "600"),
+        _render_systemd_unit(SOCKET_UNIT),
     ]
 
 
-def identity_digest(service: KeyService, content: bytes) -> ManagedFile:
+def render_credential_digest(service: BootUnlockConfig, content: bytes) -> ManagedFile:
     """Return the file with the SHA-256 of the host credential. It is written after the credential
     is installed.
     """
@@ -96,7 +101,7 @@ def identity_digest(service: KeyService, content: bytes) -> ManagedFile:
     return ManagedFile(IDENTITY_DIGEST, text.encode(), "root", "root", "600")
 
 
-def trial(service: KeyService, content: bytes) -> str:
+def render_credential_test_input(service: BootUnlockConfig, content: bytes) -> str:
     """Return the JSON that `try_identity.py` reads on stdin to test a host credential."""
     return json.dumps(
         {
@@ -104,18 +109,18 @@ def trial(service: KeyService, content: bytes) -> str:
             "host": service.host,
             "identity": base64.b64encode(content).decode(),
             "volume": next(iter(service.volumes)),
-            "modules": base64.b64encode(_modules(service.custody)).decode(),
-            **_by_module(service.custody),
+            "modules": base64.b64encode(_build_modules_zip(service.custody)).decode(),
+            **_serialize_custody(service.custody),
         }
     )
 
 
-def _unit(path: str, more: str = "") -> ManagedFile:
+def _render_systemd_unit(path: str, more: str = "") -> ManagedFile:
     content = (_HERE / "templates" / Path(path).name).read_bytes()
     return ManagedFile(path, content + more.encode(), "root", "root", "644")
 
 
-def _modules(custody: AtBoot) -> bytes:
+def _build_modules_zip(custody: BootUnwrapConfig) -> bytes:
     """Return a reproducible, importable zip file of the modules that unwrap keys and check pins."""
     modules = (*custody.modules, *PIN_MODULES)
     members = {
@@ -134,7 +139,7 @@ def _modules(custody: AtBoot) -> bytes:
     return buffer.getvalue()
 
 
-def _by_module(custody: AtBoot) -> dict[str, object]:
+def _serialize_custody(custody: BootUnwrapConfig) -> dict[str, object]:
     """Return the key service's scheme, Python module and settings for a JSON configuration."""
     return {
         "scheme": custody.scheme,
@@ -143,11 +148,11 @@ def _by_module(custody: AtBoot) -> dict[str, object]:
     }
 
 
-def _config(service: KeyService) -> bytes:
+def _render_config_json(service: BootUnlockConfig) -> bytes:
     data = {
         "cluster": service.cluster,
         "host": service.host,
-        "custody": _by_module(service.custody),
+        "custody": _serialize_custody(service.custody),
         "volumes": {
             names.mapping(volume): {"name": volume, "device": device}
             for volume, device in service.volumes.items()
@@ -161,19 +166,20 @@ OWN_PATHS = (
     PROGRAM, CONFIG, MODULES, *IDENTITIES.values(), IDENTITY_DIGEST,
     SERVICE_UNIT, SOCKET_UNIT, ENABLED, SOCKET, REFUSED,
 )  # fmt: skip
-#: Paths that show whether the service is installed; read by `is_listening` and `remains`.
+#: Paths that show whether the service is installed; read by `is_unlock_socket_listening` and
+#: `find_installed_unlock_paths`.
 STATE_PATHS = (*OWN_PATHS, TARGET_ENABLED)
 
 
-def is_listening(seen: Mapping[str, PathState]) -> bool:
+def is_unlock_socket_listening(seen: Mapping[str, PathState]) -> bool:
     """Return whether systemd listens on the boot unlock socket now, and will after a reboot."""
-    enabled = all(seen[path].kind is Kind.LINK for path in (ENABLED, TARGET_ENABLED))
-    return enabled and seen[SOCKET].kind is Kind.OTHER
+    enabled = all(seen[path].kind is PathKind.LINK for path in (ENABLED, TARGET_ENABLED))
+    return enabled and seen[SOCKET].kind is PathKind.OTHER
 
 
-def remains(seen: Mapping[str, PathState]) -> list[str]:
+def find_installed_unlock_paths(seen: Mapping[str, PathState]) -> list[str]:
     """Return the paths of the boot unlock service that exist on the host.
 
     remote-cryptsetup.target is not among them: it stays enabled, as other software may rely on it.
     """
-    return [path for path in OWN_PATHS if seen[path].kind is not Kind.ABSENT]
+    return [path for path in OWN_PATHS if seen[path].kind is not PathKind.ABSENT]

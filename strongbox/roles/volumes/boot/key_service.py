@@ -54,24 +54,24 @@ _MCL_CURRENT, _MCL_FUTURE = 1, 2
 T = TypeVar("T")
 
 
-class Refused(Exception):
+class KeyRequestRefusedError(Exception):
     """The key cannot be delivered, and retrying would not help. The message is one line with the
     fix.
     """
 
 
-class Unavailable(Exception):
+class KeyUnavailableError(Exception):
     """The key cannot be delivered now, but a retry may succeed. The same cause always gives the
     same message.
     """
 
 
-class Gone(Exception):
+class ClientDisconnectedError(Exception):
     """systemd-cryptsetup has closed the connection and no longer waits for the key."""
 
 
 @dataclass(frozen=True)
-class Volume:
+class BootVolume:
     """The name and block device of a volume that is unlocked at boot."""
 
     name: str
@@ -79,7 +79,7 @@ class Volume:
 
 
 @dataclass(frozen=True)
-class Config:
+class KeyServiceConfig:
     """The content of ``/etc/strongbox/key-service.json``.
 
     :param volumes: the volumes, by device-mapper name.
@@ -91,7 +91,7 @@ class Config:
 
     cluster: str
     host: str
-    volumes: Mapping[str, Volume]
+    volumes: Mapping[str, BootVolume]
     custody: Mapping[str, Any]
     retry_first_s: float
     retry_max_s: float
@@ -99,7 +99,7 @@ class Config:
     declared: str = ""
 
 
-def log(level: int, text: str) -> None:
+def log_to_journal(level: int, text: str) -> None:
     """Write one line to the journal, with the priority as a ``<N>`` prefix (sd-daemon(3))."""
     print(f"<{level}>{text}", file=sys.stderr, flush=True)
 
@@ -107,7 +107,7 @@ def log(level: int, text: str) -> None:
 ERROR, WARNING, INFO = 3, 4, 6
 
 
-def load_config(path: str) -> Config:
+def load_config(path: str) -> KeyServiceConfig:
     """Read the service's JSON configuration.
 
     :raises Refused: if the file is missing, damaged, another user's, or accessible to others.
@@ -116,16 +116,16 @@ def load_config(path: str) -> Config:
         with Path(path).open("rb") as file:
             status = os.fstat(file.fileno())
             if status.st_uid != os.geteuid() or stat.S_IMODE(status.st_mode) & 0o077:
-                raise Refused(
+                raise KeyRequestRefusedError(
                     f"{path} has the wrong owner or is accessible to others: chown it to root, "
                     "chmod 600"
                 )
             data = json.loads(file.read())
-        return Config(
+        return KeyServiceConfig(
             cluster=str(data["cluster"]),
             host=str(data["host"]),
             volumes={
-                str(mapping): Volume(str(item["name"]), str(item["device"]))
+                str(mapping): BootVolume(str(item["name"]), str(item["device"]))
                 for mapping, item in data["volumes"].items()
             },
             # Earlier releases supported only AWS KMS, and named no module.
@@ -141,18 +141,18 @@ def load_config(path: str) -> Config:
             declared=str(data.get("declared", "")),
         )
     except OSError as error:
-        raise Refused(
+        raise KeyRequestRefusedError(
             f"{path}: {error.strerror}: run deploys/site.py, which installs this configuration of "
             "the boot unlock service"
         ) from None
     except (KeyError, TypeError, ValueError, AttributeError):
-        raise Refused(
+        raise KeyRequestRefusedError(
             f"{path} is damaged: run deploys/site.py, which rewrites this configuration of the "
             "boot unlock service"
         ) from None
 
 
-def asked_for(connection: socket.socket) -> str:
+def get_requested_mapping(connection: socket.socket) -> str:
     """Return the name of the device-mapper mapping that systemd-cryptsetup wants to open.
 
     :raises Refused: if the peer is not root, or not systemd-cryptsetup.
@@ -162,21 +162,21 @@ def asked_for(connection: socket.socket) -> str:
     )
     pid, uid, _ = struct.unpack("3i", credentials)
     if uid != os.geteuid():
-        raise Refused(
+        raise KeyRequestRefusedError(
             f"user {uid} asked for a key: only root may request machine keys; if this is "
             f"unexpected, investigate that user's process {pid}, which sent the request"
         )
     address = connection.getpeername()
     peer_match = _PEER.fullmatch(address) if isinstance(address, bytes) else None
     if not peer_match:
-        raise Refused(
+        raise KeyRequestRefusedError(
             "the request names no volume: only systemd-cryptsetup may request a key; to open a "
             "volume by hand, run deploys/unlock.py"
         )
     return peer_match[1].decode()
 
 
-def read_metadata(device: str) -> Any:
+def read_luks_metadata(device: str) -> Any:
     """Return the JSON metadata of the device's LUKS2 header.
 
     :raises Unavailable: if the device does not exist or cannot be read.
@@ -192,19 +192,19 @@ def read_metadata(device: str) -> Any:
         return json.loads(output)
     except (OSError, subprocess.SubprocessError, ValueError):
         if not Path(device).exists():
-            raise Unavailable(
+            raise KeyUnavailableError(
                 f"{device} does not exist: attach the disk, or correct its device in "
                 "volumes_layout and run deploys/site.py"
             ) from None
-        raise Unavailable(
+        raise KeyUnavailableError(
             f"the LUKS2 header of {device} cannot be read: check the disk with dmesg and "
             f"`cryptsetup luksDump {device}`; deploys/restore_header.py restores a damaged header"
         ) from None
 
 
-def authenticate(metadata: Any, volume: Volume, config: Config) -> None:
-    """Raise `Refused` unless the LUKS header matches its pin, or is from a release that wrote no
-    pins.
+def authenticate_luks_header(metadata: Any, volume: BootVolume, config: KeyServiceConfig) -> None:
+    """Raise `KeyRequestRefusedError` unless the LUKS header matches its pin, or is from a release
+    that wrote no pins.
     """
     pin = importlib.import_module("strongbox.roles.volumes.pin")
     names = importlib.import_module("strongbox.roles.volumes.names")
@@ -223,13 +223,13 @@ def authenticate(metadata: Any, volume: Volume, config: Config) -> None:
         else:
             pin.pin_of(metadata)
     except pin.HeaderMismatchError as error:
-        raise Refused(
+        raise KeyRequestRefusedError(
             f"the LUKS header of {volume.device} is not authentic: {error}; run deploys/unlock.py, "
             "which prints the fix"
         ) from None
 
 
-def tokens(volume: Volume, config: Config) -> list[Any]:
+def read_wrapped_machine_keys(volume: BootVolume, config: KeyServiceConfig) -> list[Any]:
     """Authenticate the volume's LUKS header and return its wrapped machine keys, the newest first.
 
     During a key rotation there are two, and each opens the volume.
@@ -238,21 +238,22 @@ def tokens(volume: Volume, config: Config) -> list[Any]:
     :raises Refused: if the header is not authentic or has no wrapped key.
     """
     token = importlib.import_module("strongbox.roles.volumes.token")
-    metadata = read_metadata(volume.device)
-    authenticate(metadata, volume, config)
+    metadata = read_luks_metadata(volume.device)
+    authenticate_luks_header(metadata, volume, config)
     wrapped_keys = [item.wrapped for item in token.seen(metadata).bound(token.Purpose.VOLUME)]
     if not wrapped_keys:
-        raise Refused(
+        raise KeyRequestRefusedError(
             f"{volume.device} has no wrapped key in its LUKS2 tokens: use deploys/unlock.py, which "
             "opens the volume or prints the fix"
         )
     return wrapped_keys
 
 
-def unwrapping(config: Config) -> Callable[[Volume], bytes]:
+def make_key_unwrapper(config: KeyServiceConfig) -> Callable[[BootVolume], bytes]:
     """Return a function that unwraps a volume's machine key through the configured key service.
 
-    That function raises `Unavailable` if a retry may help, and `Refused` if it would not.
+    That function raises `KeyUnavailableError` if a retry may help, and `KeyRequestRefusedError` if
+    it would not.
     """
     sys.path.insert(0, config.custody.get("modules", MODULES))
     protocol = importlib.import_module("strongbox.roles.custody.protocol")
@@ -260,10 +261,10 @@ def unwrapping(config: Config) -> Callable[[Volume], bytes]:
     identity = Path(os.environ.get("CREDENTIALS_DIRECTORY", ""), IDENTITY)
     scheme = config.custody["scheme"]
 
-    def unwrap_with_login_limit(volume: Volume) -> bytes:
+    def unwrap_with_login_limit(volume: BootVolume) -> bytes:
         if not identity.exists():
             return unwrap_machine_key(volume)
-        return sparingly(
+        return call_with_lockout_guard(
             partial(unwrap_machine_key, volume),
             protocol.LoginRefused,
             Path(config.custody.get("refused", REFUSED)),
@@ -274,15 +275,19 @@ def unwrapping(config: Config) -> Callable[[Volume], bytes]:
         try:
             return module.at_boot(config.custody["settings"], str(identity))
         except (KeyError, TypeError, ValueError):
-            raise Refused(
+            raise KeyRequestRefusedError(
                 "the configuration of the boot unlock service is damaged: run deploys/site.py"
             ) from None
 
-    def unwrap_machine_key(volume: Volume) -> bytes:
+    def unwrap_machine_key(volume: BootVolume) -> bytes:
         context = protocol.KeyContext(config.cluster, config.host, volume.name, "volume")
-        usable = [wrapped for wrapped in tokens(volume, config) if wrapped.scheme == scheme]
+        usable = [
+            wrapped
+            for wrapped in read_wrapped_machine_keys(volume, config)
+            if wrapped.scheme == scheme
+        ]
         if not usable:
-            raise Refused(
+            raise KeyRequestRefusedError(
                 f"{volume.device}: its machine key was not wrapped with {scheme}: run "
                 "deploys/unlock.py now, then deploys/rotate_volume_keys.py"
             )
@@ -299,12 +304,14 @@ def unwrapping(config: Config) -> Callable[[Volume], bytes]:
                 return key
         # The platform's administrator can fix any of these errors, except a token of another
         # volume.
-        raise Unavailable(reasons[0])
+        raise KeyUnavailableError(reasons[0])
 
     return unwrap_with_login_limit
 
 
-def sparingly(attempt: Callable[[], T], refusal: type[Exception], note: Path, identity: str) -> T:
+def call_with_lockout_guard(
+    attempt: Callable[[], T], refusal: type[Exception], note: Path, identity: str
+) -> T:
     """Call *attempt* under a host-wide lock, unless the key service recently rejected the host
     credential.
 
@@ -318,7 +325,7 @@ def sparingly(attempt: Callable[[], T], refusal: type[Exception], note: Path, id
         with suppress(ValueError):
             last = json.loads(note.read_text())
             if last["identity"] == identity and time.monotonic() < last["until"]:
-                raise Unavailable(last["reason"])
+                raise KeyUnavailableError(last["reason"])
         try:
             return attempt()
         except refusal as error:
@@ -328,11 +335,14 @@ def sparingly(attempt: Callable[[], T], refusal: type[Exception], note: Path, id
                 note.write_text(
                     json.dumps({"identity": identity, "until": until, "reason": reason})
                 )
-            raise Unavailable(reason) from None
+            raise KeyUnavailableError(reason) from None
 
 
-def persist(attempt: Callable[[], T], name: str, config: Config, connection: socket.socket) -> T:
-    """Call *attempt* until it no longer raises `Unavailable`. Log the reason whenever it changes.
+def retry_with_backoff(
+    attempt: Callable[[], T], name: str, config: KeyServiceConfig, connection: socket.socket
+) -> T:
+    """Call *attempt* until it no longer raises `KeyUnavailableError`. Log the reason whenever it
+    changes.
 
     :raises Gone: if systemd-cryptsetup closes the connection meanwhile.
     """
@@ -340,13 +350,13 @@ def persist(attempt: Callable[[], T], name: str, config: Config, connection: soc
     while True:
         try:
             result = attempt()
-        except Unavailable as error:
+        except KeyUnavailableError as error:
             if str(error) != reason:
-                log(WARNING, f"{name}: {error}; trying again until it works")
+                log_to_journal(WARNING, f"{name}: {error}; trying again until it works")
             reason = str(error)
         else:
             if failures:
-                log(INFO, f"{name}: unwrapped after {failures} failed attempts")
+                log_to_journal(INFO, f"{name}: unwrapped after {failures} failed attempts")
             return result
         wait_s = min(config.retry_max_s, config.retry_first_s * 2 ** min(failures, 30))
         failures += 1
@@ -356,15 +366,15 @@ def persist(attempt: Callable[[], T], name: str, config: Config, connection: soc
         poll.register(connection, 0)
         # Jitter, so that hosts that lost the key service together do not all retry together.
         if poll.poll(wait_s * random.uniform(0.5, 1) * 1000):
-            raise Gone
+            raise ClientDisconnectedError
 
 
-def keep_off_swap() -> None:
+def lock_process_memory() -> None:
     """Try to lock the process's memory so that keys cannot be swapped out. The unit forbids swap
     too.
     """
     if ctypes.CDLL(None, use_errno=True).mlockall(_MCL_CURRENT | _MCL_FUTURE) != 0:
-        log(
+        log_to_journal(
             WARNING,
             f"memory is not locked: {os.strerror(ctypes.get_errno())}; keys could reach swap: "
             "check LimitMEMLOCK of strongbox-key@.service",
@@ -375,35 +385,35 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description="Unwraps the key of a volume.")
     parser.add_argument("--config", default=CONFIG)
     options = parser.parse_args(arguments)
-    keep_off_swap()
+    lock_process_memory()
     name = "?"
     try:
         config = load_config(options.config)
         try:
             connection = socket.socket(fileno=sys.stdin.fileno())
-            name = asked_for(connection)
+            name = get_requested_mapping(connection)
         except OSError:
-            raise Refused(
+            raise KeyRequestRefusedError(
                 "standard input is not a socket: only systemd can start this program, through "
                 "strongbox-key.socket; to open a volume by hand, run deploys/unlock.py"
             ) from None
         volume = config.volumes.get(name)
         if volume is None:
-            raise Refused(
+            raise KeyRequestRefusedError(
                 f"{options.config} has no volume of that name: run deploys/site.py, which updates "
                 "that file and /etc/crypttab"
             )
-        attempt = partial(unwrapping(config), volume)
-        key = persist(attempt, name, config, connection)
+        attempt = partial(make_key_unwrapper(config), volume)
+        key = retry_with_backoff(attempt, name, config, connection)
         connection.sendall(key)
         connection.shutdown(socket.SHUT_WR)
-    except Refused as error:
-        log(ERROR, f"{name}: no key: {error}")
+    except KeyRequestRefusedError as error:
+        log_to_journal(ERROR, f"{name}: no key: {error}")
         return 1
-    except (Gone, BrokenPipeError, ConnectionError):
-        log(INFO, f"{name}: systemd-cryptsetup no longer waits for the key")
+    except (ClientDisconnectedError, BrokenPipeError, ConnectionError):
+        log_to_journal(INFO, f"{name}: systemd-cryptsetup no longer waits for the key")
         return 0
-    log(INFO, f"{name}: key delivered")
+    log_to_journal(INFO, f"{name}: key delivered")
     return 0
 
 

@@ -13,8 +13,14 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine import bundler
-from strongbox.engine.operations import Commands, changing, observed, refuse, write_command
-from strongbox.engine.plan import Kind
+from strongbox.engine.operations import (
+    Commands,
+    host_error,
+    observe_paths,
+    report_change,
+    write_file_command,
+)
+from strongbox.engine.plan import PathKind
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.custody.protocol import CustodyError
@@ -31,7 +37,7 @@ systemctl disable --now --quiet strongbox-key.socket 2>/dev/null || :
 systemctl stop 'strongbox-key@*.service'
 rm -f {shlex.join(files.OWN_PATHS)}
 systemctl daemon-reload"""
-_TRIAL = bundler.command(Path(__file__).with_name("try_identity.py"), 120)
+_TRIAL = bundler.bundled_program_command(Path(__file__).with_name("try_identity.py"), 120)
 
 # The credential is never written to a file in plaintext. The TPM releases it whatever was booted,
 # because an update of the Secure Boot lists would otherwise keep the host down: PCR 16 is for
@@ -48,7 +54,7 @@ echo "$(uname -n): the host credential could not be sealed with '{by}' \
 
 
 @operation()
-def known_to_custody(service: files.KeyService) -> Commands:
+def install_host_credential(service: files.BootUnlockConfig) -> Commands:
     """Install the host's credential for the key service, sealed with systemd-creds.
 
     Sealed by the TPM, it cannot be read from a copy of the host's disks. The host itself tests the
@@ -56,12 +62,15 @@ def known_to_custody(service: files.KeyService) -> Commands:
 
     + service: names the credential file on this machine; without it, the host keeps its own
     """
-    path_states = observed((service.sealed, files.IDENTITY_DIGEST))
+    path_states = observe_paths((service.sealed_credential_path, files.IDENTITY_DIGEST))
     # Earlier releases sealed the file's content even if it was empty.
     is_empty = (
-        path_states[files.IDENTITY_DIGEST].sha256 == files.identity_digest(service, b"").sha256
+        path_states[files.IDENTITY_DIGEST].sha256
+        == files.render_credential_digest(service, b"").sha256
     )
-    is_installed = path_states[service.sealed].kind is Kind.FILE and not is_empty
+    is_installed = (
+        path_states[service.sealed_credential_path].kind is PathKind.FILE and not is_empty
+    )
     if is_installed and not (service.identity and Path(service.identity).expanduser().exists()):
         host.noop("the host credential is installed")
         return
@@ -73,39 +82,41 @@ def known_to_custody(service: files.KeyService) -> Commands:
                 "certificate (strongbox help boot-unlock)"
             )
         file = Path(service.identity).expanduser()
-        content = secret_source.from_file(file, "identity")
-        digest = files.identity_digest(service, content)
+        content = secret_source.read_secret_file(file, "identity")
+        digest = files.render_credential_digest(service, content)
         if is_installed and path_states[digest.path].sha256 == digest.sha256:
             host.noop("the host credential is up to date")
             return
-        service.custody.check(str(file))
+        service.custody.check_credential_file(str(file))
     except (SecretError, CustodyError) as error:
         consequence = (
             "; the host has an empty credential, so its volumes would stay closed after a reboot"
         )
-        raise refuse(f"{error}{consequence if is_empty else ''}") from None
-    changing(f"{service.sealed}: write the sealed host credential")
-    yield StringCommand(_TRIAL, _stdin=files.trial(service, content))
-    yield sealing(service, content)
-    yield write_command(digest)
+        raise host_error(f"{error}{consequence if is_empty else ''}") from None
+    report_change(f"{service.sealed_credential_path}: write the sealed host credential")
+    yield StringCommand(_TRIAL, _stdin=files.render_credential_test_input(service, content))
+    yield build_seal_command(service, content)
+    yield write_file_command(digest)
 
 
-def sealing(service: files.KeyService, content: bytes) -> StringCommand:
+def build_seal_command(service: files.BootUnlockConfig, content: bytes) -> StringCommand:
     """Return the command that seals the host credential with systemd-creds. The credential travels
     on stdin.
     """
     encoded = base64.b64encode(content).decode()
-    script = _SEAL.format(path=service.sealed, by=service.sealed_by, size=len(encoded))
+    script = _SEAL.format(
+        path=service.sealed_credential_path, by=service.sealed_by, size=len(encoded)
+    )
     return StringCommand(script, _stdin=encoded)
 
 
 @operation()
-def listening() -> Commands:
+def enable_unlock_socket() -> Commands:
     """Enable and start the socket on which systemd-cryptsetup requests keys."""
-    if files.is_listening(observed(files.STATE_PATHS)):
+    if files.is_unlock_socket_listening(observe_paths(files.STATE_PATHS)):
         host.noop("the boot unlock socket is listening")
         return
-    changing(f"listen on {files.SOCKET}")
+    report_change(f"listen on {files.SOCKET}")
     yield StringCommand(
         "systemctl enable --quiet strongbox-key.socket remote-cryptsetup.target "
         "&& systemctl restart strongbox-key.socket"
@@ -113,12 +124,12 @@ def listening() -> Commands:
 
 
 @operation()
-def removed() -> Commands:
+def uninstall_unlock_service() -> Commands:
     """Remove the boot unlock service. Fails while /etc/crypttab still refers to its socket."""
-    installed_paths = files.remains(observed(files.STATE_PATHS))
+    installed_paths = files.find_installed_unlock_paths(observe_paths(files.STATE_PATHS))
     if not installed_paths:
         host.noop("the boot unlock service is not installed")
         return
     for path in installed_paths:
-        changing(f"{path}: remove")
+        report_change(f"{path}: remove")
     yield StringCommand(_REMOVE)

@@ -13,18 +13,18 @@ import json
 import sys
 from typing import Any
 
-from strongbox.protocol.connection import in_memory
+from strongbox.protocol.connection import in_memory_pem_path
 
 
 def main() -> None:
     request = json.load(sys.stdin)
     modules, identity = (base64.b64decode(request[name]) for name in ("modules", "identity"))
-    with in_memory(modules) as path, in_memory(identity) as credential_path:
+    with in_memory_pem_path(modules) as path, in_memory_pem_path(identity) as credential_path:
         sys.path.insert(0, path)
-        try_out(request, credential_path)
+        verify_host_credential(request, credential_path)
 
 
-def try_out(given: dict[str, Any], identity: str) -> None:
+def verify_host_credential(given: dict[str, Any], identity: str) -> None:
     """Exit with an error message unless the key service would unwrap keys for this credential.
 
     :param identity: path of a private in-memory file with the credential.

@@ -21,23 +21,31 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, NoReturn
 
-from strongbox.engine.host.commands import lines, printed
+from strongbox.engine.host.commands import command_stdout, read_file_lines
 from strongbox.roles.volumes.host.pins import read_pins
-from strongbox.roles.volumes.luks2 import AREA, AREAS, Header, Luks, copies_of, key_areas, read
+from strongbox.roles.volumes.luks2 import (
+    AREA,
+    AREAS,
+    LuksHeader,
+    LuksSummary,
+    list_backup_areas,
+    parse_header_copies,
+    parse_luks_summary,
+)
 from strongbox.roles.volumes.pin import DECLARED
 
 MIB = 1 << 20
 #: Bytes before a LUKS2 volume's data. The marker of an unfinished format is written at this offset.
-HEAD = 16 * MIB
-MARK = "strongbox formatting "
+LUKS_DATA_OFFSET = 16 * MIB
+FORMAT_MARKER = "strongbox formatting "
 FSTAB, CRYPTTAB = "/etc/fstab", "/etc/crypttab"
-BLOCK = ["# strongbox volumes: begin", "# strongbox volumes: end"]
+BLOCK_DELIMITERS = ["# strongbox volumes: begin", "# strongbox volumes: end"]
 #: Kinds of devices that can become a volume.
 KINDS = frozenset({"disk", "part", "lvm", "multipath", "loop"})
 #: Exit statuses of the host programs, besides 0 and 1.
 WRONG_KEY, CHANGED, BUSY = 2, 3, 4
 #: blkid's exit statuses for no signature and for several conflicting ones.
-NOTHING, SEVERAL = 2, 8
+BLKID_NOTHING, BLKID_AMBIVALENT = 2, 8
 #: Without this, cryptsetup tries other programs' tokens first, and can succeed with a wrong key.
 ONLY_THIS_KEY = ("--token-type", "strongbox-none")
 #: Prefix for a cryptsetup command that reads a file. SELinux would otherwise move it to a domain
@@ -61,7 +69,7 @@ class OpenMapping:
     mounted: tuple[str, ...] = ()
     filesystem: str = ""
 
-    def is_of(self, luks_uuid: str) -> bool:
+    def has_luks_uuid(self, luks_uuid: str) -> bool:
         return self.uuid.startswith(f"CRYPT-LUKS2-{luks_uuid.replace('-', '')}-")
 
 
@@ -82,14 +90,14 @@ class MountPoint:
 
 
 @dataclass(frozen=True)
-class Seen:
+class ObservedDisk:
     """The observed state of one declared block device.
 
     :param kernel: its kernel name; empty if the device does not exist.
     :param children: its partitions. Their holders and mounts count as the device's.
     :param listed: the files that refer to it (fstab, crypttab, mdstat).
     :param exclusive: whether it could be opened exclusively, so that nothing else uses it.
-    :param blkid: blkid's exit status; see `Disk.probe`.
+    :param blkid: blkid's exit status; see `Disk.run_blkid`.
     :param head_zero: whether the first 16 MiB are zero. Like ``tail_zero`` (samples of the rest),
         it is None if not read because the device is already known not to be empty.
     :param mark: the UUID of a volume whose formatting began on this device.
@@ -116,8 +124,8 @@ class Seen:
     head_zero: bool | None = None
     tail_zero: bool | None = None
     mark: str = ""
-    luks: Luks | None = None
-    header: Header = field(default_factory=Header)
+    luks: LuksSummary | None = None
+    header: LuksHeader = field(default_factory=LuksHeader)
     mapping: OpenMapping | None = None
     mount_point: MountPoint = MountPoint()
     unknown: tuple[str, ...] = ()
@@ -128,15 +136,15 @@ class Seen:
         :param but_for: require the marker of this volume UUID instead, left by a format that was
             interrupted before it wrote a header. The header area need not be zero then.
         """
-        has_no_signature = self.blkid == NOTHING and not self.children and not self.signatures
+        has_no_signature = self.blkid == BLKID_NOTHING and not self.children and not self.signatures
         is_begun = bool(but_for or self.head_zero) and self.mark == but_for
         return has_no_signature and is_begun and self.tail_zero is True
 
-    def is_new(self, uuid: str, label: str) -> bool:
+    def is_unfinished_volume(self, uuid: str, label: str) -> bool:
         """Return whether the device has an intact LUKS header with this UUID and the label of an
         unfinished volume.
         """
-        luks = self.luks or Luks("")
+        luks = self.luks or LuksSummary("")
         is_whole = not self.children and not luks.damaged and luks.torn != "first"
         is_first = (self.blkid, self.type) == (0, "crypto_LUKS")
         first = self.header.first or luks
@@ -145,7 +153,7 @@ class Seen:
 
 
 @dataclass(frozen=True)
-class Looked:
+class ObservedVolumes:
     """The observed state of all declared volumes of a host.
 
     :param verified_ebs: ids of the EBS volumes that the host records as verified to be encrypted.
@@ -153,16 +161,16 @@ class Looked:
     :param blind: the host is new, and cannot be probed until it has Python.
     """
 
-    volumes: Mapping[str, Seen]
+    volumes: Mapping[str, ObservedDisk]
     verified_ebs: frozenset[str] = frozenset()
     blocks: Mapping[str, list[str]] = field(default_factory=dict)
     blind: bool = False
 
-    def of(self, volume: str) -> Seen:
+    def get_disk(self, volume: str) -> ObservedDisk:
         """Return the observed state of a volume's disk, marked as unknown if it was not
         inspected.
         """
-        return self.volumes.get(volume, Seen(unknown=("it was not inspected",)))
+        return self.volumes.get(volume, ObservedDisk(unknown=("it was not inspected",)))
 
 
 class Disk:
@@ -177,103 +185,118 @@ class Disk:
         self.at = _DEVICES / self.kernel
 
     @property
-    def is_there(self) -> bool:
+    def exists(self) -> bool:
         return Path(self.path).is_block_device()
 
-    def look(self, samples: int) -> Seen:
+    def inspect(self, samples: int) -> ObservedDisk:
         """Return the device's observed state, without that of its mapping and mount point.
 
         :param samples: how many blocks to read beyond the header area of a device that seems empty.
         """
-        if not self.is_there:
-            return Seen()
+        if not self.exists:
+            return ObservedDisk()
         children = tuple(sorted(item.parent.name for item in self.at.glob("*/partition")))
         with_partitions = [self, *(Disk(f"/dev/{name}") for name in children)]
-        swaps = [str(Path(line.split()[0]).resolve()) for line in lines("/proc/swaps")]
-        holders = tuple(name for disk in with_partitions for name in disk.inside("holders"))
+        swaps = [str(Path(line.split()[0]).resolve()) for line in read_file_lines("/proc/swaps")]
+        holders = tuple(
+            name for disk in with_partitions for name in disk.list_sysfs_directory("holders")
+        )
         read_only = bool(int((self.at / "ro").read_text()))
-        status, tags = self.probe()
-        observed = Seen(
+        status, tags = self.run_blkid()
+        observed = ObservedDisk(
             kernel=self.kernel,
-            kind=self._kind(),
+            kind=self._detect_device_kind(),
             size=int((self.at / "size").read_text()) * 512,  # sysfs always counts 512-byte sectors
             read_only=read_only,
-            rotational=(self.says("queue/rotational") or self.says("../queue/rotational")) != "0",
+            rotational=(
+                self.read_sysfs_value("queue/rotational")
+                or self.read_sysfs_value("../queue/rotational")
+            )
+            != "0",
             serial=self.serial,
             children=children,
             holders=holders,
-            mounted=tuple(path for disk in with_partitions for path in disk.mounts()),
+            mounted=tuple(path for disk in with_partitions for path in disk.list_mount_points()),
             swap=any(disk.path in swaps for disk in with_partitions),
-            listed=tuple(table for disk in with_partitions for table in disk.tables()),
-            exclusive=not read_only and not holders and self.is_free(),
+            listed=tuple(
+                table for disk in with_partitions for table in disk.find_referencing_files()
+            ),
+            exclusive=not read_only and not holders and self.can_open_exclusively(),
             blkid=status,
             type=tags.get("TYPE", ""),
             partition_table=tags.get("PTTYPE", ""),
             uuid=tags.get("UUID", ""),
-            signatures=self.signatures(),
-            header=self.header((status, tags)),
+            signatures=self.list_signatures(),
+            header=self.read_luks_header((status, tags)),
         )
         if "crypto_LUKS" in " ".join((observed.type, *observed.signatures)):
-            luks = read(self.read(0, 2 * AREA))
+            luks = parse_luks_summary(self.read(0, 2 * AREA))
             return replace(
-                observed, luks=read(self.read(0, 2 * AREAS[-1])) if luks.damaged else luks
+                observed,
+                luks=parse_luks_summary(self.read(0, 2 * AREAS[-1])) if luks.damaged else luks,
             )
-        if status == NOTHING and not observed.signatures and observed.size >= 2 * HEAD:
-            return self._with_zeros(observed, samples)
+        if (
+            status == BLKID_NOTHING
+            and not observed.signatures
+            and observed.size >= 2 * LUKS_DATA_OFFSET
+        ):
+            return self._sample_for_zeros(observed, samples)
         return observed
 
-    def header(self, probed: tuple[int, dict[str, str]] | None = None) -> Header:
+    def read_luks_header(self, probed: tuple[int, dict[str, str]] | None = None) -> LuksHeader:
         """Return the device's LUKS2 header together with the host's pins, without running
         cryptsetup.
 
-        :param probed: a fresh result of `probe`, to avoid running blkid again.
+        :param probed: a fresh result of `run_blkid`, to avoid running blkid again.
         """
-        if not self.is_there:
-            return Header()
+        if not self.exists:
+            return LuksHeader()
         head = self.read(0, 2 * AREA)
         areas = head[:AREA], head[AREA:]
         claimed = [area[168:208] for area in areas if area[:4] in (b"LUKS", b"SKUL")]
-        status, tags = probed or self.probe()
+        status, tags = probed or self.run_blkid()
         several = "a partition table" if "PTTYPE" in tags else "signatures of several kinds"
         return replace(
-            copies_of(head),
+            parse_header_copies(head),
             there=True,
             claimed=frozenset(uuid.rstrip(b"\0").decode("ascii", "replace") for uuid in claimed),
             digest=hashlib.sha256(head).hexdigest(),
-            image=self._image_digest() if head[:4] == b"LUKS" else "",
-            signature=several if status == SEVERAL or "PTTYPE" in tags else tags.get("TYPE", ""),
-            holders=self.inside("holders"),
+            image=self._compute_backup_digest() if head[:4] == b"LUKS" else "",
+            signature=several
+            if status == BLKID_AMBIVALENT or "PTTYPE" in tags
+            else tags.get("TYPE", ""),
+            holders=self.list_sysfs_directory("holders"),
             serial=self.serial,
             pins=read_pins(),
-            declared=tuple(lines(DECLARED)),
+            declared=tuple(read_file_lines(DECLARED)),
         )
 
-    def metadata(self) -> Any:
+    def dump_luks_metadata(self) -> Any:
         """Return the LUKS2 metadata as cryptsetup reads it. As a side effect, cryptsetup repairs a
         damaged header copy.
         """
         return json.loads(
-            printed("cryptsetup", "luksDump", "--dump-json-metadata", "--", self.path)
+            command_stdout("cryptsetup", "luksDump", "--dump-json-metadata", "--", self.path)
         )
 
-    def digest(self) -> str:
+    def compute_header_digest(self) -> str:
         """Return the SHA-256 of both copies of the LUKS2 header."""
         return hashlib.sha256(self.read(0, 2 * AREA)).hexdigest()
 
-    def _image_digest(self) -> str:
+    def _compute_backup_digest(self) -> str:
         hasher = hashlib.sha256()
-        for piece in self.image():
+        for piece in self.stream_header_backup():
             hasher.update(piece)
         return hasher.hexdigest()
 
-    def image(self) -> Iterator[bytes]:
+    def stream_header_backup(self) -> Iterator[bytes]:
         """Yield a backup image of the LUKS2 header in chunks.
 
         luksFormat fills the unused keyslot area with 16 MiB of incompressible random bytes. The
         image therefore keeps only the areas of existing keyslots, and has zeros elsewhere.
         """
         end = 0
-        for at, size in key_areas(copies_of(self.read(0, 2 * AREA)).metadata):
+        for at, size in list_backup_areas(parse_header_copies(self.read(0, 2 * AREA)).metadata):
             # A damaged header can contain any offsets and sizes.
             if at < end or size < 0 or at + size > 64 * MIB:
                 return
@@ -282,7 +305,7 @@ class Disk:
             yield piece
             end = at + len(piece)
 
-    def _with_zeros(self, seen: Seen, samples: int) -> Seen:
+    def _sample_for_zeros(self, seen: ObservedDisk, samples: int) -> ObservedDisk:
         """Return *seen* with the format marker and the results of testing the disk for zeros.
 
         Reads the header area, the marker after it, evenly spaced blocks and the last 4 MiB.
@@ -290,35 +313,37 @@ class Disk:
 
         def is_zero(begin: int, end: int, step: int, size: int) -> bool:
             return not any(
-                self.whole(at, min(size, seen.size - at)).strip(b"\0")
+                self.read_exactly(at, min(size, seen.size - at)).strip(b"\0")
                 for at in range(begin, end, step)
             )
 
-        text = self.whole(HEAD, 4096).replace(b"\0", b"").decode(errors="replace")
-        mark = text.removeprefix(MARK) if text.startswith(MARK) else ""
-        first, size = HEAD + 4096, seen.size
+        text = (
+            self.read_exactly(LUKS_DATA_OFFSET, 4096).replace(b"\0", b"").decode(errors="replace")
+        )
+        mark = text.removeprefix(FORMAT_MARKER) if text.startswith(FORMAT_MARKER) else ""
+        first, size = LUKS_DATA_OFFSET + 4096, seen.size
         step = max(1, (size - first) // samples // 4096) * 4096
         return replace(
             seen,
-            head_zero=is_zero(0, HEAD, MIB, MIB),
+            head_zero=is_zero(0, LUKS_DATA_OFFSET, MIB, MIB),
             tail_zero=bool(mark or not text)
             and is_zero(first, size, step, 4096)
             and is_zero(size - 4 * MIB, size, MIB, MIB),
             mark=mark,
         )
 
-    def says(self, name: str) -> str:
+    def read_sysfs_value(self, name: str) -> str:
         """Return the first line of one of the device's sysfs files, or an empty string if it is
         missing.
         """
-        return "".join(lines(self.at / name)[:1]).strip()
+        return "".join(read_file_lines(self.at / name)[:1]).strip()
 
-    def inside(self, name: str) -> tuple[str, ...]:
+    def list_sysfs_directory(self, name: str) -> tuple[str, ...]:
         return tuple(sorted(item.name for item in (self.at / name).glob("*")))
 
-    def _kind(self) -> str:
+    def _detect_device_kind(self) -> str:
         if (self.at / "dm").exists():
-            return _MADE_BY.get(self.says("dm/uuid").partition("-")[0], "device-mapper")
+            return _MADE_BY.get(self.read_sysfs_value("dm/uuid").partition("-")[0], "device-mapper")
         kinds = {"partition": "part", "loop": "loop", "md": "md", "device": "disk"}
         return next((kind for name, kind in kinds.items() if (self.at / name).exists()), "other")
 
@@ -327,33 +352,36 @@ class Disk:
         """The disk's serial number. A partition has its disk's, with ``-partN`` appended to make it
         unique.
         """
-        number = self.says("partition")
+        number = self.read_sysfs_value("partition")
         up = "../" if number else ""
         files = ("serial", "device/serial", "dm/uuid", "loop/backing_file")
         udev = dict(
-            line.partition("=")[::2] for line in lines(f"/run/udev/data/b{self.says(f'{up}dev')}")
+            line.partition("=")[::2]
+            for line in read_file_lines(f"/run/udev/data/b{self.read_sysfs_value(f'{up}dev')}")
         )
-        candidates = [self.says(f"{up}{file}") for file in files]
+        candidates = [self.read_sysfs_value(f"{up}{file}") for file in files]
         candidates += [udev.get(f"E:{name}", "") for name in ("ID_SERIAL_SHORT", "ID_SERIAL")]
         serial = next((item for item in candidates if item not in ("", "(null)")), "")
         return f"{serial}-part{number}" if serial and number else serial
 
-    def mounts(self) -> tuple[str, ...]:
-        identifiers = {self.says("dev"), f"/dev/{self.kernel}"}
-        return tuple(path for number, name, path, _ in mounts() if {number, name} & identifiers)
+    def list_mount_points(self) -> tuple[str, ...]:
+        identifiers = {self.read_sysfs_value("dev"), f"/dev/{self.kernel}"}
+        return tuple(
+            path for number, name, path, _ in read_mountinfo() if {number, name} & identifiers
+        )
 
-    def tables(self) -> Iterator[str]:
+    def find_referencing_files(self) -> Iterator[str]:
         """Yield those of mdstat, fstab and crypttab that refer to the device outside strongbox's
         block.
         """
         name = re.compile(rf"(^| ){re.escape(self.kernel)}([^a-z0-9]|$)")
-        if any(map(name.search, lines("/proc/mdstat"))):
+        if any(map(name.search, read_file_lines("/proc/mdstat"))):
             yield "/proc/mdstat"
         for table, number in ((FSTAB, 0), (CRYPTTAB, 1)):
-            if any(map(self._is_meant, entries(table, number))):
+            if any(map(self._matches_device_spec, read_unmanaged_column(table, number))):
                 yield table
 
-    def _is_meant(self, entry: str) -> bool:
+    def _matches_device_spec(self, entry: str) -> bool:
         """Return whether an fstab or crypttab source (a path, ``UUID=…``, ``LABEL=…``) resolves to
         this device.
         """
@@ -363,33 +391,40 @@ class Disk:
             entry = f"/dev/disk/by-{by}/" + value.strip('"')
         return entry.startswith("/") and str(Path(entry).resolve()) == self.path
 
-    def probe(self) -> tuple[int, dict[str, str]]:
+    def run_blkid(self) -> tuple[int, dict[str, str]]:
         """Return blkid's exit status and the tags that it finds on the device, such as ``TYPE``.
 
         For a partition, the tags describe only its content, not its partition table entry.
         """
-        result = self._asked("blkid", "-p", "--no-part-details", "-o", "export")
+        result = self._run_inspection_command("blkid", "-p", "--no-part-details", "-o", "export")
         status = result.returncode
         # blkid also exits with 2 on a read error, but then it writes to stderr.
-        if status != SEVERAL and (status not in (0, NOTHING) or result.stderr):
-            raise self._unread(f"blkid exited with status {status}: {result.stderr.strip()}")
+        if status != BLKID_AMBIVALENT and (status not in (0, BLKID_NOTHING) or result.stderr):
+            raise self._make_read_error(
+                f"blkid exited with status {status}: {result.stderr.strip()}"
+            )
         # blkid 2.41 also exits silently with 2 when it finds several signatures.
-        if status == NOTHING and len({line.split()[1] for line in self.signatures()}) > 1:
-            status = SEVERAL
+        if (
+            status == BLKID_NOTHING
+            and len({line.split()[1] for line in self.list_signatures()}) > 1
+        ):
+            status = BLKID_AMBIVALENT
         return status, dict(line.partition("=")[::2] for line in result.stdout.splitlines())
 
-    def signatures(self) -> tuple[str, ...]:
+    def list_signatures(self) -> tuple[str, ...]:
         """Return the offset and type of each signature that wipefs finds on the device."""
-        result = self._asked("wipefs", "--no-act", "--noheadings", "--output", "OFFSET,TYPE")
+        result = self._run_inspection_command(
+            "wipefs", "--no-act", "--noheadings", "--output", "OFFSET,TYPE"
+        )
         if result.returncode or result.stderr:
-            raise self._unread(f"wipefs failed: {result.stderr.strip()}")
+            raise self._make_read_error(f"wipefs failed: {result.stderr.strip()}")
         return tuple(" ".join(line.split()) for line in result.stdout.splitlines())
 
-    def _asked(self, *command: str) -> subprocess.CompletedProcess[str]:
+    def _run_inspection_command(self, *command: str) -> subprocess.CompletedProcess[str]:
         argv = (*command, "--", self.path)
         return subprocess.run(argv, capture_output=True, text=True, errors="replace", check=False)
 
-    def is_free(self) -> bool:
+    def can_open_exclusively(self) -> bool:
         """Return whether the device can be opened with O_EXCL, so that nothing else has
         claimed it.
         """
@@ -402,7 +437,7 @@ class Disk:
         return True
 
     @cached_property
-    def file(self) -> int:
+    def read_descriptor(self) -> int:
         return os.open(self.path, os.O_RDONLY)
 
     def close(self) -> None:
@@ -413,26 +448,26 @@ class Disk:
         """Return *size* bytes from offset *at*, or fewer at the end of the disk."""
         data = b""
         try:
-            while chunk := os.pread(self.file, size - len(data), at + len(data)):
+            while chunk := os.pread(self.read_descriptor, size - len(data), at + len(data)):
                 data += chunk
         except OSError as error:
-            raise self._unread(str(error)) from None
+            raise self._make_read_error(str(error)) from None
         return data
 
-    def whole(self, at: int, size: int) -> bytes:
+    def read_exactly(self, at: int, size: int) -> bytes:
         """Return exactly *size* bytes from offset *at*, or raise OSError.
 
         A disk that has vanished reports no error, only an immediate end of file.
         """
         data = self.read(at, size)
         if len(data) < size:
-            raise self._unread("unexpected end of device")
+            raise self._make_read_error("unexpected end of device")
         return data
 
-    def _unread(self, why: str) -> OSError:
+    def _make_read_error(self, why: str) -> OSError:
         return OSError(f"{self.name} cannot be read: {why}; is the disk failing or gone? See dmesg")
 
-    def run(self, *command: str, given: bytes = b"") -> int:
+    def run_command(self, *command: str, given: bytes = b"") -> int:
         """Run a command on the disk, with *given* on stdin, and return its exit status.
 
         Its stderr is passed through. It inherits this program's locks, so they last until it ends,
@@ -442,21 +477,21 @@ class Disk:
         result = subprocess.run(command, input=given, stdout=out, close_fds=False, check=False)
         return result.returncode
 
-    def change(self, doing: str, *command: str, given: bytes = b"") -> None:
+    def run_or_exit(self, doing: str, *command: str, given: bytes = b"") -> None:
         """Run a command that changes the disk, and exit with an error message if it fails.
 
         :param doing: describes the action in that message, such as ``formatting it``.
         """
-        if self.run(*command, given=given):
-            self.fail(doing)
+        if self.run_command(*command, given=given):
+            self.exit_with_failure(doing)
 
-    def write(self, doing: str, content: bytes, at: int = 0) -> None:
+    def write_or_exit(self, doing: str, content: bytes, at: int = 0) -> None:
         try:
-            write(self.path, content, at)
+            write_and_sync(self.path, content, at)
         except OSError:
-            self.fail(doing)
+            self.exit_with_failure(doing)
 
-    def fail(self, doing: str) -> NoReturn:
+    def exit_with_failure(self, doing: str) -> NoReturn:
         """Exit with a message that the action *doing* failed, or that the disk disappeared during
         it.
         """
@@ -464,59 +499,63 @@ class Disk:
             f"{doing} failed; see above for the command's error, correct the cause, then run again"
         )
         try:
-            Disk(self.name).whole(0, 4096)
+            Disk(self.name).read_exactly(0, 4096)
         except OSError:
             why = f"the disk disappeared while {doing} (see dmesg): reattach it, then run again"
-        self.refuse(why)
+        self.exit_with_refusal(why)
 
-    def refuse(self, why: str, status: int = 1) -> NoReturn:
-        refuse(f"{self.name}: {why}", status)
+    def exit_with_refusal(self, why: str, status: int = 1) -> NoReturn:
+        exit_with_host_error(f"{self.name}: {why}", status)
 
 
-def locked(device: str) -> Disk:
+def lock_disk(device: str) -> Disk:
     """Return the disk, exclusively locked (flock) until this program ends.
 
     Waits up to 60 s for the lock, because udev opens a disk briefly after each change.
     """
     disk = Disk(device)
-    if not disk.is_there:
-        disk.refuse(
+    if not disk.exists:
+        disk.exit_with_refusal(
             "the disk is gone (see dmesg); nothing was changed: reattach it, then run again", BUSY
         )
-    os.set_inheritable(disk.file, True)
-    if disk.run("flock", "-x", "-w", "60", str(disk.file)):
+    os.set_inheritable(disk.read_descriptor, True)
+    if disk.run_command("flock", "-x", "-w", "60", str(disk.read_descriptor)):
         why = "another process holds its lock, such as a re-encryption from an interrupted run"
-        disk.refuse(f"{why}: run again when that process has ended; nothing was changed", BUSY)
+        disk.exit_with_refusal(
+            f"{why}: run again when that process has ended; nothing was changed", BUSY
+        )
     return disk
 
 
-def given() -> bytes:
+def read_stdin_line() -> bytes:
     """Return the next line of stdin. Exit if it lacks its newline, as the connection was
     then cut.
     """
     line = sys.stdin.readline()
     if not line.endswith("\n"):
-        refuse("the input of this step was truncated in transit; nothing was changed: run again")
+        exit_with_host_error(
+            "the input of this step was truncated in transit; nothing was changed: run again"
+        )
     return line.encode()
 
 
-def given_key() -> bytes:
+def read_key_from_stdin() -> bytes:
     """Read the next line of stdin as a base64 key, and exit if it is truncated."""
     try:
-        key = base64.b64decode(given().strip(), validate=True)
+        key = base64.b64decode(read_stdin_line().strip(), validate=True)
     except ValueError:
         key = b""
     if len(key) < 32:
-        refuse("the key was truncated in transit; nothing was changed: run again")
+        exit_with_host_error("the key was truncated in transit; nothing was changed: run again")
     return key
 
 
-def refuse(why: str, status: int = 1) -> NoReturn:
+def exit_with_host_error(why: str, status: int = 1) -> NoReturn:
     print(f"{os.uname().nodename}: {why}", file=sys.stderr)
     sys.exit(status)
 
 
-def write(path: Path | str, content: bytes, at: int = 0) -> None:
+def write_and_sync(path: Path | str, content: bytes, at: int = 0) -> None:
     """Write *content* at offset *at* of an existing disk or file, and wait for fsync."""
     with Path(path).open("r+b") as file:
         file.seek(at)
@@ -525,32 +564,32 @@ def write(path: Path | str, content: bytes, at: int = 0) -> None:
         os.fsync(file.fileno())
 
 
-def mounts() -> list[tuple[str, str, str, str]]:
+def read_mountinfo() -> list[tuple[str, str, str, str]]:
     """Return the device number, source, mount point and options of each mount. Later mounts hide
     earlier ones.
     """
-    rows = [line.split(" ") for line in lines("/proc/self/mountinfo")]
+    rows = [line.split(" ") for line in read_file_lines("/proc/self/mountinfo")]
     return [(fields[2], fields[fields.index("-", 6) + 2], fields[4], fields[5]) for fields in rows]
 
 
-def parted(table: Sequence[str]) -> tuple[list[str], list[str]]:
+def split_managed_block(table: Sequence[str]) -> tuple[list[str], list[str]]:
     """Split the lines of fstab or crypttab into those inside strongbox's block and all others."""
     managed: list[str] = []
     others: list[str] = []
     target = others
     for line in table:
-        if line in BLOCK:
-            target = managed if line == BLOCK[0] else others
+        if line in BLOCK_DELIMITERS:
+            target = managed if line == BLOCK_DELIMITERS[0] else others
         else:
             target.append(line)
     return managed, others
 
 
-def entries(table: str, number: int) -> list[str]:
+def read_unmanaged_column(table: str, number: int) -> list[str]:
     """Return one column of the fstab or crypttab entries outside strongbox's block, without
     trailing slashes.
     """
-    rows = map(str.split, parted(lines(table))[1])
+    rows = map(str.split, split_managed_block(read_file_lines(table))[1])
     return [
         fields[number].rstrip("/")
         for fields in rows
@@ -558,27 +597,34 @@ def entries(table: str, number: int) -> list[str]:
     ]
 
 
-def opened(mapping: str) -> OpenMapping | None:
+def find_open_mapping(mapping: str) -> OpenMapping | None:
     disks = (Disk(f"/dev/{at.name}") for at in _DEVICES.glob("dm-*"))
-    return next((opened_as(disk) for disk in disks if disk.says("dm/name") == mapping), None)
-
-
-def opened_as(disk: Disk) -> OpenMapping:
-    return OpenMapping(
-        kernel=disk.kernel,
-        uuid=disk.says("dm/uuid"),
-        on=disk.inside("slaves"),
-        holders=disk.inside("holders"),
-        mounted=disk.mounts(),
-        filesystem=disk.probe()[1].get("TYPE", ""),
+    return next(
+        (inspect_mapping(disk) for disk in disks if disk.read_sysfs_value("dm/name") == mapping),
+        None,
     )
 
 
-def mount_point(path: str, mapping: str = "") -> MountPoint:
+def inspect_mapping(disk: Disk) -> OpenMapping:
+    return OpenMapping(
+        kernel=disk.kernel,
+        uuid=disk.read_sysfs_value("dm/uuid"),
+        on=disk.list_sysfs_directory("slaves"),
+        holders=disk.list_sysfs_directory("holders"),
+        mounted=disk.list_mount_points(),
+        filesystem=disk.run_blkid()[1].get("TYPE", ""),
+    )
+
+
+def inspect_mount_point(path: str, mapping: str = "") -> MountPoint:
     directory = Path(path)
     lookups = ((CRYPTTAB, 0, mapping), (FSTAB, 1, path))
-    conflict = tuple(table for table, number, name in lookups if name in entries(table, number))
-    mounts_here = [(number, options) for number, _, mounted, options in mounts() if mounted == path]
+    conflict = tuple(
+        table for table, number, name in lookups if name in read_unmanaged_column(table, number)
+    )
+    mounts_here = [
+        (number, options) for number, _, mounted, options in read_mountinfo() if mounted == path
+    ]
     if str(directory.resolve()) != path:
         state = "link"
     elif not directory.exists():
@@ -600,6 +646,6 @@ def main(steps: Mapping[str, Callable[..., None]]) -> None:
     try:
         steps[sys.argv[1]](*sys.argv[2:])
     except (OSError, ValueError, subprocess.SubprocessError) as error:
-        refuse(f"{sys.argv[1]}: {error}")
+        exit_with_host_error(f"{sys.argv[1]}: {error}")
     syslog.openlog("strongbox-volumes", facility=syslog.LOG_AUTHPRIV)
     syslog.syslog(syslog.LOG_NOTICE, " ".join(sys.argv[1:]))

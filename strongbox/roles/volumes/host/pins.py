@@ -17,10 +17,10 @@ from strongbox.roles.volumes.pin import PIN_DIR, Pin
 def read_pins() -> dict[str, str]:
     """Return the JSON text of each pin, including its keys' creation dates, by volume UUID."""
     paths = Path(PIN_DIR).iterdir() if Path(PIN_DIR).exists() else ()
-    return {path.stem: _with_dates(path) for path in paths if path.suffix == ".json"}
+    return {path.stem: _read_pin_with_dates(path) for path in paths if path.suffix == ".json"}
 
 
-def _with_dates(path: Path) -> str:
+def _read_pin_with_dates(path: Path) -> str:
     text = path.read_text(errors="replace")
     try:
         dates = json.loads(path.with_suffix(".dates").read_bytes())
@@ -39,26 +39,26 @@ def write_pin(uuid: str, pin: Pin) -> None:
         if not path.exists():
             path.mkdir()
             path.chmod(mode)
-            _sync(path.parent)
+            _fsync_path(path.parent)
     # First, so that a new key is never pinned without its date.
     dates = folder / f"{uuid}.dates"
     if pin.created:
-        _write(dates, json.dumps(pin.created, sort_keys=True))
+        _write_atomically(dates, json.dumps(pin.created, sort_keys=True))
     else:
         dates.unlink(missing_ok=True)
-    _write(folder / f"{uuid}.json", replace(pin, created={}).to_json())
-    _sync(folder)
+    _write_atomically(folder / f"{uuid}.json", replace(pin, created={}).to_json())
+    _fsync_path(folder)
 
 
-def _write(path: Path, text: str) -> None:
+def _write_atomically(path: Path, text: str) -> None:
     new = path.with_suffix(".new")
     new.touch(mode=0o600)
     new.write_text(f"{text}\n")
-    _sync(new)
+    _fsync_path(new)
     new.replace(path)
 
 
-def _sync(path: Path) -> None:
+def _fsync_path(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)

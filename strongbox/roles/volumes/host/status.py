@@ -5,22 +5,22 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from strongbox.engine.host.commands import lines
+from strongbox.engine.host.commands import read_file_lines
 from strongbox.roles.volumes.host.disk import (
     CRYPTTAB,
     FSTAB,
     Disk,
-    Looked,
-    Seen,
-    mount_point,
-    opened,
-    parted,
+    ObservedDisk,
+    ObservedVolumes,
+    find_open_mapping,
+    inspect_mount_point,
+    split_managed_block,
 )
 
-VERIFIED = Path("/etc/strongbox/ebs-verified")
+EBS_VERIFIED_FILE = Path("/etc/strongbox/ebs-verified")
 
 
-def volumes(asked: list[tuple[str, str, str, str]]) -> Looked:
+def probe_volumes(asked: list[tuple[str, str, str, str]]) -> ObservedVolumes:
     """Return the state of each volume's device, its content and use, its open mapping and its mount
     point.
 
@@ -29,20 +29,22 @@ def volumes(asked: list[tuple[str, str, str, str]]) -> Looked:
     disks = {}
     for name, device, mapping, mount in asked:
         try:
-            point = mount_point(mount, mapping)
+            point = inspect_mount_point(mount, mapping)
             disk = Disk(device)
             try:
-                observed = disk.look(1024)
+                observed = disk.inspect(1024)
             finally:
                 disk.close()
-            disks[name] = replace(observed, mapping=opened(mapping), mount_point=point)
+            disks[name] = replace(observed, mapping=find_open_mapping(mapping), mount_point=point)
         except (OSError, ValueError, RuntimeError) as error:  # RuntimeError: a symlink loop
-            disks[name] = Seen(unknown=(str(error),))
-    is_root_owned = VERIFIED.exists() and not (
-        VERIFIED.stat().st_uid or VERIFIED.stat().st_mode & 0o133
+            disks[name] = ObservedDisk(unknown=(str(error),))
+    is_root_owned = EBS_VERIFIED_FILE.exists() and not (
+        EBS_VERIFIED_FILE.stat().st_uid or EBS_VERIFIED_FILE.stat().st_mode & 0o133
     )
     verified = [
-        line.split()[0] for line in lines(VERIFIED) if line.startswith("vol-") and is_root_owned
+        line.split()[0]
+        for line in read_file_lines(EBS_VERIFIED_FILE)
+        if line.startswith("vol-") and is_root_owned
     ]
-    blocks = {table: parted(lines(table))[0] for table in (FSTAB, CRYPTTAB)}
-    return Looked(disks, frozenset(verified), blocks)
+    blocks = {table: split_managed_block(read_file_lines(table))[0] for table in (FSTAB, CRYPTTAB)}
+    return ObservedVolumes(disks, frozenset(verified), blocks)

@@ -12,27 +12,27 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from strongbox.engine.host.commands import lines
+from strongbox.engine.host.commands import read_file_lines
 from strongbox.roles.volumes.host.disk import (
-    BLOCK,
-    HEAD,
+    BLKID_NOTHING,
+    BLOCK_DELIMITERS,
+    FORMAT_MARKER,
     KINDS,
-    MARK,
+    LUKS_DATA_OFFSET,
     MIB,
-    NOTHING,
     ONLY_THIS_KEY,
     WRONG_KEY,
     Disk,
-    Seen,
-    given,
-    given_key,
-    locked,
+    ObservedDisk,
+    exit_with_host_error,
+    find_open_mapping,
+    inspect_mount_point,
+    lock_disk,
     main,
-    mount_point,
-    opened,
-    parted,
-    refuse,
-    write,
+    read_key_from_stdin,
+    read_stdin_line,
+    split_managed_block,
+    write_and_sync,
 )
 from strongbox.roles.volumes.host.pins import read_pins, write_pin
 from strongbox.roles.volumes.pin import CIPHER, HeaderMismatchError, Pin, check_header, pin_of
@@ -47,11 +47,11 @@ FORMAT = (
 STORE_TOKEN = ("cryptsetup", "token", "import", "--batch-mode", "--token-id", "0")
 
 
-def unused(disk: Disk) -> Seen:
+def inspect_unused_disk(disk: Disk) -> ObservedDisk:
     """Return the disk's observed state. Exit if it is in use, read-only, or listed in fstab,
     crypttab or mdstat.
     """
-    observed = disk.look(4096)
+    observed = disk.inspect(4096)
     for applies, problem in (
         (observed.mounted, f"it is mounted on {', '.join(observed.mounted)}"),
         (observed.listed, f"it is listed in {', '.join(observed.listed)}"),
@@ -59,7 +59,9 @@ def unused(disk: Disk) -> Seen:
         (observed.swap or observed.holders or not observed.exclusive, "it is in use"),
     ):
         if applies:
-            disk.refuse(f"{problem}; not formatted: inspect the disk with lsblk, then run again")
+            disk.exit_with_refusal(
+                f"{problem}; not formatted: inspect the disk with lsblk, then run again"
+            )
     return observed
 
 
@@ -73,10 +75,10 @@ def format_disk(
         ``wipe`` (the operator confirmed *serial*).
     :param low: with *high*, the allowed size in bytes.
     """
-    key, token = given_key(), given()
-    disk = locked(device)
-    observed = unused(disk)
-    is_begun = observed.is_blank(but_for=uuid) or observed.is_new(uuid, label)
+    key, token = read_key_from_stdin(), read_stdin_line()
+    disk = lock_disk(device)
+    observed = inspect_unused_disk(disk)
+    is_begun = observed.is_blank(but_for=uuid) or observed.is_unfinished_volume(uuid, label)
     for applies, problem in (
         (
             why not in ("empty", "interrupted", "wipe"),
@@ -89,33 +91,37 @@ def format_disk(
             not int(low) <= observed.size <= int(high),
             f"it has {observed.size} bytes, outside min_gib and max_gib",
         ),
-        (opened(mapping), f"/dev/mapper/{mapping} is open"),
+        (find_open_mapping(mapping), f"/dev/mapper/{mapping} is open"),
         (why == "empty" and not observed.is_blank(), "it is not empty"),
         (why == "interrupted" and not is_begun, "it has no marker of an interrupted format"),
         (why == "wipe" and not serial, "no serial number was confirmed"),
         (why == "wipe" and observed.uuid == uuid, "it already holds this volume"),
     ):
         if applies:
-            disk.refuse(f"{problem}; not formatted: inspect the disk with lsblk, then run again")
+            disk.exit_with_refusal(
+                f"{problem}; not formatted: inspect the disk with lsblk, then run again"
+            )
     write_pin(uuid, Pin())  # the disk that this one replaces is no longer the volume
     if why == "wipe":
         for path in (*(f"/dev/{name}" for name in observed.children), disk.path):
-            disk.change("wiping it", "wipefs", "--all", "--quiet", "--", path)
+            disk.run_or_exit("wiping it", "wipefs", "--all", "--quiet", "--", path)
         if shutil.which("udevadm"):
             subprocess.run(["udevadm", "settle", "--timeout", "30"], check=False)
-        after_wipe = unused(disk)
-        if after_wipe.blkid != NOTHING or after_wipe.children or after_wipe.signatures:
-            disk.refuse(
+        after_wipe = inspect_unused_disk(disk)
+        if after_wipe.blkid != BLKID_NOTHING or after_wipe.children or after_wipe.signatures:
+            disk.exit_with_refusal(
                 "could not be wiped; not formatted: see what is left on it with wipefs and lsblk, "
                 "then run again"
             )
     # Until there is a file system, this marker shows that strongbox may format the disk again.
-    disk.write("marking it", f"{MARK}{uuid}".encode().ljust(4096, b"\0"), at=HEAD)
+    disk.write_or_exit(
+        "marking it", f"{FORMAT_MARKER}{uuid}".encode().ljust(4096, b"\0"), at=LUKS_DATA_OFFSET
+    )
     # a partition's size need not be a multiple of 4096
     sector = 512 if observed.size % 4096 else 4096
     options = ("--sector-size", str(sector), "--label", label, "--uuid", uuid)
-    disk.change("formatting it", *FORMAT, *options, "--", disk.path, given=key)
-    disk.change("storing its token", *STORE_TOKEN, "--", disk.path, given=token)
+    disk.run_or_exit("formatting it", *FORMAT, *options, "--", disk.path, given=key)
+    disk.run_or_exit("storing its token", *STORE_TOKEN, "--", disk.path, given=token)
     test_command = (
         "cryptsetup",
         "open",
@@ -126,80 +132,84 @@ def format_disk(
         "0",
         *KEY,
     )
-    disk.change("testing its key", *test_command, "--", disk.path, given=key)
-    pin = pin_of(disk.metadata())
-    write_pin(uuid, pin.dating(pin.volume_key, *(item.identity for item in pin.entries)))
+    disk.run_or_exit("testing its key", *test_command, "--", disk.path, given=key)
+    pin = pin_of(disk.dump_luks_metadata())
+    write_pin(
+        uuid, pin.with_keys_dated_today(pin.volume_key, *(item.identity for item in pin.entries))
+    )
 
 
-def volume_on(device: str, uuid: str, label: str = "") -> Disk:
+def lock_volume_disk(device: str, uuid: str, label: str = "") -> Disk:
     """Lock and return the disk. Exit unless it has the LUKS header with this UUID.
 
     :param label: the label that it must also have, for a volume that is being set up.
     """
-    disk = locked(device)
-    _, tags = disk.probe()
+    disk = lock_disk(device)
+    _, tags = disk.run_blkid()
     if (tags.get("TYPE"), tags.get("UUID")) != ("crypto_LUKS", uuid):
-        disk.refuse(
+        disk.exit_with_refusal(
             "it does not have the LUKS header of this volume: check which disk is attached and its "
             "device in volumes_layout, then run again"
         )
     if label and tags.get("LABEL") != label:
-        disk.refuse(
+        disk.exit_with_refusal(
             "it is not a volume that is being set up (its LUKS label changed during the run): "
             "check that no other run is active, then run again"
         )
     return disk
 
 
-def opened_on(disk: Disk, uuid: str, mapping: str) -> Disk:
+def get_decrypted_device(disk: Disk, uuid: str, mapping: str) -> Disk:
     """Return the device-mapper device of the open volume. Exit if it is closed, or maps another
     volume or disk.
     """
-    open_mapping = opened(mapping)
+    open_mapping = find_open_mapping(mapping)
     if not open_mapping:
-        disk.refuse(f"/dev/mapper/{mapping} is not open: run again, which opens it")
-    if not open_mapping.is_of(uuid):
-        disk.refuse(
+        disk.exit_with_refusal(f"/dev/mapper/{mapping} is not open: run again, which opens it")
+    if not open_mapping.has_luks_uuid(uuid):
+        disk.exit_with_refusal(
             f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
         )
     if open_mapping.on != (disk.kernel,):
-        disk.refuse(
+        disk.exit_with_refusal(
             f"/dev/mapper/{mapping} is open on another disk: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
         )
     return Disk(f"/dev/{open_mapping.kernel}")
 
 
-def repair(device: str, uuid: str) -> None:
+def repair_header_copy(device: str, uuid: str) -> None:
     """Repair a damaged copy of the LUKS header. cryptsetup does that whenever it reads the intact
     copy.
     """
-    disk = volume_on(device, uuid)
-    disk.change("repairing its header", "cryptsetup", "luksDump", "--", disk.path)
+    disk = lock_volume_disk(device, uuid)
+    disk.run_or_exit("repairing its header", "cryptsetup", "luksDump", "--", disk.path)
 
 
-def close(device: str, uuid: str, label: str, mapping: str) -> None:
+def close_unfinished_volume(device: str, uuid: str, label: str, mapping: str) -> None:
     """Close a volume that an interrupted run left open. Its label must show that it was never
     mounted.
     """
-    disk, open_mapping = volume_on(device, uuid, label), opened(mapping)
+    disk, open_mapping = lock_volume_disk(device, uuid, label), find_open_mapping(mapping)
     if open_mapping and open_mapping.mounted:
-        disk.refuse(f"/dev/mapper/{mapping} is mounted; not closed: unmount it, then run again")
+        disk.exit_with_refusal(
+            f"/dev/mapper/{mapping} is mounted; not closed: unmount it, then run again"
+        )
     if open_mapping:
-        disk.change("closing it", "cryptsetup", "close", "--", mapping)
+        disk.run_or_exit("closing it", "cryptsetup", "close", "--", mapping)
 
 
 def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
     """Authenticate the LUKS header against its pin, and open the volume with the base64 key on
     stdin.
     """
-    key, disk = given_key(), volume_on(device, uuid)
-    if not opened(mapping):
+    key, disk = read_key_from_stdin(), lock_volume_disk(device, uuid)
+    if not find_open_mapping(mapping):
         try:
-            check_header(disk.metadata(), Pin.from_json(read_pins().get(uuid, "")))
+            check_header(disk.dump_luks_metadata(), Pin.from_json(read_pins().get(uuid, "")))
         except HeaderMismatchError as error:
-            disk.refuse(
+            disk.exit_with_refusal(
                 f"its LUKS header is not authentic: {error}; it stays closed (strongbox help "
                 "volume-keys)"
             )
@@ -215,17 +225,17 @@ def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
             disk.path,
             mapping,
         )
-        status = disk.run(*argv, given=key)
+        status = disk.run_command(*argv, given=key)
         if status == WRONG_KEY:
-            disk.refuse(
+            disk.exit_with_refusal(
                 "the machine key in its LUKS token does not open it; restore the header or use the "
                 "recovery key (strongbox help volume-keys)"
             )
-        if status and not opened(mapping):  # systemd may open it at the same time
-            disk.fail("opening it")
-    open_mapping = opened(mapping)
-    if not open_mapping or not open_mapping.is_of(uuid):
-        disk.refuse(
+        if status and not find_open_mapping(mapping):  # systemd may open it at the same time
+            disk.exit_with_failure("opening it")
+    open_mapping = find_open_mapping(mapping)
+    if not open_mapping or not open_mapping.has_luks_uuid(uuid):
+        disk.exit_with_refusal(
             f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
         )
@@ -240,61 +250,65 @@ def make_filesystem(
     LUKS, *own_uuid* is ``-``, and mkfs chooses the UUID.
     """
     if mapping == "-":
-        disk = locked(device)
-        is_empty = unused(disk).is_blank()
+        disk = lock_disk(device)
+        is_empty = inspect_unused_disk(disk).is_blank()
     else:
-        disk = opened_on(volume_on(device, uuid, label), uuid, mapping)
-        if not disk.is_free():
-            disk.refuse(
+        disk = get_decrypted_device(lock_volume_disk(device, uuid, label), uuid, mapping)
+        if not disk.can_open_exclusively():
+            disk.exit_with_refusal(
                 "it is in use; no file system was created: stop whatever uses it, then run again"
             )
         # Unwritten blocks decrypt to random bytes, in which blkid occasionally detects a file
         # system.
-        disk.write("creating its file system", bytes(MIB))
+        disk.write_or_exit("creating its file system", bytes(MIB))
         # Without a terminal, mkfs.ext4 overwrites anything, so check for content here.
-        is_empty = disk.probe()[0] == NOTHING and not disk.signatures() and disk.is_free()
+        is_empty = (
+            disk.run_blkid()[0] == BLKID_NOTHING
+            and not disk.list_signatures()
+            and disk.can_open_exclusively()
+        )
     if not is_empty:
-        disk.refuse(
+        disk.exit_with_refusal(
             "it is not empty; no file system was created: inspect it with wipefs and lsblk, then "
             "run again"
         )
     uuid_options = {"xfs": ("-m", f"uuid={own_uuid}"), "ext4": ("-U", own_uuid)}[kind]
     options = uuid_options if own_uuid != "-" else ()
-    disk.change("creating its file system", f"mkfs.{kind}", "-q", *options, disk.path)
-    disk.change("writing its file system", "sync", disk.path)
+    disk.run_or_exit("creating its file system", f"mkfs.{kind}", "-q", *options, disk.path)
+    disk.run_or_exit("writing its file system", "sync", disk.path)
 
 
-def finish(device: str, uuid: str, label: str, mapping: str, kind: str) -> None:
+def set_final_label(device: str, uuid: str, label: str, mapping: str, kind: str) -> None:
     """Set the final LUKS label, which marks that the volume has a file system and must never be
     formatted again.
 
     This happens before the first mount, so every volume that may hold data has this label.
     """
-    disk = volume_on(device, uuid)
-    inner = opened_on(disk, uuid, mapping)
-    if inner.probe()[1].get("TYPE") != kind:
-        disk.refuse(
+    disk = lock_volume_disk(device, uuid)
+    inner = get_decrypted_device(disk, uuid, mapping)
+    if inner.run_blkid()[1].get("TYPE") != kind:
+        disk.exit_with_refusal(
             f"/dev/mapper/{mapping} holds no {kind} file system: inspect it with blkid, then run "
             "again"
         )
-    disk.change("writing its file system", "sync", inner.path)
-    disk.change("labelling it", "cryptsetup", "config", "--label", label, "--", disk.path)
+    disk.run_or_exit("writing its file system", "sync", inner.path)
+    disk.run_or_exit("labelling it", "cryptsetup", "config", "--label", label, "--", disk.path)
 
 
-def mount(name: str, source: str, path: str, kind: str) -> None:
+def mount_volume(name: str, source: str, path: str, kind: str) -> None:
     """Mount a volume, or remount it with the required options if it is mounted already."""
-    disk, point = Disk(source), mount_point(path)
+    disk, point = Disk(source), inspect_mount_point(path)
     if point.state == "mounted" and point.source == disk.kernel:
-        disk.change("changing its mount options", "mount", "-o", f"remount,{OPTIONS}", path)
+        disk.run_or_exit("changing its mount options", "mount", "-o", f"remount,{OPTIONS}", path)
         return
     if point.state not in ("absent", "empty") or point.conflict:
         details = ", ".join((point.state, *point.conflict))
-        refuse(
+        exit_with_host_error(
             f"volume {name}: not mounted, because the mount point {path} is unusable: {details}; "
             "make it an empty folder that no other mount or fstab entry uses, then run again"
         )
-    if disk.probe()[1].get("TYPE") != kind:
-        refuse(
+    if disk.run_blkid()[1].get("TYPE") != kind:
+        exit_with_host_error(
             f"volume {name}: it holds no {kind} file system; not mounted: compare `blkid {source}` "
             "with filesystem in volumes_layout"
         )
@@ -302,16 +316,16 @@ def mount(name: str, source: str, path: str, kind: str) -> None:
     Path(path).mkdir(parents=True, exist_ok=True)
     below = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     # systemd may mount it at any time. If it has not, `below` is the directory under the mount.
-    if mount_point(path).state != "mounted":
-        close_folder(below)
+    if inspect_mount_point(path).state != "mounted":
+        protect_bare_mount_point(below)
         # Newer versions of mount would mount it a second time, over itself.
         os.environ["LIBMOUNT_FORCE_MOUNT2"] = "always"
-        disk.run("mount", "-t", kind, "-o", OPTIONS, "--", disk.path, path)
-    if mount_point(path).source != disk.kernel:
-        disk.fail("mounting it")
+        disk.run_command("mount", "-t", kind, "-o", OPTIONS, "--", disk.path, path)
+    if inspect_mount_point(path).source != disk.kernel:
+        disk.exit_with_failure("mounting it")
 
 
-def close_folder(folder: int) -> None:
+def protect_bare_mount_point(folder: int) -> None:
     """Make the directory under a mount unwritable, so that nothing is written unencrypted to the
     root disk.
 
@@ -325,29 +339,32 @@ def close_folder(folder: int) -> None:
         subprocess.run(argv, stderr=subprocess.DEVNULL, pass_fds=(folder,), check=False)
 
 
-def block(table: str, count: str) -> None:
+def write_managed_block(table: str, count: str) -> None:
     """Replace strongbox's block in fstab or crypttab with *count* lines from stdin.
 
     With no lines, the block is removed. All other lines are kept.
     """
-    managed = [given().decode().rstrip("\n") for _ in range(int(count))]
+    managed = [read_stdin_line().decode().rstrip("\n") for _ in range(int(count))]
     file, new = Path(table), Path(f"{table}.strongbox-new")
-    old = lines(file, "surrogateescape")
+    old = read_file_lines(file, "surrogateescape")
     if file.is_symlink():
-        refuse(
+        exit_with_host_error(
             f"{table} is a symbolic link: not changed; replace it with a regular file, then run "
             "again"
         )
-    if [line for line in old if line in BLOCK] not in ([], BLOCK):
-        pair = " and ".join(map(repr, BLOCK))
-        refuse(
+    if [line for line in old if line in BLOCK_DELIMITERS] not in ([], BLOCK_DELIMITERS):
+        pair = " and ".join(map(repr, BLOCK_DELIMITERS))
+        exit_with_host_error(
             f"{table}: the lines {pair} must each appear once, in this order: correct the file by "
             "hand"
         )
-    text = [*parted(old)[1], *([BLOCK[0], *managed, BLOCK[1]] if managed else ())]
+    text = [
+        *split_managed_block(old)[1],
+        *([BLOCK_DELIMITERS[0], *managed, BLOCK_DELIMITERS[1]] if managed else ()),
+    ]
     new.unlink(missing_ok=True)
     new.touch(mode=0o600)
-    write(new, "".join(f"{line}\n" for line in text).encode(errors="surrogateescape"))
+    write_and_sync(new, "".join(f"{line}\n" for line in text).encode(errors="surrogateescape"))
     if file.exists():
         shutil.chown(new, file.stat().st_uid, file.stat().st_gid)
     new.chmod(file.stat().st_mode & 0o7777 if file.exists() else 0o644)
@@ -357,6 +374,7 @@ def block(table: str, count: str) -> None:
 
 if __name__ == "__main__":
     main({
-        "format": format_disk, "repair": repair, "close": close, "open": open_volume,
-        "mkfs": make_filesystem, "finish": finish, "mount": mount, "block": block,
+        "format": format_disk, "repair": repair_header_copy, "close": close_unfinished_volume, "open": open_volume,
+        "mkfs": make_filesystem, "finish": set_final_label, "mount": mount_volume,
+        "block": write_managed_block,
     })  # fmt: skip

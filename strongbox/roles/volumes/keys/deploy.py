@@ -11,24 +11,24 @@ from rich.table import Table
 
 from strongbox.compliance import cryptoperiods
 from strongbox.compliance.crypto_assets import KeyKind
-from strongbox.engine.operations import barrier, once
-from strongbox.roles.volumes.crypto_assets import due_purposes
-from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
+from strongbox.engine.operations import barrier, once_per_run
+from strongbox.roles.volumes.crypto_assets import find_keys_due_for_rotation
+from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.keys import erase, plan
-from strongbox.roles.volumes.keys.executor import ERRORS
+from strongbox.roles.volumes.keys.executor import KEY_STEP_ERRORS
 from strongbox.roles.volumes.keys.operations import (
-    changed_keys,
-    confirmed_keyslots,
-    erased_volume,
-    observe,
-    planned,
-    reencrypted_volume,
-    restored_header,
-    tried_keys,
+    drill_volume_recovery,
+    erase_luks_volume,
+    get_confirmed_keyslots,
+    observe_luks_headers,
+    plan_volume_keys,
+    reconcile_volume_keys,
+    reencrypt_luks_volume,
+    restore_luks_header,
 )
-from strongbox.roles.volumes.keys.reencrypt import begun
-from strongbox.roles.volumes.luks2 import Header
-from strongbox.roles.volumes.plan import Action
+from strongbox.roles.volumes.keys.reencrypt import is_reencryption_in_progress
+from strongbox.roles.volumes.luks2 import LuksHeader
+from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.token import Purpose
 
 Hosts = Mapping[str, VolumesHost]
@@ -39,17 +39,17 @@ _ROTATED = {
 }
 
 
-def complete(keys: VolumesHost, set_up: Mapping[str, Action]) -> None:
+def complete_volume_keys(keys: VolumesHost, set_up: Mapping[str, VolumeAction]) -> None:
     """Add any missing recovery key, its escrow and the header backup to each LUKS volume of the
     host.
 
     Call this once the volumes are open.
 
-    :param set_up: what this run does to each volume's header first, by volume name: `Action.FORMAT`
-        or `Action.REPAIR`.
+    :param set_up: what this run does to each volume's header first, by volume name:
+        `VolumeAction.FORMAT` or `VolumeAction.REPAIR`.
     """
     for volume in keys.volumes:
-        changed_keys(
+        reconcile_volume_keys(
             name=f"Keys: complete the keys and key backups of volume {volume.volume}",
             volume=volume,
             keys=keys,
@@ -57,26 +57,28 @@ def complete(keys: VolumesHost, set_up: Mapping[str, Action]) -> None:
         )
 
 
-def rotate(hosts: Hosts) -> None:
+def rotate_keyslot_keys(hosts: Hosts) -> None:
     """Rotate the keyslot keys of all volumes, one host at a time, while services run. Call this on
     every host.
     """
     this_host = hosts[host.name]
-    headers = _headers(hosts)
-    once("keys: table", lambda: _show(hosts, headers))
+    headers = _read_all_luks_headers(hosts)
+    once_per_run("keys: table", lambda: _print_rotation_plan(hosts, headers))
     for name in host.loop(sorted(hosts)):  # type: ignore[no-untyped-call]
         if host.name == name:
             for volume in this_host.volumes:
-                changed_keys(
+                reconcile_volume_keys(
                     name=f"Keys: rotate the keys of {volume.name}",
                     volume=volume,
                     keys=this_host,
-                    rotate=_to_rotate(volume, headers[volume], this_host),
+                    rotate=_select_keys_to_rotate(volume, headers[volume], this_host),
                 )
         barrier(name=f"wait for all hosts: keys of {name} are rotated", label=f"keys of {name}")
 
 
-def _to_rotate(volume: VolumeKeys, header: Header, keys: VolumesHost) -> frozenset[Purpose]:
+def _select_keys_to_rotate(
+    volume: LuksVolume, header: LuksHeader, keys: VolumesHost
+) -> frozenset[Purpose]:
     if keys.settings.rotate != "due":
         return _ROTATED[keys.settings.rotate]
     if not keys.cryptoperiods.days.keys() & {KeyKind.MACHINE, KeyKind.RECOVERY}:
@@ -84,42 +86,48 @@ def _to_rotate(volume: VolumeKeys, header: Header, keys: VolumesHost) -> frozens
             f"volumes_rotate=due: {cryptoperiods.SETTING} has neither 'machine' nor 'recovery', so "
             "no key can be due: set it in group_data (see `strongbox help key-inventory`)"
         )
-    return due_purposes(volume, header, keys.cryptoperiods, once("today", cryptoperiods.today))
+    return find_keys_due_for_rotation(
+        volume, header, keys.cryptoperiods, once_per_run("today", cryptoperiods.today_utc)
+    )
 
 
-def reencrypt(hosts: Hosts) -> None:
+def reencrypt_confirmed_volume(hosts: Hosts) -> None:
     """Re-encrypt the volume in ``volumes_reencrypt_confirm`` with a new volume key, online. Call
     this on every host.
     """
     this_host = hosts[host.name]
-    volume = _named(hosts, this_host.settings.reencrypt_confirm, "reencrypt_confirm")
-    headers = _headers(hosts)
-    in_progress = [item.name for item in headers if item != volume and begun(headers[item])]
+    volume = _find_volume_by_name(hosts, this_host.settings.reencrypt_confirm, "reencrypt_confirm")
+    headers = _read_all_luks_headers(hosts)
+    in_progress = [
+        item.name
+        for item in headers
+        if item != volume and is_reencryption_in_progress(headers[item])
+    ]
     if in_progress:
         raise OperationError(
             f"{', '.join(in_progress)} is being re-encrypted: finish that first, with "
             f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={in_progress[0]}"
         )
     if volume in this_host.volumes:
-        reencrypted_volume(name=f"Keys: re-encrypt {volume.name}", volume=volume, keys=this_host)
+        reencrypt_luks_volume(name=f"Keys: re-encrypt {volume.name}", volume=volume, keys=this_host)
 
 
-def restore(hosts: Hosts) -> None:
+def restore_selected_header(hosts: Hosts) -> None:
     """Restore the LUKS header of the volume in ``volumes_restore``. Call this on every host."""
     this_host = hosts[host.name]
-    volume = _named(hosts, this_host.settings.restore, "restore")
+    volume = _find_volume_by_name(hosts, this_host.settings.restore, "restore")
     if volume in this_host.volumes:
-        restored_header(
+        restore_luks_header(
             name=f"Keys: restore header of {volume.name}", volume=volume, keys=this_host
         )
 
 
-def rehearse(hosts: Hosts) -> None:
+def run_recovery_drills(hosts: Hosts) -> None:
     """Test that this operator can use the keys and header backup of each volume. Call this on every
     host.
     """
     for volume in hosts[host.name].volumes:
-        tried_keys(
+        drill_volume_recovery(
             name=f"Keys: test the keys of {volume.name}", volume=volume, keys=hosts[host.name]
         )
 
@@ -129,21 +137,23 @@ def erase_volume(hosts: Hosts) -> None:
     every host.
     """
     this_host = hosts[host.name]
-    volume = erase.named(this_host.settings.erase_confirm, _headers(hosts))
+    volume = erase.find_volume_to_erase(
+        this_host.settings.erase_confirm, _read_all_luks_headers(hosts)
+    )
     if volume in this_host.volumes:
-        erased_volume(name=f"Keys: erase {volume.name}", volume=volume, keys=this_host)
+        erase_luks_volume(name=f"Keys: erase {volume.name}", volume=volume, keys=this_host)
 
 
-def _headers(hosts: Hosts) -> dict[VolumeKeys, Header]:
-    def read(name: str) -> dict[VolumeKeys, Header]:
-        return once(f"keys on {name}", lambda: observe(name, hosts[name]))
+def _read_all_luks_headers(hosts: Hosts) -> dict[LuksVolume, LuksHeader]:
+    def read(name: str) -> dict[LuksVolume, LuksHeader]:
+        return once_per_run(f"keys on {name}", lambda: observe_luks_headers(name, hosts[name]))
 
     # All hosts read their own headers in parallel first; the results are then combined.
     read(host.name)
     return {volume: header for name in sorted(hosts) for volume, header in read(name).items()}
 
 
-def _named(hosts: Hosts, name: str, setting: str) -> VolumeKeys:
+def _find_volume_by_name(hosts: Hosts, name: str, setting: str) -> LuksVolume:
     volumes = {volume.name: volume for keys in hosts.values() for volume in keys.volumes}
     if name not in volumes:
         declared = ", ".join(sorted(volumes)) or "none"
@@ -154,7 +164,7 @@ def _named(hosts: Hosts, name: str, setting: str) -> VolumeKeys:
     return volumes[name]
 
 
-def _show(hosts: Hosts, headers: Mapping[VolumeKeys, Header]) -> bool:
+def _print_rotation_plan(hosts: Hosts, headers: Mapping[LuksVolume, LuksHeader]) -> bool:
     """Print a table of each volume's keyslots and planned rotation steps, before any change.
 
     If any volume cannot be rotated, this stops the run.
@@ -163,16 +173,19 @@ def _show(hosts: Hosts, headers: Mapping[VolumeKeys, Header]) -> bool:
     matched_confirmations = set()
     for keys in hosts.values():
         for volume in keys.volumes:
-            if confirmed_keyslots(volume, keys):
+            if get_confirmed_keyslots(volume, keys):
                 matched_confirmations.add(keys.settings.keyslot_confirm)
             try:
-                observed, _, steps = planned(
-                    volume, headers[volume], keys, _to_rotate(volume, headers[volume], keys)
+                observed, _, steps = plan_volume_keys(
+                    volume,
+                    headers[volume],
+                    keys,
+                    _select_keys_to_rotate(volume, headers[volume], keys),
                 )
-            except ERRORS as error:
+            except KEY_STEP_ERRORS as error:
                 raise OperationError(f"{volume.name}: {error}") from None
             current_slots = "\n".join(
-                f"{slot}: {what}" for slot, what in plan.by_slot(observed).items()
+                f"{slot}: {what}" for slot, what in plan.describe_keyslots(observed).items()
             )
             table.add_row(volume.name, current_slots, "\n".join(map(str, steps)), end_section=True)
     invalid = {keys.settings.keyslot_confirm for keys in hosts.values()} - {

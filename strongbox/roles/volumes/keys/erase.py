@@ -5,15 +5,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.key_backups import Records
-from strongbox.roles.volumes.files import VolumeKeys
-from strongbox.roles.volumes.keys.executor import Life, check_disk, look
-from strongbox.roles.volumes.keys.trust import stored_pin
-from strongbox.roles.volumes.luks2 import Header
+from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.volumes.files import LuksVolume
+from strongbox.roles.volumes.keys.executor import (
+    KeyExecutor,
+    check_disk_identity,
+    fetch_luks_header,
+)
+from strongbox.roles.volumes.keys.trust import parse_stored_pin
+from strongbox.roles.volumes.luks2 import LuksHeader
 from strongbox.roles.volumes.pin import HeaderMismatchError, Pin, pin_of
 
 
-def named(confirm: str, found: Mapping[VolumeKeys, Header]) -> VolumeKeys:
+def find_volume_to_erase(confirm: str, found: Mapping[LuksVolume, LuksHeader]) -> LuksVolume:
     """Return the one volume whose disk has *confirm* as its serial number or LUKS UUID.
 
     :raises OperatorError: if no volume matches, or several do.
@@ -27,7 +31,7 @@ def named(confirm: str, found: Mapping[VolumeKeys, Header]) -> VolumeKeys:
     for volume, header in found.items():
         # The declaration does not prove that the volume is on this disk: the header must have the
         # UUID.
-        is_named = header.whole and {confirm} == header.claimed == {volume.uuid}
+        is_named = header.is_intact and {confirm} == header.claimed == {volume.uuid}
         if header.there and (is_named or confirm == header.serial):
             matches.append(volume)
     if len(matches) == 1:
@@ -45,11 +49,11 @@ def named(confirm: str, found: Mapping[VolumeKeys, Header]) -> VolumeKeys:
     )
 
 
-def check(volume: VolumeKeys, found: Header) -> None:
+def check_safe_to_erase(volume: LuksVolume, found: LuksHeader) -> None:
     """Raise `OperatorError` if the disk is missing, is another volume's, holds other data than
     LUKS, or is open.
     """
-    check_disk(volume, found)
+    check_disk_identity(volume, found)
     if found.signature not in ("", "crypto_LUKS"):
         raise OperatorError(
             f"{volume.device} ({volume.name}) holds {found.signature}, which erasing LUKS keys "
@@ -64,37 +68,37 @@ def check(volume: VolumeKeys, found: Header) -> None:
         )
 
 
-def done(volume: VolumeKeys, found: Header, records: Records) -> bool:
+def is_volume_erased(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> bool:
     """Return whether the volume's header and key backups are gone, and its pin is empty."""
-    context = volume.context("header")
-    remaining_backups = records.headers(context) or records.recoveries(context)
+    context = volume.make_key_context("header")
+    remaining_backups = records.list_header_backups(context) or records.list_recovery_keys(context)
     # A header without its signature still has its keyslots. Only an erase empties the pin.
     is_gone = found.signature == "" and found.newest is None and not found.claimed
-    return is_gone and not remaining_backups and stored_pin(volume, found) == Pin()
+    return is_gone and not remaining_backups and parse_stored_pin(volume, found) == Pin()
 
 
-def erase(life: Life) -> str:
+def crypto_erase_volume(life: KeyExecutor) -> str:
     """Erase the LUKS header with all keyslots, delete the key backups, and return a message for the
     operator.
 
     If the disk was replaced, the key backups and the pin are its successor's, and are kept.
     """
-    header = look(life.runner, life.volume)
-    check(life.volume, header)
-    if _is_replaced(life.volume, header):
-        life.run("keys-erase", header, header.serial)
+    header = fetch_luks_header(life.runner, life.volume)
+    check_safe_to_erase(life.volume, header)
+    if _is_superseded_disk(life.volume, header):
+        life.run_host_script("keys-erase", header, header.serial)
         return "erased; the key backups and the pin are kept, as they are another disk's"
-    life.run("keys-erase", header, header.serial, life.volume.uuid)
-    life.records.forget(life.volume.context("header"))
+    life.run_host_script("keys-erase", header, header.serial, life.volume.uuid)
+    life.records.delete_volume_backups(life.volume.make_key_context("header"))
     return "erased; no key opens it, and its key backups are deleted"
 
 
-def _is_replaced(volume: VolumeKeys, found: Header) -> bool:
+def _is_superseded_disk(volume: LuksVolume, found: LuksHeader) -> bool:
     """Return whether the pin belongs to a replacement of this disk.
 
     Both have the same UUID; only the volume key tells them apart.
     """
-    pin = stored_pin(volume, found)
+    pin = parse_stored_pin(volume, found)
     if pin is None or not pin.volume_key:
         return False
     try:

@@ -13,26 +13,41 @@ from pydantic import TypeAdapter, ValidationError
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import recovery_key
-from strongbox.roles.custody.key_backup_file import Head
-from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError
-from strongbox.roles.volumes.files import VolumeKeys
+from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.keys import pinning, plan, trust
-from strongbox.roles.volumes.keys.plan import Change, Goal, Step
-from strongbox.roles.volumes.luks2 import Header, read_backup
-from strongbox.roles.volumes.pin import BACKUP, Pin, Pinned, key_fingerprint, token_entry
-from strongbox.roles.volumes.scripts import WRONG_KEY, Runner, Script, ScriptError, key_line, run
-from strongbox.roles.volumes.token import KeysSeen, Purpose, Token
+from strongbox.roles.volumes.keys.plan import KeyChange, KeyGoal, KeyStep
+from strongbox.roles.volumes.luks2 import LuksHeader, parse_header_backup
+from strongbox.roles.volumes.pin import (
+    BACKUP,
+    Pin,
+    PinEntry,
+    compute_key_fingerprint,
+    make_pin_entry_for_token,
+)
+from strongbox.roles.volumes.scripts import (
+    WRONG_KEY,
+    HostScript,
+    Runner,
+    ScriptError,
+    encode_key_for_stdin,
+    run_script_checked,
+)
+from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token
 
-ERRORS = (CustodyError, OperatorError)
-_HEADERS = TypeAdapter(dict[str, Header])
+KEY_STEP_ERRORS = (CustodyError, OperatorError)
+_HEADERS = TypeAdapter(dict[str, LuksHeader])
 
 
-def look(runner: Runner, volume: VolumeKeys) -> Header:
-    return _read(volume, run(runner, Script("keys-look", (volume.device,))))
+def fetch_luks_header(runner: Runner, volume: LuksVolume) -> LuksHeader:
+    return _parse_header_output(
+        volume, run_script_checked(runner, HostScript("keys-look", (volume.device,)))
+    )
 
 
-def _read(volume: VolumeKeys, said: Sequence[str]) -> Header:
+def _parse_header_output(volume: LuksVolume, said: Sequence[str]) -> LuksHeader:
     try:
         return _HEADERS.validate_json("".join(said))[volume.device]
     except ValidationError:
@@ -42,16 +57,18 @@ def _read(volume: VolumeKeys, said: Sequence[str]) -> Header:
         ) from None
 
 
-def keys_seen(volume: VolumeKeys, found: Header, records: Records) -> KeysSeen:
+def assess_volume_keys(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> ObservedVolumeKeys:
     """Authenticate the header, and return the volume's keys according to it and the key backups.
     Unwraps no key.
 
     :raises OperatorError: if the device is not this volume, or its header is damaged or not
         authentic.
     """
-    check(volume, found)
-    assessed = trust.assess(volume, found, records)
-    observed = _with_records(found.keys, volume, records, assessed.pin)
+    check_header_changeable(volume, found)
+    assessed = trust.assess_header_trust(volume, found, records)
+    observed = _add_key_backup_state(found.keys, volume, records, assessed.pin)
     if adoption := assessed.adoption:
         tokens = tuple(token for token in observed.tokens if token not in adoption.tokens)
         set_aside = {(head.context.purpose, head.epoch) for head in adoption.records}
@@ -64,40 +81,45 @@ def keys_seen(volume: VolumeKeys, found: Header, records: Records) -> KeysSeen:
     return observed
 
 
-def formatted(volume: VolumeKeys, records: Records) -> KeysSeen:
+def predict_keys_after_format(volume: LuksVolume, records: KeyBackupStore) -> ObservedVolumeKeys:
     """Return the key state that formatting will leave, including any key backups of the volume's
     previous disk.
     """
-    seen = KeysSeen(frozenset({0}), (Token(0, 1),), image="formatted")
-    return _with_records(seen, volume, records, Pin())
+    seen = ObservedVolumeKeys(frozenset({0}), (Token(0, 1),), image="formatted")
+    return _add_key_backup_state(seen, volume, records, Pin())
 
 
-def _with_records(seen: KeysSeen, volume: VolumeKeys, records: Records, pin: Pin) -> KeysSeen:
+def _add_key_backup_state(
+    seen: ObservedVolumeKeys, volume: LuksVolume, records: KeyBackupStore, pin: Pin
+) -> ObservedVolumeKeys:
     """Return *seen* with the epochs and digests from the volume's key backups and pin."""
-    backups = trust.header_backups(volume, records)
-    escrowed = frozenset(item.epoch for item in trust.recovery_keys(volume, records))
+    backups = trust.list_header_backups(volume, records)
+    escrowed = frozenset(item.epoch for item in trust.list_recovery_key_backups(volume, records))
     # A backup that is not pinned, such as a rewrapped one, is replaced.
-    is_pinned = backups and records.digest(backups[0]) in {item.digest for item in pin.of(BACKUP)}
+    is_pinned = backups and records.digest(backups[0]) in {
+        item.digest for item in pin.list_entries(BACKUP)
+    }
     return replace(
         seen,
         escrowed=escrowed,
         backups=frozenset(item.epoch for item in backups),
         backup=backups[0].sha256 if is_pinned else "",
         pinned=pin.epochs,
-        announced={str(purpose): pin.newest(purpose) for purpose in (*Purpose, BACKUP)},
-        unproven=escrowed - {item.epoch for item in pin.of(Purpose.RECOVERY) if item.fingerprint},
+        announced={str(purpose): pin.get_newest_epoch(purpose) for purpose in (*Purpose, BACKUP)},
+        unproven=escrowed
+        - {item.epoch for item in pin.list_entries(Purpose.RECOVERY) if item.fingerprint},
     )
 
 
-def check(volume: VolumeKeys, found: Header) -> None:
+def check_header_changeable(volume: LuksVolume, found: LuksHeader) -> None:
     """Raise `OperatorError` unless the header is this volume's, is intact, and shows no unfinished
     re-encryption.
     """
-    check_disk(volume, found)
-    plan.check(found.requirements, found.whole, volume.name)
+    check_disk_identity(volume, found)
+    plan.check_header_intact_and_idle(found.requirements, found.is_intact, volume.name)
 
 
-def check_disk(volume: VolumeKeys, found: Header) -> None:
+def check_disk_identity(volume: LuksVolume, found: LuksHeader) -> None:
     """Raise `OperatorError` if the device does not exist or has another volume's LUKS UUID."""
     if not found.there:
         raise OperatorError(
@@ -113,23 +135,23 @@ def check_disk(volume: VolumeKeys, found: Header) -> None:
 
 
 @dataclass(frozen=True)
-class Life:
+class KeyExecutor:
     """Carries out key changes on one LUKS volume, and updates its pin and key backups.
 
     :param warn: called with a message when a step has to skip a test.
     """
 
-    volume: VolumeKeys
+    volume: LuksVolume
     runner: Runner
     custody: Custody
-    records: Records
+    records: KeyBackupStore
     warn: Callable[[str], None] = lambda _: None
 
-    def look(self) -> tuple[Header, KeysSeen]:
-        header = look(self.runner, self.volume)
-        return header, keys_seen(self.volume, header, self.records)
+    def fetch_header_and_keys(self) -> tuple[LuksHeader, ObservedVolumeKeys]:
+        header = fetch_luks_header(self.runner, self.volume)
+        return header, assess_volume_keys(self.volume, header, self.records)
 
-    def reach(self, goal: Goal | None = None) -> Iterator[Step]:
+    def run_steps_to_goal(self, goal: KeyGoal | None = None) -> Iterator[KeyStep]:
         """Execute key management steps until the goal is reached, and yield each one when it is
         done.
 
@@ -139,18 +161,18 @@ class Life:
         :param goal: by default, add only what the volume lacks.
         :raises OperatorError, CustodyError: if a step fails.
         """
-        header = look(self.runner, self.volume)
-        check(self.volume, header)
-        header = self.authenticated(header)
-        observed = keys_seen(self.volume, header, self.records)
-        goal = goal or plan.goal(observed)
-        while (step := plan.next_step(observed, goal)) is not None:
-            expected = plan.after(observed, step)
-            header = self._do(step, header, observed)
-            check(self.volume, header)
-            header = self.authenticated(header)
-            observed = keys_seen(self.volume, header, self.records)
-            if _outline(observed) != _outline(expected):
+        header = fetch_luks_header(self.runner, self.volume)
+        check_header_changeable(self.volume, header)
+        header = self.authenticate_and_pin(header)
+        observed = assess_volume_keys(self.volume, header, self.records)
+        goal = goal or plan.compute_key_goal(observed)
+        while (step := plan.plan_next_key_step(observed, goal)) is not None:
+            expected = plan.simulate_key_step(observed, step)
+            header = self._execute_step(step, header, observed)
+            check_header_changeable(self.volume, header)
+            header = self.authenticate_and_pin(header)
+            observed = assess_volume_keys(self.volume, header, self.records)
+            if _strip_unpredictable_fields(observed) != _strip_unpredictable_fields(expected):
                 raise OperatorError(
                     f"after the step {str(step)!r} the header of {self.volume.device} is not as "
                     "expected; another program may be changing it: make sure that no other deploy "
@@ -158,49 +180,52 @@ class Life:
                 )
             yield step
 
-    def authenticate(self) -> list[str]:
+    def fetch_and_pin_header(self) -> list[str]:
         """Read and authenticate the LUKS header, update its pin, and return messages for the
         operator.
         """
-        header = look(self.runner, self.volume)
-        check_disk(self.volume, header)
+        header = fetch_luks_header(self.runner, self.volume)
+        check_disk_identity(self.volume, header)
         return pinning.update_pin(self, header)[1]
 
-    def authenticated(self, found: Header) -> Header:
+    def authenticate_and_pin(self, found: LuksHeader) -> LuksHeader:
         """Authenticate a header that was just read, update its pin, and return the header with the
         new pin.
         """
         return pinning.update_pin(self, found)[0]
 
-    def pin(self, found: Header) -> Pin:
-        return trust.stored_pin(self.volume, found) or Pin()
+    def get_stored_pin(self, found: LuksHeader) -> Pin:
+        return trust.parse_stored_pin(self.volume, found) or Pin()
 
-    def store_pin(self, found: Header, pin: Pin) -> Header:
+    def store_pin(self, found: LuksHeader, pin: Pin) -> LuksHeader:
         """Write the pin to the host if it has changed, and return the header with that pin."""
-        if pin == trust.stored_pin(self.volume, found):
+        if pin == trust.parse_stored_pin(self.volume, found):
             return found
-        self.run("keys-pin", found, self.volume.uuid, text=(pin.to_json(),))
+        self.run_host_script("keys-pin", found, self.volume.uuid, text=(pin.to_json(),))
         return replace(found, pins={**found.pins, self.volume.uuid: pin.to_json()})
 
-    def key_of(self, token: Token) -> bytes:
+    def unwrap_token_key(self, token: Token) -> bytes:
         """Unwrap and return the key of a LUKS token. A recovery key comes from the key backups."""
-        wrapped = token.wrapped or self._record_of(token).wrapped
-        return self.custody.unwrap(wrapped, self.volume.context(token.purpose))
+        wrapped = token.wrapped or self._find_recovery_key_backup(token).wrapped
+        return self.custody.unwrap(wrapped, self.volume.make_key_context(token.purpose))
 
-    def pinned_key(self, found: Header, token: Token) -> bytes:
+    def unwrap_verified_key(self, found: LuksHeader, token: Token) -> bytes:
         """Unwrap the key of a LUKS token, and reject a backed-up recovery key that does not match
         its pinned fingerprint.
         """
-        key, entry = self.key_of(token), self.pin(found).entry(token.purpose, token.epoch)
+        key, entry = (
+            self.unwrap_token_key(token),
+            self.get_stored_pin(found).find_entry(token.purpose, token.epoch),
+        )
         # The pin has the digest of a token's wrapped key, but a key backup may have been rewrapped.
         if token.wrapped is None and entry and entry.fingerprint:
-            fingerprint = key_fingerprint(key, self.volume.uuid, token.purpose, token.epoch)
+            fingerprint = compute_key_fingerprint(key, self.volume.uuid, token.purpose, token.epoch)
             if not hmac.compare_digest(fingerprint, entry.fingerprint):
-                raise trust.replaced_record(self._record_of(token).path)
+                raise trust.make_replaced_backup_error(self._find_recovery_key_backup(token).path)
         return key
 
-    def _record_of(self, token: Token) -> Head:
-        for record in trust.recovery_keys(self.volume, self.records):
+    def _find_recovery_key_backup(self, token: Token) -> KeyBackupMetadata:
+        for record in trust.list_recovery_key_backups(self.volume, self.records):
             if record.epoch == token.epoch:
                 return record
         raise OperatorError(
@@ -208,26 +233,28 @@ class Life:
             "get the latest key backups from version control"
         )
 
-    def prove(self, found: Header, token: Token) -> None:
+    def check_key_opens_keyslot(self, found: LuksHeader, token: Token) -> None:
         """Raise `ScriptError` unless the token's key opens its keyslot (any keyslot, if the token
         names none).
         """
-        self.run("keys-prove", found, "" if token.slot is None else str(token.slot), keys=(token,))
+        self.run_host_script(
+            "keys-prove", found, "" if token.slot is None else str(token.slot), keys=(token,)
+        )
 
-    def opens(self, found: Header, token: Token) -> bool:
+    def can_key_open_keyslot(self, found: LuksHeader, token: Token) -> bool:
         """Return whether the token's key opens its keyslot. Errors other than a wrong key are
         raised.
         """
         try:
-            self.prove(found, token)
+            self.check_key_opens_keyslot(found, token)
         except ScriptError as error:
             if error.status == WRONG_KEY:
                 return False
             raise
         return True
 
-    def backup(self, found: Header) -> bytes:
-        lines = self.run("keys-header", found)
+    def fetch_header_backup(self, found: LuksHeader) -> bytes:
+        lines = self.run_host_script("keys-header", found)
         try:
             image = gzip.decompress(base64.b64decode("".join(lines), validate=True))
         except (ValueError, OSError, EOFError) as error:
@@ -235,93 +262,108 @@ class Life:
                 f"the header backup of {self.volume.device} is damaged: it was corrupted on its "
                 "way from the host and was not saved; run again"
             ) from error
-        if hashlib.sha256(image).hexdigest() != found.image or read_backup(image) is None:
+        if hashlib.sha256(image).hexdigest() != found.image or parse_header_backup(image) is None:
             raise OperatorError(
                 f"the header backup of {self.volume.device} is incomplete: it does not match the "
                 "header on the host and was not saved; run again"
             )
         return image
 
-    def proven(self, found: Header) -> Pin:
+    def verify_keys_for_backup(self, found: LuksHeader) -> Pin:
         """Test both keys against their keyslots, and return the pin with the recovery key's
         fingerprint added.
 
         A header that these keys do not open must not replace a good backup.
         """
-        pin = self.pin(found)
-        for token in filter(None, map(found.keys.current, Purpose)):
-            if not self.opens(found, token):
+        pin = self.get_stored_pin(found)
+        for token in filter(None, map(found.keys.get_current_token, Purpose)):
+            if not self.can_key_open_keyslot(found, token):
                 raise OperatorError(
                     f"the {token.purpose.label} of {self.volume.name} does not open keyslot "
                     f"{token.slot}, so the header is not backed up: restore it with "
                     f"deploys/restore_header.py --data volumes_restore={self.volume.name}"
                 )
             if token.purpose is Purpose.RECOVERY:
-                pin = pin.adding(pinning.fingerprinted(self, pin, token))
+                pin = pin.with_entries(pinning.make_fingerprinted_entry(self, pin, token))
         return pin
 
-    def put_backup(self, found: Header, pin: Pin, epoch: int) -> Header:
+    def store_header_backup(self, found: LuksHeader, pin: Pin, epoch: int) -> LuksHeader:
         """Pin and store a backup of the LUKS header, and return the header with its new pin."""
 
-        def pin_backup(head: Head, digest: str) -> None:
+        def pin_backup(head: KeyBackupMetadata, digest: str) -> None:
             nonlocal found
-            found = self.store_pin(found, pin.adding(Pinned(BACKUP, epoch, digest, head.sha256)))
+            found = self.store_pin(
+                found, pin.with_entries(PinEntry(BACKUP, epoch, digest, head.sha256))
+            )
 
-        context = self.volume.context(BACKUP)
-        self.records.put_header(context, self.volume.uuid, epoch, self.backup(found), pin_backup)
-        return self.authenticated(found)
+        context = self.volume.make_key_context(BACKUP)
+        self.records.save_header_backup(
+            context, self.volume.uuid, epoch, self.fetch_header_backup(found), pin_backup
+        )
+        return self.authenticate_and_pin(found)
 
-    def remove_token(self, found: Header, number: int) -> Header:
-        return self._change("keys-token", found, "remove", str(number))
+    def remove_token(self, found: LuksHeader, number: int) -> LuksHeader:
+        return self._run_header_change("keys-token", found, "remove", str(number))
 
-    def _do(self, step: Step, found: Header, seen: KeysSeen) -> Header:
+    def _execute_step(
+        self, step: KeyStep, found: LuksHeader, seen: ObservedVolumeKeys
+    ) -> LuksHeader:
         """Execute one key management step, and return the resulting header with its pin."""
         token = step.token
         match step.change:
-            case Change.ESCROW:
-                return self._escrow(found, token.epoch)
-            case Change.STAGE:
-                return self._stage(found, token, plan.authority(seen))
-            case Change.ADD:
-                return self._add(found, token, plan.authority(seen))
-            case Change.BIND:
+            case KeyChange.ESCROW:
+                return self._escrow_new_recovery_key(found, token.epoch)
+            case KeyChange.STAGE:
+                return self._write_staged_token(found, token, plan.select_unlocking_token(seen))
+            case KeyChange.ADD:
+                return self._add_staged_key_to_keyslot(
+                    found, token, plan.select_unlocking_token(seen)
+                )
+            case KeyChange.BIND:
                 text = (replace(token, staged=False).to_json(),)
                 slots = str(token.id), str(token.slot)
-                return self._change("keys-token", found, "write", *slots, text=text, keys=(token,))
-            case Change.KILL:
+                return self._run_header_change(
+                    "keys-token", found, "write", *slots, text=text, keys=(token,)
+                )
+            case KeyChange.KILL:
                 slots = str(step.number), str(token.slot)
-                return self._change("keys-kill", found, *slots, keys=(token,))
-            case Change.REMOVE_TOKEN:
-                self._check_retired(found, seen, step.number)
+                return self._run_header_change("keys-kill", found, *slots, keys=(token,))
+            case KeyChange.REMOVE_TOKEN:
+                self._check_old_key_revoked(found, seen, step.number)
                 return self.remove_token(found, step.number)
-            case Change.BACKUP:
-                pin = self.pin(found)
-                if found.image not in pin.backed_up():
-                    pin = self.proven(found)
-                return self.put_backup(found, pin, plan.backup_epoch(seen))
-            case Change.FORGET:
-                newest = seen.current(Purpose.RECOVERY)
-                context = self.volume.context(BACKUP)
-                self.records.forget_before(context, max(seen.backups, default=0), BACKUP)
+            case KeyChange.BACKUP:
+                pin = self.get_stored_pin(found)
+                if found.image not in pin.get_backed_up_digests():
+                    pin = self.verify_keys_for_backup(found)
+                return self.store_header_backup(found, pin, plan.compute_next_backup_epoch(seen))
+            case KeyChange.FORGET:
+                newest = seen.get_current_token(Purpose.RECOVERY)
+                context = self.volume.make_key_context(BACKUP)
+                self.records.delete_before_epoch(context, max(seen.backups, default=0), BACKUP)
                 if newest:
-                    self.records.forget_before(context, newest.epoch, Purpose.RECOVERY)
+                    self.records.delete_before_epoch(context, newest.epoch, Purpose.RECOVERY)
                 return found
 
-    def _escrow(self, found: Header, epoch: int) -> Header:
-        key, purpose = recovery_key.generate().passphrase, Purpose.RECOVERY
-        fingerprint = key_fingerprint(key, self.volume.uuid, purpose, epoch)
+    def _escrow_new_recovery_key(self, found: LuksHeader, epoch: int) -> LuksHeader:
+        key, purpose = recovery_key.generate_recovery_key().passphrase, Purpose.RECOVERY
+        fingerprint = compute_key_fingerprint(key, self.volume.uuid, purpose, epoch)
 
-        def pin_recovery_key(_: Head, digest: str) -> None:
+        def pin_recovery_key(_: KeyBackupMetadata, digest: str) -> None:
             nonlocal found
-            entry = Pinned(str(purpose), epoch, digest, fingerprint)
-            found = self.store_pin(found, self.pin(found).adding(entry).dating(entry.identity))
+            entry = PinEntry(str(purpose), epoch, digest, fingerprint)
+            found = self.store_pin(
+                found,
+                self.get_stored_pin(found)
+                .with_entries(entry)
+                .with_keys_dated_today(entry.identity),
+            )
 
-        self.records.put_recovery(
-            self.volume.context(purpose), self.volume.uuid, epoch, key, pin_recovery_key
+        self.records.save_recovery_key(
+            self.volume.make_key_context(purpose), self.volume.uuid, epoch, key, pin_recovery_key
         )
         return found
 
-    def _stage(self, found: Header, token: Token, by: Token) -> Header:
+    def _write_staged_token(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
         """Announce the next key in a LUKS token. A machine key is generated, wrapped and pinned
         here.
 
@@ -329,18 +371,23 @@ class Life:
         """
         if token.purpose is Purpose.VOLUME:
             # Fail first if this operator cannot unwrap, so that not even the pin changes.
-            self.key_of(by)
+            self.unwrap_token_key(by)
             # The plaintext key is discarded here: the next step unwraps it from the token.
-            key, wrapped = self.custody.new_key(self.volume.context(token.purpose))
+            key, wrapped = self.custody.new_key(self.volume.make_key_context(token.purpose))
             token = replace(token, wrapped=wrapped)
-            fingerprint = key_fingerprint(key, self.volume.uuid, token.purpose, token.epoch)
-            entry = replace(token_entry(token), fingerprint=fingerprint)
-            found = self.store_pin(found, self.pin(found).adding(entry).dating(entry.identity))
+            fingerprint = compute_key_fingerprint(key, self.volume.uuid, token.purpose, token.epoch)
+            entry = replace(make_pin_entry_for_token(token), fingerprint=fingerprint)
+            found = self.store_pin(
+                found,
+                self.get_stored_pin(found)
+                .with_entries(entry)
+                .with_keys_dated_today(entry.identity),
+            )
         slots, text = (str(token.id), str(by.slot)), (token.to_json(),)
-        return self._change("keys-token", found, "stage", *slots, text=text, keys=(by,))
+        return self._run_header_change("keys-token", found, "stage", *slots, text=text, keys=(by,))
 
-    def _add(self, found: Header, token: Token, by: Token) -> Header:
-        entry = self.pin(found).entry(token.purpose, token.epoch)
+    def _add_staged_key_to_keyslot(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
+        entry = self.get_stored_pin(found).find_entry(token.purpose, token.epoch)
         if entry is None or not entry.fingerprint:
             raise trust.NotAuthenticError(
                 f"LUKS token {token.id} of {self.volume.device} names a new {token.purpose.label} "
@@ -349,48 +396,56 @@ class Life:
                 f"remove --token-id {token.id} {self.volume.device}, and run again"
             )
         kdf = "pbkdf2" if token.purpose is Purpose.VOLUME else "argon2id"
-        return self._change("keys-add", found, str(by.slot), str(token.slot), kdf, keys=(by, token))
+        return self._run_header_change(
+            "keys-add", found, str(by.slot), str(token.slot), kdf, keys=(by, token)
+        )
 
-    def _check_retired(self, found: Header, seen: KeysSeen, number: int) -> None:
+    def _check_old_key_revoked(
+        self, found: LuksHeader, seen: ObservedVolumeKeys, number: int
+    ) -> None:
         """Raise `OperatorError` if a replaced key still opens a keyslot. Called before its token is
         removed.
         """
         old = next((token for token in seen.tokens if token.id == number), None)
-        current = old and seen.current(old.purpose)
+        current = old and seen.get_current_token(old.purpose)
         if not old or not current or old.epoch >= current.epoch:
             return
         try:
-            key = self.key_of(old)
+            key = self.unwrap_token_key(old)
         except CustodyAway:
             raise
-        except ERRORS as error:
+        except KEY_STEP_ERRORS as error:
             # A lost key is a reason to rotate. Its own keyslot is gone, and any other is reported.
             self.warn(f"the old {old.purpose.label} was not tested against the keyslots: {error}")
             return
         slots = map(str, sorted(seen.keyslots))
-        script = Script("keys-opened", (self.volume.device, found.digest, *slots), (key_line(key),))
-        if opened := "".join(run(self.runner, script)).split():
+        script = HostScript(
+            "keys-opened", (self.volume.device, found.digest, *slots), (encode_key_for_stdin(key),)
+        )
+        if opened := "".join(run_script_checked(self.runner, script)).split():
             raise OperatorError(
                 f"the old {old.purpose.label} of {self.volume.name} still opens keyslot "
                 f"{opened[0]}, so the rotation is not complete: run deploys/rotate_volume_keys.py "
                 f"--data volumes_keyslot_confirm={self.volume.name}/{opened[0]}"
             )
 
-    def _change(
+    def _run_header_change(
         self,
         name: str,
-        found: Header,
+        found: LuksHeader,
         *rest: str,
         text: tuple[str, ...] = (),
         keys: tuple[Token, ...] = (),
-    ) -> Header:
+    ) -> LuksHeader:
         """Run a host script that changes the LUKS header, and return the new header."""
-        return _read(self.volume, self.run(name, found, *rest, text=text, keys=keys))
+        return _parse_header_output(
+            self.volume, self.run_host_script(name, found, *rest, text=text, keys=keys)
+        )
 
-    def run(
+    def run_host_script(
         self,
         name: str,
-        found: Header,
+        found: LuksHeader,
         *rest: str,
         text: tuple[str, ...] = (),
         keys: tuple[Token, ...] = (),
@@ -402,10 +457,13 @@ class Life:
         :param keys: tokens whose unwrapped keys follow on stdin. The error names them if a key is
             wrong.
         """
-        stdin = (*text, *(key_line(self.pinned_key(found, token)) for token in keys))
-        script = Script(name, (self.volume.device, found.digest, *rest), stdin)
+        stdin = (
+            *text,
+            *(encode_key_for_stdin(self.unwrap_verified_key(found, token)) for token in keys),
+        )
+        script = HostScript(name, (self.volume.device, found.digest, *rest), stdin)
         try:
-            return run(self.runner, script)
+            return run_script_checked(self.runner, script)
         except ScriptError as error:
             # During a re-encryption no other key opens the volume, so do not advise removing the
             # token.
@@ -430,7 +488,7 @@ class Life:
             ) from None
 
 
-def _outline(seen: KeysSeen) -> KeysSeen:
+def _strip_unpredictable_fields(seen: ObservedVolumeKeys) -> ObservedVolumeKeys:
     """Return the key state without the digests, wrapped keys and pin data that the plan cannot
     predict.
     """

@@ -15,62 +15,80 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import forget, read
-from strongbox.engine.operations import Commands, known, refuse, settled, showing_changes
-from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
-from strongbox.roles.volumes.host.disk import Looked
+from strongbox.engine.fact_cache import clear_fact_cache, read_before_change
+from strongbox.engine.operations import (
+    Commands,
+    host_error,
+    is_reporting_changes,
+    read_confirmed,
+    require_fact,
+)
+from strongbox.roles.volumes.files import LuksVolume, VolumesHost
+from strongbox.roles.volumes.host.disk import ObservedVolumes
 from strongbox.roles.volumes.keys import erase as erasing
 from strongbox.roles.volumes.keys import plan, reencrypt, restore
-from strongbox.roles.volumes.keys.executor import ERRORS, Life, formatted, keys_seen
-from strongbox.roles.volumes.keys.pinning import pin_steps
-from strongbox.roles.volumes.keys.plan import Goal
-from strongbox.roles.volumes.keys.recovery_drill import rehearse
+from strongbox.roles.volumes.keys.executor import (
+    KEY_STEP_ERRORS,
+    KeyExecutor,
+    assess_volume_keys,
+    predict_keys_after_format,
+)
+from strongbox.roles.volumes.keys.pinning import describe_pin_update
+from strongbox.roles.volumes.keys.plan import KeyGoal
+from strongbox.roles.volumes.keys.recovery_drill import run_recovery_drill
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
-from strongbox.roles.volumes.keys.runner import Act, key_command, on_host, with_volume
-from strongbox.roles.volumes.luks2 import Header
-from strongbox.roles.volumes.operations import question
-from strongbox.roles.volumes.plan import Action
-from strongbox.roles.volumes.token import KeysSeen, Purpose
+from strongbox.roles.volumes.keys.runner import (
+    KeyAction,
+    format_volume_error,
+    make_host_script_runner,
+    make_key_action_command,
+)
+from strongbox.roles.volumes.luks2 import LuksHeader
+from strongbox.roles.volumes.operations import make_volume_state_probe
+from strongbox.roles.volumes.plan import VolumeAction
+from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose
 
-__all__ = ["on_host"]  # where deploys of earlier releases import it from
+__all__ = ["make_host_script_runner"]  # where deploys of earlier releases import it from
 T = TypeVar("T")
 _done = "done: {}".format
 
 
-def observe(name: str, keys: VolumesHost) -> dict[VolumeKeys, Header]:
+def observe_luks_headers(name: str, keys: VolumesHost) -> dict[LuksVolume, LuksHeader]:
     """Return the current LUKS header of each volume on the named host."""
     if not keys.volumes:
         return {}
-    observed = _looked(name, keys)
-    return {volume: _header(volume, observed) for volume in keys.volumes}
+    observed = _probe_host_volumes(name, keys)
+    return {volume: _require_readable_header(volume, observed) for volume in keys.volumes}
 
 
-def _looked(name: str, keys: VolumesHost) -> Looked:
-    return known(read(question(keys), name), f"the LUKS headers on {name}")
+def _probe_host_volumes(name: str, keys: VolumesHost) -> ObservedVolumes:
+    return require_fact(
+        read_before_change(make_volume_state_probe(keys), name), f"the LUKS headers on {name}"
+    )
 
 
-def _header(volume: VolumeKeys, looked: Looked) -> Header:
-    disk = looked.of(volume.volume)
+def _require_readable_header(volume: LuksVolume, looked: ObservedVolumes) -> LuksHeader:
+    disk = looked.get_disk(volume.volume)
     if disk.unknown:
-        raise refuse(
+        raise host_error(
             f"the LUKS header of {volume.name} could not be read: {disk.unknown[0]}; check "
             f"{volume.device} on the host with `cryptsetup luksDump`, then run again"
         )
     return disk.header
 
 
-def deviations(name: str, keys: VolumesHost) -> list[str]:
+def find_host_key_deviations(name: str, keys: VolumesHost) -> list[str]:
     """Return one line for each missing or unexpected key or key backup of the named host's LUKS
     volumes.
     """
     return [
         f"volume {volume.volume!r}: {item}"
-        for volume, header in observe(name, keys).items()
-        for item in header_deviations(volume, header, keys)
+        for volume, header in observe_luks_headers(name, keys).items()
+        for item in find_header_deviations(volume, header, keys)
     ]
 
 
-def header_deviations(volume: VolumeKeys, header: Header, keys: VolumesHost) -> list[str]:
+def find_header_deviations(volume: LuksVolume, header: LuksHeader, keys: VolumesHost) -> list[str]:
     """Return one line for each problem with a volume's LUKS header, keys or key backups. Unwraps no
     key.
 
@@ -78,64 +96,66 @@ def header_deviations(volume: VolumeKeys, header: Header, keys: VolumesHost) -> 
     """
     findings = (
         []
-        if header.whole
+        if header.is_intact
         else ["one copy of its LUKS header is damaged: run deploys/site.py, which repairs it"]
     )
     try:
-        observed, goal, steps = planned(volume, header, keys, frozenset())
-        pinning = pin_steps(volume, header, keys.records)
-    except ERRORS as error:
+        observed, goal, steps = plan_volume_keys(volume, header, keys, frozenset())
+        pinning = describe_pin_update(volume, header, keys.records)
+    except KEY_STEP_ERRORS as error:
         return [*findings, str(error)]
-    return [*findings, *plan.notes(observed, goal), *pinning, *map(str, steps)]
+    return [*findings, *plan.describe_unknown_keyslots(observed, goal), *pinning, *map(str, steps)]
 
 
-def _does(
-    volume: VolumeKeys, keys: VolumesHost, steps: Iterable[plan.Step | str], act: Act
+def _log_and_run_key_steps(
+    volume: LuksVolume, keys: VolumesHost, steps: Iterable[plan.KeyStep | str], act: KeyAction
 ) -> Commands:
-    forget()
-    if showing_changes():
+    clear_fact_cache()
+    if is_reporting_changes():
         for step in steps:
             host.log(f"{volume.name}: {step}")
-    yield key_command(volume, keys, act)
+    yield make_key_action_command(volume, keys, act)
 
 
-def _decided(volume: VolumeKeys, keys: VolumesHost, decide: Callable[[Header], T]) -> T:
+def _decide_from_header(
+    volume: LuksVolume, keys: VolumesHost, decide: Callable[[LuksHeader], T]
+) -> T:
     """Call *decide* with the volume's current LUKS header and return its result. An error stops the
     run.
     """
     try:
-        return decide(_header(volume, _looked(host.name, keys)))
-    except ERRORS as error:
-        raise refuse(with_volume(volume, error)) from None
+        return decide(_require_readable_header(volume, _probe_host_volumes(host.name, keys)))
+    except KEY_STEP_ERRORS as error:
+        raise host_error(format_volume_error(volume, error)) from None
 
 
-def planned(
-    volume: VolumeKeys,
-    found: Header,
+def plan_volume_keys(
+    volume: LuksVolume,
+    found: LuksHeader,
     keys: VolumesHost,
     rotate: frozenset[Purpose],
-    before: Action | None = None,
-) -> tuple[KeysSeen, Goal, list[plan.Step]]:
+    before: VolumeAction | None = None,
+) -> tuple[ObservedVolumeKeys, KeyGoal, list[plan.KeyStep]]:
     """Return a volume's observed key state, the goal, and the steps that lead to it.
 
     :param before: what this run does to the header before these steps.
     :raises OperatorError: if the keys must not be changed.
     """
-    if before is Action.FORMAT:
-        observed = formatted(volume, keys.records)
+    if before is VolumeAction.FORMAT:
+        observed = predict_keys_after_format(volume, keys.records)
     else:
-        header = found.repaired if before is Action.REPAIR else found
-        observed = keys_seen(volume, header, keys.records)
-    goal = plan.goal(
+        header = found.repaired_header if before is VolumeAction.REPAIR else found
+        observed = assess_volume_keys(volume, header, keys.records)
+    goal = plan.compute_key_goal(
         observed,
         rotate,
-        confirmed_keyslots(volume, keys),
-        keys.settings.extra_keyslots_of(volume.volume),
+        get_confirmed_keyslots(volume, keys),
+        keys.settings.get_extra_keyslots(volume.volume),
     )
-    return observed, goal, list(plan.steps(observed, goal))
+    return observed, goal, list(plan.plan_all_key_steps(observed, goal))
 
 
-def confirmed_keyslots(volume: VolumeKeys, keys: VolumesHost) -> frozenset[int]:
+def get_confirmed_keyslots(volume: LuksVolume, keys: VolumesHost) -> frozenset[int]:
     """Return the volume's keyslots whose removal the operator confirmed with
     ``volumes_keyslot_confirm``.
     """
@@ -144,11 +164,11 @@ def confirmed_keyslots(volume: VolumeKeys, keys: VolumesHost) -> frozenset[int]:
 
 
 @operation()
-def changed_keys(
-    volume: VolumeKeys,
+def reconcile_volume_keys(
+    volume: LuksVolume,
     keys: VolumesHost,
     rotate: frozenset[Purpose] = frozenset(),
-    set_up: Action | None = None,
+    set_up: VolumeAction | None = None,
 ) -> Commands:
     """Give a volume the keys and key backups that it lacks, rotate the requested keys, and finish
     interrupted changes.
@@ -157,85 +177,109 @@ def changed_keys(
     """
     # At execution time the earlier step has already happened, so only the actual header counts.
     before = None if state.is_executing else set_up
-    if before is Action.LOOK:
+    if before is VolumeAction.LOOK:
         yield StringCommand("true")  # the volume's own operation reports this
         return
 
-    def decide(looked: Looked) -> tuple[KeysSeen, Goal, list[plan.Step | str]]:
-        header = _header(volume, looked)
-        observed, goal, steps = planned(volume, header, keys, rotate, before)
-        pinning = [] if before is Action.FORMAT else pin_steps(volume, header, keys.records)
+    def decide(
+        looked: ObservedVolumes,
+    ) -> tuple[ObservedVolumeKeys, KeyGoal, list[plan.KeyStep | str]]:
+        header = _require_readable_header(volume, looked)
+        observed, goal, steps = plan_volume_keys(volume, header, keys, rotate, before)
+        pinning = (
+            []
+            if before is VolumeAction.FORMAT
+            else describe_pin_update(volume, header, keys.records)
+        )
         return observed, goal, [*pinning, *steps]
 
-    def act(life: Life) -> Iterable[str]:
-        yield from life.authenticate()
-        yield from map(_done, life.reach(goal))
+    def act(life: KeyExecutor) -> Iterable[str]:
+        yield from life.fetch_and_pin_header()
+        yield from map(_done, life.run_steps_to_goal(goal))
 
     try:
-        looked = settled(question(keys), "the LUKS headers", lambda looked: bool(decide(looked)[2]))
+        looked = read_confirmed(
+            make_volume_state_probe(keys),
+            "the LUKS headers",
+            lambda looked: bool(decide(looked)[2]),
+        )
         observed, goal, steps = decide(looked)
-    except ERRORS as error:
-        raise refuse(with_volume(volume, error)) from None
-    if showing_changes():
-        for note in plan.notes(observed, goal):
+    except KEY_STEP_ERRORS as error:
+        raise host_error(format_volume_error(volume, error)) from None
+    if is_reporting_changes():
+        for note in plan.describe_unknown_keyslots(observed, goal):
             host.log(f"{volume.name}: {note}", logger.warning)
     if not steps:
         host.noop("keys and key backups are up to date")
         return
-    yield from _does(volume, keys, steps, act)
+    yield from _log_and_run_key_steps(volume, keys, steps, act)
 
 
 @operation()
-def reencrypted_volume(volume: VolumeKeys, keys: VolumesHost) -> Commands:
+def reencrypt_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Re-encrypt all data of a volume with a new volume key, or resume an interrupted
     re-encryption.
     """
-    steps = _decided(volume, keys, partial(reencrypt.steps, volume))
-    steps[:0] = _decided(volume, keys, lambda found: pin_steps(volume, found, keys.records))
-    yield from _does(volume, keys, steps, lambda life: map(_done, Reencryption(life).reach()))
+    steps = _decide_from_header(
+        volume, keys, partial(reencrypt.describe_reencryption_steps, volume)
+    )
+    steps[:0] = _decide_from_header(
+        volume, keys, lambda found: describe_pin_update(volume, found, keys.records)
+    )
+    yield from _log_and_run_key_steps(
+        volume, keys, steps, lambda life: map(_done, Reencryption(life).run_to_completion())
+    )
 
 
 @operation()
-def restored_header(volume: VolumeKeys, keys: VolumesHost) -> Commands:
+def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Repair a damaged LUKS header or restore it from the newest backup, then test the
     machine key.
     """
-    action = _decided(volume, keys, lambda found: restore.decide(volume, found, keys.records))
+    action = _decide_from_header(
+        volume, keys, lambda found: restore.choose_header_remedy(volume, found, keys.records)
+    )
 
-    def act(life: Life) -> Iterable[str]:
-        remedy, tested = restore.restore(life)
-        done = "repaired" if remedy is restore.Remedy.REPAIR else "restored from its backup"
+    def act(life: KeyExecutor) -> Iterable[str]:
+        remedy, tested = restore.recover_luks_header(life)
+        done = "repaired" if remedy is restore.HeaderRemedy.REPAIR else "restored from its backup"
         yield f"the LUKS header was {done}, and {tested}"
 
-    yield from _does(volume, keys, [action.value], act)
+    yield from _log_and_run_key_steps(volume, keys, [action.value], act)
 
 
 @operation()
-def erased_volume(volume: VolumeKeys, keys: VolumesHost) -> Commands:
+def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Crypto-erase a volume irreversibly, and delete its key backups."""
-    if _decided(volume, keys, lambda found: erasing.done(volume, found, keys.records)):
+    if _decide_from_header(
+        volume, keys, lambda found: erasing.is_volume_erased(volume, found, keys.records)
+    ):
         host.noop(f"{volume.name} is erased")
         return
-    _decided(volume, keys, partial(erasing.check, volume))
+    _decide_from_header(volume, keys, partial(erasing.check_safe_to_erase, volume))
     steps = ["erase the LUKS header with all keyslots, and delete the key backups"]
-    yield from _does(volume, keys, steps, lambda life: [erasing.erase(life)])
+    yield from _log_and_run_key_steps(
+        volume, keys, steps, lambda life: [erasing.crypto_erase_volume(life)]
+    )
 
 
 @operation()
-def tried_keys(volume: VolumeKeys, keys: VolumesHost) -> Commands:
+def drill_volume_recovery(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Test a volume's keys and header backup, and record which key holder ran the test."""
-    yield key_command(volume, keys, lambda life: rehearse(life, keys.records_dir))
+    yield make_key_action_command(
+        volume, keys, lambda life: run_recovery_drill(life, keys.records_dir)
+    )
 
 
-def opened_again(keys: VolumesHost) -> Commands:
+def verify_volumes_can_reopen(keys: VolumesHost) -> Commands:
     """Yield commands that test that each volume's key can be unwrapped and opens it, before the
     host closes them.
     """
 
-    def verify_key(life: Life) -> Iterable[str]:
-        header, observed = life.look()
-        life.prove(header, plan.authority(observed))
+    def verify_key(life: KeyExecutor) -> Iterable[str]:
+        header, observed = life.fetch_header_and_keys()
+        life.check_key_opens_keyslot(header, plan.select_unlocking_token(observed))
         return ()
 
     for volume in keys.volumes:
-        yield key_command(volume, keys, verify_key)
+        yield make_key_action_command(volume, keys, verify_key)

@@ -7,37 +7,39 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from strongbox.roles.custody.key_backup_file import Head
-from strongbox.roles.custody.key_backups import Records
-from strongbox.roles.volumes.files import VolumeKeys
+from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
+from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.keys import trust
-from strongbox.roles.volumes.keys.trust import Adoption, NotAuthenticError
-from strongbox.roles.volumes.luks2 import Header, read_backup
+from strongbox.roles.volumes.keys.trust import NotAuthenticError, PinAdoptionPlan
+from strongbox.roles.volumes.luks2 import LuksHeader, parse_header_backup
 from strongbox.roles.volumes.pin import (
     ANY_KEY,
     PIN_DIR,
     HeaderMismatchError,
     Pin,
-    Pinned,
+    PinEntry,
     check_header,
-    check_not_replaced,
-    key_fingerprint,
+    check_no_swap_or_rollback,
+    compute_key_fingerprint,
+    make_pin_entry_for_token,
     pin_of,
-    token_entry,
 )
 from strongbox.roles.volumes.token import Purpose, Token
 
 if TYPE_CHECKING:
-    from strongbox.roles.volumes.keys.executor import Life
+    from strongbox.roles.volumes.keys.executor import KeyExecutor
 
 
-def pin_steps(volume: VolumeKeys, found: Header, records: Records) -> list[str]:
+def describe_pin_update(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> list[str]:
     """Return one line for each change that `update_pin` would make to the volume's pin, tokens or
     key backups.
 
     :raises NotAuthenticError, RecordError: if the header or a key backup is not authentic.
     """
-    assessed = trust.assess(volume, found, records)
+    assessed = trust.assess_header_trust(volume, found, records)
     if assessed.adoption:
         return [
             *(
@@ -51,60 +53,69 @@ def pin_steps(volume: VolumeKeys, found: Header, records: Records) -> list[str]:
             "pin the LUKS header on this host",
         ]
     steps = [f"check {head.path}, which has changed, and pin it" for head in assessed.changed]
-    is_behind = assessed.pin != trust.stored_pin(volume, found)
+    is_behind = assessed.pin != trust.parse_stored_pin(volume, found)
     return steps or ["update the pin after an interrupted run"] * is_behind
 
 
-def update_pin(life: Life, found: Header) -> tuple[Header, list[str]]:
+def update_pin(life: KeyExecutor, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
     """Authenticate the LUKS header and store its updated pin. Return the header with that pin, and
     messages for the operator.
 
     :raises OperatorError, CustodyError: on failure, which leaves the pin unchanged.
     """
-    assessed = trust.assess(life.volume, found, life.records)
+    assessed = trust.assess_header_trust(life.volume, found, life.records)
     if assessed.adoption:
-        return _adopt(life, found, assessed.pin, assessed.adoption)
-    entries = [_checked_record(life, found, assessed.pin, head) for head in assessed.changed]
-    found = life.store_pin(found, assessed.pin.adding(*entries))
+        return _adopt_unpinned_volume(life, found, assessed.pin, assessed.adoption)
+    entries = [
+        _verify_changed_key_backup(life, found, assessed.pin, head) for head in assessed.changed
+    ]
+    found = life.store_pin(found, assessed.pin.with_entries(*entries))
     checked = zip(assessed.changed, entries, strict=True)
     return found, [
         f"done: {head.path} holds the pinned key" for head, entry in checked if entry.fingerprint
     ]
 
 
-def fingerprinted(life: Life, pin: Pin, token: Token) -> Pinned:
+def make_fingerprinted_entry(life: KeyExecutor, pin: Pin, token: Token) -> PinEntry:
     """Return the pin entry, with the key's fingerprint, for a key that has just opened
     its keyslot.
     """
-    entry = pin.entry(token.purpose, token.epoch) or token_entry(token)
+    entry = pin.find_entry(token.purpose, token.epoch) or make_pin_entry_for_token(token)
     if entry.fingerprint:
         return entry
-    key = life.key_of(token)
+    key = life.unwrap_token_key(token)
     return replace(
-        entry, fingerprint=key_fingerprint(key, life.volume.uuid, token.purpose, token.epoch)
+        entry,
+        fingerprint=compute_key_fingerprint(key, life.volume.uuid, token.purpose, token.epoch),
     )
 
 
-def _checked_record(life: Life, found: Header, pin: Pin, head: Head) -> Pinned:
+def _verify_changed_key_backup(
+    life: KeyExecutor, found: LuksHeader, pin: Pin, head: KeyBackupMetadata
+) -> PinEntry:
     """Verify that a changed key backup still holds the volume's recovery key, and return its
     updated pin entry.
     """
-    entry = pin.entry(Purpose.RECOVERY, head.epoch)
+    entry = pin.find_entry(Purpose.RECOVERY, head.epoch)
     assert entry is not None
     bound = [token for token in found.keys.bound(Purpose.RECOVERY) if token.epoch == head.epoch]
     if entry.fingerprint:
-        life.pinned_key(found, Token(None, head.epoch, purpose=Purpose.RECOVERY))
+        life.unwrap_verified_key(found, Token(None, head.epoch, purpose=Purpose.RECOVERY))
     elif not bound or found.requirements:
         return entry  # it cannot be verified, and a new recovery key will replace it
     # Anyone who once had a key can replace a keyslot, so only a known header proves anything.
-    elif found.image in {pin.adopted, *pin.backed_up()} and life.opens(found, bound[0]):
-        entry = fingerprinted(life, pin, bound[0])
+    elif found.image in {pin.adopted, *pin.get_backed_up_digests()} and life.can_key_open_keyslot(
+        found, bound[0]
+    ):
+        entry = make_fingerprinted_entry(life, pin, bound[0])
     else:
-        raise trust.replaced_record(head.path)
+        raise trust.make_replaced_backup_error(head.path)
     return replace(entry, digest=life.records.digest(head))
 
 
-def _adopt(life: Life, found: Header, pin: Pin, adoption: Adoption) -> tuple[Header, list[str]]:
+def _adopt_unpinned_volume(
+    life: KeyExecutor, found: LuksHeader, pin: Pin, adoption: PinAdoptionPlan
+) -> tuple[LuksHeader, list[str]]:
     """Verify a header that has no trusted pin, discard keys that cannot be authenticated, and store
     a pin for it.
 
@@ -114,24 +125,26 @@ def _adopt(life: Life, found: Header, pin: Pin, adoption: Adoption) -> tuple[Hea
     unpinned = replace(found, pins={})  # a confirmation overrides the former pin
     try:
         if adoption.backup:
-            _compare(life, found, adoption.backup)
+            _check_header_against_backup(life, found, adoption.backup)
         if adoption.prove:
-            pin = pin.adding(*_proven_keys(life, unpinned, pin))
+            pin = pin.with_entries(*_verify_token_keys(life, unpinned, pin))
     except HeaderMismatchError as error:
-        raise trust.mismatch(volume, error, f" {trust.confirmation(volume)}") from None
+        raise trust.make_header_mismatch_error(
+            volume, error, f" {trust.format_header_confirm_option(volume)}"
+        ) from None
     for token in adoption.tokens:
         found = life.remove_token(found, token.id)
         messages.append(
             f"removed token {token.id}: its {token.purpose.label} cannot be authenticated"
         )
     for head in adoption.records:
-        path = life.records.set_aside(head)
+        path = life.records.mark_unused(head)
         messages.append(
             f"{head.path} cannot be authenticated and is not used: renamed to {path.name}"
         )
-    pin = pin.with_dates_of(life.pin(found))
+    pin = pin.with_dates_of(life.get_stored_pin(found))
     found = life.store_pin(found, replace(pin, adopted=found.image))
-    keys = filter(None, map(found.keys.current, Purpose))
+    keys = filter(None, map(found.keys.get_current_token, Purpose))
     taken = ", ".join(f"{token.purpose.label} of epoch {token.epoch}" for token in keys)
     messages.append(
         f"pinned the LUKS header in {PIN_DIR}; taken on trust as found: volume key, {taken}. If "
@@ -141,11 +154,13 @@ def _adopt(life: Life, found: Header, pin: Pin, adoption: Adoption) -> tuple[Hea
     return found, messages
 
 
-def _compare(life: Life, found: Header, head: Head) -> None:
+def _check_header_against_backup(
+    life: KeyExecutor, found: LuksHeader, head: KeyBackupMetadata
+) -> None:
     """Raise `HeaderMismatchError` unless legitimate key changes can have led from the backup to the
     current header.
     """
-    backup = read_backup(life.records.open_header(head.context, head.path))
+    backup = parse_header_backup(life.records.decrypt_header(head.context, head.path))
     if backup is None:
         raise NotAuthenticError(
             f"the header backup {head.path} is not a LUKS header: restore it from version control"
@@ -153,23 +168,23 @@ def _compare(life: Life, found: Header, head: Head) -> None:
     backup_pin = pin_of(backup.metadata)
     backup_pin = replace(backup_pin, next_volume_key=backup_pin.next_volume_key or ANY_KEY)
     current_pin = pin_of(found.metadata)
-    check_not_replaced(current_pin, backup_pin)
-    if trust.was_set_up_here(life.volume, found):  # an interrupted rotation has added keys
+    check_no_swap_or_rollback(current_pin, backup_pin)
+    if trust.was_set_up_on_this_host(life.volume, found):  # an interrupted rotation has added keys
         newer = [
             entry
             for entry in current_pin.entries
             if entry.epoch > backup_pin.epochs.get(entry.purpose, 0)
         ]
-        backup_pin = backup_pin.adding(*newer)
+        backup_pin = backup_pin.with_entries(*newer)
     check_header(found.metadata, backup_pin)
 
 
-def _proven_keys(life: Life, found: Header, pin: Pin) -> list[Pinned]:
+def _verify_token_keys(life: KeyExecutor, found: LuksHeader, pin: Pin) -> list[PinEntry]:
     """Test each available key against its keyslot, and return the keys' fingerprinted pin entries.
 
     :raises HeaderMismatchError: if a token's key does not open its keyslot.
     """
-    escrowed = {head.epoch for head in trust.recovery_keys(life.volume, life.records)}
+    escrowed = {head.epoch for head in trust.list_recovery_key_backups(life.volume, life.records)}
     if found.requirements:  # during a re-encryption, only the machine key opens the volume
         escrowed = set()
     entries = []
@@ -177,9 +192,11 @@ def _proven_keys(life: Life, found: Header, pin: Pin) -> list[Pinned]:
         if token.slot not in found.keys.keyslots or not (token.wrapped or token.epoch in escrowed):
             continue
         # During a re-encryption the key needs both of its keyslots, so none is named.
-        if not life.opens(found, replace(token, slot=None) if found.requirements else token):
+        if not life.can_key_open_keyslot(
+            found, replace(token, slot=None) if found.requirements else token
+        ):
             raise HeaderMismatchError(
                 f"the {token.purpose.label} of token {token.id} does not open keyslot {token.slot}"
             )
-        entries.append(fingerprinted(life, pin, token))
+        entries.append(make_fingerprinted_entry(life, pin, token))
     return entries

@@ -4,9 +4,9 @@ A complete volume has two keyslots, one for its machine key and one for its reco
 by a LUKS2 token. The key backups on the operator's machine hold the wrapped recovery key and an
 encrypted header backup, taken after the last change.
 
-No state is kept between steps. `next_step` chooses a step from the header and the key backups, and
-the key that it needs is unwrapped from there again. So the next run finishes one that was killed
-after any step, and a key that cannot be unwrapped is never relied on.
+No state is kept between steps. `plan_next_key_step` chooses a step from the header and the key
+backups, and the key that it needs is unwrapped from there again. So the next run finishes one that
+was killed after any step, and a key that cannot be unwrapped is never relied on.
 
 A new key is announced before it is added: its wrapped form and future keyslot are staged in a token
 of type ``strongbox-next``, and a recovery key is backed up before that. A keyslot therefore never
@@ -21,14 +21,14 @@ from enum import Enum
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.pin import BACKUP
-from strongbox.roles.volumes.token import KEYSLOTS, KeysSeen, Purpose, Token
+from strongbox.roles.volumes.token import KEYSLOTS, ObservedVolumeKeys, Purpose, Token
 
 TOKENS = 32  # the number of tokens in a LUKS2 header
 _NO_TOKEN = Token(None, 0)
 
 
 @dataclass(frozen=True)
-class Goal:
+class KeyGoal:
     """The desired state of a volume's keys.
 
     :param epochs: the minimum epoch (rotation counter) of the machine key and of the recovery key.
@@ -41,38 +41,43 @@ class Goal:
     extra: frozenset[int] = frozenset()
 
 
-def goal(
-    seen: KeysSeen,
+def compute_key_goal(
+    seen: ObservedVolumeKeys,
     rotate: frozenset[Purpose] = frozenset(),
     kill: frozenset[int] = frozenset(),
     extra: frozenset[int] = frozenset(),
-) -> Goal:
+) -> KeyGoal:
     """Return the key epochs that the volume must reach, which includes finishing an interrupted
     rotation.
 
     A requested rotation always ends with a key that this run generates: anyone can make a header
     look as if a rotation had begun, and the person who began it may be the reason for this one.
     """
-    epochs = {purpose: _epoch(seen, purpose, purpose in rotate) for purpose in Purpose}
-    return Goal(epochs, kill, extra)
+    epochs = {
+        purpose: _compute_target_epoch(seen, purpose, purpose in rotate) for purpose in Purpose
+    }
+    return KeyGoal(epochs, kill, extra)
 
 
-def _epoch(seen: KeysSeen, purpose: Purpose, rotate: bool) -> int:
-    current, top = seen.current(purpose), seen.top(purpose)
+def _compute_target_epoch(seen: ObservedVolumeKeys, purpose: Purpose, rotate: bool) -> int:
+    current, top = seen.get_current_token(purpose), seen.get_highest_epoch(purpose)
     if rotate:  # above the keys of abandoned rotations too, so that the pin drops them
         return max(top, seen.announced.get(purpose, 0)) + 1
-    announced = bool(seen.staged(purpose)) or (
-        purpose is Purpose.RECOVERY and top > 0 and not seen.new and top not in seen.unproven
+    announced = bool(seen.list_staged_tokens(purpose)) or (
+        purpose is Purpose.RECOVERY
+        and top > 0
+        and not seen.never_had_recovery_key
+        and top not in seen.unproven
     )
     if current is None:
         return top if announced else top + 1
-    begun = len(seen.of(purpose)) > 1 or (
+    begun = len(seen.list_tokens(purpose)) > 1 or (
         purpose is Purpose.RECOVERY and max(seen.escrowed, default=0) > current.epoch
     )
     return top if begun and announced else current.epoch
 
 
-class Change(Enum):
+class KeyChange(Enum):
     """The kinds of key management step. Each value is the message template that describes
     the step.
     """
@@ -93,13 +98,13 @@ class Change(Enum):
 
 
 @dataclass(frozen=True)
-class Step:
+class KeyStep:
     """One planned change to a volume's keyslots, tokens or key backups.
 
     :param number: the keyslot or token that is removed.
     """
 
-    change: Change
+    change: KeyChange
     token: Token = _NO_TOKEN
     number: int = -1
     why: str = ""
@@ -110,22 +115,24 @@ class Step:
         return self.change.value.format(label=purpose.label, made=verb, **vars(self))
 
 
-def next_step(seen: KeysSeen, goal: Goal) -> Step | None:
+def plan_next_key_step(seen: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | None:
     """Return the next step towards the goal, or None if the goal is reached.
 
     :raises OperatorError: if a key that the step needs is not available.
     """
     for purpose in Purpose:
-        if step := _reach(seen, purpose, goal.epochs[purpose]):
+        if step := _plan_step_towards_epoch(seen, purpose, goal.epochs[purpose]):
             return step
-    return _tidy(seen, goal)
+    return _plan_cleanup_step(seen, goal)
 
 
-def _reach(seen: KeysSeen, purpose: Purpose, epoch: int) -> Step | None:
+def _plan_step_towards_epoch(
+    seen: ObservedVolumeKeys, purpose: Purpose, epoch: int
+) -> KeyStep | None:
     """Return the next step towards a key of this purpose and epoch, or None once it has its keyslot
     and token.
     """
-    current = seen.current(purpose)
+    current = seen.get_current_token(purpose)
     if current is not None and current.epoch >= epoch:
         if purpose is Purpose.RECOVERY and current.epoch not in seen.escrowed:
             raise OperatorError(
@@ -134,34 +141,34 @@ def _reach(seen: KeysSeen, purpose: Purpose, epoch: int) -> Step | None:
                 "deploys/rotate_volume_keys.py --data volumes_rotate=recovery"
             )
         return None
-    authority(seen)
+    select_unlocking_token(seen)
     # An earlier run's key that has a keyslot gets its token first, so that it is retired in turn.
-    added = [item.epoch for item in seen.staged(purpose) if item.slot in seen.keyslots]
+    added = [item.epoch for item in seen.list_staged_tokens(purpose) if item.slot in seen.keyslots]
     epoch = min(item for item in (epoch, *added) if not current or item > current.epoch)
     if purpose is Purpose.RECOVERY and epoch not in seen.escrowed:
-        if any(item.epoch == epoch for item in seen.staged(purpose)):
+        if any(item.epoch == epoch for item in seen.list_staged_tokens(purpose)):
             raise OperatorError(
                 f"a recovery key of epoch {epoch} was announced in the LUKS header by an "
                 "unfinished key rotation, but is not in the key backups on this machine: get them "
                 "from the machine that created the key"
             )
-        return Step(Change.ESCROW, Token(None, epoch, purpose=purpose))
-    token = next((item for item in seen.staged(purpose) if item.epoch == epoch), None)
+        return KeyStep(KeyChange.ESCROW, Token(None, epoch, purpose=purpose))
+    token = next((item for item in seen.list_staged_tokens(purpose) if item.epoch == epoch), None)
     if token is None:
         slots = seen.keyslots | {token.slot for token in seen.tokens if token.staged}
-        slot = _free(KEYSLOTS, slots, "keyslots")
+        slot = _find_free_number(KEYSLOTS, slots, "keyslots")
         ids = {token.id for token in seen.tokens} | seen.damaged.keys() | seen.other_tokens
-        number = _free(TOKENS, ids, "tokens")
-        return Step(Change.STAGE, Token(slot, epoch, None, purpose, number, staged=True))
+        number = _find_free_number(TOKENS, ids, "tokens")
+        return KeyStep(KeyChange.STAGE, Token(slot, epoch, None, purpose, number, staged=True))
     if token.slot not in seen.keyslots:
-        return Step(Change.ADD, token)
+        return KeyStep(KeyChange.ADD, token)
     if token.slot in seen.others | {other.slot for other in seen.tokens if not other.staged}:
         why = f"keyslot {token.slot} was taken by another key"
-        return Step(Change.REMOVE_TOKEN, number=token.id, why=why)
-    return Step(Change.BIND, token)
+        return KeyStep(KeyChange.REMOVE_TOKEN, number=token.id, why=why)
+    return KeyStep(KeyChange.BIND, token)
 
 
-def _free(count: int, taken: Set[int | None], what: str) -> int:
+def _find_free_number(count: int, taken: Set[int | None], what: str) -> int:
     """Return the lowest keyslot or token number that is not taken."""
     free = next((number for number in range(count) if number not in taken), None)
     if free is None:
@@ -172,36 +179,38 @@ def _free(count: int, taken: Set[int | None], what: str) -> int:
     return free
 
 
-def _tidy(seen: KeysSeen, goal: Goal) -> Step | None:
+def _plan_cleanup_step(seen: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | None:
     """Return the next step that removes a replaced key or updates the key backups, or None if none
     is left.
     """
-    current_tokens = {purpose: token for purpose in Purpose if (token := seen.current(purpose))}
+    current_tokens = {
+        purpose: token for purpose in Purpose if (token := seen.get_current_token(purpose))
+    }
     current_slots = {token.slot for token in current_tokens.values()}
     # The header is also backed up before a keyslot is removed.
-    backup = Step(Change.BACKUP) if seen.backup != seen.image else None
+    backup = KeyStep(KeyChange.BACKUP) if seen.backup != seen.image else None
     # Confirmed keyslots go first: a replaced key's token stays while that key opens any keyslot.
-    for slot in sorted(goal.kill & seen.unknown):
-        return backup or Step(Change.KILL, current_tokens[Purpose.VOLUME], slot)
+    for slot in sorted(goal.kill & seen.unknown_keyslots):
+        return backup or KeyStep(KeyChange.KILL, current_tokens[Purpose.VOLUME], slot)
     for token in seen.tokens:
         if token in current_tokens.values():
             continue
         if token.staged or token.slot in current_slots or token.slot not in seen.keyslots:
             why = "its key has been replaced"
-            return Step(Change.REMOVE_TOKEN, number=token.id, why=why)
+            return KeyStep(KeyChange.REMOVE_TOKEN, number=token.id, why=why)
         assert token.slot is not None
-        return backup or Step(Change.KILL, current_tokens[token.purpose], token.slot)
+        return backup or KeyStep(KeyChange.KILL, current_tokens[token.purpose], token.slot)
     for damaged in sorted(seen.damaged):
-        return Step(Change.REMOVE_TOKEN, number=damaged, why="it cannot be read")
-    forget = Step(Change.FORGET)
-    return backup or (forget if after(seen, forget) != seen else None)
+        return KeyStep(KeyChange.REMOVE_TOKEN, number=damaged, why="it cannot be read")
+    forget = KeyStep(KeyChange.FORGET)
+    return backup or (forget if simulate_key_step(seen, forget) != seen else None)
 
 
-def authority(seen: KeysSeen) -> Token:
+def select_unlocking_token(seen: ObservedVolumeKeys) -> Token:
     """Return the token of an existing key with which to authorize changes: the machine key, or else
     the recovery key.
     """
-    machine, recovery = (seen.current(purpose) for purpose in Purpose)
+    machine, recovery = (seen.get_current_token(purpose) for purpose in Purpose)
     if machine is not None:
         return machine
     if recovery is not None and recovery.epoch in seen.escrowed:
@@ -213,34 +222,36 @@ def authority(seen: KeysSeen) -> Token:
     )
 
 
-def after(seen: KeysSeen, step: Step) -> KeysSeen:
+def simulate_key_step(seen: ObservedVolumeKeys, step: KeyStep) -> ObservedVolumeKeys:
     """Return the key state that is expected after the step.
 
     The digest of a changed header cannot be predicted, so it is only marked as different.
     """
     token, tokens, keyslots, damaged = step.token, seen.tokens, seen.keyslots, seen.damaged
     match step.change:
-        case Change.ESCROW:
+        case KeyChange.ESCROW:
             return replace(seen, escrowed=seen.escrowed | {token.epoch})
-        case Change.BACKUP:
-            return replace(seen, backup=seen.image, backups=seen.backups | {backup_epoch(seen)})
-        case Change.FORGET:
-            recovery = seen.current(Purpose.RECOVERY)
+        case KeyChange.BACKUP:
+            return replace(
+                seen, backup=seen.image, backups=seen.backups | {compute_next_backup_epoch(seen)}
+            )
+        case KeyChange.FORGET:
+            recovery = seen.get_current_token(Purpose.RECOVERY)
             oldest = recovery.epoch if recovery else 0
             escrowed = frozenset(epoch for epoch in seen.escrowed if epoch >= oldest)
             return replace(seen, escrowed=escrowed, backups=frozenset(sorted(seen.backups)[-1:]))
-        case Change.STAGE:
+        case KeyChange.STAGE:
             tokens = tuple(sorted((*tokens, token), key=lambda token: token.id))
-        case Change.ADD:
+        case KeyChange.ADD:
             assert token.slot is not None
             keyslots = keyslots | {token.slot}
-        case Change.BIND:
+        case KeyChange.BIND:
             bound = replace(token, staged=False)
             tokens = tuple(bound if other == token else other for other in tokens)
-        case Change.REMOVE_TOKEN:
+        case KeyChange.REMOVE_TOKEN:
             tokens = tuple(token for token in tokens if token.id != step.number)
             damaged = {number: why for number, why in damaged.items() if number != step.number}
-        case Change.KILL:
+        case KeyChange.KILL:
             keyslots = keyslots - {step.number}
             seen = replace(seen, others=seen.others - {step.number})
             # cryptsetup takes the keyslot out of the tokens that name it.
@@ -253,25 +264,25 @@ def after(seen: KeysSeen, step: Step) -> KeysSeen:
     return replace(seen, tokens=tokens, keyslots=keyslots, damaged=damaged, image=f"{seen.image}~")
 
 
-def backup_epoch(seen: KeysSeen) -> int:
+def compute_next_backup_epoch(seen: ObservedVolumeKeys) -> int:
     """Return the epoch for the next header backup: above all earlier ones, and at least the machine
     key's.
     """
-    machine = seen.current(Purpose.VOLUME)
+    machine = seen.get_current_token(Purpose.VOLUME)
     newest = max([*seen.backups, seen.announced.get(BACKUP, 0)])
     return max(newest + 1, machine.epoch if machine else 1)
 
 
-def steps(seen: KeysSeen, goal: Goal) -> Iterator[Step]:
-    """Yield all steps to the goal, for display. At execution, `next_step` chooses each
+def plan_all_key_steps(seen: ObservedVolumeKeys, goal: KeyGoal) -> Iterator[KeyStep]:
+    """Yield all steps to the goal, for display. At execution, `plan_next_key_step` chooses each
     one again.
     """
-    while (step := next_step(seen, goal)) is not None:
+    while (step := plan_next_key_step(seen, goal)) is not None:
         yield step
-        seen = after(seen, step)
+        seen = simulate_key_step(seen, step)
 
 
-def notes(seen: KeysSeen, goal: Goal) -> list[str]:
+def describe_unknown_keyslots(seen: ObservedVolumeKeys, goal: KeyGoal) -> list[str]:
     """Return one warning for each unknown keyslot that is neither declared nor confirmed for
     removal.
     """
@@ -279,11 +290,13 @@ def notes(seen: KeysSeen, goal: Goal) -> list[str]:
         f"keyslot {slot} holds neither the machine key nor the recovery key, and is left alone: "
         "remove it with deploys/rotate_volume_keys.py --data "
         f"volumes_keyslot_confirm=HOST/VOLUME/{slot}, or declare it in volumes_extra_keyslots"
-        for slot in sorted(seen.unknown - goal.kill - goal.extra)
+        for slot in sorted(seen.unknown_keyslots - goal.kill - goal.extra)
     ]
 
 
-def check(requirements: tuple[str, ...], whole: bool, name: str = "HOST/VOLUME") -> None:
+def check_header_intact_and_idle(
+    requirements: tuple[str, ...], whole: bool, name: str = "HOST/VOLUME"
+) -> None:
     """Raise `OperatorError` if the LUKS header is damaged or a re-encryption is unfinished.
 
     :param name: the volume, for the command in the error message.
@@ -302,7 +315,7 @@ def check(requirements: tuple[str, ...], whole: bool, name: str = "HOST/VOLUME")
         )
 
 
-def by_slot(seen: KeysSeen) -> Mapping[int, str]:
+def describe_keyslots(seen: ObservedVolumeKeys) -> Mapping[int, str]:
     """Return a description of the key in each keyslot, by keyslot number, for display and
     reports.
     """

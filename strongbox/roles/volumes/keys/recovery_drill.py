@@ -9,11 +9,11 @@ from collections.abc import Iterator, Sequence
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import drill_log
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.keys.executor import Life
+from strongbox.roles.volumes.keys.executor import KeyExecutor
 from strongbox.roles.volumes.token import Purpose
 
 
-def rehearse(life: Life, records_dir: str) -> Iterator[str]:
+def run_recovery_drill(life: KeyExecutor, records_dir: str) -> Iterator[str]:
     """Test that both keys open their keyslots and that the newest header backup is current, and
     record the test.
 
@@ -22,31 +22,37 @@ def rehearse(life: Life, records_dir: str) -> Iterator[str]:
     :raises OperatorError, CustodyError: if any test fails.
     """
     volume = life.volume
-    header, observed = life.look()
+    header, observed = life.fetch_header_and_keys()
     for purpose in Purpose:
-        token = observed.current(purpose)
+        token = observed.get_current_token(purpose)
         if token is None:
             raise OperatorError(
                 f"{volume.name} has no {purpose.label}: run deploys/site.py, which adds it"
             )
-        life.prove(header, token)
-    backups = life.records.headers(volume.context("header"))
-    image = life.records.open_header(volume.context("header"), backups[0].path) if backups else b""
+        life.check_key_opens_keyslot(header, token)
+    backups = life.records.list_header_backups(volume.make_key_context("header"))
+    image = (
+        life.records.decrypt_header(volume.make_key_context("header"), backups[0].path)
+        if backups
+        else b""
+    )
     if hashlib.sha256(image).hexdigest() != header.image:
         raise OperatorError(
             f"the newest header backup of {volume.name} does not match its current header: run "
             "deploys/site.py to take a new one"
         )
     holders = life.custody.opened_as()
-    drill_log.note(records_dir, holders, volume.name, datetime.datetime.now(datetime.UTC).date())
+    drill_log.record_drill_date(
+        records_dir, holders, volume.name, datetime.datetime.now(datetime.UTC).date()
+    )
     yield f"both keys and the header backup passed the test, run as {', '.join(holders)}"
 
 
-def untried(keys: VolumesHost, days: int) -> list[str]:
+def find_overdue_drills(keys: VolumesHost, days: int) -> list[str]:
     """Return one line for each key holder and volume without a key test in the last *days* days."""
     today, findings = datetime.datetime.now(datetime.UTC).date(), []
     for holder in keys.custody().holders():
-        drill_dates = drill_log.days(keys.records_dir, holder)
+        drill_dates = drill_log.read_drill_dates(keys.records_dir, holder)
         for volume in keys.volumes:
             last = drill_dates.get(volume.name)
             if last is not None and last > today:
@@ -64,11 +70,11 @@ def untried(keys: VolumesHost, days: int) -> list[str]:
     return findings
 
 
-def last_tried(keys: VolumesHost) -> str:
+def describe_last_drills(keys: VolumesHost) -> str:
     """Return a summary with, for each key holder, the oldest of the volumes' latest key tests."""
 
     def list_drill_dates(holder: str) -> Sequence[datetime.date]:
-        drill_dates = drill_log.days(keys.records_dir, holder)
+        drill_dates = drill_log.read_drill_dates(keys.records_dir, holder)
         return [drill_dates[volume.name] for volume in keys.volumes if volume.name in drill_dates]
 
     holders = keys.custody().holders()

@@ -12,10 +12,14 @@ from dataclasses import dataclass, replace
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import HEADER
-from strongbox.roles.volumes.files import VolumeKeys
+from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.keys import plan, trust
-from strongbox.roles.volumes.keys.executor import Life, check_disk, look
-from strongbox.roles.volumes.luks2 import Header
+from strongbox.roles.volumes.keys.executor import (
+    KeyExecutor,
+    check_disk_identity,
+    fetch_luks_header,
+)
+from strongbox.roles.volumes.luks2 import LuksHeader
 from strongbox.roles.volumes.pin import HeaderMismatchError, Pin, check_header
 from strongbox.roles.volumes.token import Purpose
 
@@ -25,15 +29,19 @@ GO_ON = "re-encrypt all data; this takes a long time, and the next run resumes i
 FINISH = "add the recovery key again after an earlier re-encryption; run again to start another"
 
 
-def begun(found: Header) -> bool:
+def is_reencryption_in_progress(found: LuksHeader) -> bool:
     return any(item.startswith("online-reencrypt") for item in found.requirements)
 
 
-def ended(found: Header) -> bool:
+def needs_recovery_key_readded(found: LuksHeader) -> bool:
     """Return whether a re-encryption completed after its run was interrupted, so that the recovery
     key still lacks a keyslot.
     """
-    if begun(found) or not found.keys.of(Purpose.RECOVERY) or found.keys.bound(Purpose.RECOVERY):
+    if (
+        is_reencryption_in_progress(found)
+        or not found.keys.list_tokens(Purpose.RECOVERY)
+        or found.keys.bound(Purpose.RECOVERY)
+    ):
         return False
     # Anyone can remove that keyslot, so the pin has to agree.
     pin = found.pins.get(found.newest.uuid if found.newest else "")
@@ -43,17 +51,17 @@ def ended(found: Header) -> bool:
         return False
 
 
-def steps(volume: VolumeKeys, found: Header) -> list[str]:
+def describe_reencryption_steps(volume: LuksVolume, found: LuksHeader) -> list[str]:
     """Return a description of each remaining step of the volume's re-encryption, for display."""
-    _check(volume, found)
-    if ended(found):
+    _check_can_reencrypt(volume, found)
+    if needs_recovery_key_readded(found):
         return [FINISH]
-    return [GO_ON] if begun(found) else [BACKUP, BEGIN, BACKUP, GO_ON, BACKUP]
+    return [GO_ON] if is_reencryption_in_progress(found) else [BACKUP, BEGIN, BACKUP, GO_ON, BACKUP]
 
 
-def _check(volume: VolumeKeys, found: Header, offline: bool = False) -> None:
-    check_disk(volume, found)
-    plan.check((), found.whole, volume.name)
+def _check_can_reencrypt(volume: LuksVolume, found: LuksHeader, offline: bool = False) -> None:
+    check_disk_identity(volume, found)
+    plan.check_header_intact_and_idle((), found.is_intact, volume.name)
     if not found.holders and not offline:
         raise OperatorError(f"{volume.name} is not open: open it with deploys/unlock.py first")
 
@@ -65,28 +73,30 @@ class Reencryption:
     :param offline: allow a volume that is not open, for tests without a device mapper.
     """
 
-    life: Life
+    life: KeyExecutor
     offline: bool = False
 
-    def reach(self) -> Iterator[str]:
+    def run_to_completion(self) -> Iterator[str]:
         """Begin or resume the re-encryption, and yield a description of each completed step.
 
         :raises OperatorError, CustodyError: if a step fails. The same call resumes from that point.
         """
-        _check(self.life.volume, look(self.life.runner, self.life.volume), self.offline)
-        yield from self.life.authenticate()
-        header = self._look()
-        if ended(header):
-            yield from map(str, self.life.reach())
+        _check_can_reencrypt(
+            self.life.volume, fetch_luks_header(self.life.runner, self.life.volume), self.offline
+        )
+        yield from self.life.fetch_and_pin_header()
+        header = self._fetch_authenticated_header()
+        if needs_recovery_key_readded(header):
+            yield from map(str, self.life.run_steps_to_goal())
             yield FINISH
             return
-        if not begun(header):
-            yield from map(str, self.life.reach())
-            header = self._look()
-            token = plan.authority(header.keys)
+        if not is_reencryption_in_progress(header):
+            yield from map(str, self.life.run_steps_to_goal())
+            header = self._fetch_authenticated_header()
+            token = plan.select_unlocking_token(header.keys)
             # The recovery key loses its keyslot, and only its fingerprint can authenticate it then.
-            header = self.life.store_pin(header, self.life.proven(header))
-            self.life.run(
+            header = self.life.store_pin(header, self.life.verify_keys_for_backup(header))
+            self.life.run_host_script(
                 "keys-reencrypt",
                 header,
                 "begin",
@@ -95,21 +105,25 @@ class Reencryption:
                 keys=(token,),
             )
             yield BEGIN
-            header = self._look()
-        self.life.prove(header, replace(plan.authority(header.keys), slot=None))
+            header = self._fetch_authenticated_header()
+        self.life.check_key_opens_keyslot(
+            header, replace(plan.select_unlocking_token(header.keys), slot=None)
+        )
         # From now on, any backup that is restored must show that the re-encryption has begun.
         pin, backups = (
-            self.life.pin(header),
-            trust.header_backups(self.life.volume, self.life.records),
+            self.life.get_stored_pin(header),
+            trust.list_header_backups(self.life.volume, self.life.records),
         )
-        epoch = max([pin.newest(HEADER), *(item.epoch for item in backups)]) + 1
-        header = self.life.put_backup(header, pin, epoch)
+        epoch = max([pin.get_newest_epoch(HEADER), *(item.epoch for item in backups)]) + 1
+        header = self.life.store_header_backup(header, pin, epoch)
         yield BACKUP
-        self.life.run("keys-reencrypt", header, "go-on", keys=(plan.authority(header.keys),))
+        self.life.run_host_script(
+            "keys-reencrypt", header, "go-on", keys=(plan.select_unlocking_token(header.keys),)
+        )
         yield GO_ON
-        yield from map(str, self.life.reach())
+        yield from map(str, self.life.run_steps_to_goal())
 
-    def _look(self) -> Header:
-        header = look(self.life.runner, self.life.volume)
-        _check(self.life.volume, header, self.offline)
-        return self.life.authenticated(header)
+    def _fetch_authenticated_header(self) -> LuksHeader:
+        header = fetch_luks_header(self.life.runner, self.life.volume)
+        _check_can_reencrypt(self.life.volume, header, self.offline)
+        return self.life.authenticate_and_pin(header)

@@ -8,40 +8,46 @@ from typing import Any
 from pyinfra import logger
 from pyinfra.api.command import FunctionCommand, StringCommand
 
-from strongbox.roles.volumes.files import VolumeKeys, VolumesHost
-from strongbox.roles.volumes.keys.executor import ERRORS, Life
-from strongbox.roles.volumes.scripts import Result, Runner, Script
+from strongbox.roles.volumes.files import LuksVolume, VolumesHost
+from strongbox.roles.volumes.keys.executor import KEY_STEP_ERRORS, KeyExecutor
+from strongbox.roles.volumes.scripts import HostScript, Runner, ScriptResult
 
 _STATUS = "--status "
-Act = Callable[[Life], Iterable[str]]
+KeyAction = Callable[[KeyExecutor], Iterable[str]]
 
 
-def on_host(of: Any) -> Runner:
+def make_host_script_runner(of: Any) -> Runner:
     """Return a function that runs scripts as root on a pyinfra host, without printing their input
     or output.
     """
 
-    def runner(script: Script) -> Result:
+    def runner(script: HostScript) -> ScriptResult:
         # pyinfra reports only success or failure, so the exit status is echoed.
         command = StringCommand(f"{script.command}; echo {_STATUS}$?")
         _, output = of.run_shell_command(
-            command, print_output=False, print_input=False, _sudo=True, _stdin=script.input or None
+            command,
+            print_output=False,
+            print_input=False,
+            _sudo=True,
+            _stdin=script.stdin_text or None,
         )
         lines = output.stdout_lines
         if not lines or not lines[-1].startswith(_STATUS):
             error_text = "; ".join(output.stderr_lines) or "the connection was lost"
-            return Result(1, (), [f"{of.name}: {script.name} did not finish: {error_text}"])
-        return Result(int(lines[-1].removeprefix(_STATUS)), lines[:-1], output.stderr_lines)
+            return ScriptResult(1, (), [f"{of.name}: {script.name} did not finish: {error_text}"])
+        return ScriptResult(int(lines[-1].removeprefix(_STATUS)), lines[:-1], output.stderr_lines)
 
     return runner
 
 
-def with_volume(volume: VolumeKeys, error: Exception) -> str:
+def format_volume_error(volume: LuksVolume, error: Exception) -> str:
     """Return the error's message, prefixed with the volume's name unless it begins with that."""
     return str(error) if str(error).startswith(volume.name) else f"{volume.name}: {error}"
 
 
-def _carry_out(state: Any, host: Any, volume: VolumeKeys, keys: VolumesHost, act: Act) -> bool:
+def _run_key_action(
+    state: Any, host: Any, volume: LuksVolume, keys: VolumesHost, act: KeyAction
+) -> bool:
     """Run *act* on the volume, log the lines that it yields, and return whether it succeeded.
 
     This is the callback of a FunctionCommand: pyinfra passes ``state`` and ``host`` to arguments of
@@ -52,14 +58,18 @@ def _carry_out(state: Any, host: Any, volume: VolumeKeys, keys: VolumesHost, act
         host.log(f"{volume.name}: {line}", logger.warning)
 
     try:
-        for line in act(Life(volume, on_host(host), keys.custody(), keys.records, warn)):
+        for line in act(
+            KeyExecutor(volume, make_host_script_runner(host), keys.custody(), keys.records, warn)
+        ):
             host.log(f"{volume.name}: {line}")
-    except ERRORS as error:
-        host.log(with_volume(volume, error), logger.error)
+    except KEY_STEP_ERRORS as error:
+        host.log(format_volume_error(volume, error), logger.error)
         return False
     return True
 
 
-def key_command(volume: VolumeKeys, keys: VolumesHost, act: Act) -> FunctionCommand:
+def make_key_action_command(
+    volume: LuksVolume, keys: VolumesHost, act: KeyAction
+) -> FunctionCommand:
     """Return a pyinfra command that runs *act* on the volume and logs the lines that it yields."""
-    return FunctionCommand(_carry_out, (volume, keys, act), {})
+    return FunctionCommand(_run_key_action, (volume, keys, act), {})

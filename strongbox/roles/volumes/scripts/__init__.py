@@ -18,18 +18,18 @@ __all__ = ["BUSY", "CHANGED", "WRONG_KEY"]
 _HOST = Path(__file__).parents[1] / "host"
 
 
-def text(name: str) -> str:
+def get_step_program_source(name: str) -> str:
     """Return the source of the host program that implements the named step."""
-    return bundler.program(_HOST / ("keys.py" if name.startswith("keys-") else "volumes.py"))
+    return bundler.bundle_program(_HOST / ("keys.py" if name.startswith("keys-") else "volumes.py"))
 
 
-def guard() -> bytes:
+def read_start_guard_script() -> bytes:
     """Return the start guard: a shell script that is installed on the host and needs no Python."""
     return Path(__file__).with_name("guard.sh").read_bytes()
 
 
 @dataclass(frozen=True)
-class Script:
+class HostScript:
     """One call of a host program's step, with its arguments and standard input.
 
     :param name: the name of a step in ``roles/volumes/host``.
@@ -43,19 +43,21 @@ class Script:
     @property
     def command(self) -> str:
         """The POSIX shell command that runs the step."""
-        return shlex.join(["python3", "-I", "-c", text(self.name), self.name, *self.arguments])
+        return shlex.join(
+            ["python3", "-I", "-c", get_step_program_source(self.name), self.name, *self.arguments]
+        )
 
     @property
-    def input(self) -> str:
+    def stdin_text(self) -> str:
         return "".join(f"{line}\n" for line in self.stdin)
 
 
-def key_line(key: bytes) -> str:
+def encode_key_for_stdin(key: bytes) -> str:
     return base64.b64encode(key).decode()
 
 
 @dataclass(frozen=True)
-class Result:
+class ScriptResult:
     """A script's exit status, and its stdout and stderr as lines without newlines."""
 
     status: int
@@ -64,7 +66,7 @@ class Result:
 
 
 #: Runs scripts as root on the volume's host, without printing their input or output.
-Runner = Callable[[Script], Result]
+Runner = Callable[[HostScript], ScriptResult]
 
 
 class ScriptError(OperatorError):
@@ -75,7 +77,7 @@ class ScriptError(OperatorError):
         self.status = status
 
 
-def run(runner: Runner, script: Script) -> Sequence[str]:
+def run_script_checked(runner: Runner, script: HostScript) -> Sequence[str]:
     """Run a script and return its output lines. Raise `ScriptError` if its exit status is
     not zero.
     """

@@ -9,20 +9,20 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from strongbox.engine.host.commands import lines
-from strongbox.protocol.connection import context, trust
-from strongbox.services.host.service_state import Service, service
+from strongbox.engine.host.commands import read_file_lines
+from strongbox.protocol.connection import load_truststore, make_client_context
+from strongbox.services.host.service_state import ServiceState, read_service_fields
 
 # A healthy server answers well within this time.
 _ANSWERS_S = 5.0
 # mntr prints hundreds of counters; these show the leader and the synced followers.
-_WORTH_READING = re.compile(
+_ZOOKEEPER_STATUS_LINES = re.compile(
     "Zookeeper version|Mode|This ZooKeeper"
     "|zk_(server_state|peer_state|synced_|quorum_size|pending_syncs)"
 )
 
 
-class Peer(NamedTuple):
+class EnsemblePeer(NamedTuple):
     """A ``server.N`` line of zoo.cfg."""
 
     hostname: str
@@ -31,7 +31,7 @@ class Peer(NamedTuple):
 
 
 @dataclass(frozen=True)
-class SeenMember(Service):
+class ObservedZookeeper(ServiceState):
     """The observed state of a ZooKeeper server's systemd unit and files.
 
     ``answer`` is its output for ``srvr`` and ``mntr``. ``id`` comes from myid; ``client_port`` and
@@ -42,28 +42,28 @@ class SeenMember(Service):
     answer: str = ""
     id: int | None = None
     client_port: int | None = None
-    peers: Mapping[int, Peer] = field(default_factory=dict)
+    peers: Mapping[int, EnsemblePeer] = field(default_factory=dict)
 
 
-def member(
+def probe_zookeeper(
     unit: str, stores: list[str], configuration: str, data: str, asked: tuple[str, int, str]
-) -> SeenMember:
+) -> ObservedZookeeper:
     """Return the state of this host's ZooKeeper server.
 
     :param stores: the keystore and the truststore, which is also their order by name.
     :param configuration: the path of zoo.cfg.
     :param asked: the server's host name and port, and the path of the stores' password, if any.
     """
-    unit_fields = service(unit, [data], stores)
-    answer = told(*asked, *stores) if unit_fields["running"] else ""
-    text = "\n".join(lines(configuration))
+    unit_fields = read_service_fields(unit, [data], stores)
+    answer = query_zookeeper_status(*asked, *stores) if unit_fields["running"] else ""
+    text = "\n".join(read_file_lines(configuration))
     client_port = re.search(r"^secureClientPort=(\d+)$", text, re.MULTILINE)
     servers = re.findall(r"^server\.(\d+)=(.+?):(\d+):(\d+)", text, re.MULTILINE)
-    myid = "".join(lines(f"{data}/myid"))
-    epoch = lines(f"{data}/version-2/currentEpoch")
+    myid = "".join(read_file_lines(f"{data}/myid"))
+    epoch = read_file_lines(f"{data}/version-2/currentEpoch")
     # A server that only ever ran standalone stays at epoch 0, but has transactions.
     has_log = any(Path(data, "version-2").glob("log.*"))
-    return SeenMember(
+    return ObservedZookeeper(
         **unit_fields,
         has_data=has_log or epoch not in ([], ["0"]),
         silent=unit_fields["running"] and not answer,
@@ -71,20 +71,23 @@ def member(
         id=int(myid) if myid.isdecimal() else None,
         client_port=int(client_port[1]) if client_port else None,
         peers={
-            int(server[0]): Peer(server[1], int(server[2]), int(server[3])) for server in servers
+            int(server[0]): EnsemblePeer(server[1], int(server[2]), int(server[3]))
+            for server in servers
         },
     )
 
 
-def told(name: str, port: int, password: str, keystore: str, truststore: str) -> str:
+def query_zookeeper_status(
+    name: str, port: int, password: str, keystore: str, truststore: str
+) -> str:
     """Send ``srvr`` and ``mntr`` over verified TLS, and return the lines about the quorum.
 
     After a connection error, the lines received until then are returned.
     """
     output = ""
     try:
-        tls = context(keystore, password)
-        trust(tls, truststore, password)
+        tls = make_client_context(keystore, password)
+        load_truststore(tls, truststore, password)
         for word in (b"srvr\n", b"mntr\n"):
             raw = socket.create_connection((name, port), _ANSWERS_S)
             with raw, tls.wrap_socket(raw, server_hostname=name) as secure:
@@ -93,4 +96,4 @@ def told(name: str, port: int, password: str, keystore: str, truststore: str) ->
                     output += chunk.decode(errors="replace")
     except OSError:
         pass  # use the output received so far
-    return "\n".join(line for line in output.splitlines() if _WORTH_READING.match(line))
+    return "\n".join(line for line in output.splitlines() if _ZOOKEEPER_STATUS_LINES.match(line))

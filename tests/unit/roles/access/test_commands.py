@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.engine.operations import Unanswered
+from strongbox.engine.operations import NoResponseError
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access.commands import hand_over
-from strongbox.roles.access.operations import in_force
-from strongbox.roles.access.plan import denials
+from strongbox.roles.access.commands import copy_acls_arguments
+from strongbox.roles.access.operations import query_permissions
+from strongbox.roles.access.plan import revocation_acls
 
 
 def allowed(kind, name, operation, principal="User:orders", host="*", pattern="LITERAL"):
@@ -17,14 +17,14 @@ def allowed(kind, name, operation, principal="User:orders", host="*", pattern="L
 
 def test_what_was_allowed_can_be_allowed_to_another():
     acls = [
-        *denials("User:orders"),
+        *revocation_acls("User:orders"),
         allowed("TOPIC", "pay ments", "READ"),
         allowed("TOPIC", "pay ments", "DESCRIBE_CONFIGS"),
         allowed("TOPIC", "pay ments", "READ", "User:billing"),
         allowed("GROUP", "g-", "READ", host="10.0.0.1", pattern="PREFIXED"),
         allowed("CLUSTER", "kafka-cluster", "IDEMPOTENT_WRITE"),
     ]
-    assert hand_over(acls, "orders", "orders-2") == [
+    assert copy_acls_arguments(acls, "orders", "orders-2") == [
         ["--add", "--allow-principal", "User:orders-2", "--operation", "IdempotentWrite",
          "--cluster"],
         ["--add", "--allow-principal", "User:orders-2", "--allow-host", "10.0.0.1",
@@ -38,5 +38,5 @@ def test_another_host_can_be_asked_when_one_is_lost():
     def lose(*_, **__):
         raise EOFError
 
-    with pytest.raises(Unanswered, match="is no longer reachable"):
-        in_force(SimpleNamespace(run_shell_command=lose), "{}")
+    with pytest.raises(NoResponseError, match="is no longer reachable"):
+        query_permissions(SimpleNamespace(run_shell_command=lose), "{}")

@@ -16,25 +16,25 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from strongbox.engine import session
-from strongbox.protocol.codec import Reader, table
+from strongbox.protocol.codec import ResponseReader, parse_schema
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import acl_format, requests
 from strongbox.roles.access.host import reconcile
 from strongbox.roles.access.plan import (
     PARTS,
-    PASSING,
-    Changes,
+    REASSIGNMENT_PROPERTIES,
+    AccessChanges,
+    DesiredAccess,
     Entity,
-    Existing,
-    InForce,
+    ExistingTopic,
+    ObservedAccess,
     Topic,
-    Wanted,
-    denials,
-    other_replicas,
-    plan,
-    received,
-    refusals,
-    revoked,
+    find_partition_decreases,
+    find_replica_mismatches,
+    find_revocation_acls,
+    parse_desired_access,
+    plan_access_changes,
+    revocation_acls,
 )
 from tests.examples import examples
 from tests.unit.protocol.test_kafka_api import answered
@@ -50,9 +50,12 @@ ACLS = st.frozensets(st.builds(
 ), max_size=8)  # fmt: skip
 OTHERS = ACLS.map(lambda acls: frozenset(item for item in acls if item.principal != PRINCIPALS[2]))
 SETTINGS = st.dictionaries(
-    st.sampled_from(["retention.ms", "cleanup.policy", PASSING[0]]), st.sampled_from(["1", "2"])
+    st.sampled_from(["retention.ms", "cleanup.policy", REASSIGNMENT_PROPERTIES[0]]),
+    st.sampled_from(["1", "2"]),
 )
-DECLARED = SETTINGS.map(lambda settings: {k: v for k, v in settings.items() if k != PASSING[0]})
+DECLARED = SETTINGS.map(
+    lambda settings: {k: v for k, v in settings.items() if k != REASSIGNMENT_PROPERTIES[0]}
+)
 ENTITIES: list[Entity] = [
     (("user", "billing"),), (("user", None),), (("client-id", "etl"), ("user", "billing")),
 ]  # fmt: skip
@@ -60,25 +63,25 @@ KEYS = ["producer_byte_rate", "consumer_byte_rate"]
 VALUES = st.dictionaries(st.sampled_from(KEYS), st.sampled_from([1.0, 2.0]), min_size=1)
 QUOTAS = st.dictionaries(st.sampled_from([*ENTITIES, (("user", SUPER),)]), VALUES)
 IN_FORCE = st.builds(
-    InForce,
-    st.dictionaries(NAMES, st.builds(Existing, st.lists(st.just([1, 2]), min_size=1, max_size=3),
+    ObservedAccess,
+    st.dictionaries(NAMES, st.builds(ExistingTopic, st.lists(st.just([1, 2]), min_size=1, max_size=3),
                                      SETTINGS)),
     ACLS, QUOTAS,
 )  # fmt: skip
 WANTED = st.builds(
-    Wanted,
+    DesiredAccess,
     st.dictionaries(NAMES, st.builds(Topic, st.integers(0, 3), st.sampled_from([0, 2]), DECLARED)),
     OTHERS, st.dictionaries(st.sampled_from(ENTITIES), VALUES),
     st.frozensets(st.sampled_from(PARTS)), st.frozensets(NAMES), st.just(frozenset({SUPER})),
 ).map(lambda item: replace(item, delete=item.delete - item.topics.keys()))  # fmt: skip
 
 
-def applied(found: InForce, changes: Changes) -> InForce:
+def applied(found: ObservedAccess, changes: AccessChanges) -> ObservedAccess:
     """What a cluster becomes that does as it is told."""
     topics = {name: item for name, item in found.topics.items() if name not in changes.old_topics}
     for name, new in changes.topics.items():
         assert name not in found.topics
-        topics[name] = Existing([[1, 2]] * max(1, new.partitions), new.settings)
+        topics[name] = ExistingTopic([[1, 2]] * max(1, new.partitions), new.settings)
     for name, count in changes.partitions.items():
         assert count > len(topics[name].replicas), "Kafka would refuse"
         topics[name] = topics[name]._replace(replicas=[[1, 2]] * count)
@@ -102,10 +105,12 @@ def merged(old, changes):  # type: ignore[no-untyped-def]
 
 @given(IN_FORCE, WANTED)
 @examples(100)
-def test_what_is_listed_afterwards_is_what_is_declared(found: InForce, wanted: Wanted) -> None:
-    assume(not refusals(found, wanted))
-    after = applied(found, plan(found, wanted))
-    assert not plan(after, wanted), "a second run changes something"
+def test_what_is_listed_afterwards_is_what_is_declared(
+    found: ObservedAccess, wanted: DesiredAccess
+) -> None:
+    assume(not find_partition_decreases(found, wanted))
+    after = applied(found, plan_access_changes(found, wanted))
+    assert not plan_access_changes(after, wanted), "a second run changes something"
 
     # All that is declared is in force.
     assert wanted.topics.keys() <= after.topics.keys()
@@ -119,22 +124,22 @@ def test_what_is_listed_afterwards_is_what_is_declared(found: InForce, wanted: W
     rest = {item for item in after.acls - wanted.acls if not item.principal.endswith(SUPER)}
     quotas = {of: values for of, values in after.quotas.items() if of != (("user", SUPER),)}
     if "rights" in wanted.complete:
-        assert rest <= revoked(after.acls)
+        assert rest <= find_revocation_acls(after.acls)
     if "quotas" in wanted.complete:
         assert quotas == wanted.quotas
     if "topics" in wanted.complete:
         for name, topic in wanted.topics.items():
-            assert after.topics[name].settings.keys() <= {*topic.settings, *PASSING}
+            assert after.topics[name].settings.keys() <= {*topic.settings, *REASSIGNMENT_PROPERTIES}
 
 
 @given(IN_FORCE, WANTED)
 @examples(100)
-def test_nothing_goes_that_may_not(found: InForce, wanted: Wanted) -> None:
-    after = applied(found, plan(found, wanted))
+def test_nothing_goes_that_may_not(found: ObservedAccess, wanted: DesiredAccess) -> None:
+    after = applied(found, plan_access_changes(found, wanted))
     assert found.topics.keys() - after.topics.keys() == found.topics.keys() & wanted.delete
     lost = found.acls - after.acls
     assert not [item for item in lost if item.principal.endswith(SUPER)]
-    assert not lost & revoked(found.acls)
+    assert not lost & find_revocation_acls(found.acls)
     assert not lost or "rights" in wanted.complete
     of_super = (("user", SUPER),)
     assert after.quotas.get(of_super) == found.quotas.get(of_super)
@@ -144,45 +149,51 @@ def test_nothing_goes_that_may_not(found: InForce, wanted: Wanted) -> None:
 
 @given(WANTED)
 @examples(50)
-def test_a_declaration_travels_whole(wanted: Wanted) -> None:
-    assert received(wanted.sent()) == wanted
+def test_a_declaration_travels_whole(wanted: DesiredAccess) -> None:
+    assert parse_desired_access(wanted.to_json()) == wanted
 
 
 def test_what_revocation_denies_stays() -> None:
     """Whatever else is denied."""
-    denied = denials("User:billing")
+    denied = revocation_acls("User:billing")
     other = Acl("TOPIC", "orders", "LITERAL", "User:billing", "*", "ALL", False)
-    found = InForce(acls=frozenset({*denied, other}))
-    complete = Wanted(complete=frozenset({"rights"}))
-    assert plan(found, complete).old_acls == [other]
+    found = ObservedAccess(acls=frozenset({*denied, other}))
+    complete = DesiredAccess(complete=frozenset({"rights"}))
+    assert plan_access_changes(found, complete).old_acls == [other]
     # A part of it is somebody's own denial, which can be withdrawn.
     for item in denied:
         part = denied - {item}
-        assert plan(InForce(acls=frozenset(part)), complete).old_acls == sorted(part)
+        assert plan_access_changes(
+            ObservedAccess(acls=frozenset(part)), complete
+        ).old_acls == sorted(part)
 
 
 def test_fewer_partitions_are_refused() -> None:
-    found = InForce({"orders": Existing([[1]] * 6)})
-    (line,) = refusals(found, Wanted({"orders": Topic(4)}))
+    found = ObservedAccess({"orders": ExistingTopic([[1]] * 6)})
+    (line,) = find_partition_decreases(found, DesiredAccess({"orders": Topic(4)}))
     assert "orders has 6 partitions, and Kafka cannot remove partitions: declare 6" in line
-    assert refusals(found, Wanted({"orders": Topic(6)})) == []
+    assert find_partition_decreases(found, DesiredAccess({"orders": Topic(6)})) == []
 
 
 @pytest.mark.parametrize("count", [1, 2, 3])
 def test_other_replicas_are_told(count: int) -> None:
     replicas = [[1, 2], [2, 3], [3, 1], [1, 2]]
-    found = InForce({"orders": Existing(replicas)})
-    wanted = Wanted({"orders": Topic(0, count)})
-    assert refusals(found, wanted) == [], "all else can be done"
-    lines = other_replicas(found, wanted)
+    found = ObservedAccess({"orders": ExistingTopic(replicas)})
+    wanted = DesiredAccess({"orders": Topic(0, count)})
+    assert find_partition_decreases(found, wanted) == [], "all else can be done"
+    lines = find_replica_mismatches(found, wanted)
     assert ["deploys/move_partitions.py" in line for line in lines] == [True] * (count != 2)
 
 
 def test_kafka_writes_numbers_in_its_own_way() -> None:
-    found = InForce({"a": Existing([[1]], {"min.cleanable.dirty.ratio": "1.0E-4", "x": "NaN"})})
-    same = Wanted({"a": Topic(0, 0, {"min.cleanable.dirty.ratio": "0.00010"})})
-    assert not plan(found, same)
-    assert plan(found, Wanted({"a": Topic(0, 0, {"min.cleanable.dirty.ratio": "0.0002"})}))
+    found = ObservedAccess(
+        {"a": ExistingTopic([[1]], {"min.cleanable.dirty.ratio": "1.0E-4", "x": "NaN"})}
+    )
+    same = DesiredAccess({"a": Topic(0, 0, {"min.cleanable.dirty.ratio": "0.00010"})})
+    assert not plan_access_changes(found, same)
+    assert plan_access_changes(
+        found, DesiredAccess({"a": Topic(0, 0, {"min.cleanable.dirty.ratio": "0.0002"})})
+    )
 
 
 def test_rights_are_spoken_as_they_are_declared() -> None:
@@ -191,41 +202,43 @@ def test_rights_are_spoken_as_they_are_declared() -> None:
     )]  # fmt: skip
     for text in [*things, "cluster"]:
         for place in ("", " from 10.0.0.1"):
-            acls = acl_format.rights(f"describe,  all {text}{place}", "User:a", True)
-            assert acl_format.spoken(acls) == {"a": [f"All, Describe {text}{place}"]}
-            assert {*acl_format.rights(f"All, Describe {text}{place}", "User:a", True)} == {*acls}
+            acls = acl_format.parse_acls(f"describe,  all {text}{place}", "User:a", True)
+            assert acl_format.format_acls(acls) == {"a": [f"All, Describe {text}{place}"]}
+            assert {*acl_format.parse_acls(f"All, Describe {text}{place}", "User:a", True)} == {
+                *acls
+            }
 
 
 @pytest.mark.parametrize("name", ["a", "*", "a/b", "a/*", "*/*", "/b", "/*", "ip:10.0.0.1", "ip:*"])
 def test_whose_quota_it_is(name: str) -> None:
-    assert acl_format.entity_name(acl_format.entity(name)) == name
+    assert acl_format.format_quota_entity(acl_format.parse_quota_entity(name)) == name
 
 
 def test_a_broker_that_does_not_know_its_cluster_is_asked_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """As one may say that has just lost its last topic."""
-    answers = iter([OSError("does not know the cluster yet"), InForce()])
+    answers = iter([OSError("does not know the cluster yet"), ObservedAccess()])
 
-    def answer(*_: object) -> InForce:
+    def answer(*_: object) -> ObservedAccess:
         if isinstance(said := next(answers), OSError):
             raise said
         return said
 
-    monkeypatch.setattr(reconcile, "first_answer", answer)
-    reconcile.change({}, Wanted())
+    monkeypatch.setattr(reconcile, "query_any_server", answer)
+    reconcile.reconcile_access({}, DesiredAccess())
     assert next(answers, None) is None
 
 
 class Kafka:
     """A cluster that does what it is asked, and a clock that only it moves on."""
 
-    def __init__(self, found: InForce, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self, found: ObservedAccess, monkeypatch: pytest.MonkeyPatch) -> None:
         self.found, self.now = found, 0.0
         self.asked: list[int] = []
         self.answers: dict[int, Callable[[], bytes]] = {}
-        monkeypatch.setattr(reconcile, "first_answer", lambda *_: self.found)
-        monkeypatch.setattr(reconcile, "identified", lambda _: self.conversation)
+        monkeypatch.setattr(reconcile, "query_any_server", lambda *_: self.found)
+        monkeypatch.setattr(reconcile, "make_connector", lambda _: self.conversation)
         monkeypatch.setattr(reconcile, "time", self)
 
     def monotonic(self) -> float:
@@ -260,8 +273,8 @@ def right(name: str, allows: bool = True) -> Acl:
 def test_many_changes_may_take_longer_than_kafka_to_list_them(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    wanted = Wanted(acls=frozenset({right("a"), right("b")}))
-    kafka = Kafka(InForce(controller="c"), monkeypatch)
+    wanted = DesiredAccess(acls=frozenset({right("a"), right("b")}))
+    kafka = Kafka(ObservedAccess(controller="c"), monkeypatch)
 
     def closed() -> bytes:
         """After some of it was done."""
@@ -281,7 +294,7 @@ def test_many_changes_may_take_longer_than_kafka_to_list_them(
         return of_acls(0)
 
     kafka.answers[CREATE_ACLS] = closed
-    reconcile.change({}, wanted)
+    reconcile.reconcile_access({}, wanted)
     assert kafka.asked == [CREATE_ACLS] * 3
 
 
@@ -289,10 +302,10 @@ def test_many_changes_may_take_longer_than_kafka_to_list_them(
 def test_what_is_never_listed_ends_the_run(
     monkeypatch: pytest.MonkeyPatch, code: int, why: str
 ) -> None:
-    kafka = Kafka(InForce(controller="c"), monkeypatch)
+    kafka = Kafka(ObservedAccess(controller="c"), monkeypatch)
     kafka.answers[CREATE_ACLS] = lambda: of_acls(code)
     with pytest.raises(ValueError, match=re.escape(f"a minute: + billing: Read topic a{why}")):
-        reconcile.change({}, Wanted(acls=frozenset({right("a")})))
+        reconcile.reconcile_access({}, DesiredAccess(acls=frozenset({right("a")})))
 
 
 CREATE_TOPICS = 19
@@ -306,11 +319,11 @@ def of_topics(delay_s: float, **codes: int) -> bytes:
 
 def test_partitions_are_made_as_fast_as_kafka_lets_brokers(monkeypatch: pytest.MonkeyPatch) -> None:
     """However long that is; what a dry run would need is not waited for."""
-    kafka = Kafka(InForce(controller="c"), monkeypatch)
-    wanted = Wanted({"a": Topic(900), "b": Topic(300)})
+    kafka = Kafka(ObservedAccess(controller="c"), monkeypatch)
+    wanted = DesiredAccess({"a": Topic(900), "b": Topic(300)})
 
     def some() -> bytes:
-        kafka.found = replace(kafka.found, topics={"a": Existing([[1]] * 900)})
+        kafka.found = replace(kafka.found, topics={"a": ExistingTopic([[1]] * 900)})
         kafka.answers[CREATE_TOPICS] = refused
         return of_topics(80, a=0, b=89)
 
@@ -322,16 +335,16 @@ def test_partitions_are_made_as_fast_as_kafka_lets_brokers(monkeypatch: pytest.M
     def rest() -> bytes:
         assert kafka.now > 150
         kafka.found = replace(
-            kafka.found, topics={"a": Existing([[1]] * 900), "b": Existing([[1]] * 300)}
+            kafka.found, topics={"a": ExistingTopic([[1]] * 900), "b": ExistingTopic([[1]] * 300)}
         )
         return of_topics(0, b=0)
 
     kafka.answers[CREATE_TOPICS] = some
-    assert reconcile.compare({}, wanted)["refused"] == []
+    assert reconcile.compare_access({}, wanted)["refused"] == []
     assert (kafka.asked, kafka.now) == ([CREATE_TOPICS], 0)
-    kafka.found = InForce(controller="c")
+    kafka.found = ObservedAccess(controller="c")
     kafka.answers[CREATE_TOPICS] = some
-    reconcile.change({}, wanted)
+    reconcile.reconcile_access({}, wanted)
     assert kafka.asked == [CREATE_TOPICS] * 4
 
 
@@ -347,22 +360,31 @@ def test_partitions_are_made_as_fast_as_kafka_lets_brokers(monkeypatch: pytest.M
     ],
 )
 def test_how_long_partitions_take_is_told(of: dict[str, float], rate: float) -> None:
-    quotas = {acl_format.entity(name): {"controller_mutation_rate": at} for name, at in of.items()}
-    found = InForce({"old": Existing([[1]] * 100), "more": Existing([[1]] * 50)}, quotas=quotas)
-    wanted = Wanted({"new": Topic(800), "more": Topic(350)}, delete=frozenset({"old"}))
-    lasts_s = reconcile.lasts_s(found, wanted, plan(found, wanted))
+    quotas = {
+        acl_format.parse_quota_entity(name): {"controller_mutation_rate": at}
+        for name, at in of.items()
+    }
+    found = ObservedAccess(
+        {"old": ExistingTopic([[1]] * 100), "more": ExistingTopic([[1]] * 50)}, quotas=quotas
+    )
+    wanted = DesiredAccess({"new": Topic(800), "more": Topic(350)}, delete=frozenset({"old"}))
+    lasts_s = reconcile.estimate_throttling_s(found, wanted, plan_access_changes(found, wanted))
     assert lasts_s == (1200 / rate if rate else 0)
 
 
 def test_no_request_is_larger_than_controllers_take() -> None:
     """Of 10,000 lines; the rest of a topic comes with the next look."""
     new = {f"t{number}": Topic(30, 0, {"retention.ms": "1"}) for number in range(1000)}
-    found = InForce({"old": Existing([[1]]), "other": Existing([[1]])})
-    wanted = Wanted(new | {"large": Topic(50_000), "old": Topic(40_000), "other": Topic(8000)})
+    found = ObservedAccess({"old": ExistingTopic([[1]]), "other": ExistingTopic([[1]])})
+    wanted = DesiredAccess(
+        new | {"large": Topic(50_000), "old": Topic(40_000), "other": Topic(8000)}
+    )
     sizes: dict[int, list[int]] = {}
-    for step in reconcile.steps(found, plan(found, wanted), dry=False):
-        reader = Reader(step.frame[8 + 2 + len("strongbox") + 1 :], flexible=True)
-        topics = reader.value(table(step.api.asks))["topics"]
+    for step in reconcile.build_change_requests(
+        found, plan_access_changes(found, wanted), dry=False
+    ):
+        reader = ResponseReader(step.frame[8 + 2 + len("strongbox") + 1 :], flexible=True)
+        topics = reader.read_value(parse_schema(step.api.asks))["topics"]
         sizes.setdefault(step.api.key, []).append(
             sum(1 + len(item["settings"]) + item["partitions"] for item in topics)
             if step.api.key == CREATE_TOPICS
@@ -378,23 +400,28 @@ def test_nothing_goes_when_what_replaces_it_was_refused(
     monkeypatch: pytest.MonkeyPatch, code: int
 ) -> None:
     """Whether that may pass or not."""
-    found = InForce({"old": Existing([[1]])}, frozenset({right("old")}), controller="c")
-    wanted = Wanted(
+    found = ObservedAccess({"old": ExistingTopic([[1]])}, frozenset({right("old")}), controller="c")
+    wanted = DesiredAccess(
         acls=frozenset({right("new")}), complete=frozenset({"rights"}), delete=frozenset({"old"})
     )
     kafka = Kafka(found, monkeypatch)
     kafka.answers[CREATE_ACLS] = lambda: of_acls(code)
-    reconcile.send({}, found, plan(found, wanted), dry=False)
+    reconcile.send_changes({}, found, plan_access_changes(found, wanted), dry=False)
     assert kafka.asked == [CREATE_ACLS]
 
 
 def test_a_right_never_stands_without_its_exceptions() -> None:
     acls = [right("*"), right("secret", allows=False)]
-    declared = plan(InForce(), Wanted(acls=frozenset(acls)))
-    gone = plan(InForce(acls=frozenset(acls)), Wanted(complete=frozenset({"rights"})))
+    declared = plan_access_changes(ObservedAccess(), DesiredAccess(acls=frozenset(acls)))
+    gone = plan_access_changes(
+        ObservedAccess(acls=frozenset(acls)), DesiredAccess(complete=frozenset({"rights"}))
+    )
 
-    def sent(changes: Changes) -> list[Sequence[Acl]]:
-        return [step.rights for step in reconcile.steps(InForce(), changes, dry=False)]
+    def sent(changes: AccessChanges) -> list[Sequence[Acl]]:
+        return [
+            step.rights
+            for step in reconcile.build_change_requests(ObservedAccess(), changes, dry=False)
+        ]
 
     assert sent(declared) == [[acls[1]], [acls[0]]]
     assert sent(gone) == [[acls[0]], [acls[1]]]
@@ -404,8 +431,10 @@ def test_a_run_that_has_ended_changes_nothing_more(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """The lock's process tells it, as on a host."""
-    words_ = session.HOLD.replace(session.LOCK, str(tmp_path / "lock")).replace("sudo -n ", "")
-    kafka = Kafka(InForce(controller="c"), monkeypatch)
+    words_ = session.HOLD_LOCK_COMMAND.replace(session.LOCK, str(tmp_path / "lock")).replace(
+        "sudo -n ", ""
+    )
+    kafka = Kafka(ObservedAccess(controller="c"), monkeypatch)
     with subprocess.Popen(
         ["sh", "-c", words_], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as run:
@@ -421,5 +450,5 @@ def test_a_run_that_has_ended_changes_nothing_more(
 
         kafka.answers[CREATE_ACLS] = ended
         with pytest.raises(SystemExit, match="the run that started this change has ended"):
-            reconcile.change({}, Wanted(acls=frozenset({right("a")})), holder)
+            reconcile.reconcile_access({}, DesiredAccess(acls=frozenset({right("a")})), holder)
     assert kafka.asked == [CREATE_ACLS]

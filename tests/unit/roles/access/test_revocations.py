@@ -11,13 +11,19 @@ from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocations
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
-from strongbox.roles.access.plan import InForce, Wanted, denials, plan, received
+from strongbox.roles.access.plan import (
+    DesiredAccess,
+    ObservedAccess,
+    parse_desired_access,
+    plan_access_changes,
+    revocation_acls,
+)
 from strongbox.roles.access.revocations import FILE, RevocationListError
-from strongbox.wiring.access import wanted
+from strongbox.wiring.access import desired_access_state
 from tests.unit.roles.access.test_settings import cluster
 from tests.unit.roles.kafka.test_files import file, host
 
-DENIED = frozenset(denials("User:billing"))
+DENIED = frozenset(revocation_acls("User:billing"))
 ALLOWED = Acl("TOPIC", "orders", "LITERAL", "User:billing", "*", "READ", True)
 
 
@@ -36,17 +42,21 @@ def test_a_link_to_a_secret_is_not_read_as_the_list(tmp_path):
 
 @pytest.mark.parametrize("deleted", [*({acl} for acl in sorted(DENIED)), DENIED])
 def test_deleted_deny_acls_are_restored_and_the_others_stay(declared, deleted):
-    revocations.update(declared.authority_folder, add=["billing"])
-    changes = plan(InForce(acls=DENIED - deleted), wanted(declared))
+    revocations.update(declared.ca_folder, add=["billing"])
+    changes = plan_access_changes(
+        ObservedAccess(acls=DENIED - deleted), desired_access_state(declared)
+    )
     assert (changes.acls, changes.old_acls) == (sorted(deleted), [])
 
 
 @pytest.mark.parametrize("content", [b"", b"orders\n", b"# billing\n", b"-billing\n", b"\xff\0"])
 def test_an_edited_list_removes_no_deny_acl(declared, content):
-    declared.authority_folder.mkdir()
-    (declared.authority_folder / FILE).write_bytes(content)
-    assert not plan(InForce(acls=DENIED), wanted(declared)).old_acls
-    assert revocations.load(declared.authority_folder).unlisted(DENIED, ()) == ["billing"]
+    declared.ca_folder.mkdir()
+    (declared.ca_folder / FILE).write_bytes(content)
+    assert not plan_access_changes(
+        ObservedAccess(acls=DENIED), desired_access_state(declared)
+    ).old_acls
+    assert revocations.load(declared.ca_folder).find_unlisted(DENIED, ()) == ["billing"]
 
 
 def test_a_planted_list_grants_nothing_and_spares_the_servers(tmp_path):
@@ -55,9 +65,11 @@ def test_a_planted_list_grants_nothing_and_spares_the_servers(tmp_path):
     listed = revocations.load(tmp_path)
     assert (listed.acls, listed.invalid) == (DENIED, (1, 2, 3, 4, 5))
     planted = [
-        acl for name in ("User:broker@cluster", "User:*", "Group:a") for acl in denials(name)
+        acl
+        for name in ("User:broker@cluster", "User:*", "Group:a")
+        for acl in revocation_acls(name)
     ]
-    assert listed.unlisted(planted, ()) == []
+    assert listed.find_unlisted(planted, ()) == []
 
 
 def test_every_kind_of_principal_is_listed(tmp_path):
@@ -69,7 +81,7 @@ def test_every_kind_of_principal_is_listed(tmp_path):
 
 
 def test_a_declared_denial_is_no_revocation(tmp_path):
-    assert revocations.load(tmp_path).unlisted(DENIED, DENIED) == []
+    assert revocations.load(tmp_path).find_unlisted(DENIED, DENIED) == []
 
 
 def test_an_unreadable_list_is_not_an_empty_one(tmp_path):
@@ -79,9 +91,9 @@ def test_an_unreadable_list_is_not_an_empty_one(tmp_path):
 
 
 def test_lifting_removes_only_the_deny_acls():
-    lift = received(Wanted(lifted=DENIED).sent())
-    found = InForce(acls=frozenset({*DENIED, ALLOWED, *denials("User:orders")}))
-    assert plan(found, lift).old_acls == sorted(DENIED)
+    lift = parse_desired_access(DesiredAccess(lifted=DENIED).to_json())
+    found = ObservedAccess(acls=frozenset({*DENIED, ALLOWED, *revocation_acls("User:orders")}))
+    assert plan_access_changes(found, lift).old_acls == sorted(DENIED)
 
 
 def test_super_users_are_those_that_the_process_started_with(tmp_path, monkeypatch):
@@ -95,15 +107,15 @@ def test_super_users_are_those_that_the_process_started_with(tmp_path, monkeypat
     (record,) = re.findall(r"\{ echo unit .*?\| sha256sum", unit.read_text())
     at_start = subprocess.check_output(["sh", "-c", record], text=True).split()[0]
     state = {"ActiveState": "active"}
-    monkeypatch.setattr(probe, "unit_state", lambda *_: state)
-    monkeypatch.setattr(probe, "started_with", lambda _: {"config": at_start})
+    monkeypatch.setattr(probe, "read_unit_properties", lambda *_: state)
+    monkeypatch.setattr(probe, "read_startup_digests", lambda _: {"config": at_start})
 
     def asked():
-        return probe.super_users("kafka", str(unit), str(config))
+        return probe.probe_super_users("kafka", str(unit), str(config))
 
     assert asked() == SuperUsers(["User:broker@cluster", "User:admin@operators"])
     config.write_text(config.read_text().replace(";User:admin@operators", ""))
     assert asked() == SuperUsers(outdated=True)
     state["ActiveState"] = "inactive"
     assert asked() == SuperUsers(["User:broker@cluster"])
-    exec(bundler.program(Path(probe.__file__)), {"__name__": __name__})
+    exec(bundler.bundle_program(Path(probe.__file__)), {"__name__": __name__})

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from strongbox.engine.settings import SettingsError
-from strongbox.inventory.cluster import Cluster, Declared, load
+from strongbox.inventory.cluster import Cluster, RawInventoryHost, build_cluster
 from strongbox.protocol.kafka_api import OPERATIONS, Acl
 from strongbox.roles.access import acl_format
 from strongbox.roles.access.settings import AccessSettings
-from strongbox.wiring.access import wanted
+from strongbox.wiring.access import desired_access_state
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,9 @@ def test_blanks_around_a_name_are_not_taken_for_a_part_of_it() -> None:
     names = {(item.name, item.pattern) for item in declared.rights["billing"].rights("billing")}
     assert names == {("orders", "LITERAL"), ("nightly", "LITERAL"), ("t-", "PREFIXED")}
     assert declared.delete_topics == ("bills", "old")
-    assert acl_format.entity("billing/etl ") == acl_format.entity("billing/etl")
+    assert acl_format.parse_quota_entity("billing/etl ") == acl_format.parse_quota_entity(
+        "billing/etl"
+    )
 
 
 @pytest.mark.parametrize(
@@ -92,12 +94,12 @@ def test_a_declared_topic_is_not_deleted() -> None:
 
 def cluster(**more: Any) -> Cluster:
     shared = {"common_cluster": "a", "volumes_unencrypted": True, **more}
-    return load({
-        "zk": Declared(["zookeepers"], {
+    return build_cluster({
+        "zk": RawInventoryHost(["zookeepers"], {
             "zookeeper_id": 1, "zookeeper_archive": "a", "common_hostname": "zk", **shared,
         }),
         **{
-            f"kafka{number}": Declared(["brokers"], {
+            f"kafka{number}": RawInventoryHost(["brokers"], {
                 "kafka_broker_id": number, "kafka_archive": "a",
                 "common_hostname": f"kafka{number}", **shared,
             })
@@ -128,7 +130,7 @@ def test_what_the_brokers_cannot_do_is_refused_before_they_are_asked(
 def rights_of(name: str, **declared: Any) -> set[str]:
     return {
         f"{item.operation} {item.kind} {item.name} {item.pattern}"
-        for item in wanted(cluster(**declared)).acls
+        for item in desired_access_state(cluster(**declared)).acls
         if item.principal == f"User:{name}"
     }
 
@@ -184,8 +186,8 @@ def test_the_rest_is_said_in_kafka_s_words() -> None:
     ],
 )
 def test_a_right_may_be_written_as_kafka_acls_lists_it(listed: str, meant: str) -> None:
-    found = acl_format.rights(listed, "User:a", True)
-    assert found == acl_format.rights(meant, "User:a", True)
+    found = acl_format.parse_acls(listed, "User:a", True)
+    assert found == acl_format.parse_acls(meant, "User:a", True)
     assert all(acl.operation in OPERATIONS for acl in found)
 
 
@@ -199,7 +201,7 @@ def test_a_right_may_be_written_as_kafka_acls_lists_it(listed: str, meant: str) 
     ],
 )
 def test_an_address_is_written_as_java_does(declared: str, compared: str) -> None:
-    (acl,) = acl_format.rights(f"All topic a from {declared}", "User:a", False)
+    (acl,) = acl_format.parse_acls(f"All topic a from {declared}", "User:a", False)
     assert acl.host == compared
 
 

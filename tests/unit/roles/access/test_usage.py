@@ -4,20 +4,28 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.access.settings import Application
-from strongbox.roles.access.usage import Use, needed, of_applications, read, refused
+from strongbox.roles.access.settings import PrincipalAcls
+from strongbox.roles.access.usage import (
+    UsageRecord,
+    filter_application_usage,
+    find_missing_acls,
+    parse_usage_log,
+    suggest_acl_entry,
+)
 
 WORDS = st.text(st.characters(exclude_categories=("Cs",)), max_size=5)
 
 
 def use(operation, kind, name, who="ANONYMOUS", client="billing-1", at=7):
-    return Use(at, who, "CLIENT", "192.0.2.7", client, "librdkafka 2.6", operation, kind, name)
+    return UsageRecord(
+        at, who, "CLIENT", "192.0.2.7", client, "librdkafka 2.6", operation, kind, name
+    )
 
 
 @given(st.lists(st.tuples(st.integers(0), *[WORDS] * 8)))
 def test_what_a_server_notes_is_read_whatever_clients_are_called(uses):
     lines = [" ".join([str(at), *map(quote_plus, words)]) for at, *words in uses]
-    assert read(["5", *lines]) == (5, uses)
+    assert parse_usage_log(["5", *lines]) == (5, uses)
 
 
 @pytest.mark.parametrize(
@@ -49,15 +57,15 @@ def test_rights_are_declared_as_people_write_them():
         use("DELETE", "TOPIC", "old"), use("DESCRIBE", "CLUSTER", "kafka-cluster"),
         use("READ", "GROUP", "one, two"),
     ]  # fmt: skip
-    declared = needed("billing", done)
+    declared = suggest_acl_entry("billing", done)
     assert declared == {
         "produces": ["bills"],
         "consumes": ["orders"],
         "transactions": ["tx-1"],
         "may": ["Describe cluster", "Delete topic old"],
     }
-    assert needed("etl", done)["groups"] == ["billing"]
-    assert needed("etl", done[2:3]) == {"consumes": ["orders"], "groups": []}
+    assert suggest_acl_entry("etl", done)["groups"] == ["billing"]
+    assert suggest_acl_entry("etl", done[2:3]) == {"consumes": ["orders"], "groups": []}
 
 
 _DONE = st.one_of(
@@ -74,9 +82,9 @@ _DONE = st.one_of(
 @given(st.sets(_DONE))
 def test_what_was_done_is_allowed_by_what_is_declared_for_it(done):
     uses = [use(*item, who="billing") for item in done]
-    rights = Application(**needed("billing", uses)).rights("billing")
+    rights = PrincipalAcls(**suggest_acl_entry("billing", uses)).rights("billing")
     writes = any(acl[0] == "TOPIC" and acl.operation == "WRITE" for acl in rights)
-    missing = refused(uses, rights)
+    missing = find_missing_acls(uses, rights)
     # Whoever may write to a topic may do so idempotently.
     assert missing == {} or (writes and missing == {"billing": ["IdempotentWrite cluster"]})
 
@@ -90,22 +98,24 @@ def test_names_that_are_made_up_at_each_start_are_declared_by_their_beginning():
         use("READ", "GROUP", "g" * 250, who="totals"),  # it may go on
         use("READ", "GROUP", UUID, who="totals"),
     ]
-    declared = needed("totals", done)
+    declared = suggest_acl_entry("totals", done)
     assert declared["transactions"] == ["totals-*"]
     assert declared["groups"] == [UUID, "g" * 249 + "*"]
-    assert refused(done, Application(**declared).rights("totals")) == {}
-    assert refused(done[:1], []) == {"totals": ["Write transactional-id totals-*"]}
+    assert find_missing_acls(done, PrincipalAcls(**declared).rights("totals")) == {}
+    assert find_missing_acls(done[:1], []) == {"totals": ["Write transactional-id totals-*"]}
 
 
 def test_what_is_denied_or_is_anothers_is_refused():
     uses = [use("READ", "TOPIC", "orders", who="billing")]
-    allowed = Application(may=["Read topic ord*"])
-    assert refused(uses, allowed.rights("billing")) == {}
-    assert refused(uses, allowed.rights("shop")) == {"billing": ["Read topic orders"]}
-    denied = Application(may_not=["All topic orders"]).rights("billing")
-    assert refused(uses, allowed.rights("billing") | denied) == {"billing": ["Read topic orders"]}
-    elsewhere = Application(may=["Read topic orders from 192.0.2.8"]).rights("billing")
-    assert refused(uses, elsewhere)
+    allowed = PrincipalAcls(may=["Read topic ord*"])
+    assert find_missing_acls(uses, allowed.rights("billing")) == {}
+    assert find_missing_acls(uses, allowed.rights("shop")) == {"billing": ["Read topic orders"]}
+    denied = PrincipalAcls(may_not=["All topic orders"]).rights("billing")
+    assert find_missing_acls(uses, allowed.rights("billing") | denied) == {
+        "billing": ["Read topic orders"]
+    }
+    elsewhere = PrincipalAcls(may=["Read topic orders from 192.0.2.8"]).rights("billing")
+    assert find_missing_acls(uses, elsewhere)
 
 
 def test_brokers_and_our_own_questions_are_no_applications():
@@ -116,4 +126,4 @@ def test_brokers_and_our_own_questions_are_no_applications():
         use("DESCRIBE", "TOPIC", "orders", client="strongbox"),
         use("DESCRIBE", "TOPIC", "orders", who="admin@operators"),
     ]
-    assert of_applications([read_, *others], ["admin@operators"]) == [read_]
+    assert filter_application_usage([read_, *others], ["admin@operators"]) == [read_]

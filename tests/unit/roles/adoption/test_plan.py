@@ -13,24 +13,31 @@ from hypothesis import strategies as st
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.plan import ManagedFile
-from strongbox.inventory.cluster import Cluster, in_phase
-from strongbox.protocol.bootstrap import TRIED
+from strongbox.inventory.cluster import Cluster, with_takeover_phase
+from strongbox.protocol.bootstrap import REACH_TOPIC_PREFIX
 from strongbox.protocol.kafka_api import (
     OF_TOPIC,
-    Folder,
-    FrameError,
-    Metadata,
+    ClusterMetadata,
+    ConfigEntry,
+    LogDir,
     PartitionState,
-    Setting,
+    ProtocolError,
 )
-from strongbox.roles.adoption.plan import Phase, Standing, configured, goal, present, weaker
-from strongbox.roles.migration.plan import Phase as Migration
+from strongbox.roles.adoption.plan import (
+    AdoptionStatus,
+    Phase,
+    broker_adoption_phase,
+    current_adoption_phase,
+    find_durability_warnings,
+    next_adoption_phase,
+)
+from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.moves import admin_client, connectivity
-from strongbox.roles.moves.admin_client import Seen
-from strongbox.roles.moves.move_assessment import Wanted
-from strongbox.roles.moves.plan import Copies, Name
-from strongbox.wiring import adoption, site
-from strongbox.wiring.evidence import properties
+from strongbox.roles.moves.admin_client import ObservedAssignment
+from strongbox.roles.moves.move_assessment import DesiredPlacement
+from strongbox.roles.moves.plan import ReplicaSet, TopicPartition
+from strongbox.wiring import adoption, get_host_context
+from strongbox.wiring.evidence import parse_rendered_properties
 from tests.unit.protocol.test_kafka_api import answered, cluster_answer, min_isr_answer
 from tests.unit.wiring.test_migration import declare
 
@@ -52,14 +59,14 @@ METADATA, CREATE, DELETE = 3, 19, 20
 def test_where_a_run_goes(
     lead: list[int], have: list[int], now: Phase, forward: Phase, back: Phase | None
 ) -> None:
-    found = Standing(True, OURS, lead, have)
-    assert (present(found), goal(found, False)) == (now, forward)
-    way_back = goal(found, True)
+    found = AdoptionStatus(True, OURS, lead, have)
+    assert (current_adoption_phase(found), next_adoption_phase(found, False)) == (now, forward)
+    way_back = next_adoption_phase(found, True)
     assert way_back is back if back else "stop them" in str(way_back)
 
 
 def test_brokers_that_do_not_run_join_first() -> None:
-    assert goal(Standing(False, OURS), False) is Phase.JOINED
+    assert next_adoption_phase(AdoptionStatus(False, OURS), False) is Phase.JOINED
 
 
 @pytest.mark.parametrize(
@@ -69,12 +76,14 @@ def test_brokers_that_do_not_run_join_first() -> None:
 def test_a_phase_that_a_run_left_unfinished_comes_again(
     lead: list[int], have: list[int], now: Phase
 ) -> None:
-    assert goal(Standing(True, OURS, lead, have, unfinished=True), False) is now
+    assert (
+        next_adoption_phase(AdoptionStatus(True, OURS, lead, have, unfinished=True), False) is now
+    )
     tried = Phase.JOINED if 1 in lead else Phase.MOVED
-    assert goal(Standing(True, OURS, lead, have, tried=True), False) is tried
+    assert next_adoption_phase(AdoptionStatus(True, OURS, lead, have, tried=True), False) is tried
 
 
-ALONE = Standing(True, OURS, OURS, OURS, configured=Phase.ALONE)
+ALONE = AdoptionStatus(True, OURS, OURS, OURS, configured=Phase.ALONE)
 SHARED = replace(ALONE, configured=Phase.SHARED, quorum=(True, True), old_votes=[9, 8])
 
 
@@ -82,14 +91,17 @@ SHARED = replace(ALONE, configured=Phase.SHARED, quorum=(True, True), old_votes=
     ("of", "next_"),
     [
         (
-            Standing(True, OURS, OURS, OURS, plaintext=["shop"]),
+            AdoptionStatus(True, OURS, OURS, OURS, plaintext=["shop"]),
             "stop using the plaintext ports first:\n    shop",
         ),
-        (Standing(True, OURS, OURS, OURS, old={1: "old1:9092"}), "disable Kafka .* 1 .old1:9092"),
+        (
+            AdoptionStatus(True, OURS, OURS, OURS, old={1: "old1:9092"}),
+            "disable Kafka .* 1 .old1:9092",
+        ),
         (replace(ALONE, old={1: ""}), "disable Kafka .* 1 are still running$"),  # it came back
         (replace(ALONE, old={1: ""}, quorum=(True, True)), "only when systemd kills them"),
-        (Standing(True, OURS, OURS, OURS, quorum=(True, False)), "as the group controllers"),
-        (Standing(True, OURS, OURS, OURS, quorum=(True, True)), Phase.SHARED),
+        (AdoptionStatus(True, OURS, OURS, OURS, quorum=(True, False)), "as the group controllers"),
+        (AdoptionStatus(True, OURS, OURS, OURS, quorum=(True, True)), Phase.SHARED),
         (SHARED, "the next run removes the old controllers 8, 9 from the voters, .*adopt_finalise"),
         (replace(SHARED, serves=False), Phase.SHARED),
         (replace(SHARED, old_votes=()), Phase.ALONE),
@@ -103,8 +115,8 @@ SHARED = replace(ALONE, configured=Phase.SHARED, quorum=(True, True), old_votes=
         (replace(ALONE, configured=Phase.CLOSED), "metadata"),
     ],
 )
-def test_old_ports_close_when_nobody_uses_them(of: Standing, next_: Phase | str) -> None:
-    found = goal(of, False)
+def test_old_ports_close_when_nobody_uses_them(of: AdoptionStatus, next_: Phase | str) -> None:
+    found = next_adoption_phase(of, False)
     if isinstance(next_, Phase):
         assert found is next_
     else:
@@ -112,12 +124,14 @@ def test_old_ports_close_when_nobody_uses_them(of: Standing, next_: Phase | str)
 
 
 def test_there_is_a_way_back_until_they_have_closed() -> None:
-    assert goal(ALONE, False, may_close=True) is Phase.CLOSED
-    assert goal(ALONE, True) is Phase.MOVED
-    assert goal(SHARED, False, may_close=True) is Phase.KEPT
-    assert goal(replace(SHARED, serves=False, have=(1, *OURS)), True) is Phase.MOVED
-    assert "no longer possible" in str(goal(replace(SHARED, old_votes=()), True))
-    assert "no longer possible" in str(goal(replace(ALONE, configured=Phase.CLOSED), True))
+    assert next_adoption_phase(ALONE, False, may_close=True) is Phase.CLOSED
+    assert next_adoption_phase(ALONE, True) is Phase.MOVED
+    assert next_adoption_phase(SHARED, False, may_close=True) is Phase.KEPT
+    assert next_adoption_phase(replace(SHARED, serves=False, have=(1, *OURS)), True) is Phase.MOVED
+    assert "no longer possible" in str(next_adoption_phase(replace(SHARED, old_votes=()), True))
+    assert "no longer possible" in str(
+        next_adoption_phase(replace(ALONE, configured=Phase.CLOSED), True)
+    )
 
 
 @pytest.fixture(scope="module")
@@ -133,25 +147,27 @@ def joined(tmp_path_factory: pytest.TempPathFactory) -> Cluster:
 
 def told(cluster: Cluster, name: str) -> dict[str, str]:
     """What a host is configured with."""
-    here = site(cluster, name)
-    files = {item.path: item for item in here.service.life.wanted(here.running)}
-    file = files[here.running.properties]
+    here = get_host_context(cluster, name)
+    files = {item.path: item for item in here.service.life.wanted(here.service_host)}
+    file = files[here.service_host.properties]
     assert isinstance(file, ManagedFile)
-    return properties(file.content.decode())
+    return parse_rendered_properties(file.content.decode())
 
 
 @pytest.mark.parametrize("phase", [Phase.JOINED, Phase.ALONE, Phase.CLOSED, Phase.OWN])
 def test_hosts_tell_the_phase_that_they_were_given(
     joined: Cluster, phase: Phase, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    given_ = in_phase(joined, phase)
-    monkeypatch.setattr(adoption, "properties", lambda *_: {"brokers1": told(given_, "brokers1")})
-    found = adoption.as_found(joined)
+    given_ = with_takeover_phase(joined, phase)
+    monkeypatch.setattr(
+        adoption, "fetch_server_properties", lambda *_: {"brokers1": told(given_, "brokers1")}
+    )
+    found = adoption.with_adoption_phase(joined)
     # Of the others nobody knows.
     assert found.kafka and found.kafka.joins
     assert found.kafka.joins.phase is min(phase, Phase.CLOSED)
     early = {"brokers1": told(given_, "brokers1"), "controllers1": {"zookeeper.connect": "old1"}}
-    assert adoption.phase_of(joined, early) is min(phase, Phase.CLOSED)
+    assert adoption.infer_adoption_phase(joined, early) is min(phase, Phase.CLOSED)
 
 
 @pytest.fixture(scope="module")
@@ -189,52 +205,58 @@ def test_controllers_take_over_from_old_ones(
     with_quorum: Cluster, phase: Phase, broker: tuple[str, str], controller: tuple[str, str] | None,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:  # fmt: skip
-    given_ = in_phase(with_quorum, phase)
-    here = site(given_, "brokers1")
-    assert bool(here.controllers) is bool(controller) is not bool(here.idle)
+    given_ = with_takeover_phase(with_quorum, phase)
+    here = get_host_context(given_, "brokers1")
+    assert bool(here.controllers) is bool(controller) is not bool(here.idle_controllers)
     names, servers = "controller.listener.names", "controller.quorum.bootstrap.servers"
     seen = {name: told(given_, name) for name in given_.nodes if name in here.brokers or controller}
     assert (seen["brokers1"][names], seen["brokers1"].get(servers, "")) == broker
     if controller:
         assert (seen["controllers1"][names], seen["controllers1"]["listeners"]) == controller
-    monkeypatch.setattr(adoption, "properties", lambda *_: seen)
-    found = adoption.as_found(with_quorum)
+    monkeypatch.setattr(adoption, "fetch_server_properties", lambda *_: seen)
+    found = adoption.with_adoption_phase(with_quorum)
     assert found.kafka and found.left is (phase is Phase.CLOSED)
     if found.kafka.joins:
         assert found.kafka.joins.phase is phase
-        assert found.controllers_wait is (phase is Phase.JOINED)
+        assert found.are_controllers_idle is (phase is Phase.JOINED)
     else:  # as if it had never been another's
         assert told(found, "brokers1") == seen["brokers1"]
-        assert {*site(found, "brokers1").controllers["controllers1"].settings.old} == {9}
+        assert {
+            *get_host_context(found, "brokers1")
+            .controllers["controllers1"]
+            .settings.old_controller_ids
+        } == {9}
 
 
 def test_brokers_do_not_lose_the_controllers_that_they_know(
     with_quorum: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    shared = in_phase(with_quorum, Phase.SHARED)
+    shared = with_takeover_phase(with_quorum, Phase.SHARED)
     seen = {name: told(shared, name) for name in shared.brokers}
-    monkeypatch.setattr(adoption, "properties", lambda *_: seen)
+    monkeypatch.setattr(adoption, "fetch_server_properties", lambda *_: seen)
     without = replace(with_quorum, nodes=with_quorum.brokers)
     with pytest.raises(
         OperationError, match=r"controllers1:9093.* add them to the inventory again"
     ):
-        adoption.as_found(without)
+        adoption.with_adoption_phase(without)
 
 
 def test_a_run_that_ended_between_two_phases_is_gone_on_with(with_quorum: Cluster) -> None:
     joined_, shared, alone, closed = (
-        in_phase(with_quorum, item)
+        with_takeover_phase(with_quorum, item)
         for item in (Phase.JOINED, Phase.SHARED, Phase.ALONE, Phase.CLOSED)
     )
     # Controllers may have a vote before any broker knows them.
     seen = {"brokers1": told(joined_, "brokers1"), "controllers1": told(shared, "controllers1")}
-    assert adoption.phase_of(with_quorum, seen) is Phase.SHARED
+    assert adoption.infer_adoption_phase(with_quorum, seen) is Phase.SHARED
     seen = {"brokers1": told(closed, "brokers1"), "brokers2": told(alone, "brokers2")}
-    assert adoption.phase_of(with_quorum, seen) is Phase.CLOSED
+    assert adoption.infer_adoption_phase(with_quorum, seen) is Phase.CLOSED
 
 
 def test_nobody_shares_a_port_in_the_end(joined: Cluster) -> None:
-    alone, closed = (told(in_phase(joined, it), "brokers1") for it in (Phase.ALONE, Phase.CLOSED))
+    alone, closed = (
+        told(with_takeover_phase(joined, it), "brokers1") for it in (Phase.ALONE, Phase.CLOSED)
+    )
     assert "PLAINTEXT://:9092" in alone["listeners"]
     assert alone["strongbox.refuses"] == "false"
     assert "inter.broker.protocol.version" not in alone
@@ -244,39 +266,43 @@ def test_nobody_shares_a_port_in_the_end(joined: Cluster) -> None:
 
 
 def test_metadata_leaves_the_old_zookeeper_as_it_would_leave_ours(joined: Cluster) -> None:
-    closed = in_phase(joined, Phase.CLOSED)
-    assert closed.leaves_zookeeper
-    for phase in (Migration.CONTROLLERS, Migration.KRAFT):
+    closed = with_takeover_phase(joined, Phase.CLOSED)
+    assert closed.is_migrating_to_kraft
+    for phase in (MigrationPhase.CONTROLLERS, MigrationPhase.KRAFT):
         now = replace(closed, migration=phase)
         seen = {name: told(now, name) for name in now.nodes}
         assert seen["controllers1"]["zookeeper.connect"] == "old1:2181/old"
-        assert adoption.phase_of(joined, seen) is Phase.CLOSED
-    last = told(replace(closed, migration=Migration.FINAL), "brokers1")
-    assert configured(last) is Phase.OWN
-    assert last == told(in_phase(joined, Phase.OWN), "brokers1")
+        assert adoption.infer_adoption_phase(joined, seen) is Phase.CLOSED
+    last = told(replace(closed, migration=MigrationPhase.FINAL), "brokers1")
+    assert broker_adoption_phase(last) is Phase.OWN
+    assert last == told(with_takeover_phase(joined, Phase.OWN), "brokers1")
 
 
 def test_copies_of_a_broker_that_was_given_up_are_replaced() -> None:
-    name = Name("orders", 0)
+    name = TopicPartition("orders", 0)
     names = {id_: f"b{id_}" for id_ in (1, *OURS)}  # 2 is dead, and was taken out
-    wanted = Wanted(names, beside=[1], least=3)
-    there = {name: Copies((101, 102, 103, 1, 2))}
-    assert wanted.counts(seen(there, {name: 101})) == {name: 3}
-    assert wanted.goal(seen(there, {name: 101})) == {name: (101, 102, 103, 1)}
+    wanted = DesiredPlacement(names, beside=[1], least=3)
+    there = {name: ReplicaSet((101, 102, 103, 1, 2))}
+    assert wanted.replication_factors(seen(there, {name: 101})) == {name: 3}
+    assert wanted.compute_target_replicas(seen(there, {name: 101})) == {name: (101, 102, 103, 1)}
 
 
 replicas = st.lists(st.sampled_from(OLD), min_size=1, max_size=2, unique=True)
 
 
-def seen(partitions: dict[Name, Copies], leaders: dict[Name, int]) -> Seen:
+def seen(
+    partitions: dict[TopicPartition, ReplicaSet], leaders: dict[TopicPartition, int]
+) -> ObservedAssignment:
     addresses = {id_: f"b{id_}:9092" for id_ in (*OLD, *OURS)}
-    disks = {id_: [Folder("/data", 0 if id_ in OLD else 1 << 40, 0, {})] for id_ in addresses}
-    return Seen(addresses, "b1:9092", folders=disks, partitions=partitions, leaders=leaders)
+    disks = {id_: [LogDir("/data", 0 if id_ in OLD else 1 << 40, 0, {})] for id_ in addresses}
+    return ObservedAssignment(
+        addresses, "b1:9092", folders=disks, partitions=partitions, leaders=leaders
+    )
 
 
-def after(before: Seen, wanted: Wanted) -> Seen:
+def after(before: ObservedAssignment, wanted: DesiredPlacement) -> ObservedAssignment:
     there = {
-        name: Copies(wanted.goal(before).get(name, item.replicas), item.size)
+        name: ReplicaSet(wanted.compute_target_replicas(before).get(name, item.replicas), item.size)
         for name, item in before.partitions.items()
     }
     return seen(there, {name: item.replicas[0] for name, item in there.items()})
@@ -287,32 +313,35 @@ def test_old_brokers_keep_their_copies_until_the_last_phase_and_can_lead_again(
     some: list[list[int]],
 ) -> None:
     names = {id_: f"b{id_}" for id_ in (*OLD, *OURS)}
-    first = {Name("orders", at): Copies(tuple(item), 10 * at) for at, item in enumerate(some)}
+    first = {
+        TopicPartition("orders", at): ReplicaSet(tuple(item), 10 * at)
+        for at, item in enumerate(some)
+    }
     old = seen(first, {name: item.replicas[0] for name, item in first.items()})
-    ahead = Wanted(names, beside=OLD, least=3)
+    ahead = DesiredPlacement(names, beside=OLD, least=3)
     lead = after(old, ahead)
     for name, item in lead.partitions.items():
         assert {*item.replicas[:3]} == {*OURS}
         assert {*item.replicas[3:]} == {*first[name].replicas}
-    assert not ahead.goal(lead)  # a second run has nothing to do
-    follow = after(lead, Wanted(names, beside=OURS, most=2, even=False))
+    assert not ahead.compute_target_replicas(lead)  # a second run has nothing to do
+    follow = after(lead, DesiredPlacement(names, beside=OURS, most=2, even=False))
     for name, item in follow.partitions.items():
         count = len(first[name].replicas)
         assert {*item.replicas[:count]} == {*first[name].replicas}  # without copying
         assert {*item.replicas[count:]} == {*OURS}
-    moved = after(lead, Wanted(names, beside=OLD, off=OLD, least=3))
+    moved = after(lead, DesiredPlacement(names, beside=OLD, off=OLD, least=3))
     assert all({*item.replicas} == {*OURS} for item in moved.partitions.values())
-    back = after(moved, Wanted(names, beside=OURS, most=2, even=False))
+    back = after(moved, DesiredPlacement(names, beside=OURS, most=2, even=False))
     assert all({*item.replicas} == {*OLD, *OURS} for item in back.partitions.values())
 
 
 def test_one_that_leads_although_it_should_not_is_a_reason_to_run() -> None:
-    name = Name("orders", 0)
-    there = {name: Copies((101, 102, 103, 1))}
+    name = TopicPartition("orders", 0)
+    there = {name: ReplicaSet((101, 102, 103, 1))}
     names = {id_: f"b{id_}" for id_ in (*OLD, *OURS)}
-    assert Wanted(names, beside=OLD, least=3).goal(seen(there, {name: 1})) == {
-        name: (101, 102, 103, 1)
-    }
+    assert DesiredPlacement(names, beside=OLD, least=3).compute_target_replicas(
+        seen(there, {name: 1})
+    ) == {name: (101, 102, 103, 1)}
 
 
 @pytest.mark.parametrize("left", [{}, {"strongbox-reach-1": True}])
@@ -324,16 +353,18 @@ def test_brokers_that_delete_no_topics_are_told_before_one_is_made(
     def answer(frame: bytes) -> bytes:
         asked.append(struct.unpack_from(">h", frame)[0])
         if asked[-1] == DELETE:
-            return answered(connectivity._DELETE, [(TRIED, 73)])
+            return answered(connectivity._DELETE, [(REACH_TOPIC_PREFIX, 73)])
         if asked[-1] == METADATA:
             states = [PartitionState(topic, 0, 1, [1], [1]) for topic in left]
-            return cluster_answer(Metadata({1: "old1:9092"}, 1, states))
+            return cluster_answer(ClusterMetadata({1: "old1:9092"}, 1, states))
         return answered(admin_client._REASSIGN, 0, None, [])
 
     relay = SimpleNamespace(to=lambda _: answer)
-    monkeypatch.setattr(connectivity, "look", lambda _: replace(seen({}, {}), tries=left))
-    with pytest.raises(FrameError, match=r"set delete.topic.enable=true on the old brokers"):
-        [*connectivity.reach(relay, Wanted({}))]  # type: ignore[arg-type]
+    monkeypatch.setattr(
+        connectivity, "fetch_assignment", lambda _: replace(seen({}, {}), tries=left)
+    )
+    with pytest.raises(ProtocolError, match=r"set delete.topic.enable=true on the old brokers"):
+        [*connectivity.replicate_test_topic(relay, DesiredPlacement({}))]  # type: ignore[arg-type]
     assert asked[-1] == DELETE and CREATE not in asked
 
 
@@ -341,29 +372,31 @@ def test_topics_that_brokers_do_not_show_are_not_left_behind(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Old brokers answer those who have no login, as ours, only what they may see."""
-    orders = Name("orders", 0)
-    found = seen({orders: Copies((1,))}, {orders: 1})
-    disks = [Folder("/data", 0, 0, {("orders", 0): 1, (f"{TRIED}1", 0): 0})]
-    known = replace(found, tries={f"{TRIED}1": True}, folders={1: disks})
-    monkeypatch.setattr(adoption, "look", lambda _: known)
-    relay = admin_client.Relay(str, [])
-    assert adoption._look(relay, False) is known
-    disks.append(Folder("/more", 0, 0, {("salaries", 3): 1}))
+    orders = TopicPartition("orders", 0)
+    found = seen({orders: ReplicaSet((1,))}, {orders: 1})
+    disks = [LogDir("/data", 0, 0, {("orders", 0): 1, (f"{REACH_TOPIC_PREFIX}1", 0): 0})]
+    known = replace(found, tries={f"{REACH_TOPIC_PREFIX}1": True}, folders={1: disks})
+    monkeypatch.setattr(adoption, "fetch_assignment", lambda _: known)
+    relay = admin_client.BrokerRelay(str, [])
+    assert adoption._observe_partitions(relay, False) is known
+    disks.append(LogDir("/more", 0, 0, {("salaries", 3): 1}))
     what = (
         r"^salaries: these topics .*allow User:ANONYMOUS .*stop Kafka .*remove the topics' folders"
     )
-    with pytest.raises(FrameError, match=what):
-        adoption._look(relay, False)
-    assert adoption._look(relay, True) is known  # they stay where they are
+    with pytest.raises(ProtocolError, match=what):
+        adoption._observe_partitions(relay, False)
+    assert adoption._observe_partitions(relay, True) is known  # they stay where they are
     assert re.search(what, caplog.messages[-1])
 
 
 def test_settings_are_those_of_topics_that_are_still_there() -> None:
-    own = Setting("min.insync.replicas", "1", OF_TOPIC)
+    own = ConfigEntry("min.insync.replicas", "1", OF_TOPIC)
     answer = min_isr_answer({"clicks": ("1", OF_TOPIC), "deleted": (None, 3)})
-    found = adoption._settings(lambda _: answer, [Name("clicks", 0), Name("deleted", 0)])
+    found = adoption._fetch_topic_configs(
+        lambda _: answer, [TopicPartition("clicks", 0), TopicPartition("deleted", 0)]
+    )
     assert found == {"clicks": [own]}
-    (line,) = weaker(
+    (line,) = find_durability_warnings(
         found | {"orders": [replace(own, value="2")], "bills": [replace(own, source=4)]}
     )
     assert line.startswith("clicks: the topic-level min.insync.replicas=1 is kept")

@@ -9,22 +9,26 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.compliance.checks import CouldNotLook
+from strongbox.compliance.checks import InspectionError
 from strongbox.engine import fact_cache
 from strongbox.roles.audit import evidence
 from strongbox.roles.audit.host import log_status
-from strongbox.roles.audit.host.chain import Checked, Server
-from strongbox.roles.audit.host.events import Loss
-from strongbox.roles.audit.host.forwarder_status import sends
-from strongbox.roles.audit.host.journal_entries import compiled, redacted
-from strongbox.roles.audit.host.log_status import Trail, arrives, trail
-from strongbox.roles.audit.host.writer import Chain
+from strongbox.roles.audit.host.chain import ChainReport, ChainSummary
+from strongbox.roles.audit.host.events import EventLoss
+from strongbox.roles.audit.host.forwarder_status import is_forwarder_current
+from strongbox.roles.audit.host.journal_entries import compile_redaction_rule, redact_journal_text
+from strongbox.roles.audit.host.log_status import (
+    AuditLogStatus,
+    probe_audit_logs,
+    probe_test_delivery,
+)
+from strongbox.roles.audit.host.writer import HashChainWriter
 from strongbox.roles.audit.role import Audit
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.redaction.rules import load
+from strongbox.roles.redaction.rules import load_redaction_rules
 
-CHAINS = {"kafka": Checked([Server("a kafka", count=3, newest=(3, "ab" * 32))], 0)}
-RIGHT = Trail(silent=False, waits_s=0, reason="", kept_s=None, chains=CHAINS, files=1)
+CHAINS = {"kafka": ChainReport([ChainSummary("a kafka", count=3, newest=(3, "ab" * 32))], 0)}
+RIGHT = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None, chains=CHAINS, files=1)
 EVENT = {"class_uid": 0, "activity_id": 99, "status_id": 1}
 SIEM = {"siem": "relp://siem.test:2514"}
 
@@ -34,18 +38,24 @@ def results(monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), **sett
 
     def recall(question, _):
         asked = question.arguments["asked"]
-        answer = {sends: runs, trail: seen, arrives: arrived}[asked.function]
+        answer = {is_forwarder_current: runs, probe_audit_logs: seen, probe_test_delivery: arrived}[
+            asked.function
+        ]
         return answer(*asked.arguments[1:]) if callable(answer) else answer
 
-    monkeypatch.setattr(evidence, "recall", recall)
-    monkeypatch.setattr(evidence, "question", lambda _: fact_cache.question(sends, blank=False))
+    monkeypatch.setattr(evidence, "get_cached", recall)
+    monkeypatch.setattr(
+        evidence,
+        "make_forwarder_probe",
+        lambda _: fact_cache.make_probe(is_forwarder_current, blank=False),
+    )
     audit = SimpleNamespace(
         settings=AuditSettings(**settings), service="kafka", root="/srv/s/kafka"
     )
     node = SimpleNamespace(audit=audit.settings)
     part = Audit(SimpleNamespace(name="a", node=node, said_before=lambda _: before))
     part.host = audit
-    found = {item.check.id: item.judged() for item in part.claims}
+    found = {item.check.id: item.evaluate() for item in part.claims}
     assert {name for name, item in found.items() if not item.off} == {
         "audit.written", "audit.chain", "audit.kept",
         *(("audit.sent", "audit.arrives") if settings else ()),
@@ -68,14 +78,14 @@ def test_a_host_as_declared_has_no_deviation(monkeypatch, settings):
     ("changed", "claim", "said"),
     [
         ({"runs": False}, "audit.written", "host-audit.service is not running as declared"),
-        ({"seen": Trail(True, 0, "", None)}, "audit.written", "kafka has written no audit event"),
-        ({"seen": Trail(False, 600, "refused", None)}, "audit.sent",
+        ({"seen": AuditLogStatus(True, 0, "", None)}, "audit.written", "kafka has written no audit event"),
+        ({"seen": AuditLogStatus(False, 600, "refused", None)}, "audit.sent",
          "an audit event from 10 minutes ago has not been delivered: refused"),
         ({"seen": replace(RIGHT, unlogged="no event")}, "audit.written", "no event"),
-        ({"seen": replace(RIGHT, losses=[Loss("a kafka", 47, 1000, 2000, "full")])},
+        ({"seen": replace(RIGHT, losses=[EventLoss("a kafka", 47, 1000, 2000, "full")])},
          "audit.written", "a kafka: 47 events were lost between 1970-01-01 00:00:01 and"),
         ({"arrived": "it waits"}, "audit.arrives", "it waits"),
-        ({"seen": Trail(False, 0, "", 86_400 * 90)}, "audit.kept",
+        ({"seen": AuditLogStatus(False, 0, "", 86_400 * 90)}, "audit.kept",
          "the audit log had space for 90 days, not 365"),
     ],
 )  # fmt: skip
@@ -85,7 +95,7 @@ def test_each_deviation_is_found(monkeypatch, changed, claim, said):
 
 
 def test_no_check_passes_without_events(monkeypatch):
-    found = results(monkeypatch, Trail(False, 0, "", None), **SIEM)
+    found = results(monkeypatch, AuditLogStatus(False, 0, "", None), **SIEM)
     assert [name for name, item in found.items() if item.seen] == ["audit.arrives"]
     assert all(item.seen for item in results(monkeypatch, **SIEM).values())
     assert results(monkeypatch, replace(RIGHT, is_stopped=True))["audit.written"].unclear
@@ -93,7 +103,7 @@ def test_no_check_passes_without_events(monkeypatch):
 
 
 def test_old_records_may_go(monkeypatch):
-    assert judged(monkeypatch, Trail(False, 0, "", 86_400 * 364.5)) == {}
+    assert judged(monkeypatch, AuditLogStatus(False, 0, "", 86_400 * 364.5)) == {}
 
 
 def test_a_record_is_looked_for_where_it_has_arrived(monkeypatch):
@@ -102,12 +112,12 @@ def test_a_record_is_looked_for_where_it_has_arrived(monkeypatch):
     assert judged(monkeypatch, **SIEM, found=("echo", "found {id}")) == {}
     (line,) = judged(monkeypatch, **SIEM, found=("test", "{id}"))["audit.arrives"]
     assert line.startswith("the test event verify-") and "audit_found does not find it" in line
-    with pytest.raises(CouldNotLook, match="failed with exit code 1"):
+    with pytest.raises(InspectionError, match="failed with exit code 1"):
         judged(monkeypatch, **SIEM, found=("false", "{id}"))
 
 
 def test_of_plain_syslog_nobody_can_tell_without_a_search(monkeypatch):
-    with pytest.raises(CouldNotLook, match="set audit_found"):
+    with pytest.raises(InspectionError, match="set audit_found"):
         judged(monkeypatch, siem="syslog://siem.test:6514")
 
 
@@ -116,11 +126,11 @@ def host(tmp_path, monkeypatch):
     """A host with two records, whose journal becomes one for each line that is written to it."""
     own = tmp_path / "own"
     own.mkdir()
-    chain, places = Chain(str(own), "kafka1", 1), own / "places"
+    chain, places = HashChainWriter(str(own), "kafka1", 1), own / "places"
     said = SimpleNamespace(arrives=True, time=0, own=own)
 
     def log(_, text):
-        chain.add([{**EVENT, "time": said.time, "message": text}], "")
+        chain.append([{**EVENT, "time": said.time, "message": text}], "")
         if said.arrives:
             (name,) = own.glob("audit-*")
             told = {"arrived": {str(own): [name.name, name.stat().st_size]}, "reason": ""}
@@ -141,26 +151,31 @@ def host(tmp_path, monkeypatch):
 
 
 def test_a_host_tells_whether_a_record_arrives(host):
-    assert arrives(host.config, "verify-1", 30) == ""
+    assert probe_test_delivery(host.config, "verify-1", 30) == ""
     host.arrives = False
-    assert arrives(host.config, "verify-2", 1).endswith("was not delivered within 1 s: refused")
+    assert probe_test_delivery(host.config, "verify-2", 1).endswith(
+        "was not delivered within 1 s: refused"
+    )
 
 
 def test_a_host_tells_what_waits(host):
-    assert replace(trail(host.config, {}, 0), chains=CHAINS) == RIGHT
+    assert replace(probe_audit_logs(host.config, {}, 0), chains=CHAINS) == RIGHT
     config = Path(host.config)
     told = json.loads(config.read_text()) | {"receiver": {"host": "siem.test"}}
     config.write_text(json.dumps(told))
-    assert trail(host.config, {}, 0).waits_s == 0
+    assert probe_audit_logs(host.config, {}, 0).waits_s == 0
     host.arrives = False
     log_status.syslog.syslog(0, "three")
-    assert trail(host.config, {}, 0).waits_s > 1e9 and trail(host.config, {}, 0).reason == "refused"
+    assert (
+        probe_audit_logs(host.config, {}, 0).waits_s > 1e9
+        and probe_audit_logs(host.config, {}, 0).reason == "refused"
+    )
 
 
 def test_a_host_whose_journal_is_not_read_is_reported(host, monkeypatch):
     monkeypatch.setattr(log_status.syslog, "syslog", lambda *_: None)
     monkeypatch.setattr(log_status, "_LOGS_S", 0)
-    assert "produced no audit event" in trail(host.config, {}, 0).unlogged
+    assert "produced no audit event" in probe_audit_logs(host.config, {}, 0).unlogged
 
 
 def edit(path, change):
@@ -178,13 +193,15 @@ def edit(path, change):
     ],
 )
 def test_a_report_compares_the_chain_with_the_report_before(host, monkeypatch, change, said):
-    first = trail(host.config, {}, 0)
+    first = probe_audit_logs(host.config, {}, 0)
     before = [str(results(monkeypatch, first)["audit.chain"].seen)]
     assert "were not compared with a checkpoint" in before[0]
     (file,) = host.own.glob("audit-*")
     edit(file, change)
-    monkeypatch.setattr(log_status, "_log_line", lambda *_: ("", 1))
-    found = results(monkeypatch, lambda *asked: trail(host.config, *asked), before=before)
+    monkeypatch.setattr(log_status, "_log_test_line", lambda *_: ("", 1))
+    found = results(
+        monkeypatch, lambda *asked: probe_audit_logs(host.config, *asked), before=before
+    )
     chain = found["audit.chain"]
     assert [said in line for line in chain.wrong] == ([True] if said else [])
     assert said or "3 events contain the checkpoint" in str(chain.seen)
@@ -204,20 +221,20 @@ def service(host, tmp_path, monkeypatch):
 
 def log(folder, age_s, **fields):
     at = time.time() - age_s
-    chain = Chain(str(folder), "kafka1", 1)
-    chain.add([{**EVENT, "time": int(at * 1000), **fields}], "")
+    chain = HashChainWriter(str(folder), "kafka1", 1)
+    chain.append([{**EVENT, "time": int(at * 1000), **fields}], "")
     os.utime(chain.file, (at, at))
 
 
 @pytest.mark.parametrize(("age_s", "silent"), [(1000, False), (40 * 86_400, True)])
 def test_a_service_that_logs_nothing_for_two_periods_is_silent(host, service, age_s, silent):
     log(service, age_s)
-    assert trail(host.config, {}, 0).silent is silent
+    assert probe_audit_logs(host.config, {}, 0).silent is silent
 
 
 def test_losses_of_the_last_day_and_since_the_last_report_are_found(host, service):
     def lost(checked_ms=0):
-        return sum(loss.count for loss in trail(host.config, {}, checked_ms).losses)
+        return sum(loss.count for loss in probe_audit_logs(host.config, {}, checked_ms).losses)
 
     log(service, 3 * 86_400, class_uid=6002, count=5)
     log(service, 20, class_uid=6002, count=9, unmapped={"loss": "budget", "budget": "denied"})
@@ -232,16 +249,16 @@ def test_removing_all_but_the_newest_of_the_recent_files_is_found(host, service)
     for age_days in (20, 3, 0):
         log(service, age_days * 86_400)
     sorted(service.iterdir())[1].unlink()
-    assert trail(host.config, {}, 0).chains["kafka"].servers[0].broken
+    assert probe_audit_logs(host.config, {}, 0).chains["kafka"].servers[0].broken
 
 
 def rewrite(folder, hostname="kafka1", skipped=1000):
     """Replace a log with a valid chain that has nothing in common with it."""
     for path in folder.glob("audit-*"):
         path.unlink()
-    chain = Chain(str(folder), hostname, 1)
+    chain = HashChainWriter(str(folder), hostname, 1)
     chain.sequence, chain.previous = skipped, "ab" * 32
-    chain.add([{**EVENT, "time": int(time.time() * 1000)}], "")
+    chain.append([{**EVENT, "time": int(time.time() * 1000)}], "")
 
 
 @pytest.mark.parametrize(
@@ -254,18 +271,20 @@ def test_a_log_must_contain_its_checkpoint_until_that_expires(
     host, monkeypatch, change, age_days, is_wrong
 ):
     host.time = int(time.time() - age_days * 86_400) * 1000
-    before = [str(results(monkeypatch, trail(host.config, {}, 0))["audit.chain"].seen)]
+    before = [str(results(monkeypatch, probe_audit_logs(host.config, {}, 0))["audit.chain"].seen)]
     change(host.own)
-    monkeypatch.setattr(log_status, "_log_line", lambda *_: ("", 1))
-    found = results(monkeypatch, lambda *asked: trail(host.config, *asked), before=before)
+    monkeypatch.setattr(log_status, "_log_test_line", lambda *_: ("", 1))
+    found = results(
+        monkeypatch, lambda *asked: probe_audit_logs(host.config, *asked), before=before
+    )
     said = "kafka1 host: the log no longer contains event 3"
     assert [said in line for line in found["audit.chain"].wrong] == [True] * is_wrong
 
 
 def test_a_closed_volume_is_unknown_so_that_its_checkpoints_stay(host, monkeypatch):
     host.time = int(time.time()) * 1000
-    before = [str(results(monkeypatch, trail(host.config, {}, 0))["audit.chain"].seen)]
-    closed = replace(RIGHT, chains={"host": Checked([], 0)})
+    before = [str(results(monkeypatch, probe_audit_logs(host.config, {}, 0))["audit.chain"].seen)]
+    closed = replace(RIGHT, chains={"host": ChainReport([], 0)})
     chain = results(monkeypatch, closed, before=before)["audit.chain"]
     assert chain.unclear and not chain.wrong
 
@@ -274,11 +293,11 @@ def test_a_closed_volume_is_unknown_so_that_its_checkpoints_stay(host, monkeypat
 def test_a_file_without_events_does_not_pass_for_old_ones(host, monkeypatch, content):
     rewrite(host.own)
     (host.own / "audit-20200101T000000Z.jsonl").write_bytes(content)
-    monkeypatch.setattr(log_status, "_log_line", lambda *_: ("", 1))
-    assert "audit.kept" in judged(monkeypatch, trail(host.config, {}, 0))
+    monkeypatch.setattr(log_status, "_log_test_line", lambda *_: ("", 1))
+    assert "audit.kept" in judged(monkeypatch, probe_audit_logs(host.config, {}, 0))
 
 
 def test_redaction_never_takes_a_test_line_for_a_card_number():
-    rules = [compiled(rule.pattern) for rule in load()]
-    marks = {log_status.new_mark() for _ in range(20_000)}
-    assert len(marks) == 20_000 and all(redacted(mark, rules) == mark for mark in marks)
+    rules = [compile_redaction_rule(rule.pattern) for rule in load_redaction_rules()]
+    marks = {log_status.new_test_mark() for _ in range(20_000)}
+    assert len(marks) == 20_000 and all(redact_journal_text(mark, rules) == mark for mark in marks)

@@ -11,11 +11,11 @@ from click.testing import CliRunner
 from rich.console import Console
 
 from strongbox.cli.audit import audit
-from strongbox.cli.common import table
+from strongbox.cli.common import build_table
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.journal_entries import record
-from strongbox.roles.audit.host.writer import Chain
+from strongbox.roles.audit.host.journal_entries import entry_to_event
+from strongbox.roles.audit.host.writer import HashChainWriter
 from tests.unit.roles.audit.test_journal import SSH, entry
 from tests.unit.roles.audit.test_records import FILE, LINES
 
@@ -142,8 +142,10 @@ def test_host_events_of_both_formats_form_one_chain(run, tmp_path):
     folder = tmp_path / "host"
     folder.mkdir()
     (folder / FILE.name).write_text(json.dumps(old, separators=(",", ":")) + "\n")
-    Chain(str(folder), "kafka-1.test", 1).add([record(entry(SSH)), record(entry("x"))], "s=2")
-    lines = [line.decode() for line in search.lines(search.files(str(folder)))]
+    HashChainWriter(str(folder), "kafka-1.test", 1).append(
+        [entry_to_event(entry(SSH)), entry_to_event(entry("x"))], "s=2"
+    )
+    lines = [line.decode() for line in search.read_log_lines(search.list_log_files(str(folder)))]
     for export in (lines, [json.dumps({"_source": json.loads(line)}) for line in lines]):
         code, said = run("check", export)
         assert code == 0 and said.startswith("kafka-1.test host: 3 events")
@@ -167,8 +169,8 @@ def test_restarts_forks_and_repeated_numbers_are_found(run, tmp_path, lines, sai
     code, output = run("check", lines)
     assert code == 2 and said in output
     (tmp_path / "export").rename(tmp_path / FILE.name)
-    (server,) = search.check_folders([str(tmp_path)]).servers
-    assert said in "".join(event_format.breaks(server))
+    (server,) = search.verify_log_folders([str(tmp_path)]).servers
+    assert said in "".join(event_format.describe_chain_breaks(server))
 
 
 @pytest.mark.parametrize(
@@ -227,10 +229,13 @@ def test_every_search_shows_the_losses_of_its_period(run, loss, words, said):
 def test_a_host_reports_a_loss_that_it_could_not_log_yet(tmp_path):
     (tmp_path / FILE.name).write_bytes(LINES[0])
     (tmp_path / "lost").write_text('{"count":47,"start_time":5,"end_time":9}'.ljust(128))
-    (loss,) = search.search([str(tmp_path)], vars(search.Wanted(who="x")), 9).losses
+    (loss,) = search.search_audit_logs([str(tmp_path)], vars(search.EventFilter(who="x")), 9).losses
     assert (loss.log, loss.count) == ("kafka-1.example.com kafka", 47)
-    assert search.search([str(tmp_path)], vars(search.Wanted(since=10)), 9).losses == []
-    assert search.check_folders([str(tmp_path)]).servers[0].lost == 47
+    assert (
+        search.search_audit_logs([str(tmp_path)], vars(search.EventFilter(since=10)), 9).losses
+        == []
+    )
+    assert search.verify_log_folders([str(tmp_path)]).servers[0].lost == 47
 
 
 def test_changes_are_those_marked_and_those_known_by_name(run):
@@ -255,7 +260,7 @@ def test_clients_cannot_control_the_terminal(run):
     for words in (["--file"], ["check"]):
         assert r"a\x1b[2K\nb\u202e\x9b" in run(*words, lines)[1]
     out = io.StringIO()
-    Console(file=out, markup=False).print(table(("one", "two"), [("x", name)]))
+    Console(file=out, markup=False).print(build_table(("one", "two"), [("x", name)]))
     assert out.getvalue().split() == ["one", "two", "x", r"a\x1b[2K", r"b\u202e\x9b"]
 
 

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine.bundler import program
+from strongbox.engine.bundler import bundle_program
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.audit import files
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.role import Audit
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.tls.pki import keystores, profiles
-from strongbox.wiring import role_inputs, site
+from strongbox.wiring import get_host_context, role_inputs
 from tests.unit.roles.access.test_settings import cluster
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
@@ -25,7 +25,7 @@ SIEM = "relp://siem.test:2514"
 def identity(host="kafka1"):
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    spec = profiles.sender(CLUSTER, host)
+    spec = profiles.audit_forwarder_cert_spec(CLUSTER, host)
     return keyring.issue(spec, authorities.current(spec.authority, now), YEAR, now)
 
 
@@ -36,13 +36,13 @@ def host(service="kafka", **settings):
 
 
 def given(of):
-    found = {item.path: item for item in files.wanted(of)}
+    found = {item.path: item for item in files.render_audit_files(of)}
     return found, json.loads(found[files.CONFIG].content)
 
 
 def test_only_who_trusts_the_systems_authorities_needs_them():
     def needed(**declared):
-        return [*site(cluster(**declared), "kafka1").part(Audit).packages]
+        return [*get_host_context(cluster(**declared), "kafka1").get_role(Audit).packages]
 
     assert needed() == [], "a mirror that was enough is enough"
     assert needed(audit_siem=SIEM) == ["ca-certificates"]
@@ -50,35 +50,37 @@ def test_only_who_trusts_the_systems_authorities_needs_them():
 
 def test_records_are_kept_by_every_host_and_sent_by_those_that_are_told_to():
     _, told = given(host())
-    assert told["receiver"] is None and not host().settings.signed_here
+    assert told["receiver"] is None and not host().settings.uses_cluster_certificate
     assert told["folders"].keys() == {"kafka", "host"}
     assert given(host("zookeeper"))[1]["folders"].keys() == {"host"}
     _, told = given(host(siem=SIEM))
     assert told["receiver"] == {"kind": "relp", "host": "siem.test", "port": 2514}
-    assert told["identity"] == f"{files.store(host().root)}.pem"
-    assert host(siem=SIEM).settings.signed_here
+    assert told["identity"] == f"{files.forwarder_store_path(host().root)}.pem"
+    assert host(siem=SIEM).settings.uses_cluster_certificate
 
 
 def test_a_company_s_own_identity_is_shown_in_place_of_the_cluster_s(tmp_path):
-    made = keystores.pem_keystore(identity())
+    made = keystores.encode_pem_keystore(identity())
     (tmp_path / "kafka1.test.pem").write_bytes(made)
     (tmp_path / "kafka1.test.pem").chmod(0o600)
     of = host(siem=SIEM, identity=f"{tmp_path}/{{host}}.pem")
     found, told = given(of)
     assert found[told["identity"]].content == made and found[told["identity"]].secret
-    assert not of.settings.signed_here
+    assert not of.settings.uses_cluster_certificate
 
 
 def test_what_settings_leave_behind_is_known_and_nothing_that_is_used(tmp_path):
     company = tmp_path / "company.pem"
-    company.write_bytes(keystores.pem_keystore(identity()))
+    company.write_bytes(keystores.encode_pem_keystore(identity()))
     company.chmod(0o600)
     signed, own = host(siem=SIEM), host(siem=SIEM, identity=str(company))
     for before, now in ((own, host()), (signed, host()), (own, signed), (signed, own)):
         key = given(before)[1]["identity"]
-        assert any(key == path or key.startswith(f"{path}/") for path in files.unused(now))
-        assert not any(path in files.unused(now) for path in given(now)[0])
-        assert not now.settings.siem or given(now)[1]["identity"] not in files.unused(now)
+        assert any(
+            key == path or key.startswith(f"{path}/") for path in files.unused_tls_paths(now)
+        )
+        assert not any(path in files.unused_tls_paths(now) for path in given(now)[0])
+        assert not now.settings.siem or given(now)[1]["identity"] not in files.unused_tls_paths(now)
 
 
 @pytest.mark.parametrize(
@@ -98,10 +100,10 @@ def test_a_file_that_cannot_be_used_is_refused_before_any_host_is_asked(
         file.write_bytes(content)
         file.chmod(mode)
     declared = cluster(audit_siem=SIEM, **{f"audit_{setting}": str(file)})
-    (problem,) = role_inputs.audit_problems(declared)
+    (problem,) = role_inputs.siem_file_problems(declared)
     assert problem.startswith(f"audit_{setting}: ") and str(file) in problem and said in problem
     with pytest.raises(SettingsError):
-        files.wanted(host(siem=SIEM, **{setting: str(file)}))
+        files.render_audit_files(host(siem=SIEM, **{setting: str(file)}))
 
 
 @pytest.mark.parametrize(
@@ -121,7 +123,7 @@ def test_the_forwarder_sees_only_its_part_of_the_service_folder(service, setting
 
 @pytest.mark.parametrize("name", ["log_status", "forward", "retention", "search"])
 def test_no_two_modules_of_a_program_define_the_same_name(name):
-    body = ast.parse(program(Path(files.__file__).parent / f"host/{name}.py")).body
+    body = ast.parse(bundle_program(Path(files.__file__).parent / f"host/{name}.py")).body
     names = [node.name for node in body if isinstance(node, ast.FunctionDef | ast.ClassDef)]
     targets = (it for node in body if isinstance(node, ast.Assign) for it in node.targets)
     names += (node.id for it in targets for node in ast.walk(it) if isinstance(node, ast.Name))

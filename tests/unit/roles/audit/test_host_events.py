@@ -11,18 +11,26 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.engine import session
-from strongbox.protocol.run_name import named_run
+from strongbox.protocol.run_name import set_run_name
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.host import journal
-from strongbox.roles.audit.host.journal_entries import DROPPED, compiled, record
-from strongbox.roles.audit.host.log_files import name_at, tidy, unsent
-from strongbox.roles.audit.host.search import Wanted, check_folders, search
-from strongbox.roles.audit.host.writer import Chain
-from strongbox.roles.redaction.rules import load
+from strongbox.roles.audit.host.journal_entries import (
+    DROPPED,
+    compile_redaction_rule,
+    entry_to_event,
+)
+from strongbox.roles.audit.host.log_files import (
+    apply_log_retention,
+    log_file_name,
+    read_lines_after,
+)
+from strongbox.roles.audit.host.search import EventFilter, search_audit_logs, verify_log_folders
+from strongbox.roles.audit.host.writer import HashChainWriter
+from strongbox.roles.redaction.rules import load_redaction_rules
 from tests.speed import HANGS_S
 from tests.unit.roles.audit.test_journal import SSH, entry, ran
 
-RULES = [compiled(rule.pattern) for rule in load()]
+RULES = [compile_redaction_rule(rule.pattern) for rule in load_redaction_rules()]
 ANNA, MALLORY = "anna@corp.example.com", "mallory"
 LOGIN = "Accepted publickey for alice from 192.0.2.9 port 1 ssh2"
 SUDO = "   alice : PWD=/ ; USER=root ; COMMAND=/bin/rm -r /srv"
@@ -36,12 +44,16 @@ def accounts(monkeypatch):
 
 
 def events(*entries):
-    return [it for batch, _ in journal.gathered(iter([*entries, None]), RULES) for it in batch]
+    return [
+        it
+        for batch, _ in journal.batch_journal_events(iter([*entries, None]), RULES)
+        for it in batch
+    ]
 
 
 def logged(folder, *entries):
-    Chain(str(folder), "kafka-1.test", 1).add(events(*entries), "s=1")
-    return [line for _, line in unsent(str(folder), None, 10_000)]
+    HashChainWriter(str(folder), "kafka-1.test", 1).append(events(*entries), "s=1")
+    return [line for _, line in read_lines_after(str(folder), None, 10_000)]
 
 
 def by_sudo(line):
@@ -84,7 +96,7 @@ def test_a_user_speaks_only_for_itself(tmp_path, forged):
     (line,) = logged(tmp_path, forged | {"_UID": "12345"})
     made = json.loads(line)
     assert made["class_uid"] in (0, 1007) and made["unmapped"]["uid"] == 12345
-    assert event_format.rows([line])[0].who.split()[-1] == MALLORY
+    assert event_format.format_event_rows([line])[0].who.split()[-1] == MALLORY
 
 
 def test_sudo_is_recognised_under_another_name():
@@ -99,7 +111,7 @@ def test_sudo_that_exited_too_early_is_marked():
 
 def test_a_user_name_cannot_supply_the_address():
     said = "Failed password for invalid user a from 192.0.2.1 port 1 from 192.0.2.9 port 2 ssh2"
-    assert record(entry(said))["src_endpoint"] == {"ip": "192.0.2.9"}
+    assert entry_to_event(entry(said))["src_endpoint"] == {"ip": "192.0.2.9"}
 
 
 @pytest.mark.parametrize("split", [by_sudo, by_sudo_rs])
@@ -122,7 +134,7 @@ def test_a_long_command_is_one_event_without_its_secret(split):
 def test_accounts_with_a_domain_are_named_and_text_is_still_redacted(tmp_path):
     command = ran("/bin/mail bob@example.com", user=ANNA, target="svc@corp.example.com")
     lines = logged(tmp_path, entry(LOGIN.replace("alice", ANNA)), command | {"_UID": "1001"})
-    assert [(row.who, row.what) for row in event_format.rows(lines)] == [
+    assert [(row.who, row.what) for row in event_format.format_event_rows(lines)] == [
         (ANNA, "logged in"),
         (ANNA, "ran /bin/mail ******** as svc@corp.example.com"),
     ]
@@ -136,10 +148,10 @@ def test_the_commands_of_a_run_name_its_operator_and_deploy(tmp_path):
         ran("/bin/sh -c 'systemctl restart kafka'", user="deploy"),
         ran("/bin/ls", user="deploy", session="8"),
     )
-    rows = event_format.rows(lines)
+    rows = event_format.format_event_rows(lines)
     assert [row.who for row in rows] == [f"{ANNA} as deploy", f"{ANNA} as deploy", "deploy"]
     assert rows[1].what.startswith("site.py: ran /bin/sh -c 'systemctl restart")
-    assert Wanted(who="anna*", what="*restart kafka*").has(json.loads(lines[1]))
+    assert EventFilter(who="anna*", what="*restart kafka*").matches(json.loads(lines[1]))
 
 
 @pytest.mark.parametrize("piece", ["a@b.c ", "\x1b\u202e\x9b", '"', "😀", "\udc80"])
@@ -175,8 +187,8 @@ def test_each_class_has_the_attributes_that_ocsf_gives_it(tmp_path):
         3002: {"actor", "device", "dst_endpoint"},
         6002: {"activity_name", "app", "device"},
     }
-    assert {row.server for row in event_format.rows(lines)} == {"kafka-1.test"}
-    assert [it.name for it in check_folders([str(tmp_path)]).servers] == ["kafka-1.test host"]
+    assert {row.server for row in event_format.format_event_rows(lines)} == {"kafka-1.test"}
+    assert [it.name for it in verify_log_folders([str(tmp_path)]).servers] == ["kafka-1.test host"]
 
 
 def journalctl(tmp_path, monkeypatch, script):
@@ -189,7 +201,7 @@ def test_the_options_suit_the_journalctl_of_rhel_9(tmp_path, monkeypatch):
     script = """for it; do case $it in --follow) boot=1;; --boot=all) boot=;; --merge) merge=1;;
         esac; done; [ "$boot$merge" = 11 ] && exit 1; echo '{"MESSAGE": "x"}'; exit 3"""
     journalctl(tmp_path, monkeypatch, script)
-    entries = filter(None, journal.follow("kafka", ""))
+    entries = filter(None, journal.follow_journal("kafka", ""))
     assert next(entries) == {"MESSAGE": "x"}
     with pytest.raises(OSError, match="journalctl exited with code 3"):
         next(entries)
@@ -197,7 +209,7 @@ def test_the_options_suit_the_journalctl_of_rhel_9(tmp_path, monkeypatch):
 
 def write(folder, age_days, content, suffix=""):
     at = time.time() - age_days * DAY_S
-    path = folder / f"{name_at(at)}{suffix}"
+    path = folder / f"{log_file_name(at)}{suffix}"
     path.write_bytes(content)
     os.utime(path, (at, at))
     return path
@@ -222,17 +234,17 @@ def test_the_host_log_resumes_after_its_size_limit(tmp_path, monkeypatch):
             raise KeyboardInterrupt
         return iter([entry(SSH)])
 
-    monkeypatch.setattr(journal, "follow", follow)
+    monkeypatch.setattr(journal, "follow_journal", follow)
     monkeypatch.setattr(journal, "_PAUSE_S", 0)
     with pytest.raises(KeyboardInterrupt):
         journal.record_journal(config(tmp_path, 100_000, receiver=True))
-    assert b"alice" in unsent(str(tmp_path), None, 99)[-1][1]
+    assert b"alice" in read_lines_after(str(tmp_path), None, 99)[-1][1]
 
 
 def test_one_file_does_not_take_the_whole_limit(tmp_path):
-    chain = Chain(str(tmp_path), "kafka-1.test", 100_000 / GIB)
+    chain = HashChainWriter(str(tmp_path), "kafka-1.test", 100_000 / GIB)
     for _ in range(50):
-        chain.add([record(entry(SSH))], "s=1")
+        chain.append([entry_to_event(entry(SSH))], "s=1")
     assert max(path.stat().st_size for path in tmp_path.iterdir()) < 10_000
 
 
@@ -242,7 +254,7 @@ def test_a_flood_does_not_evict_the_only_copy_of_history(tmp_path, flood, kept):
     history = [write(tmp_path, age, bytes(size), ".gz") for age in range(300, 0, -30)]
     for age in (0.3, 0.2, 0.1):
         write(tmp_path, age, flood(50_000))
-    tidy(config(tmp_path, 0), str(tmp_path), 1, 100_001 / GIB)
+    apply_log_retention(config(tmp_path, 0), str(tmp_path), 1, 100_001 / GIB)
     assert [path for path in history if path.exists()] == history[-kept:]
     assert len([*tmp_path.iterdir()]) == kept + 3
 
@@ -250,20 +262,20 @@ def test_a_flood_does_not_evict_the_only_copy_of_history(tmp_path, flood, kept):
 def test_the_last_event_stays_readable_behind_an_empty_file(tmp_path):
     last = write(tmp_path, 3, b"{}\n")
     write(tmp_path, 2, b"")
-    tidy(config(tmp_path, 0), str(tmp_path), 1, 1)
+    apply_log_retention(config(tmp_path, 0), str(tmp_path), 1, 1)
     assert last.exists()
 
 
 def test_the_lock_of_a_run_announces_it(monkeypatch):
     monkeypatch.setenv("LOGNAME", "anna")
-    with named_run("site.py"):
-        command = session._named(session.HOLD).removeprefix("sudo -n ")
+    with set_run_name("site.py"):
+        command = session._add_run_name(session.HOLD_LOCK_COMMAND).removeprefix("sudo -n ")
     assert events(ran(command))[0]["unmapped"]["deploy"] == "site.py"
 
 
 def test_a_line_of_spaces_does_not_stop_the_log():
     """A pattern that backtracks over these takes hours, and does so again after a restart."""
-    code = "from strongbox.roles.audit.host.sudo import is_sudo; is_sudo({'MESSAGE': ' ' * 10**6})"
+    code = "from strongbox.roles.audit.host.sudo import is_sudo_entry; is_sudo_entry({'MESSAGE': ' ' * 10**6})"
     subprocess.run([sys.executable, "-c", code], check=True, timeout=HANGS_S)
 
 
@@ -271,7 +283,7 @@ def test_a_huge_entry_is_cut_before_it_is_held(tmp_path, monkeypatch):
     huge = {"MESSAGE": "x" * 10**6, "_COMM": [255] * 10**5, "JUNK": "y", "__CURSOR": "s=1"}
     (tmp_path / "entries").write_text(f"{json.dumps(huge)}\n{json.dumps(entry(SSH))}\n")
     journalctl(tmp_path, monkeypatch, f"cat {tmp_path}/entries; kill $$")
-    first, second = filter(None, journal.follow("kafka", ""))
+    first, second = filter(None, journal.follow_journal("kafka", ""))
     assert first.keys() == huge.keys() - {"JUNK"} and max(map(len, first.values())) < 10_000
     assert second == entry(SSH)
 
@@ -285,7 +297,7 @@ def test_a_user_cannot_fill_the_log_with_sudo_commands(tmp_path, monkeypatch, se
     said = f"{MALLORY} : user NOT in sudoers ; PWD=/ ; USER=root ; COMMAND=/{'x' * 290}"
     lines = logged(tmp_path, *[entry(said, "sudo", **sender)] * 500, ran("/bin/ls"))
     assert sum(map(len, lines)) < 30_000 and b"/bin/ls" in b"".join(lines)
-    (loss,) = search([str(tmp_path)], vars(Wanted()), 0).losses
+    (loss,) = search_audit_logs([str(tmp_path)], vars(EventFilter()), 0).losses
     listed = sum(len(json.loads(line)["unmapped"].get("commands", ())) for line in lines)
     assert (loss.principal, loss.is_gap, loss.count + listed) == (MALLORY, True, 501)
 

@@ -10,13 +10,24 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine.bundler import program
+from strongbox.engine.bundler import bundle_program
 from strongbox.roles.audit.host import journal, journal_entries, retention
-from strongbox.roles.audit.host.journal import gathered
-from strongbox.roles.audit.host.journal_entries import DROPPED, STARTED, record, redacted
-from strongbox.roles.audit.host.log_files import begun, last_line, names, tidy, unsent
-from strongbox.roles.audit.host.writer import Chain
-from strongbox.roles.redaction.rules import load, marked
+from strongbox.roles.audit.host.journal import batch_journal_events
+from strongbox.roles.audit.host.journal_entries import (
+    DROPPED,
+    STARTED,
+    entry_to_event,
+    redact_journal_text,
+)
+from strongbox.roles.audit.host.log_files import (
+    apply_log_retention,
+    last_log_line,
+    log_file_start_time,
+    read_lines_after,
+    uncompressed_log_names,
+)
+from strongbox.roles.audit.host.writer import HashChainWriter
+from strongbox.roles.redaction.rules import load_redaction_rules, parse_marked_example
 
 SSH = "Connection closed by authenticating user alice 192.0.2.9 port 4711 [preauth]"
 
@@ -40,7 +51,7 @@ def ran(command, user="alice", session="7", target="root"):
 
 def test_each_login_is_a_record_with_name_and_address():
     said = "Accepted publickey for alice from 192.0.2.9 port 4711 ssh2: ED25519 SHA256:abc"
-    made = record(entry(said, "sshd-session"))
+    made = entry_to_event(entry(said, "sshd-session"))
     assert (made["class_uid"], made["status_id"]) == (3002, 1)
     assert (made["user"]["name"], made["src_endpoint"]["ip"]) == ("alice", "192.0.2.9")
     assert made["time"] == 1797934500123
@@ -56,7 +67,7 @@ def test_each_login_is_a_record_with_name_and_address():
     ],
 )
 def test_each_failed_login_is_one(said, who):
-    made = record(entry(said))
+    made = entry_to_event(entry(said))
     assert (made["class_uid"], made["status_id"]) == (3002, 2)
     assert (made["user"]["name"], made["src_endpoint"]["ip"]) == (who, "192.0.2.9")
 
@@ -71,12 +82,12 @@ def test_each_failed_login_is_one(said, who):
     ],
 )
 def test_what_another_line_says_too_is_none(said):
-    assert record(entry(said)) is None
+    assert entry_to_event(entry(said)) is None
 
 
 def test_nobody_passes_for_another_program():
     """Anybody may write to the journal under any name, and the kernel says who did."""
-    made = record(entry("Accepted publickey for root from 192.0.2.9 port 1 ssh2", "logger",
+    made = entry_to_event(entry("Accepted publickey for root from 192.0.2.9 port 1 ssh2", "logger",
                         SYSLOG_IDENTIFIER="sshd", _UID="12345"))  # fmt: skip
     assert made["class_uid"] == 0
     assert made["unmapped"]["actor"] == {"user": {"name": "12345"}, "process": {"name": "logger"}}
@@ -90,7 +101,7 @@ def test_commands_of_one_session_are_together():
         ran("/bin/sh -c 'two'"),
         entry(SSH),
     ]
-    ((made, cursor),) = gathered(iter(entries))
+    ((made, cursor),) = batch_journal_events(iter(entries))
     assert [item["actor"]["user"]["name"] for item in made] == ["alice", "bob", "alice"]
     first, second, login = made
     assert first["unmapped"]["commands"] == ["/bin/sh -c 'one'", "/bin/sh -c 'two'"]
@@ -111,37 +122,37 @@ def test_commands_of_one_session_are_together():
     ],
 )
 def test_no_option_tells_its_secret(command, told):
-    (((made,), _),) = gathered(iter([ran(command), None]))
+    (((made,), _),) = batch_journal_events(iter([ran(command), None]))
     assert made["unmapped"]["commands"] == [made["process"]["cmd_line"]] == [told]
     assert made["message"] == f"ran {told} as root"
 
 
 def test_who_may_not_use_sudo_is_told():
     said = "  bob : user NOT in sudoers ; TTY=pts/0 ; PWD=/ ; USER=root ; COMMAND=/bin/sh"
-    (((made,), _),) = gathered(iter([entry(said, "sudo"), None]))
+    (((made,), _),) = batch_journal_events(iter([entry(said, "sudo"), None]))
     assert made["status_id"] == 2 and made["message"].startswith("user NOT in sudoers: ran /bin/sh")
 
 
 def test_no_line_is_longer_than_receivers_take(tmp_path):
     entries = [ran(f"/bin/sh -c '{number} {'é' * 2000}'") for number in range(100)]
-    (((made), cursor),) = gathered(iter([*entries, None]))
+    (((made), cursor),) = batch_journal_events(iter([*entries, None]))
     assert sum(item.get("count", 1) for item in made) == 100
-    chain = Chain(str(tmp_path), "kafka-1.test", 1)
-    chain.add(made, cursor)
-    lines = [line for _, line in unsent(str(tmp_path), None, 1000)]
+    chain = HashChainWriter(str(tmp_path), "kafka-1.test", 1)
+    chain.append(made, cursor)
+    lines = [line for _, line in read_lines_after(str(tmp_path), None, 1000)]
     assert len(lines) == len(made) and max(map(len, lines)) < 8000
 
 
 @pytest.mark.parametrize("letter", ["\1", "漢"])
 def test_nobody_ends_the_records_by_what_he_writes_to_the_journal(tmp_path, letter):
     made = [
-        record(entry(letter * 50_000, "logger", PRIORITY="high")),
-        record(entry("", "logger", MESSAGE_ID=DROPPED, N_DROPPED="many")),
-        record(entry("Started kafka", "logger", MESSAGE_ID=STARTED, UNIT="kafka.service")),
+        entry_to_event(entry(letter * 50_000, "logger", PRIORITY="high")),
+        entry_to_event(entry("", "logger", MESSAGE_ID=DROPPED, N_DROPPED="many")),
+        entry_to_event(entry("Started kafka", "logger", MESSAGE_ID=STARTED, UNIT="kafka.service")),
     ]
     assert [item["class_uid"] for item in made] == [0, 0, 0]
-    Chain(str(tmp_path), "kafka-1.test", 1).add(made, "s=1")
-    assert max(len(line) for _, line in unsent(str(tmp_path), None, 9)) < 8000
+    HashChainWriter(str(tmp_path), "kafka-1.test", 1).append(made, "s=1")
+    assert max(len(line) for _, line in read_lines_after(str(tmp_path), None, 9)) < 8000
 
 
 @pytest.mark.parametrize(
@@ -155,7 +166,11 @@ def test_nobody_ends_the_records_by_what_he_writes_to_the_journal(tmp_path, lett
 def test_what_the_journal_has_no_more_is_told(kept, told):
     """Nobody read it for longer than it keeps lines."""
     there = iter([None, *(entry(said, "logger") for said in kept), None])
-    found = [record(item)["message"] for item in journal.after("s=a", there) if item]
+    found = [
+        entry_to_event(item)["message"]
+        for item in journal.entries_after_cursor("s=a", there)
+        if item
+    ]
     assert [said.removeprefix("logger: ").split(":")[0] for said in found] == told
 
 
@@ -163,44 +178,46 @@ def test_what_journald_has_moved_to_the_disk_is_not_missing():
     """It has another number there, in another file."""
     place = "b=5f;m=1a2b;t=5ff;x=9c1e"
     there = [entry("a", __CURSOR=f"s=77aa;i=2;{place}"), entry("b")]
-    assert [*journal.after(f"s=9c1e;i=41;{place}", iter(there))] == there[1:]
+    assert [*journal.entries_after_cursor(f"s=9c1e;i=41;{place}", iter(there))] == there[1:]
 
 
 def test_whoever_begins_reads_all():
     there = [None, entry("a")]
-    assert [*journal.after("", iter(there))] == there
+    assert [*journal.entries_after_cursor("", iter(there))] == there
 
 
 def test_what_the_journal_dropped_is_counted():
-    made = record(entry("Suppressed 12 messages from kafka.service", "systemd-journal",
+    made = entry_to_event(entry("Suppressed 12 messages from kafka.service", "systemd-journal",
                         MESSAGE_ID=DROPPED, N_DROPPED="12"))  # fmt: skip
     assert (made["class_uid"], made["activity_id"], made["count"]) == (6002, 99, 12)
 
 
 def test_a_chain_goes_on_where_it_ended(tmp_path):
-    made = record(entry(SSH))
+    made = entry_to_event(entry(SSH))
     for cursor in ("one", "two", "three"):
-        chain = Chain(str(tmp_path), "kafka-1.test", 1)
-        chain.add([made], cursor)
-    assert Chain(str(tmp_path), "kafka-1.test", 1).cursor == "three"
-    lines = [line for _, line in unsent(str(tmp_path), None, 10)]
+        chain = HashChainWriter(str(tmp_path), "kafka-1.test", 1)
+        chain.append([made], cursor)
+    assert HashChainWriter(str(tmp_path), "kafka-1.test", 1).cursor == "three"
+    lines = [line for _, line in read_lines_after(str(tmp_path), None, 10)]
     assert [json.loads(line)["metadata"]["sequence"] for line in lines] == [1, 2, 3]
     before = ["", *(hashlib.sha256(line).hexdigest() for line in lines)]
     assert [json.loads(line)["unmapped"]["previous"] for line in lines] == before[:-1]
-    assert len(names(str(tmp_path))) == 3  # each in a file of its own, in the same second too
+    assert (
+        len(uncompressed_log_names(str(tmp_path))) == 3
+    )  # each in a file of its own, in the same second too
 
 
 def test_a_last_line_that_is_none_ends_no_records(tmp_path):
     (tmp_path / "audit-20300501T000000Z.jsonl").write_bytes(bytes(100) + b"\n")
-    Chain(str(tmp_path), "kafka-1.test", 1).add([record(entry(SSH))], "one")
-    assert Chain(str(tmp_path), "kafka-1.test", 1).cursor == "one"
+    HashChainWriter(str(tmp_path), "kafka-1.test", 1).append([entry_to_event(entry(SSH))], "one")
+    assert HashChainWriter(str(tmp_path), "kafka-1.test", 1).cursor == "one"
 
 
 def test_secrets_are_masked_before_they_are_json():
     rules = [re.compile("(password=)[^ ]+"), re.compile("[0-9]{16}")]
-    made = record(entry("password=hunter2 x", "logger"), rules)
+    made = entry_to_event(entry("password=hunter2 x", "logger"), rules)
     assert made["message"] == "logger: password=******** x"
-    assert redacted("1234567812345678", rules) == "********"
+    assert redact_journal_text("1234567812345678", rules) == "********"
 
 
 def test_the_rules_hide_as_much_with_an_older_python(monkeypatch):
@@ -209,20 +226,22 @@ def test_the_rules_hide_as_much_with_an_older_python(monkeypatch):
             raise re.error("multiple repeat")
         return compile_(pattern, flags)
 
-    rules, compile_ = load(), re.compile
+    rules, compile_ = load_redaction_rules(), re.compile
     monkeypatch.setattr(journal.re, "compile", older)
     for rule in rules:
-        pattern = journal_entries.compiled(rule.pattern)
+        pattern = journal_entries.compile_redaction_rule(rule.pattern)
         for example in rule.hides:
-            text, secrets = marked(example)
-            assert not any(secret in redacted(text, [pattern]) for secret in secrets), rule.name
+            text, secrets = parse_marked_example(example)
+            assert not any(secret in redact_journal_text(text, [pattern]) for secret in secrets), (
+                rule.name
+            )
 
 
 def files(folder, count, size=100):
     made = [f"audit-2030050{day}T000000Z.jsonl" for day in range(1, count + 1)]
     for name in made:
         (folder / name).write_text(f"{os.urandom(size).hex()[1:size]}\n")
-        os.utime(folder / name, (begun(name), begun(name)))
+        os.utime(folder / name, (log_file_start_time(name), log_file_start_time(name)))
     return made
 
 
@@ -230,7 +249,7 @@ def kept(folder, arrived, days=36500, gib=1.0):
     places = folder.parent / "places"
     places.write_text(json.dumps({"arrived": {str(folder): [arrived, 0]}}))
     config = {"places": places, "receiver": {}, "keep": {"days": days}}
-    tidy(config | {"receiver": True}, str(folder), 100, gib)
+    apply_log_retention(config | {"receiver": True}, str(folder), 100, gib)
     return sorted(path.name for path in folder.iterdir())
 
 
@@ -256,7 +275,7 @@ def test_what_is_too_old_goes(tmp_path, monkeypatch):
     folder.mkdir()
     made = files(folder, 3)
     # Days that have records count, whatever the clock says meanwhile.
-    monkeypatch.setattr(journal.time, "time", lambda: begun(made[2]) + 86_400 * 3650)
+    monkeypatch.setattr(journal.time, "time", lambda: log_file_start_time(made[2]) + 86_400 * 3650)
     assert kept(folder, made[2], days=2) == [f"{made[0]}.gz", f"{made[1]}.gz", made[2]]
     assert kept(folder, made[2], days=1) == [f"{made[1]}.gz", made[2]]
 
@@ -265,30 +284,30 @@ def test_half_a_line_waits_for_its_end(tmp_path):
     (name,) = files(tmp_path, 1)
     with (tmp_path / name).open("ab") as file:
         file.write(b'{"half')
-    assert len(unsent(str(tmp_path), None, 10)) == 1
-    assert last_line(str(tmp_path)) == unsent(str(tmp_path), None, 10)[0][1]
+    assert len(read_lines_after(str(tmp_path), None, 10)) == 1
+    assert last_log_line(str(tmp_path)) == read_lines_after(str(tmp_path), None, 10)[0][1]
 
 
 def test_prometheus_is_told_how_long_records_wait(tmp_path, monkeypatch):
-    folder, now = tmp_path / "audit", begun("audit-20300501T000000Z.jsonl")
+    folder, now = tmp_path / "audit", log_file_start_time("audit-20300501T000000Z.jsonl")
     folder.mkdir()
     monkeypatch.setattr(journal.time, "time", lambda: float(now))
-    chain = Chain(str(folder), "kafka-1.test", 1)
-    chain.add([{"time": (now - 1000) * 1000}, {"time": (now - 900) * 1000}], "")
+    chain = HashChainWriter(str(folder), "kafka-1.test", 1)
+    chain.append([{"time": (now - 1000) * 1000}, {"time": (now - 900) * 1000}], "")
     config = {
         "unit": "kafka", "folders": {"kafka": str(folder)}, "places": str(tmp_path / "places"),
         "period_s": 300, "receiver": {"host": "siem.test"}, "keep": {"days": 1, "gib": 1},
         "metrics": str(tmp_path / "audit.prom"),
     }  # fmt: skip
     (tmp_path / "config").write_text(json.dumps(config))
-    subprocess.run([sys.executable, "-I", "-c", program(Path(retention.__file__)), tmp_path / "config"],
+    subprocess.run([sys.executable, "-I", "-c", bundle_program(Path(retention.__file__)), tmp_path / "config"],
                    check=True)  # fmt: skip
     told = dict(line.split() for line in (tmp_path / "audit.prom").read_text().splitlines())
     assert told.keys() == {
         'strongbox_audit_waiting_seconds{of="kafka"}',
         'strongbox_audit_silent_periods{of="kafka"}',
     }
-    assert retention.told(config).splitlines() == [
+    assert retention.render_audit_metrics(config).splitlines() == [
         'strongbox_audit_silent_periods{of="kafka"} 3.00',
         'strongbox_audit_waiting_seconds{of="kafka"} 1000',
     ]

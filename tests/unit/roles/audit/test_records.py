@@ -12,7 +12,7 @@ from click.testing import CliRunner
 
 from strongbox.cli.audit import audit
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.chain import check_export
+from strongbox.roles.audit.host.chain import verify_export_chains
 from strongbox.roles.audit.host.events import parse_event
 
 FILE = Path(__file__).parents[3] / "data/audit/audit-20261222T101500Z.jsonl"
@@ -56,8 +56,8 @@ def test_those_are_shown_that_somebody_asks_for(words, found):
 
 def test_a_right_to_a_prefix_concerns_each_topic_that_has_it():
     record = {"time": 1, "resources": [{"name": "ord*"}]}
-    assert search.Wanted(what="orders").has(record)
-    assert not search.Wanted(what="payments").has(record)
+    assert search.EventFilter(what="orders").matches(record)
+    assert not search.EventFilter(what="payments").matches(record)
 
 
 def test_an_application_is_nobody_else_by_what_its_client_is_called(tmp_path):
@@ -116,9 +116,9 @@ def test_exports_are_read_as_they_are(tmp_path, wrapped):
     assert "DeleteTopics topic old" in show("--who", "alice", file=tmp_path / "export")
 
 
-@pytest.mark.parametrize("other", [OSError("no route to it"), search.Checked([], 0)])
+@pytest.mark.parametrize("other", [OSError("no route to it"), search.ChainReport([], 0)])
 def test_a_host_that_tells_nothing_is_not_passed(monkeypatch, tmp_path, other):
-    hosts = {"one": check_export(map(parse_event, LINES), {}), "two": other}
+    hosts = {"one": verify_export_chains(map(parse_event, LINES), {}), "two": other}
     # The module itself would patch the standard library under the tests' own processes.
     asked = SimpleNamespace(checked=lambda inventory, checkpoints: hosts)
     monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", asked)
@@ -143,10 +143,10 @@ def test_a_host_looks_into_all_its_files(tmp_path):
     with gzip.open(tmp_path / "audit-20261222T091500Z.jsonl.gz", "wb") as file:
         file.write(b"".join(LINES[:4]))
     (tmp_path / "audit-20261222T091500Z.jsonl.gz.new").write_bytes(b"half")
-    found = search.search([str(tmp_path)], vars(search.Wanted()), 3)
+    found = search.search_audit_logs([str(tmp_path)], vars(search.EventFilter()), 3)
     assert found.lines == [line.decode().strip() for line in LINES[-3:]]
     assert found.left_out == 5
-    (server,) = search.check_folders([str(tmp_path)]).servers
+    (server,) = search.verify_log_folders([str(tmp_path)]).servers
     assert (server.count, server.broken) == (8, [])
 
 
@@ -155,13 +155,13 @@ def test_a_host_is_whole_while_a_record_is_written_and_a_file_compressed(tmp_pat
     with gzip.open(tmp_path / "audit-20261222T091500Z.jsonl.gz", "wb") as file:
         file.writelines(LINES[:4])
     (tmp_path / FILE.name).write_bytes(b"".join(LINES[4:]) + LINES[0][:50])
-    found = search.check_folders([str(tmp_path)])
+    found = search.verify_log_folders([str(tmp_path)])
     assert (found.strange, found.servers[0].count, found.servers[0].broken) == (0, 8, [])
     (tmp_path / FILE.name).write_bytes(b"".join(LINES[5:]))
-    assert len(search.check_folders([str(tmp_path)]).servers[0].broken) == 1
+    assert len(search.verify_log_folders([str(tmp_path)]).servers[0].broken) == 1
 
 
 def test_a_file_that_is_compressed_meanwhile_is_read(tmp_path):
     with gzip.open(tmp_path / f"{FILE.name}.gz", "wb") as file:
         file.writelines(LINES)
-    assert [*search.lines([tmp_path / FILE.name])] == LINES
+    assert [*search.read_log_lines([tmp_path / FILE.name])] == LINES

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from strongbox.cli.audit import audit
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.events import Loss
+from strongbox.roles.audit.host.events import EventLoss
 from tests.unit.roles.audit.test_records import LINES
 
 TIMES = [json.loads(line)["time"] for line in LINES]
@@ -34,8 +34,10 @@ def run(tmp_path, monkeypatch, files):
         folders = [str(tmp_path / name) for name in logs]
         # The module itself would patch the standard library under the tests' own processes.
         asked = SimpleNamespace(
-            found=lambda _, wanted, most: {"a": search.search(folders, asdict(wanted), most)},
-            checked=lambda _, checkpoints: {"a": search.check_folders(folders, checkpoints)},
+            found=lambda _, wanted, most: {
+                "a": search.search_audit_logs(folders, asdict(wanted), most)
+            },
+            checked=lambda _, checkpoints: {"a": search.verify_log_folders(folders, checkpoints)},
         )
         monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", asked)
         monkeypatch.setattr("strongbox.cli.audit_query", asked, raising=False)
@@ -79,5 +81,5 @@ def test_an_old_modification_time_hides_no_file(run, files):
 
 
 def test_an_operator_may_be_behind_what_the_brokers_principal_did_over_its_budget():
-    loss = Loss("a kafka", 1, 1, 2, "", "broker@cluster", is_gap=False)
-    assert search.Wanted(who="alice").is_affected_by(loss)
+    loss = EventLoss("a kafka", 1, 1, 2, "", "broker@cluster", is_gap=False)
+    assert search.EventFilter(who="alice").is_affected_by(loss)

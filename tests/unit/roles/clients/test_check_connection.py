@@ -15,14 +15,24 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.protocol.kafka_api import Metadata
-from strongbox.roles.clients.client_bundle import LIBRDKAFKA, Client, Issuer, create
-from strongbox.roles.clients.standalone.check_connection import Problem, identity
-from strongbox.roles.kafka.layout import Stores
+from strongbox.protocol.kafka_api import ClusterMetadata
+from strongbox.roles.clients.client_bundle import (
+    LIBRDKAFKA,
+    BundleClient,
+    ClientCertIssuer,
+    create_bundle,
+)
+from strongbox.roles.clients.standalone.check_connection import ClientSetupError, load_client_config
+from strongbox.roles.kafka.layout import ListenerStores
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.pki.keys import KeyType, generate
-from strongbox.roles.tls.pki.keystores import StoreType, paths, pem_keystore, pem_truststore
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.keys import KeyType, generate_private_key
+from strongbox.roles.tls.pki.keystores import (
+    StoreType,
+    build_store_paths,
+    encode_pem_certificates,
+    encode_pem_keystore,
+)
+from strongbox.roles.tls.pki.profiles import CaName
 from tests import signing_ca
 from tests.speed import HANGS_S
 from tests.unit.protocol.test_kafka_api import cluster_answer
@@ -48,9 +58,11 @@ def bundle(cluster, tmp_path):
 
 def made(cluster, parent, port=1, at=NOW):
     authorities, keyring = cluster
-    issuer = Issuer(replace(authorities, folder=parent), keyring, YEAR, at)
+    issuer = ClientCertIssuer(replace(authorities, folder=parent), keyring, YEAR, at)
     servers = [f"localhost:{port}"]
-    return create(parent / "clients", Client("orders"), issuer, bootstrap=servers).folder
+    return create_bundle(
+        parent / "clients", BundleClient("orders"), issuer, bootstrap=servers
+    ).folder
 
 
 def check(bundle, *arguments):
@@ -155,7 +167,9 @@ def no_certificate(bundle):
 
 def issuer_first(bundle):
     key, certificate = blocks(bundle)
-    issuer = signing_ca.root("Company root", NOW, key=generate(KeyType.RSA_3072)).certificate
+    issuer = signing_ca.root(
+        "Company root", NOW, key=generate_private_key(KeyType.RSA_3072)
+    ).certificate
     (bundle / "keystore.pem").write_text(key + signing_ca.pem(issuer).decode() + certificate)
 
 
@@ -243,8 +257,8 @@ def without_comments(bundle):
 def is_told(said, properties):
     """Whether that is the problem with these settings; empty for none."""
     try:
-        identity(properties)
-    except Problem as problem:
+        load_client_config(properties)
+    except ClientSetupError as problem:
         return bool(said) and said in " ".join(problem.args)
     return not said
 
@@ -318,13 +332,13 @@ def listening(
     """The CLIENT listener of a broker, whose certificate lasts a year."""
     authorities, keyring = cluster
     spec = profiles.broker_client_listener(CLUSTER, "localhost")
-    own = keyring.issue(spec, authorities.current(AuthorityName.CLIENTS, since), YEAR, since)
-    (folder / "server.pem").write_bytes(pem_keystore(own))
+    own = keyring.issue(spec, authorities.current(CaName.CLIENTS, since), YEAR, since)
+    (folder / "server.pem").write_bytes(encode_pem_keystore(own))
     (folder / "trusted.pem").write_bytes(
-        pem_truststore(authorities.trusted(AuthorityName.CLIENTS, NOW))
+        encode_pem_certificates(authorities.trusted(CaName.CLIENTS, NOW))
     )
-    store = paths(str(folder / "client"), StoreType.PEM)
-    with broker(Stores(store, store), answers or {}) as port:
+    store = build_store_paths(str(folder / "client"), StoreType.PEM)
+    with broker(ListenerStores(store, store), answers or {}) as port:
         yield port
 
 
@@ -367,7 +381,7 @@ def test_a_broker_s_address_that_clients_cannot_reach_is_told(cluster, tmp_path)
     """As behind a load balancer that only the first connection goes through."""
     answers = {
         SASL_HANDSHAKE: NO_LOGIN,
-        METADATA: cluster_answer(Metadata({2: "localhost:1"}, 2, [])),
+        METADATA: cluster_answer(ClusterMetadata({2: "localhost:1"}, 2, [])),
     }
     with listening(cluster, tmp_path, answers=answers) as port:
         code, told = check(made(cluster, tmp_path, port))

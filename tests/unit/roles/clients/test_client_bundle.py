@@ -22,17 +22,17 @@ from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import (
     LIBRDKAFKA,
     Bundle,
+    BundleClient,
     BundleError,
-    Client,
-    Issuer,
-    Login,
-    create,
+    ClientCertIssuer,
+    ScramLogin,
+    create_bundle,
 )
-from strongbox.roles.clients.standalone.client_properties import of_java
+from strongbox.roles.clients.standalone.client_properties import parse_java_properties
 from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
-from strongbox.roles.tls.pki.authority import AuthorityError
+from strongbox.roles.tls.pki.authority import CaError
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.profiles import CaName
 
 from .test_tls_stores import Files, handshake
 from .tls_support import CLUSTER, YEAR, build, make_cluster
@@ -51,7 +51,12 @@ def folder(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyP
 
 def make(parent: Path, name: str = "orders", **options: Any) -> Bundle:
     who = {key: options.pop(key) for key in ("operator", "listener", "login") if key in options}
-    return create(parent, Client(name, **who), Issuer(AUTHORITIES, KEYRING, YEAR, NOW), **options)
+    return create_bundle(
+        parent,
+        BundleClient(name, **who),
+        ClientCertIssuer(AUTHORITIES, KEYRING, YEAR, NOW),
+        **options,
+    )
 
 
 def contents(folder: Path) -> dict[str, bytes]:
@@ -81,12 +86,12 @@ def test_folder_and_files_are_private_whatever_the_umask(tmp_path: Path) -> None
 @pytest.mark.parametrize(
     ("operator", "subject", "principal", "authority"),
     [
-        (False, "CN=admin,OU=clients,O=payments", "User:admin", AuthorityName.CLIENTS),
-        (True, "CN=admin,OU=operators,O=payments", "User:admin@operators", AuthorityName.CLUSTER),
+        (False, "CN=admin,OU=clients,O=payments", "User:admin", CaName.CLIENTS),
+        (True, "CN=admin,OU=operators,O=payments", "User:admin@operators", CaName.CLUSTER),
     ],
 )
 def test_identity_and_trust(
-    tmp_path: Path, operator: bool, subject: str, principal: str, authority: AuthorityName
+    tmp_path: Path, operator: bool, subject: str, principal: str, authority: CaName
 ) -> None:
     bundle = make(tmp_path, "admin", operator=operator)
     assert bundle.principal == principal
@@ -95,10 +100,12 @@ def test_identity_and_trust(
     bundle.certificate.verify_directly_issued_by(trusted[0])
     files = contents(bundle.folder)
     password = files["password"].decode()
-    assert keystores.read_pem(files["keystore.pem"]) == (bundle.certificate,)
-    assert keystores.read_pem(files["truststore.pem"]) == trusted
-    assert keystores.read_pkcs12(files["keystore.p12"], password) == (bundle.certificate,)
-    assert keystores.read_pkcs12(files["truststore.p12"], password) == trusted
+    assert keystores.parse_pem_certificates(files["keystore.pem"]) == (bundle.certificate,)
+    assert keystores.parse_pem_certificates(files["truststore.pem"]) == trusted
+    assert keystores.parse_pkcs12_certificates(files["keystore.p12"], password) == (
+        bundle.certificate,
+    )
+    assert keystores.parse_pkcs12_certificates(files["truststore.p12"], password) == trusted
     assert not password.endswith("\n") and len(password) >= 24
 
 
@@ -161,7 +168,7 @@ def test_location_elsewhere(tmp_path: Path, location: str, place: str) -> None:
 
 
 def test_spring_is_told_the_same_as_java(tmp_path: Path) -> None:
-    login = Login("SCRAM-SHA-512", Secret("a ${user.home} b"))
+    login = ScramLogin("SCRAM-SHA-512", Secret("a ${user.home} b"))
     folder = make(tmp_path, bootstrap=["a:1", "b:1"], listener="P", login=login).folder
     java = properties(folder / "client.properties")
     spring = properties(folder / "client-spring.properties")
@@ -173,7 +180,7 @@ def test_spring_is_told_the_same_as_java(tmp_path: Path) -> None:
 
 def test_each_file_tells_whose_it_is(tmp_path: Path) -> None:
     """Before Kafka 3.3 Java's clients refused a key in PEM that has no password."""
-    login = Login("SCRAM-SHA-512", Secret("a secret word"))
+    login = ScramLogin("SCRAM-SHA-512", Secret("a secret word"))
     files = [contents(make(tmp_path, name, login=how).folder) for name, how in
              (("orders", None), ("billing", login))]  # fmt: skip
     assert [found["client.properties"].partition(b":")[0] for found in files] == [
@@ -283,9 +290,9 @@ class Faulty:
         self.calls, self.at, self.error = 0, at, error
         for name in ("fsync", "rename"):
             patch.setattr(os, name, self.around(getattr(os, name)))
-        self.recover = client_bundle._recover
+        self.recover = client_bundle._recover_interrupted_write
         if isinstance(error, Stop):
-            patch.setattr(client_bundle, "_recover", self.recover_unless_killed)
+            patch.setattr(client_bundle, "_recover_interrupted_write", self.recover_unless_killed)
 
     def around(self, real: Callable[..., None]) -> Callable[..., None]:
         def call(*args: object, **options: object) -> None:
@@ -335,7 +342,9 @@ def test_a_fault_at_any_moment_leaves_all_or_nothing(
             assert target.exists()
         bundle = make(parent, renew=True)
         assert [path.name for path in parent.iterdir()] == ["orders"]
-        assert keystores.read_pem((target / "keystore.pem").read_bytes()) == (bundle.certificate,)
+        assert keystores.parse_pem_certificates((target / "keystore.pem").read_bytes()) == (
+            bundle.certificate,
+        )
         assert contents(target) != old
     assert at > len(client_bundle.FILES)
 
@@ -346,11 +355,14 @@ def test_who_has_an_identity_is_on_record_and_only_with_the_one_that_is_there(
     """A replaced authority waits for whom the record calls not renewed."""
 
     def recorded() -> list[x509.Certificate]:
-        return [item.certificate for item in issued_certificates.load(AUTHORITIES.folder)]
+        return [
+            item.certificate
+            for item in issued_certificates.load_identity_records(AUTHORITIES.folder)
+        ]
 
     first = make(tmp_path).certificate
     with monkeypatch.context() as patch:
-        patch.setattr(client_bundle, "_write", Mock(side_effect=FULL))
+        patch.setattr(client_bundle, "_write_atomically", Mock(side_effect=FULL))
         with pytest.raises(BundleError):
             make(tmp_path, renew=True)
         assert recorded() == [first]
@@ -381,9 +393,9 @@ def test_two_at_once_are_refused(tmp_path: Path) -> None:
 
 
 def test_expired_authority_makes_nothing(tmp_path: Path) -> None:
-    with pytest.raises(AuthorityError, match="expired on"):
-        late = Issuer(AUTHORITIES, KEYRING, YEAR, NOW + 11 * YEAR)
-        create(tmp_path / "c", Client("orders"), late)
+    with pytest.raises(CaError, match="expired on"):
+        late = ClientCertIssuer(AUTHORITIES, KEYRING, YEAR, NOW + 11 * YEAR)
+        create_bundle(tmp_path / "c", BundleClient("orders"), late)
     assert not (tmp_path / "c").exists()
 
 
@@ -432,7 +444,7 @@ def test_librdkafka_loads_it(tmp_path: Path) -> None:
 def test_java_reads_paths_with_any_character(tmp_path: Path) -> None:
     place = "/Bücher\\neu/日本 🗝 #=:!"
     folder = make(tmp_path, location=place).folder
-    read = of_java((folder / "client-pkcs12.properties").read_text("latin-1"))
+    read = parse_java_properties((folder / "client-pkcs12.properties").read_text("latin-1"))
     assert read["ssl.keystore.location"] == f"{place}/keystore.p12"
     assert read["ssl.truststore.location"] == f"{place}/truststore.p12"
     assert read["ssl.key.password"] == (folder / "password").read_text()

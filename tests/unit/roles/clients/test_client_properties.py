@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.roles.clients.standalone.client_properties import (
-    of_jaas,
-    of_java,
-    settings_in,
-    words_of_jaas,
+    parse_client_properties,
+    parse_jaas_options,
+    parse_java_properties,
+    tokenize_jaas,
 )
 from tests.examples import examples
 from tests.speed import JAVA
@@ -45,7 +45,7 @@ def texts(*parts):
 def test_properties(java, text):
     told = java(text.encode("latin-1"))
     try:
-        found = of_java(text)
+        found = parse_java_properties(text)
     except ValueError:
         assert told == ["refused"]
         return
@@ -58,7 +58,7 @@ def test_properties(java, text):
 @given(texts(*"ab=;\"'/*-.19_$ \t\n\\ü", "//", "/*", "*/", r"\"", r"\101", r"\n", 'a="b"'))
 def test_jaas(java, text):
     told = java(f"{text};".encode(), b"words ")
-    found = [(kind, "" if kind == "n" else word) for kind, word in words_of_jaas(f"{text};")]
+    found = [(kind, "" if kind == "n" else word) for kind, word in tokenize_jaas(f"{text};")]
     assert found == list(zip(told[::2], told[1::2], strict=True))
 
 
@@ -79,7 +79,7 @@ LOGIN = 'a.ScramLoginModule required username="orders" password="a\\\\b";'
 )
 def test_a_login_is_read_where_kafka_reads_it(text, read):
     try:
-        assert (of_jaas(text) == {"username": "orders", "password": r"a\b"}) is read
+        assert (parse_jaas_options(text) == {"username": "orders", "password": r"a\b"}) is read
     except ValueError:
         assert not read
 
@@ -88,8 +88,8 @@ def test_other_names_of_a_setting():
     spring = (
         b"spring.kafka.bootstrap-servers=a:1\nspring.kafka.properties.ssl.truststore.type=PEM\n"
     )
-    assert settings_in(spring)["bootstrap.servers"] == "a:1"
-    found = settings_in(
+    assert parse_client_properties(spring)["bootstrap.servers"] == "a:1"
+    found = parse_client_properties(
         b"metadata.broker.list=a:1\nsasl.mechanisms=PLAIN\nsasl.password=a\\\nx=y\n"
     )
     assert found == {

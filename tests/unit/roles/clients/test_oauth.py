@@ -12,11 +12,11 @@ from urllib.request import HTTPRedirectHandler
 
 import pytest
 
-from strongbox.roles.clients.client_bundle import Client, Issuer, create
-from strongbox.roles.clients.oauth_config import Bearer
+from strongbox.roles.clients.client_bundle import BundleClient, ClientCertIssuer, create_bundle
+from strongbox.roles.clients.oauth_config import OAuthClientConfig
 from strongbox.roles.clients.standalone import oauth
-from strongbox.roles.clients.standalone.oauth import Problem, claims_of
-from strongbox.roles.clients.standalone.oidc_login import Login
+from strongbox.roles.clients.standalone.oauth import ClientSetupError, decode_jwt_claims
+from strongbox.roles.clients.standalone.oidc_login import UserLoginSession
 from tests.provider import Provider
 from tests.speed import HANGS_S, nobody
 from tests.unit.roles.clients.test_check_connection import NOW, change, check
@@ -39,16 +39,18 @@ def provider(tmp_path):
 def made(cluster, provider, parent, **bearer):
     """A bundle for a broker that is not there."""
     authorities, keyring = cluster
-    issuer = Issuer(replace(authorities, folder=parent), keyring, YEAR, NOW)
-    login = Bearer(
+    issuer = ClientCertIssuer(replace(authorities, folder=parent), keyring, YEAR, NOW)
+    login = OAuthClientConfig(
         **{
             "issuer": provider.issuer, "endpoint": f"{provider.issuer}/token", "claim": "azp",
             "audience": "kafka", "values": ["billing"], "authorities": [provider.root], **bearer,
         }
     )  # fmt: skip
-    client = Client("billing", listener="STAFF", login=login)
+    client = BundleClient("billing", listener="STAFF", login=login)
     with nobody() as (_, port):
-        return create(parent / "clients", client, issuer, bootstrap=[f"localhost:{port}"]).folder
+        return create_bundle(
+            parent / "clients", client, issuer, bootstrap=[f"localhost:{port}"]
+        ).folder
 
 
 def filled_in(bundle, secret):
@@ -75,7 +77,10 @@ def test_a_secret_goes_to_nobody_whom_the_provider_names(monkeypatch):
         return io.StringIO("{}")
 
     monkeypatch.setattr(oauth, "urlopen", sent_on)
-    assert oauth.ask_provider("https://login.example.com/token", "", {"a": "b"}, "id:secret") == {}
+    assert (
+        oauth.call_oidc_provider("https://login.example.com/token", "", {"a": "b"}, "id:secret")
+        == {}
+    )
 
 
 CAUSES = {
@@ -175,19 +180,22 @@ def test_clients_are_the_person_while_the_login_lasts(cluster, provider, tmp_pat
 
 
 def test_a_login_outlives_its_first_token(cluster, provider, tmp_path):
-    login = Login(made(cluster, provider, tmp_path, **PEOPLE))
+    login = UserLoginSession(made(cluster, provider, tmp_path, **PEOPLE))
     given = provider.give(client="kafka-shell")
-    login.ask(grant_type="refresh_token", refresh_token=given)
-    first = login.token()["access_token"]
-    assert login.token()["access_token"] == first
+    login.request_tokens(grant_type="refresh_token", refresh_token=given)
+    first = login.current_token_response()["access_token"]
+    assert login.current_token_response()["access_token"] == first
     login.due, provider.person = 0, "anna@example.com"
-    assert claims_of(login.token()["access_token"])["preferred_username"] == "anna@example.com"
+    assert (
+        decode_jwt_claims(login.current_token_response()["access_token"])["preferred_username"]
+        == "anna@example.com"
+    )
     provider.stop()
     login.due = 0
-    assert login.token()["access_token"]
+    assert login.current_token_response()["access_token"]
     login.ends = 0
-    with pytest.raises(Problem, match="your login has expired"):
-        login.token()
+    with pytest.raises(ClientSetupError, match="your login has expired"):
+        login.current_token_response()
 
 
 def test_a_login_that_the_provider_refuses_is_told(cluster, provider, tmp_path, monkeypatch):

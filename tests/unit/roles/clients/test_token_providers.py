@@ -11,11 +11,16 @@ from lab.load import read_properties
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import Secret
 from strongbox.roles.clients import client_bundle, oidc_discovery
-from strongbox.roles.clients.client_bundle import Client, Issuer, Login, create
+from strongbox.roles.clients.client_bundle import (
+    BundleClient,
+    ClientCertIssuer,
+    ScramLogin,
+    create_bundle,
+)
 from strongbox.roles.clients.standalone import oauth
-from strongbox.roles.clients.standalone.oauth import Problem
-from strongbox.roles.clients.standalone.token_claims import SUBJECT_CLAIM, user_claims
-from strongbox.wiring import bearer
+from strongbox.roles.clients.standalone.oauth import ClientSetupError
+from strongbox.roles.clients.standalone.token_claims import SUBJECT_CLAIM, find_user_only_claims
+from strongbox.wiring import build_oauth_client_config
 from tests import signing_ca
 from tests.provider_shapes import CLIENT, SHAPES
 from tests.speed import nobody
@@ -36,11 +41,15 @@ def declared(**changes):
 def issued(cluster, parent, listener, name="billing", renew=False):
     """The bundle that `strongbox client` writes, for a broker that is not there."""
     authorities, keyring = cluster
-    issuer = Issuer(replace(authorities, folder=parent), keyring, YEAR, NOW)
-    login = bearer(load(kafka_listeners={"STAFF": listener}).entrances[1], name)
+    issuer = ClientCertIssuer(replace(authorities, folder=parent), keyring, YEAR, NOW)
+    login = build_oauth_client_config(
+        load(kafka_listeners={"STAFF": listener}).client_listeners[1], name
+    )
     with nobody() as (_, port):
-        client, servers = Client(name, listener="STAFF", login=login), [f"localhost:{port}"]
-        return create(parent / "clients", client, issuer, bootstrap=servers, renew=renew).folder
+        client, servers = BundleClient(name, listener="STAFF", login=login), [f"localhost:{port}"]
+        return create_bundle(
+            parent / "clients", client, issuer, bootstrap=servers, renew=renew
+        ).folder
 
 
 def token_line(bundle, name):
@@ -49,20 +58,20 @@ def token_line(bundle, name):
 
 
 def test_a_listener_without_a_proof_is_warned_of():
-    (line,) = declared().unproven_applications
+    (line,) = declared().oidc_proof_warnings
     assert "STAFF: a user who logs in through the OIDC client of billing may be" in line
     assert "set 'application_proof'" in line
-    assert not declared(application_proof={"client_id": "{azp}"}).unproven_applications
-    assert not declared(claim="sub").unproven_applications
-    assert not load(kafka_listeners={"STAFF": staff(applications={})}).unproven_applications
-    assert declared(issuer="https://auth0.com.example.com/").unproven_applications
+    assert not declared(application_proof={"client_id": "{azp}"}).oidc_proof_warnings
+    assert not declared(claim="sub").oidc_proof_warnings
+    assert not load(kafka_listeners={"STAFF": staff(applications={})}).oidc_proof_warnings
+    assert declared(issuer="https://auth0.com.example.com/").oidc_proof_warnings
 
 
 def test_auth0_s_default_proof_does_not_lock_out_applications_named_by_a_custom_claim():
     """Their `sub` has the client's ID, not that claim's value."""
     found = declared(issuer="https://bank.eu.auth0.com/", claim="https://example.com/app")
     assert found.listeners["STAFF"].provider.proof == {}
-    assert found.unproven_applications
+    assert found.oidc_proof_warnings
 
 
 @pytest.mark.parametrize(
@@ -92,7 +101,7 @@ def test_refused_declarations(changes, reason):
 def test_check_passes_an_application_and_no_user(cluster, provider, tmp_path, name):
     shape = SHAPES[name]
     settings = load(kafka_listeners={"STAFF": shape.listener(provider)})
-    assert settings.ways_in and not settings.unproven_applications
+    assert settings.ways_in and not settings.oidc_proof_warnings
     bundle = filled_in(issued(cluster, tmp_path, shape.listener(provider)), provider.secret(CLIENT))
     provider.claims[CLIENT] = shape.claims(shape.application)
     for file in FILES:
@@ -165,8 +174,10 @@ def test_check_misses_the_scope_that_stands_for_an_audience(cluster, provider, t
 
 
 def test_check_knows_why_a_broker_takes_a_token_for_a_user_s():
-    assert user_claims({"scp": "openid", "sid": "1"}, "") == ["sid", "scp"]
-    assert not user_claims({"sid": "1", "azp": "A", "preferred_username": "service-account-a"}, "")
+    assert find_user_only_claims({"scp": "openid", "sid": "1"}, "") == ["sid", "scp"]
+    assert not find_user_only_claims(
+        {"sid": "1", "azp": "A", "preferred_username": "service-account-a"}, ""
+    )
 
 
 def serve_with(provider, ca, name="localhost"):
@@ -176,7 +187,7 @@ def serve_with(provider, ca, name="localhost"):
     provider._identity.write_bytes(identity)
     provider.authorities.write_bytes(signing_ca.pem(ca.certificate))
     provider.start()
-    return lambda: oauth.ask_provider(f"{provider.issuer}/keys", str(provider.authorities))
+    return lambda: oauth.call_oidc_provider(f"{provider.issuer}/keys", str(provider.authorities))
 
 
 def test_the_provider_is_trusted_alike_on_every_python(provider, monkeypatch):
@@ -197,7 +208,7 @@ def test_the_provider_is_trusted_alike_on_every_python(provider, monkeypatch):
 
 def test_a_wrong_host_name_is_not_blamed_on_the_ca(provider):
     ask = serve_with(provider, signing_ca.root("Web root", NOW - 2 * signing_ca.DAY), "other.test")
-    with pytest.raises(Problem, match="its certificate is refused: Hostname mismatch"):
+    with pytest.raises(ClientSetupError, match="its certificate is refused: Hostname mismatch"):
         ask()
 
 
@@ -274,7 +285,7 @@ def test_the_issuer_of_ad_fs_is_never_fetched(cluster, provider, tmp_path, monke
 
 def test_other_providers_get_only_the_declared_scopes(cluster, provider, tmp_path):
     document = {"token_endpoint": "https://bank.auth.example/oauth2/token"}
-    request = oidc_discovery.login_request(
+    request = oidc_discovery.build_login_parameters(
         document, "https://idp.example/pool", "kafka", "a openid"
     )
     assert request == {"scope": "openid a"}
@@ -322,7 +333,9 @@ def test_a_port_in_use_and_an_unknown_command_are_told(cluster, provider, tmp_pa
 
 
 def test_a_scram_bundle_names_the_librdkafka_that_kafka_4_needs():
-    client = Client("billing", login=Login("SCRAM-SHA-512", Secret("example")))
+    client = BundleClient("billing", login=ScramLogin("SCRAM-SHA-512", Secret("example")))
     trusted = [signing_ca.root("Root", NOW).certificate]
-    text = client_bundle.render(client, None, trusted, "/etc/billing", [], "billing")[FILES[1]]
+    text = client_bundle.render_bundle_files(client, None, trusted, "/etc/billing", [], "billing")[
+        FILES[1]
+    ]
     assert b"with Kafka 4 brokers from 2.6.1 on" in text.splitlines()[0]

@@ -6,8 +6,13 @@ import socket
 import pytest
 
 from strongbox.roles.common.host import policy
-from strongbox.roles.common.host.policy import Rules, closed, rules, unread
-from strongbox.roles.common.host_policy import refusals
+from strongbox.roles.common.host.policy import (
+    HostRestrictions,
+    find_fapolicyd_denied,
+    find_firewalled_ports,
+    probe_host_restrictions,
+)
+from strongbox.roles.common.host_policy import explain_restrictions
 
 # What firewalld 1.3 says of zones.
 ZONES = """\
@@ -59,19 +64,19 @@ def test_ports_that_firewalld_lets_nobody_reach(tool, tmp_path, monkeypatch):
         (tmp_path / folder / f"services/{name}.xml").write_text(
             f'<service>\n  <port protocol="tcp" port="{port}"/>\n</service>\n'
         )
-    assert closed(PORTS) == [], "there is no firewalld"
+    assert find_firewalled_ports(PORTS) == [], "there is no firewalld"
     tool("firewall-cmd", "FirewallD is not running\n", status=252)
-    assert closed(PORTS) == []
+    assert find_firewalled_ports(PORTS) == []
     tool("firewall-cmd", ZONES.format(space=" ", target="default"))
-    assert closed(PORTS) == [9, 9094, 9097]
+    assert find_firewalled_ports(PORTS) == [9, 9094, 9097]
     (tmp_path / "etc/firewalld.conf").write_text("# Which\nDefaultZone=drop\n")
-    assert closed(PORTS) == [9094, 9097]
+    assert find_firewalled_ports(PORTS) == [9094, 9097]
     (tmp_path / "etc/direct.xml").write_text('<direct>\n  <rule ipv="ipv4"/>\n</direct>\n')
-    assert closed(PORTS) == [], "that rule may open them"
+    assert find_firewalled_ports(PORTS) == [], "that rule may open them"
     (tmp_path / "etc/direct.xml").write_text("<direct/>\n")
-    assert closed(PORTS) == [9094, 9097]
+    assert find_firewalled_ports(PORTS) == [9094, 9097]
     tool("firewall-cmd", ZONES.format(space=" ", target="ACCEPT"))
-    assert closed(PORTS) == []
+    assert find_firewalled_ports(PORTS) == []
 
 
 def test_what_a_service_does_already_is_not_refused(tool, tmp_path, monkeypatch):
@@ -83,50 +88,52 @@ def test_what_a_service_does_already_is_not_refused(tool, tmp_path, monkeypatch)
     tool("systemctl")
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-        assert rules([port], ["/srv"], "kafka") == Rules()
-    assert rules([9], ["/srv"], "kafka") == Rules(closed=(9,))
+        assert probe_host_restrictions([port], ["/srv"], "kafka") == HostRestrictions()
+    assert probe_host_restrictions([9], ["/srv"], "kafka") == HostRestrictions(closed=(9,))
     (tmp_path / "systemctl").write_text('#!/bin/sh\n[ "$3" != kafka ]\n')
-    assert rules([], ["/srv"], "kafka") == Rules(unread=("/srv",), fips=True)
+    assert probe_host_restrictions([], ["/srv"], "kafka") == HostRestrictions(
+        unread=("/srv",), fips=True
+    )
 
 
 def test_folders_that_fapolicyd_lets_no_service_read(tool, tmp_path, monkeypatch):
     folders = ["/opt/strongbox", "/srv/strongbox"]
     monkeypatch.setattr(policy, "_FAPOLICYD", tmp_path / "fapolicyd")
     tool("systemctl")
-    assert unread(folders) == []
+    assert find_fapolicyd_denied(folders) == []
     (tmp_path / "fapolicyd").mkdir()
-    assert unread(folders) == folders
+    assert find_fapolicyd_denied(folders) == folders
     allowed = "allow perm=any uid=0 : dir=/var/tmp/\nallow perm=any all : dir=/opt/strongbox/\n"
     (tmp_path / "fapolicyd/compiled.rules").write_text(allowed)
-    assert unread(folders) == folders[1:]
+    assert find_fapolicyd_denied(folders) == folders[1:]
     (tmp_path / "fapolicyd/compiled.rules").write_text("allow perm=open all : dir=/srv/\n")
-    assert unread(folders) == folders[:1], "a rule for a folder holds within it"
+    assert find_fapolicyd_denied(folders) == folders[:1], "a rule for a folder holds within it"
     tool("systemctl", status=3)
-    assert unread(folders) == []
+    assert find_fapolicyd_denied(folders) == []
     tool("systemctl")
     (tmp_path / "fapolicyd/fapolicyd.conf").write_text("permissive = 1\n")
-    assert unread(folders) == []
+    assert find_fapolicyd_denied(folders) == []
 
 
 def test_what_the_kernel_enforces(tool, tmp_path, monkeypatch):
     tool("systemctl", status=3)
     for name, path in (("_SELINUX", tmp_path), ("_FIPS", tmp_path / "fips")):
         monkeypatch.setattr(policy, name, path)
-    assert rules([], [], "kafka") == Rules()
+    assert probe_host_restrictions([], [], "kafka") == HostRestrictions()
     (tmp_path / "booleans").mkdir()
     (tmp_path / "fips").write_text("1\n")
     (tmp_path / "enforce").write_text("1")
     (tmp_path / "booleans/init_create_dirs").write_text("1 1")
-    assert rules([], [], "kafka") == Rules(fips=True)
+    assert probe_host_restrictions([], [], "kafka") == HostRestrictions(fips=True)
     (tmp_path / "booleans/init_create_dirs").write_text("0 0")
-    assert rules([], [], "kafka") == Rules(fips=True, no_folders=True)
+    assert probe_host_restrictions([], [], "kafka") == HostRestrictions(fips=True, no_folders=True)
     (tmp_path / "enforce").write_text("0")
-    assert rules([], [], "kafka") == Rules(fips=True)
+    assert probe_host_restrictions([], [], "kafka") == HostRestrictions(fips=True)
 
 
 def test_each_is_refused_with_its_remedy():
-    seen = Rules((9093, 9094), ("/opt/strongbox",), no_folders=True, fips=True)
-    firewall, fapolicyd, selinux, fips = refusals(seen, with_pkcs12=True)
+    seen = HostRestrictions((9093, 9094), ("/opt/strongbox",), no_folders=True, fips=True)
+    firewall, fapolicyd, selinux, fips = explain_restrictions(seen, with_pkcs12=True)
     assert firewall.endswith(
         ": run sudo firewall-cmd --permanent --add-port=9093/tcp --add-port=9094/tcp && "
         "sudo firewall-cmd --reload"
@@ -135,7 +142,9 @@ def test_each_is_refused_with_its_remedy():
     assert "setsebool -P init_create_dirs on" in selinux
     assert "tls_store_type = 'pem'" in fips
     assert (
-        refusals(Rules(fips=True), with_pkcs12=False) == refusals(Rules(), with_pkcs12=True) == []
+        explain_restrictions(HostRestrictions(fips=True), with_pkcs12=False)
+        == explain_restrictions(HostRestrictions(), with_pkcs12=True)
+        == []
     )
 
 
@@ -144,22 +153,24 @@ def test_forbidden_user_namespaces(tool, tmp_path, monkeypatch):
     monkeypatch.setattr(policy, "_USER_NAMESPACES", tmp_path / "most")
     monkeypatch.setattr(policy, "_UNITS", tmp_path)
     (tmp_path / "most").write_text("64\n")
-    assert rules([], [], "kafka") == Rules()
+    assert probe_host_restrictions([], [], "kafka") == HostRestrictions()
     (tmp_path / "most").write_text("0\n")
-    (refusal,) = refusals(rules([], [], "kafka"), with_pkcs12=False)
+    (refusal,) = explain_restrictions(probe_host_restrictions([], [], "kafka"), with_pkcs12=False)
     assert "user.max_user_namespaces is 0" in refusal and "sysctl --system" in refusal
 
     tool("systemctl")
-    seen = rules([], [], "kafka")
-    assert seen.no_user_namespaces and refusals(seen, False) == [], "certificates are still renewed"
+    seen = probe_host_restrictions([], [], "kafka")
+    assert seen.no_user_namespaces and explain_restrictions(seen, False) == [], (
+        "certificates are still renewed"
+    )
 
     (tmp_path / "kafka.service.d").mkdir()
     (tmp_path / "kafka.service.d/stig.conf").write_text("[Service]\nPrivateUsers = no\n")
-    assert rules([], [], "kafka") == Rules()
+    assert probe_host_restrictions([], [], "kafka") == HostRestrictions()
 
 
 @pytest.mark.parametrize("with_pkcs12", [False, True])
 def test_a_worker_in_fips_mode_is_not_advised_to_use_pem(with_pkcs12):
-    (refusal,) = refusals(Rules(fips=True), with_pkcs12, is_worker=True)
+    (refusal,) = explain_restrictions(HostRestrictions(fips=True), with_pkcs12, is_worker=True)
     assert "use a host that is not in FIPS mode" in refusal
     assert "tls_store_type" not in refusal

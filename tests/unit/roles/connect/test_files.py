@@ -7,16 +7,26 @@ from dataclasses import replace
 import pytest
 
 from strongbox.engine.settings import CommonSettings, SettingsError
-from strongbox.inventory.cluster import Declared, load
-from strongbox.roles.connect.files import ConnectHost, Worker, started_with, wanted
-from strongbox.roles.connect.plan import gate
-from strongbox.roles.connect.rest_access import OUTDATED, Operators, lift_command, revoke_command
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.roles.connect.files import (
+    ConnectHost,
+    ConnectWorker,
+    expected_start_digests,
+    render_worker_files,
+)
+from strongbox.roles.connect.plan import find_worker_restart_refusal
+from strongbox.roles.connect.rest_access import (
+    OUTDATED,
+    RestAccessList,
+    lift_revocation_command,
+    revoke_operator_command,
+)
 from strongbox.roles.connect.settings import ConnectSettings
-from strongbox.roles.tls.pki.keystores import StoreType, paths
+from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from tests.unit.host_files import LOG, properties, written
 
 COMMON = CommonSettings(cluster="payments", hostname="connect1.test", addresses=("10.0.0.1",))
-WORKER = Worker("connect1", "connect1.test", 8083, "payments", "/srv/strongbox")
+WORKER = ConnectWorker("connect1", "connect1.test", 8083, "payments", "/srv/strongbox")
 
 
 def host(kind=StoreType.PEM, **of):
@@ -28,20 +38,23 @@ def host(kind=StoreType.PEM, **of):
         worker=WORKER,
         brokers=["kafka1.test:9094", "kafka2.test:9094"],
         copies=3,
-        rest=paths(WORKER.store("rest"), StoreType.PKCS12),
-        kafka=paths(WORKER.store("kafka"), kind),
+        rest=build_store_paths(WORKER.keystore_base_path("rest"), StoreType.PKCS12),
+        kafka=build_store_paths(WORKER.keystore_base_path("kafka"), kind),
         others=["connect2.test:8083"],
     )
 
 
 def configured(of):
-    return properties(written(wanted(of), "worker.properties").content)
+    return properties(written(render_worker_files(of), "worker.properties").content)
 
 
 def test_others_know_where_a_worker_is_and_what_lies_there():
     assert WORKER.server == "connect1.test:8083"
     assert WORKER.secrets == "/srv/strongbox/kafka-connect/secrets"
-    assert WORKER.store("connector-shop") == "/srv/strongbox/kafka-connect/tls/connector-shop"
+    assert (
+        WORKER.keystore_base_path("connector-shop")
+        == "/srv/strongbox/kafka-connect/tls/connector-shop"
+    )
 
 
 def test_workers_have_a_group_that_no_sink_has():
@@ -112,8 +125,10 @@ def test_values_that_would_say_something_else_are_refused(value):
 
 
 def test_a_worker_restarts_only_while_all_others_are_healthy():
-    assert gate("connect1", {}) is None
-    told = str(gate("connect1", {"connect2.test:8083": "Worker is starting up."}))
+    assert find_worker_restart_refusal("connect1", {}) is None
+    told = str(
+        find_worker_restart_refusal("connect1", {"connect2.test:8083": "Worker is starting up."})
+    )
     assert told.startswith(
         "connect1: not restarted, as another worker, which would take over its tasks, is not "
         "healthy"
@@ -131,7 +146,7 @@ def declared(**of):
     }
     volumes = {"volumes_unencrypted": True}
     return {
-        name: Declared({group}, {**common, **volumes, "common_hostname": f"{name}.test", **own}
+        name: RawInventoryHost({group}, {**common, **volumes, "common_hostname": f"{name}.test", **own}
                        | of.get(name, {}) | of.get("all", {}))
         for name, (group, own) in hosts.items()
         if group not in of.get("without", ())
@@ -139,7 +154,7 @@ def declared(**of):
 
 
 def test_workers_have_the_rights_that_they_start_with():
-    rights = load(declared()).access.rights["connect"].rights("connect")
+    rights = build_cluster(declared()).access.rights["connect"].rights("connect")
     assert ("TOPIC", "workers-payments-", "PREFIXED", "User:connect", "*", "WRITE", True) in {
         tuple(acl) for acl in rights
     }
@@ -159,24 +174,26 @@ def test_workers_have_the_rights_that_they_start_with():
 )
 def test_workers_that_could_not_work_are_refused(of, said):
     with pytest.raises(SettingsError, match=said):
-        load(declared(**of))
+        build_cluster(declared(**of))
 
 
 def test_an_inventory_may_be_called_connect():
     """pyinfra gives all hosts a group with its name."""
     hosts = declared(without=["connect"])
-    named = {name: Declared({*item.groups, "connect"}, item.data) for name, item in hosts.items()}
-    assert [*load(named).brokers] == [*load(hosts).brokers]
+    named = {
+        name: RawInventoryHost({*item.groups, "connect"}, item.data) for name, item in hosts.items()
+    }
+    assert [*build_cluster(named).brokers] == [*build_cluster(hosts).brokers]
 
 
 def test_workers_and_an_external_ca_go_together():
-    assert load(declared(all={"tls_client_issuer": "external"})).workers
+    assert build_cluster(declared(all={"tls_client_issuer": "external"})).workers
 
 
 def test_systemd_need_not_read_the_volume():
     """SELinux would not let it."""
     of = host()
-    unit = written(wanted(of), "kafka-connect.service").content.decode()
+    unit = written(render_worker_files(of), "kafka-connect.service").content.decode()
     assert "\nLoadCredential" not in unit
     folder = configured(of)["config.providers.dir.param.allowed.paths"].split(",")[1]
     assert f"cat {of.rest.password} >{folder}/rest" in unit
@@ -186,15 +203,19 @@ def test_declared_token_endpoints_are_not_overridden():
     """Of two values for a system property, Java takes the last."""
     name = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="
     for options in ([], [f"{name}https://login.example.com/token"]):
-        unit = written(wanted(host(connect_jvm_options=options)), "kafka-connect.service")
+        unit = written(
+            render_worker_files(host(connect_jvm_options=options)), "kafka-connect.service"
+        )
         given = [word for word in unit.content.decode().split() if word.startswith(name)]
         assert given[-1:] == (options or [name])
 
 
 def test_the_list_of_operators_changes_without_a_restart():
-    of = replace(host(), operators=Operators(["a@operators"], revoked=["b@operators"]))
-    assert started_with(of) == started_with(host())
-    assert written(wanted(of), "operators").path == configured(of)["strongbox.operators"]
+    of = replace(host(), operators=RestAccessList(["a@operators"], revoked=["b@operators"]))
+    assert expected_start_digests(of) == expected_start_digests(host())
+    assert (
+        written(render_worker_files(of), "operators").path == configured(of)["strongbox.operators"]
+    )
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="files on hosts belong to root")
@@ -206,19 +227,21 @@ def test_a_worker_says_when_it_would_not_honour_a_revocation(tmp_path):
         return subprocess.check_output(["sh", "-c", command], text=True).strip()
 
     config, running = tmp_path / "kafka-connect", tmp_path / "run-strongbox-kafka-connect"
-    revoke, revoked = revoke_command("b@operators"), config / "revoked-b@operators"
+    revoke, revoked = revoke_operator_command("b@operators"), config / "revoked-b@operators"
     assert run(revoke) == "", "no worker is installed"
     config.mkdir()
     (config / "worker.properties").write_text("group.id=a\n")
-    assert run(revoke_command("b@operators", dry=True)) == OUTDATED
+    assert run(revoke_operator_command("b@operators", dry=True)) == OUTDATED
     assert not revoked.exists()
-    (config / "worker.properties").write_bytes(written(wanted(host()), "worker.properties").content)
+    (config / "worker.properties").write_bytes(
+        written(render_worker_files(host()), "worker.properties").content
+    )
     assert (run(revoke), revoked.exists()) == ("", True), "it is stopped"
-    assert revoked.read_bytes() == Operators(revoked=["b@operators"]).files()[0].content
+    assert revoked.read_bytes() == RestAccessList(revoked=["b@operators"]).files()[0].content
     running.mkdir()
     assert run(revoke) == OUTDATED, "it has not restarted yet"
     (running / "checks-operators").touch()
     assert run(revoke) == ""
-    assert run(lift_command("b@operators", dry=True)) and revoked.exists()
-    assert run(lift_command("b@operators")) and not revoked.exists()
-    assert run(lift_command("b@operators")) == ""
+    assert run(lift_revocation_command("b@operators", dry=True)) and revoked.exists()
+    assert run(lift_revocation_command("b@operators")) and not revoked.exists()
+    assert run(lift_revocation_command("b@operators")) == ""

@@ -13,7 +13,7 @@ import pytest
 from strongbox.engine import bundler
 from strongbox.roles.connect.host import ready, worker
 from strongbox.roles.tls.pki import keystores, profiles
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.profiles import CaName
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 
@@ -37,15 +37,15 @@ def asked(tmp_path):
     """A REST port, and who asks it."""
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.current(AuthorityName.CLUSTER, now)
+    issuer = authorities.current(CaName.CLUSTER, now)
     made = keyring.issue(profiles.worker(CLUSTER, "localhost"), issuer, YEAR, now)
-    password = keystores.new_password()
+    password = keystores.generate_store_password()
     for name, content in {
-        "pem": keystores.pem_keystore(made),
-        "p12": keystores.pkcs12_keystore(made, password),
-        "trust.p12": keystores.pkcs12_truststore([issuer.certificate], password),
+        "pem": keystores.encode_pem_keystore(made),
+        "p12": keystores.encode_pkcs12_keystore(made, password),
+        "trust.p12": keystores.encode_pkcs12_truststore([issuer.certificate], password),
         "password": password.encode(),
-        "trust.pem": keystores.pem_truststore([issuer.certificate]),
+        "trust.pem": keystores.encode_pem_certificates([issuer.certificate]),
     }.items():
         (tmp_path / name).write_bytes(content)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -75,13 +75,13 @@ def asked(tmp_path):
 def test_a_worker_says_whether_it_is_healthy(asked, monkeypatch, status, body, said):
     server, identity = asked
     monkeypatch.setattr(Answers, "said", {"/health": (status, body)})
-    assert worker.problem(server, identity) == said
-    assert worker.unwell([server], identity) == ({server: said} if said else {})
+    assert worker.get_worker_health_error(server, identity) == said
+    assert worker.find_unhealthy_workers([server], identity) == ({server: said} if said else {})
 
 
 def test_one_that_cannot_be_reached_is_not_healthy(asked):
     _, identity = asked
-    assert "refused" in worker.problem("localhost:1", identity)
+    assert "refused" in worker.get_worker_health_error("localhost:1", identity)
 
 
 def test_stores_are_opened_once_for_all_workers(asked, monkeypatch):
@@ -94,13 +94,15 @@ def test_stores_are_opened_once_for_all_workers(asked, monkeypatch):
         return real(command, **more)
 
     monkeypatch.setattr(subprocess, "run", run)
-    assert [*worker.unwell([server, "localhost:1", server], identity)] == ["localhost:1"]
+    assert [*worker.find_unhealthy_workers([server, "localhost:1", server], identity)] == [
+        "localhost:1"
+    ]
     assert opened == identity[:2]
 
 
 def test_who_cannot_open_its_stores_knows_of_no_healthy_worker(asked):
     server, (keystore, *others) = asked
-    said = worker.unwell([server], [f"{keystore}.gone", *others])
+    said = worker.find_unhealthy_workers([server], [f"{keystore}.gone", *others])
     assert said == {
         server: f"openssl cannot read {keystore}.gone: the keystore is missing or damaged, or its "
         "password is wrong; run deploys/site.py"
@@ -111,14 +113,14 @@ def test_who_cannot_open_its_stores_knows_of_no_healthy_worker(asked):
 def test_a_strangers_answer_tells_whether_the_port_is_guarded(asked, monkeypatch, status, refused):
     server, identity = asked
     monkeypatch.setattr(Answers, "said", {"/connectors": (status, b"[]")})
-    assert worker.refuses(server, identity) is refused
+    assert worker.is_rejected_by_rest_api(server, identity) is refused
 
 
 def test_a_port_that_still_starts_does_not_tell_whom_it_lets_in(asked, monkeypatch):
     server, identity = asked
     monkeypatch.setattr(Answers, "said", {"/connectors": (404, b"")})
     with pytest.raises(OSError, match="HTTP status 404"):
-        worker.refuses(server, identity)
+        worker.is_rejected_by_rest_api(server, identity)
 
 
 def test_the_program_that_waits_for_a_worker_tells_by_its_end(asked, monkeypatch):
@@ -126,7 +128,7 @@ def test_the_program_that_waits_for_a_worker_tells_by_its_end(asked, monkeypatch
 
     def ends(status):
         monkeypatch.setattr(Answers, "said", {"/health": (status, b"")})
-        command = bundler.command(Path(ready.__file__), 30, server, *identity)
+        command = bundler.bundled_program_command(Path(ready.__file__), 30, server, *identity)
         return subprocess.run(["sh", "-c", command], capture_output=True, check=False).returncode
 
     assert ends(200) == 0

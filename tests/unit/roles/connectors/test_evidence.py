@@ -5,8 +5,13 @@ import json
 import pytest
 
 from strongbox.roles.connectors.host import rest as workers
-from strongbox.roles.connectors.host.reconcile import compare, deviations, in_clear, judged
-from strongbox.roles.connectors.plan import Wanted
+from strongbox.roles.connectors.host.reconcile import (
+    compare_connectors,
+    find_connector_drift,
+    find_plaintext_secrets,
+    validate_connector_config,
+)
+from strongbox.roles.connectors.plan import DesiredConnectors
 from tests.unit.tls_support import canary
 
 PLACE = "/srv/strongbox/kafka-connect/secrets/shop-db"
@@ -40,7 +45,7 @@ class Rest:
 
 
 # As a verification has it, which reads no secret.
-WANTED = Wanted({"shop-db": CONFIG | {"password": f"${{dir:{PLACE}/0:password}}"}})
+WANTED = DesiredConnectors({"shop-db": CONFIG | {"password": f"${{dir:{PLACE}/0:password}}"}})
 
 
 @pytest.mark.parametrize(
@@ -65,22 +70,26 @@ WANTED = Wanted({"shop-db": CONFIG | {"password": f"${{dir:{PLACE}/0:password}}"
     ],
 )
 def test_what_is_not_as_declared_is_found(there, found):
-    assert deviations(Rest(**there), WANTED) == found
+    assert find_connector_drift(Rest(**there), WANTED) == found
 
 
 def test_a_run_that_was_killed_while_it_waited_is_finished():
-    found = compare(Rest(**{"shop-db": (CONFIG, "UNASSIGNED")}), Wanted({"shop-db": CONFIG}), {})
+    found = compare_connectors(
+        Rest(**{"shop-db": (CONFIG, "UNASSIGNED")}), DesiredConnectors({"shop-db": CONFIG}), {}
+    )
     assert found["changes"] == ["wait for shop-db: the connector or a task is not running"]
-    paused = compare(Rest(**{"shop-db": (CONFIG, "PAUSED")}), Wanted({"shop-db": CONFIG}), {})
+    paused = compare_connectors(
+        Rest(**{"shop-db": (CONFIG, "PAUSED")}), DesiredConnectors({"shop-db": CONFIG}), {}
+    )
     assert (paused["changes"], paused["rest"]) == ([], ["shop-db"])
 
 
 def test_another_worker_answers_for_one_that_is_down(monkeypatch):
     monkeypatch.setattr(workers, "_PAUSE_S", 0)
 
-    class Half(workers.Rest):
+    class Half(workers.RetryingRestClient):
         def __init__(self):
-            self.question = workers.Question("w1:8083", ["w1:8083", "w2:8083"], "", "")
+            self.question = workers.WorkerConnection("w1:8083", ["w1:8083", "w2:8083"], "", "")
 
         def once(self, at, *_):
             if at == "w1:8083":
@@ -92,7 +101,7 @@ def test_another_worker_answers_for_one_that_is_down(monkeypatch):
 
 def test_a_secret_is_masked_however_json_writes_it():
     secret = f'{canary()}"\\ä'
-    said = workers.printable({"why": [f"no login with {secret}"], "kept": 1}, [secret, "kept"])
+    said = workers.to_masked_json({"why": [f"no login with {secret}"], "kept": 1}, [secret, "kept"])
     assert json.loads(said) == {"why": ["no login with ********"], "kept": 1}
 
 
@@ -103,7 +112,7 @@ def test_a_secret_in_clear_is_found_by_its_setting_or_its_text():
         typed=(CONFIG | {"password": "hunter2"}, "RUNNING"),
         hidden=(CONFIG | {"url": f"jdbc://db1?password={secret}"}, "RUNNING"),
     )
-    found = in_clear(rest, [secret])
+    found = find_plaintext_secrets(rest, [secret])
     assert [line.partition(" contains")[0] for line in found] == ["hidden: url", "typed: password"]
     assert secret not in str(found)
 
@@ -111,14 +120,14 @@ def test_a_secret_in_clear_is_found_by_its_setting_or_its_text():
 def test_a_secret_inside_a_value_is_found_though_nobody_declared_it():
     secret = canary()
     more = {"url": f"jdbc:mysql://db1/a?password={secret}", "basic.auth.user.info": f"a:{secret}"}
-    found = in_clear(Rest(own=(CONFIG | more, "RUNNING")), [])
+    found = find_plaintext_secrets(Rest(own=(CONFIG | more, "RUNNING")), [])
     assert [line.split()[1] for line in found] == sorted(more)
     assert secret not in str(found)
 
 
 def test_a_reference_does_not_hide_a_secret_behind_it():
     url = f"${{dir:{PLACE}/3:url}};password={canary()}"
-    (line,) = in_clear(Rest(own=(CONFIG | {"url": url}, "RUNNING")), [])
+    (line,) = find_plaintext_secrets(Rest(own=(CONFIG | {"url": url}, "RUNNING")), [])
     assert line.startswith("own: url contains a plaintext secret")
 
 
@@ -129,7 +138,7 @@ def test_a_validation_may_lack_a_value_or_a_definition():
         {"definition": {"name": "password", "type": "PASSWORD"}, "value": None},
     ]
     config = {"connector.class": "a.Source", "password": "x"}
-    assert judged(lambda *_: {"configs": configs}, "shop-db", config, {}) == [
+    assert validate_connector_config(lambda *_: {"configs": configs}, "shop-db", config, {}) == [
         "shop-db: b is wrong",
         "shop-db: password is a secret: name its file or command in 'secrets'",
     ]

@@ -3,7 +3,7 @@
 import pytest
 
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.connectors.plan import differences, reason
+from strongbox.roles.connectors.plan import format_config_diff, summarize_stack_trace
 from tests.unit.roles.connectors.test_settings import declared
 
 SECRET = "Example-1234"
@@ -43,17 +43,21 @@ def test_a_secret_is_refused_and_not_shown(key, value):
     with pytest.raises(SettingsError, match=rf"{key} .* in 'secrets'") as refused:
         declared(settings={key: value})
     assert SECRET not in str(refused.value)
-    assert SECRET not in str(differences("a", {key: value}, {}))
+    assert SECRET not in str(format_config_diff("a", {key: value}, {}))
     assert declared(secrets={key: {"file": "a"}})
 
 
 @pytest.mark.parametrize("value", EMBEDDED)
 def test_an_error_that_quotes_one_is_masked(value):
-    assert SECRET not in reason(f"a.B: failed\nCaused by: a.C: no driver: {value.format(SECRET)}")
+    assert SECRET not in summarize_stack_trace(
+        f"a.B: failed\nCaused by: a.C: no driver: {value.format(SECRET)}"
+    )
 
 
 def test_a_value_that_moves_to_secrets_is_not_shown():
-    assert SECRET not in str(differences("a", {"pin": SECRET}, {"pin": "${dir:/secrets/a/1:pin}"}))
+    assert SECRET not in str(
+        format_config_diff("a", {"pin": SECRET}, {"pin": "${dir:/secrets/a/1:pin}"})
+    )
 
 
 @pytest.mark.parametrize(

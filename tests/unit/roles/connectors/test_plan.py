@@ -11,22 +11,22 @@ from hypothesis import strategies as st
 
 from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.connectors.plan import (
-    Part,
-    Seen,
-    Step,
-    Wanted,
-    number,
-    plan,
-    reason,
-    seen,
-    told,
-    without_numbers,
+    ConnectorStep,
+    DesiredConnectors,
+    ObservedConnector,
+    TaskStatus,
+    choose_secret_version,
+    format_connector_steps,
+    parse_connectors,
+    plan_connector_steps,
+    strip_secret_versions,
+    summarize_stack_trace,
 )
 from tests.unit.tls_support import canary
 
 CONFIG = {"connector.class": "a.Source", "topic": "a"}
-RUNS = Part(None, "RUNNING", "w1:8083")
-TASK = Part(0, "RUNNING", "w1:8083")
+RUNS = TaskStatus(None, "RUNNING", "w1:8083")
+TASK = TaskStatus(0, "RUNNING", "w1:8083")
 TRACE = """org.apache.kafka.connect.errors.ConnectException: Exiting
 \tat org.apache.kafka.connect.runtime.Worker.go(Worker.java:1)
 Caused by: org.postgresql.util.PSQLException: Connection to db1 refused
@@ -36,39 +36,47 @@ Caused by: org.postgresql.util.PSQLException: Connection to db1 refused
 
 def test_only_what_differs_changes():
     found = {
-        "same": Seen(CONFIG, [RUNS, TASK]),
-        "other": Seen(CONFIG | {"topic": "b"}, [RUNS, TASK]),
-        "fails": Seen(CONFIG, [RUNS, Part(0, "FAILED", "w1:8083", TRACE)]),
-        "paused": Seen(CONFIG, [Part(None, "PAUSED", "w1:8083")]),
-        "nobodys": Seen(CONFIG, [RUNS]),
+        "same": ObservedConnector(CONFIG, [RUNS, TASK]),
+        "other": ObservedConnector(CONFIG | {"topic": "b"}, [RUNS, TASK]),
+        "fails": ObservedConnector(CONFIG, [RUNS, TaskStatus(0, "FAILED", "w1:8083", TRACE)]),
+        "paused": ObservedConnector(CONFIG, [TaskStatus(None, "PAUSED", "w1:8083")]),
+        "nobodys": ObservedConnector(CONFIG, [RUNS]),
     }
     names = ["same", "other", "fails", "paused", "new"]
-    wanted = Wanted(dict.fromkeys(names, CONFIG))
-    steps = [Step("restart", "fails"), Step("set", "new"), Step("set", "other")]
-    assert plan(found, wanted) == steps
-    assert told(steps, found, wanted) == [
+    wanted = DesiredConnectors(dict.fromkeys(names, CONFIG))
+    steps = [
+        ConnectorStep("restart", "fails"),
+        ConnectorStep("set", "new"),
+        ConnectorStep("set", "other"),
+    ]
+    assert plan_connector_steps(found, wanted) == steps
+    assert format_connector_steps(steps, found, wanted) == [
         "restart fails: task 0 failed: ConnectException: Exiting "
         "(PSQLException: Connection to db1 refused)",
         "+ connector new: a.Source",
         "- other: topic=b",
         "+ other: topic=a",
     ]
-    complete = Wanted(wanted.connectors, complete=True)
-    assert plan(found, complete) == [*steps, Step("delete", "nobodys")]
+    complete = DesiredConnectors(wanted.connectors, complete=True)
+    assert plan_connector_steps(found, complete) == [*steps, ConnectorStep("delete", "nobodys")]
 
 
 def test_one_that_was_elsewhere_goes_on_there():
     places = {name: {"offsets": []} for name in ("new", "stopped", "runs", "other")}
-    stopped = Part(None, "STOPPED", "w1:8083")
+    stopped = TaskStatus(None, "STOPPED", "w1:8083")
     found = {
-        "stopped": Seen(CONFIG, [stopped]),
-        "runs": Seen(CONFIG, [RUNS, TASK]),
-        "other": Seen(CONFIG | {"topic": "b"}, [stopped]),
+        "stopped": ObservedConnector(CONFIG, [stopped]),
+        "runs": ObservedConnector(CONFIG, [RUNS, TASK]),
+        "other": ObservedConnector(CONFIG | {"topic": "b"}, [stopped]),
     }
-    wanted = Wanted(dict.fromkeys(places, CONFIG), places=places)
-    steps = [Step("create", "new"), Step("set", "other"), Step("place", "stopped")]
-    assert plan(found, wanted) == steps
-    assert told(steps, found, wanted) == [
+    wanted = DesiredConnectors(dict.fromkeys(places, CONFIG), places=places)
+    steps = [
+        ConnectorStep("create", "new"),
+        ConnectorStep("set", "other"),
+        ConnectorStep("place", "stopped"),
+    ]
+    assert plan_connector_steps(found, wanted) == steps
+    assert format_connector_steps(steps, found, wanted) == [
         "+ connector new: a.Source, which resumes from the imported offsets",
         "- other: topic=b",
         "+ other: topic=a",
@@ -79,7 +87,11 @@ def test_one_that_was_elsewhere_goes_on_there():
 def test_no_former_secret_is_shown():
     secret = canary()
     before = CONFIG | {"db.password": secret, "url": f"jdbc://me:{secret}@db1/shop"}
-    lines = told([Step("set", "a")], {"a": Seen(before, [RUNS])}, Wanted({"a": CONFIG}))
+    lines = format_connector_steps(
+        [ConnectorStep("set", "a")],
+        {"a": ObservedConnector(before, [RUNS])},
+        DesiredConnectors({"a": CONFIG}),
+    )
     assert lines == ["- a: db.password=********", "- a: url=jdbc://********@db1/shop"]
 
 
@@ -89,13 +101,13 @@ def test_no_former_secret_is_shown():
         ([RUNS, TASK], True),
         ([RUNS], True),
         ([], False),
-        ([RUNS, Part(0, "RUNNING", "gone:8083")], False),
-        ([RUNS, Part(0, "UNASSIGNED", "w1:8083")], False),
-        ([Part(None, "STOPPED", "gone:8083")], True),
+        ([RUNS, TaskStatus(0, "RUNNING", "gone:8083")], False),
+        ([RUNS, TaskStatus(0, "UNASSIGNED", "w1:8083")], False),
+        ([TaskStatus(None, "STOPPED", "gone:8083")], True),
     ],
 )
 def test_what_runs_does_so_on_a_worker_that_lives(parts, runs):
-    assert Seen(CONFIG, parts).runs({"w1:8083"}) is runs
+    assert ObservedConnector(CONFIG, parts).is_healthy({"w1:8083"}) is runs
 
 
 def test_what_connect_answers_is_read():
@@ -110,21 +122,26 @@ def test_what_connect_answers_is_read():
         },
         "new": {"info": {"name": "new", "config": CONFIG, "tasks": []}},
     }
-    assert seen(answer) == {
-        "a": Seen(CONFIG, [RUNS, Part(0, "FAILED", "w1:8083", "b")]),
-        "new": Seen(CONFIG, []),
+    assert parse_connectors(answer) == {
+        "a": ObservedConnector(CONFIG, [RUNS, TaskStatus(0, "FAILED", "w1:8083", "b")]),
+        "new": ObservedConnector(CONFIG, []),
     }
 
 
 def test_a_trace_is_told_in_a_line():
-    assert reason("") == "no reason given"
-    assert reason("java.lang.RuntimeException: no\n\tat a.b(c:1)") == "RuntimeException: no"
+    assert summarize_stack_trace("") == "no reason given"
+    assert (
+        summarize_stack_trace("java.lang.RuntimeException: no\n\tat a.b(c:1)")
+        == "RuntimeException: no"
+    )
 
 
 def test_the_number_of_secrets_does_not_count_where_nobody_read_them():
     one, two = ({"password": f"${{dir:/srv/secrets/shop-db/{n}:password}}"} for n in (3, 12))
-    assert without_numbers(one) == without_numbers(two)
-    assert without_numbers(one) != without_numbers({"password": "${dir:/srv/secrets/b/3:password}"})
+    assert strip_secret_versions(one) == strip_secret_versions(two)
+    assert strip_secret_versions(one) != strip_secret_versions(
+        {"password": "${dir:/srv/secrets/b/3:password}"}
+    )
 
 
 @given(st.lists(st.dictionaries(st.integers(1, 4), st.sampled_from("ab")), min_size=1, max_size=3))
@@ -134,12 +151,12 @@ def test_no_worker_has_other_secrets_under_the_number(workers):
         {"all": [*item], "same": [at for at, text in item.items() if text == "a"]}
         for item in workers
     ]
-    found = number(kept)
+    found = choose_secret_version(kept)
     assert all(item.get(found, "a") == "a" for item in workers)
     # Once all have it, it stays.
     for item in workers:
         item[found] = "a"
-    assert number([{"all": [*item], "same": [found]} for item in workers]) == found
+    assert choose_secret_version([{"all": [*item], "same": [found]} for item in workers]) == found
 
 
 def test_secrets_wait_for_their_volume(tmp_path, monkeypatch):
@@ -152,28 +169,40 @@ def test_secrets_are_kept_for_workers_alone(tmp_path):
     secret = canary()
     files = {"shop-db": {"database.password": secret}}
     gid = os.getgid()
-    secret_files.write(tmp_path, gid, {"shop-db": 1}, files)
-    secret_files.write(tmp_path, gid, {"shop-db": 1}, files)  # by a run after one that was killed
+    secret_files.write_secret_versions(tmp_path, gid, {"shop-db": 1}, files)
+    secret_files.write_secret_versions(
+        tmp_path, gid, {"shop-db": 1}, files
+    )  # by a run after one that was killed
     file = tmp_path / "shop-db/1/database.password"
     assert file.read_text() == secret
     modes = [
         stat.S_IMODE(path.stat().st_mode) for path in (file, file.parent, tmp_path / "shop-db")
     ]
     assert modes == [0o640, 0o750, 0o750]
-    assert secret_files.look(tmp_path, files) == {"shop-db": {"all": [1], "same": [1]}}
-    assert secret_files.look(tmp_path, {"new": {}}) == {"new": {"all": [], "same": []}}
+    assert secret_files.match_secret_versions(tmp_path, files) == {
+        "shop-db": {"all": [1], "same": [1]}
+    }
+    assert secret_files.match_secret_versions(tmp_path, {"new": {}}) == {
+        "new": {"all": [], "same": []}
+    }
     with pytest.raises(SystemExit, match="was written with different secrets"):
-        secret_files.write(
+        secret_files.write_secret_versions(
             tmp_path, gid, {"shop-db": 1}, {"shop-db": {"database.password": "other"}}
         )
 
     (tmp_path / "shop-db/.2").mkdir()  # of a run that was killed
-    secret_files.write(tmp_path, gid, {"shop-db": 2}, {"shop-db": {"database.password": "new"}})
-    assert secret_files.held(tmp_path, ["shop-db", "b"], "database.password") == {"shop-db": "new"}
-    secret_files.write(tmp_path, gid, {"other": 1}, {"other": {"a": "b"}})
-    assert secret_files.old(tmp_path, {"shop-db": 2}, ["other"]) == [tmp_path / "shop-db/1"]
-    assert secret_files.old(tmp_path, {"shop-db": 1}, []) == [
+    secret_files.write_secret_versions(
+        tmp_path, gid, {"shop-db": 2}, {"shop-db": {"database.password": "new"}}
+    )
+    assert secret_files.read_newest_secret(tmp_path, ["shop-db", "b"], "database.password") == {
+        "shop-db": "new"
+    }
+    secret_files.write_secret_versions(tmp_path, gid, {"other": 1}, {"other": {"a": "b"}})
+    assert secret_files.find_unused_secrets(tmp_path, {"shop-db": 2}, ["other"]) == [
+        tmp_path / "shop-db/1"
+    ]
+    assert secret_files.find_unused_secrets(tmp_path, {"shop-db": 1}, []) == [
         tmp_path / "other",
         tmp_path / "shop-db/2",
     ]
-    assert json.dumps(secret_files.look(tmp_path, files))
+    assert json.dumps(secret_files.match_secret_versions(tmp_path, files))

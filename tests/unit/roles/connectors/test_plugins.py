@@ -13,12 +13,12 @@ import pytest
 
 from strongbox.engine.operations import _UNPACK
 from strongbox.roles import connectors
-from strongbox.roles.connectors.host.libs import classes_in, configured_libs
+from strongbox.roles.connectors.host.libs import find_classes_in_jars, probe_kafka_libs_folder
 from strongbox.roles.connectors.linkage import missing_classes
 from strongbox.roles.connectors.plugins import PluginArchive
 from tests.installed import PROJECT
 from tests.unit.host_files import written
-from tests.unit.roles.connect.test_files import host, wanted
+from tests.unit.roles.connect.test_files import host, render_worker_files
 
 MOVED, STAYS = "org/apache/kafka/common/utils/Sanitizer", "org/apache/kafka/common/Node"
 
@@ -110,11 +110,11 @@ def test_a_class_that_the_plugin_brings_is_not_missing(tmp_path):
 
 def test_a_worker_tells_which_classes_its_kafka_has(tmp_path):
     unit = tmp_path / "unit"
-    assert configured_libs(str(unit)) == ""
-    unit.write_bytes(written(wanted(host()), "kafka-connect.service").content)
-    assert configured_libs(str(unit)) == f"{host().software}/libs"
+    assert probe_kafka_libs_folder(str(unit)) == ""
+    unit.write_bytes(written(render_worker_files(host()), "kafka-connect.service").content)
+    assert probe_kafka_libs_folder(str(unit)) == f"{host().software}/libs"
     (tmp_path / "a.jar").write_bytes(zipped({f"{MOVED}.class": b""}))
-    assert classes_in(str(tmp_path), [MOVED, STAYS]) == [MOVED]
+    assert find_classes_in_jars(str(tmp_path), [MOVED, STAYS]) == [MOVED]
 
 
 def test_the_bundled_jars_are_those_that_the_library_is_built_with():

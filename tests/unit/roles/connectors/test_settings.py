@@ -10,11 +10,11 @@ import pytest
 
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.connectors import mirrors
-from strongbox.roles.connectors.files import Workers, rights
+from strongbox.roles.connectors.files import WorkerContext, connector_acls
 from strongbox.roles.connectors.host import secret_files
-from strongbox.roles.connectors.host.rest import kept_secrets
-from strongbox.roles.connectors.settings import OF_CLIENTS, ConnectorsSettings
-from strongbox.wiring.connectors import places
+from strongbox.roles.connectors.host.rest import read_stored_secrets
+from strongbox.roles.connectors.settings import CLIENT_OVERRIDES, ConnectorsSettings
+from strongbox.wiring.connectors import load_connector_offsets
 from tests.unit.roles.access.test_settings import cluster
 from tests.unit.tls_support import canary
 
@@ -24,7 +24,7 @@ SHOP = {
     "settings": {"database.hostname": "db1", "topic.prefix": "shop", "snapshot.fetch.size": 100},
 }
 MIRRORS = {"a": {"bundle": "a", "topics": ["orders"]}}
-WORKERS = Workers(
+WORKERS = WorkerContext(
     "workers-payments",
     "/srv/secrets",
     lambda name: (f"/srv/tls/connector-{name}.pem", f"/srv/tls/connector-{name}-trust.pem"),
@@ -118,12 +118,12 @@ def test_a_source_has_its_own_place_certificate_and_secrets(tmp_path):
         secrets={"database.password": {"file": str(tmp_path / "password")}},
         may=["Describe cluster"],
     )
-    found = WORKERS.config("shop-db", item, 3, {})
+    found = WORKERS.render_config("shop-db", item, 3, {})
     assert found["database.password"] == "${dir:/srv/secrets/shop-db/3:database.password}"
     assert found["snapshot.fetch.size"] == "100"
     assert found["offsets.storage.topic"] == "workers-payments-offsets-shop-db"
     assert found["producer.override.ssl.keystore.location"] == "/srv/tls/connector-shop-db.pem"
-    assert rights("shop-db", item, WORKERS.group) == [
+    assert connector_acls("shop-db", item, WORKERS.group) == [
         "Write, Describe transactional-id workers-payments-shop-db-0",
         "Write, Describe transactional-id workers-payments-shop-db-1",
         "Read, Write, Create, Describe, DescribeConfigs topic workers-payments-offsets-shop-db",
@@ -134,18 +134,18 @@ def test_a_source_has_its_own_place_certificate_and_secrets(tmp_path):
 
 def test_a_sink_reads_what_it_consumes():
     item = declared(produces=[], consumes=["orders", "bills"])
-    assert WORKERS.config("copy", item, 0, {})["topics"] == "orders,bills"
-    assert rights("copy", item, WORKERS.group) == ["Read group connect-copy"]
+    assert WORKERS.render_config("copy", item, 0, {})["topics"] == "orders,bills"
+    assert connector_acls("copy", item, WORKERS.group) == ["Read group connect-copy"]
     some = declared(produces=["failed"], consumes=["shop.*", "bills"])
-    assert WORKERS.config("copy", some, 0, {})["topics.regex"] == r"shop\..*|bills"
+    assert WORKERS.render_config("copy", some, 0, {})["topics.regex"] == r"shop\..*|bills"
     own = declared(consumes=["orders"], settings={"topics.regex": "ord.*"})
-    assert "topics" not in WORKERS.config("copy", own, 0, {})
+    assert "topics" not in WORKERS.render_config("copy", own, 0, {})
 
 
 def test_an_encrypted_connector_has_its_keys_in_files():
     file = "value.converter.strongbox.age.identity.file"
     item = declared(encrypted=True, secrets={file: {"file": "reader.age", "as_file": True}})
-    found = WORKERS.config("shop-db", item, 2, {"strongbox.domain": "production"})
+    found = WORKERS.render_config("shop-db", item, 2, {"strongbox.domain": "production"})
     told = {key: value for key, value in found.items() if key.startswith("value.converter")}
     assert told == {
         "value.converter": "strongbox.messages.EncryptingConverter",
@@ -158,15 +158,15 @@ def test_an_encrypted_connector_has_its_keys_in_files():
 def test_workers_refuse_the_same_of_clients():
     java = (Path(__file__).parents[4] / "strongbox/java/connect/OwnIdentity.java").read_text()
     (said,) = re.findall(r"HARMLESS = Set\.of\(([^)]*)\)", java)
-    assert tuple(re.findall(r'"([^"]+)"', said)) == OF_CLIENTS
+    assert tuple(re.findall(r'"([^"]+)"', said)) == CLIENT_OVERRIDES
 
 
 def test_a_mirror_is_two_connectors(tmp_path):
     mirror = {"bundle": str(tmp_path), "topics": ["orders", "shop.*"]}
     settings = load(connect_mirrors={"payments": mirror})
-    found = mirrors.connectors(settings)
+    found = mirrors.all_connectors(settings)
     assert [*found] == ["mirror-payments", "mirror-payments-groups"]
-    copies = WORKERS.config("mirror-payments", found["mirror-payments"], 1, {})
+    copies = WORKERS.render_config("mirror-payments", found["mirror-payments"], 1, {})
     assert copies["topics"] == "orders,shop[.].*"
     assert copies["source.consumer.isolation.level"] == "read_committed"
     assert copies["value.converter"].endswith(".ByteArrayConverter")
@@ -174,14 +174,14 @@ def test_a_mirror_is_two_connectors(tmp_path):
     assert copies["source.cluster.ssl.keystore.location"] == place
 
     with pytest.raises(SettingsError, match="is not a client bundle"):
-        mirrors.source(settings.mirrors["payments"])
+        mirrors.source_cluster_properties(settings.mirrors["payments"])
     (tmp_path / "truststore.pem").write_text("trusted")
     (tmp_path / "client.properties").write_text("security.protocol=SASL_SSL\n")
     with pytest.raises(SettingsError, match="not an mTLS client bundle"):
-        mirrors.source(settings.mirrors["payments"])
+        mirrors.source_cluster_properties(settings.mirrors["payments"])
     told = "# A comment\nbootstrap.servers=b1:9092,b2:9092\nsecurity.protocol=SSL\n"
     (tmp_path / "client.properties").write_text(told)
-    connects = mirrors.source(settings.mirrors["payments"])
+    connects = mirrors.source_cluster_properties(settings.mirrors["payments"])
     assert connects["source.cluster.bootstrap.servers"] == "b1:9092,b2:9092"
     assert connects["source.cluster.ssl.truststore.certificates"] == "trusted"
 
@@ -221,21 +221,21 @@ def test_a_place_that_is_none_is_refused(tmp_path, files, said):
     for name, text in files.items():
         (tmp_path / f"{name}.json").write_text(text)
     with pytest.raises(SettingsError, match=re.escape(said)):
-        places(str(tmp_path), ["shop"])
+        load_connector_offsets(str(tmp_path), ["shop"])
 
 
 def test_places_are_read_as_windows_saves_them(tmp_path):
     (tmp_path / "shop.json").write_bytes(b"\xef\xbb\xbf" + PLACE.replace(", ", ",\r\n").encode())
-    (place,) = places(str(tmp_path), ["shop"])["shop"]["offsets"]
+    (place,) = load_connector_offsets(str(tmp_path), ["shop"])["shop"]["offsets"]
     assert place["offset"] == {"lsn": 9}
-    assert places("", ["shop"]) == {}
+    assert load_connector_offsets("", ["shop"]) == {}
 
 
 def test_a_file_of_offsets_that_would_not_be_used_is_named(tmp_path):
     for name in ("shop.json", ".gitkeep", "stock.json.txt"):
         (tmp_path / name).write_text(PLACE)
     with pytest.raises(SettingsError, match=r"stock\.json\.txt is not named CONNECTOR\.json"):
-        places(str(tmp_path), ["shop", "stock"])
+        load_connector_offsets(str(tmp_path), ["shop", "stock"])
 
 
 @pytest.mark.parametrize(
@@ -257,10 +257,10 @@ def test_a_secret_file_arrives_unchanged(tmp_path, content, arrives):
         item = declared(secrets={"database.sslkey": source | {"as_file": True}})
         read = {key: it.reveal() for key, it in item.read_secrets("shop-db").items()}
         sent = json.loads(json.dumps({"shop-db": read}).encode())
-        secret_files.write(tmp_path, 0, {"shop-db": number}, sent)
+        secret_files.write_secret_versions(tmp_path, 0, {"shop-db": number}, sent)
         assert (tmp_path / f"shop-db/{number}/database.sslkey").read_bytes() == (arrives or content)
-        assert number in secret_files.look(tmp_path, sent)["shop-db"]["same"]
-        assert read["database.sslkey"] in kept_secrets(str(tmp_path))
+        assert number in secret_files.match_secret_versions(tmp_path, sent)["shop-db"]["same"]
+        assert read["database.sslkey"] in read_stored_secrets(str(tmp_path))
 
 
 MYSQL = {"topic.prefix": "stock", "schema.history.internal.kafka.topic": "history.stock"}
@@ -287,7 +287,7 @@ WRITE = "Write, Describe, Create topic"
 )  # fmt: skip
 def test_a_connector_gets_the_acls_that_its_properties_imply(more, implied):
     own = 1 if "consumes" in more else 2
-    assert rights("shop-db", declared(**more), WORKERS.group)[own:] == implied
+    assert connector_acls("shop-db", declared(**more), WORKERS.group)[own:] == implied
 
 
 def test_a_connectors_own_clients_get_its_certificate():
@@ -296,7 +296,7 @@ def test_a_connectors_own_clients_get_its_certificate():
 
     def config(**more):
         settings = MYSQL | {f"{history}.{key}": value for key, value in more.items()}
-        return at.config("stock-db", declared(settings=settings), 0, {})
+        return at.render_config("stock-db", declared(settings=settings), 0, {})
 
     for found in (config(), config(**{"kafka.bootstrap.servers": "10.0.0.1:9094"})):
         for client in ("producer", "consumer"):

@@ -8,17 +8,21 @@ import pytest
 
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.settings import CommonSettings
-from strongbox.inventory.cluster import Declared, load
-from strongbox.roles.controller.files import STORE, ControllerHost, Layout, wanted
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.roles.controller.files import (
+    STORE,
+    ControllerHost,
+    ControllerLayout,
+    render_controller_files,
+)
 from strongbox.roles.controller.settings import ControllerSettings, problems
-from strongbox.roles.kafka.files import properties as broker_properties
-from strongbox.roles.kafka.files import wanted as of_broker
+from strongbox.roles.kafka.files import render_broker_files, render_server_properties
 from strongbox.roles.kafka.releases import KAFKA_4
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.pki.keystores import StoreType, paths
+from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from strongbox.services.java_service import UnitGuard
-from strongbox.services.kafka_node import Ensemble, Quorum
-from strongbox.wiring.controller import _of_brokers
+from strongbox.services.kafka_node import QuorumAccess, ZookeeperAccess
+from strongbox.wiring.controller import _inherited_broker_settings
 from tests.unit.host_files import LOG, written
 from tests.unit.host_files import properties as parsed
 from tests.unit.roles.kafka.test_files import PEM, PKCS12, shown
@@ -29,7 +33,7 @@ SERVERS = [f"c{number}.example.test:9096" for number in (1, 2, 3)]
 
 
 def store(kind=StoreType.PEM):
-    return paths(f"{Layout(COMMON.base_dir).tls}/{STORE}", kind)
+    return build_store_paths(f"{ControllerLayout(COMMON.base_dir).tls}/{STORE}", kind)
 
 
 def settings(**of):
@@ -42,7 +46,7 @@ def host(kind=StoreType.PEM, **of):
         common=COMMON,
         software="/opt/strongbox/dist/0123456789abcdef",
         log=replace(LOG, unit="kafka-controller"),
-        quorum=Quorum(SERVERS, store(kind), 1001, SERVERS[0]),
+        quorum=QuorumAccess(SERVERS, store(kind), 1001, SERVERS[0]),
         declared=[1001, 1002, 1003],
         super_users=["User:broker@cluster", "User:admin@operators"],
         of_cluster={"min.insync.replicas": "2"},
@@ -50,7 +54,7 @@ def host(kind=StoreType.PEM, **of):
 
 
 def text(of, name):
-    return written(wanted(of), name).content
+    return written(render_controller_files(of), name).content
 
 
 def of_both(kind):
@@ -58,9 +62,9 @@ def of_both(kind):
 
 
 def in_kraft(kind=StoreType.PEM):
-    internal = paths("/srv/strongbox/kafka/tls/internal", kind)
+    internal = build_store_paths("/srv/strongbox/kafka/tls/internal", kind)
     stores = replace(PEM, internal=internal)
-    return replace(broker(stores), ensemble=None, quorum=Quorum(SERVERS, internal, 1))
+    return replace(broker(stores), ensemble=None, quorum=QuorumAccess(SERVERS, internal, 1))
 
 
 def test_there_is_one_port_and_it_asks_for_certificates():
@@ -97,7 +101,7 @@ def test_a_certificate_gives_the_rights_of_its_unit_and_no_others():
 def test_brokers_and_controllers_are_told_the_same(kind):
     own, other = (
         parsed(text(host(kind), "controller.properties")),
-        parsed(broker_properties(in_kraft(kind))),
+        parsed(render_server_properties(in_kraft(kind))),
     )
     for key in ("controller.quorum.bootstrap.servers", "super.users", "authorizer.class.name"):
         assert own[key] == other[key]
@@ -113,7 +117,7 @@ def test_brokers_and_controllers_are_told_the_same(kind):
 
 def test_nothing_on_such_a_broker_speaks_of_zookeeper():
     broker = replace(in_kraft(), release=KAFKA_4)
-    files = [item for item in of_broker(broker) if isinstance(item, ManagedFile)]
+    files = [item for item in render_broker_files(broker) if isinstance(item, ManagedFile)]
     # kafka-cli knows the options of both releases.
     named = re.compile(b"(?<!--)zookeeper", re.IGNORECASE)
     assert [item.path for item in files if named.search(item.content)] == []
@@ -122,9 +126,9 @@ def test_nothing_on_such_a_broker_speaks_of_zookeeper():
 @pytest.mark.parametrize("kind", StoreType)
 def test_a_broker_that_is_to_leave_zookeeper_knows_controllers_too(kind):
     before = broker(of_both(kind))
-    quorum = Quorum(SERVERS, before.stores.internal, 1)
+    quorum = QuorumAccess(SERVERS, before.stores.internal, 1)
     config, former = (
-        parsed(broker_properties(item)) for item in (replace(before, quorum=quorum), before)
+        parsed(render_server_properties(item)) for item in (replace(before, quorum=quorum), before)
     )
     assert config["zookeeper.metadata.migration.enable"] == "true"
     assert config["controller.quorum.bootstrap.servers"] == ",".join(SERVERS)
@@ -144,7 +148,7 @@ def test_a_broker_that_is_to_leave_zookeeper_knows_controllers_too(kind):
 def test_a_controller_writes_to_zookeeper_until_the_last_step(kind):
     client = shown(of_both(kind))
     last = replace(host(kind), quorum=replace(host(kind).quorum, votes=False))
-    before = replace(last, ensemble=Ensemble(["zk2:2182", "zk1:2182"], "/kafka", client))
+    before = replace(last, ensemble=ZookeeperAccess(["zk2:2182", "zk1:2182"], "/kafka", client))
     config = parsed(text(before, "controller.properties"))
     assert config["zookeeper.connect"] == "zk1:2182,zk2:2182/kafka"
     assert config["zookeeper.metadata.migration.enable"] == "true"
@@ -158,9 +162,9 @@ def test_a_controller_writes_to_zookeeper_until_the_last_step(kind):
 
 
 def test_only_the_first_controller_begins_a_cluster():
-    first = host().quorum.format_command(host(), host().properties, alone=True)
+    first = host().quorum.format_storage_command(host(), host().properties, alone=True)
     assert "--standalone" in first and "random-uuid" in first
-    later = host().quorum.format_command(host(), host().properties)
+    later = host().quorum.format_storage_command(host(), host().properties)
     assert "--no-initial-controllers" in later and "random-uuid" not in later
     assert "--ignore-formatted" in first and "--ignore-formatted" in later
 
@@ -185,24 +189,26 @@ def test_controllers_are_told_what_they_decide_by():
     }
     shared = {"common_cluster": "a", "volumes_unencrypted": True, "kafka_archive": "a"}
     shared["kafka_config"] = theirs | own
-    cluster = load({
-        "c1": Declared(["controllers"], {"controller_id": 1001, "common_hostname": "c1", **shared}),
+    cluster = build_cluster({
+        "c1": RawInventoryHost(["controllers"], {"controller_id": 1001, "common_hostname": "c1", **shared}),
         **{
-            f"kafka{id_}": Declared(
+            f"kafka{id_}": RawInventoryHost(
                 ["brokers"],
                 shared | {"kafka_broker_id": id_, "common_hostname": f"kafka{id_}"},
             )
             for id_ in (1, 2, 3)
         },
     })  # fmt: skip
-    told = parsed(text(replace(host(), **_of_brokers(cluster)), "controller.properties"))
+    told = parsed(
+        text(replace(host(), **_inherited_broker_settings(cluster)), "controller.properties")
+    )
     assert theirs.items() <= told.items()
     assert not own.keys() & told.keys()
 
 
 def test_no_folder_is_formatted_while_its_volume_is_missing(tmp_path):
     of = replace(host(), guard=UnitGuard(("/", str(tmp_path))))
-    command = of.quorum.format_command(of, of.properties)
+    command = of.quorum.format_storage_command(of, of.properties)
     said = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=False)
     assert said.returncode == 1
     assert said.stderr.endswith("or deploys/site.py when it is new\n")

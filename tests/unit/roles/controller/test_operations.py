@@ -9,14 +9,18 @@ import pytest
 from pyinfra import state
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.fact_cache import forget
-from strongbox.protocol.kafka_api import Replica, SeenQuorum
+from strongbox.engine.fact_cache import clear_fact_cache
+from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
 from strongbox.roles.controller import deploy, operations
-from strongbox.roles.controller.files import started_with
-from strongbox.roles.controller.host.controller import SeenController
+from strongbox.roles.controller.files import expected_start_digests
+from strongbox.roles.controller.host.controller import ObservedController
 from strongbox.roles.controller.operations import CONTROLLER
 from strongbox.services import lifecycle
-from strongbox.services.lifecycle import Lifecycle, restart, start
+from strongbox.services.lifecycle import (
+    ServiceLifecycle,
+    ensure_service_started,
+    restart_if_outdated,
+)
 from tests.answers import answer
 from tests.unit.roles.controller.test_files import COMMON, host
 from tests.unit.roles.kafka.test_operations import NAMES, Run
@@ -29,7 +33,7 @@ CONTROLLERS = {
     )
     for number, name in enumerate(NAMES, 1)
 }
-WELL = SeenQuorum(1003, [Replica(node, "a", 1000) for node in (1001, 1002, 1003)], [])
+WELL = ObservedQuorum(1003, [QuorumReplica(node, "a", 1000) for node in (1001, 1002, 1003)], [])
 
 
 def said(name, quorum=WELL, running=True, data=True, askable=True, **other):
@@ -37,9 +41,9 @@ def said(name, quorum=WELL, running=True, data=True, askable=True, **other):
 
     :param other: what its controller was started with.
     """
-    return SeenController(
+    return ObservedController(
         running=running, enabled=data, stores=STORES, has_data=data, askable=askable,
-        started_with={**started_with(CONTROLLERS[name]), "stores": STORES, **other},
+        started_with={**expected_start_digests(CONTROLLERS[name]), "stores": STORES, **other},
         quorum=quorum if running else None,
     )  # fmt: skip
 
@@ -63,7 +67,11 @@ def impatient(monkeypatch):
 def started(name, texts, after_others=False):
     with Run(of(texts)) as run:
         return run.commands(
-            name, start, service=CONTROLLER, hosts=CONTROLLERS, after_others=after_others
+            name,
+            ensure_service_started,
+            service=CONTROLLER,
+            hosts=CONTROLLERS,
+            after_others=after_others,
         )
 
 
@@ -75,7 +83,7 @@ def test_one_controller_begins_a_cluster_and_the_others_join_it():
         OperationError, match=r"kafka2: not started, as the first controller, .* has no"
     ):
         started(NAMES[1], none)
-    alone = SeenQuorum(1001, [Replica(1001, "a", 1000)], [])
+    alone = ObservedQuorum(1001, [QuorumReplica(1001, "a", 1000)], [])
     one = none | {NAMES[0]: said(NAMES[0], alone)}
     format_, *_ = started(NAMES[1], one, after_others=True)
     assert "--no-initial-controllers" in format_
@@ -84,20 +92,20 @@ def test_one_controller_begins_a_cluster_and_the_others_join_it():
 def test_controllers_on_rebuilt_machines_do_not_begin_while_brokers_have_data():
     seen = {name: said(name, None, running=False, data=name == NAMES[0]) for name in NAMES}
     with Run(of(seen)) as run, run.on(NAMES[0]):
-        forget()
+        clear_fact_cache()
         with pytest.raises(OperationError, match="a majority of the controllers has lost its data"):
-            deploy.start_down(CONTROLLERS, lambda: True, lambda _: False)
+            deploy.start_stopped(CONTROLLERS, lambda: True, lambda _: False)
 
 
 def test_controllers_come_to_one_that_cannot_be_asked_yet(monkeypatch):
     seen = {name: said(name, None, running=False, data=False) for name in NAMES}
     seen[NAMES[0]] = said(NAMES[0], None, askable=False)
     begun = []
-    monkeypatch.setattr(Lifecycle, "start_down", lambda *_, **more: begun.append(more))
+    monkeypatch.setattr(ServiceLifecycle, "start_stopped", lambda *_, **more: begun.append(more))
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     with Run(of(seen)) as run, run.on(NAMES[0]):
-        forget()
-        deploy.start_down(CONTROLLERS, lambda: True, lambda _: False)
+        clear_fact_cache()
+        deploy.start_stopped(CONTROLLERS, lambda: True, lambda _: False)
     assert begun
 
 
@@ -107,7 +115,7 @@ def test_one_with_data_is_never_formatted():
 
 
 def test_an_empty_one_waits_for_a_majority():
-    lagging = replace(WELL, voters=[*WELL.voters[:2], Replica(1003, "a", 9000)])
+    lagging = replace(WELL, voters=[*WELL.voters[:2], QuorumReplica(1003, "a", 9000)])
     seen = {name: said(name, lagging) for name in NAMES}
     seen[NAMES[0]] = said(NAMES[0], None, running=False, data=False)
     with pytest.raises(OperationError, match="too few caught-up voters"):
@@ -117,7 +125,7 @@ def test_an_empty_one_waits_for_a_majority():
 def test_a_restart_that_the_others_would_not_survive_is_refused():
     nobody = {name: said(name, None, config="0" * 64) for name in NAMES}
     with Run(of(nobody)) as run, pytest.raises(OperationError, match="no active controller"):
-        run.commands(NAMES[0], restart, service=CONTROLLER, hosts=CONTROLLERS)
+        run.commands(NAMES[0], restart_if_outdated, service=CONTROLLER, hosts=CONTROLLERS)
 
 
 @pytest.mark.parametrize(("kept", "sent"), [(2, False), (None, False), (1, True)])
@@ -141,7 +149,9 @@ OLDER = replace(WELL, level=19, newest=33, gone=[7, 1002])
 )
 def test_an_upgrade_ends_when_the_operator_says_so(known, sent, warned, caplog):
     with Run(of({name: said(name, known) for name in NAMES})) as run:
-        commands = run.commands(NAMES[0], operations.completed, controllers=CONTROLLERS)
+        commands = run.commands(
+            NAMES[0], operations.unregister_old_controllers, controllers=CONTROLLERS
+        )
     assert [command.rpartition(" 'forget")[2] for command in commands] == [
         step.removeprefix("forget") + "'" for step in sent
     ]
@@ -155,7 +165,7 @@ def test_controllers_are_forgotten_from_which_these_took_over(level, sent, caplo
     known, node = replace(WELL, level=level, newest=34), CONTROLLERS[NAMES[0]]
     after = CONTROLLERS | {NAMES[0]: replace(node, settings=node.settings.after({9, 1002}))}
     with Run(of({name: said(name, known) for name in NAMES})) as run:
-        commands = run.commands(NAMES[0], operations.completed, controllers=after)
+        commands = run.commands(NAMES[0], operations.unregister_old_controllers, controllers=after)
     assert [shlex.split(command)[-1] for command in commands] == sent
     assert "features upgrade" in caplog.text
 
@@ -165,11 +175,11 @@ def test_controllers_are_forgotten_from_which_these_took_over(level, sent, caplo
 )
 def test_old_controllers_are_upgraded_before_they_lose_their_votes(of_ours, steps):
     """There is no way back from that, and none is needed for ours."""
-    with_old = replace(WELL, voters=[*WELL.voters, Replica(9, "a", 1000)])
+    with_old = replace(WELL, voters=[*WELL.voters, QuorumReplica(9, "a", 1000)])
     quorum = CONTROLLERS[NAMES[0]].quorum
     with Run(of({NAMES[0]: said(NAMES[0], with_old)})) as run:
         commands = run.commands(
-            NAMES[0], operations.votes_taken,
+            NAMES[0], operations.remove_voters,
             quorum=quorum, ours=[1001, 1002, 1003], old=[9], of_ours=of_ours,
         )  # fmt: skip
     assert [shlex.split(command)[-1] for command in commands] == steps
@@ -189,7 +199,7 @@ def test_another_id_or_port_than_the_hosts_is_refused():
     other = replace(said(NAMES[0]), node_id=7, port=9097)
     with Run(of({NAMES[0]: other})) as run, run.on(NAMES[0]):
         seen = CONTROLLER.observe(NAMES[0], CONTROLLERS)
-        first, second = deploy._changes_refused({NAMES[0]: seen}, CONTROLLERS)
+        first, second = deploy._find_unsafe_changes({NAMES[0]: seen}, CONTROLLERS)
     assert "controller_id is 1001, but its data folder belongs to controller 7" in first
     assert "controller_port cannot change from 9097 to 9096" in second
 
@@ -198,24 +208,24 @@ def test_another_id_or_port_than_the_hosts_is_refused():
 def test_a_node_that_has_lost_the_controllers_is_told(node, lost):
     asked = replace(CONTROLLERS[NAMES[1]].quorum, node=node)
     with Run(of({NAMES[1]: said(NAMES[1])})):
-        found = operations.deviations(NAMES[1], "kafka-controller", asked)
+        found = operations.check_metadata_lag(NAMES[1], "kafka-controller", asked)
     assert bool(found) == lost
 
 
 def test_a_node_that_is_late_for_a_moment_has_lost_nobody(monkeypatch):
-    late = replace(WELL, voters=[WELL.voters[0], Replica(1002, "a", -1), WELL.voters[2]])
+    late = replace(WELL, voters=[WELL.voters[0], QuorumReplica(1002, "a", -1), WELL.voters[2]])
     told = [None, late, WELL]
-    monkeypatch.setattr(operations, "told", lambda *_: told.pop(0))
+    monkeypatch.setattr(operations, "fetch_quorum_status", lambda *_: told.pop(0))
     monkeypatch.setattr(lifecycle, "SETTLES_S", 60.0)
     monkeypatch.setattr(lifecycle.gevent, "sleep", lambda _: None)
     quorum = replace(CONTROLLERS[NAMES[1]].quorum, node=1002)
-    assert operations.deviations(NAMES[1], "kafka-controller", quorum) == []
+    assert operations.check_metadata_lag(NAMES[1], "kafka-controller", quorum) == []
 
 
 def test_whether_a_node_has_lost_the_controllers_is_unknown_without_them():
     silent = of({NAMES[1]: said(NAMES[1], None)})
     with Run(silent), pytest.raises(OperationError, match="no active controller"):
-        operations.deviations(NAMES[1], "kafka-controller", CONTROLLERS[NAMES[1]].quorum)
+        operations.check_metadata_lag(NAMES[1], "kafka-controller", CONTROLLERS[NAMES[1]].quorum)
 
 
 def test_the_active_one_restarts_last_whichever_it_is_by_then(monkeypatch):
@@ -225,8 +235,8 @@ def test_the_active_one_restarts_last_whichever_it_is_by_then(monkeypatch):
         leader = CONTROLLERS[active].settings.id
         texts = {name: said(name, replace(WELL, leader=leader)) for name in NAMES}
         with Run(of(texts)) as run, run.on(NAMES[0]):
-            forget()
-            turns.append(CONTROLLER.next(CONTROLLERS, NAMES, len(turns)))
+            clear_fact_cache()
+            turns.append(CONTROLLER.host_for_turn(CONTROLLERS, NAMES, len(turns)))
         # While the first restarts, another one becomes active that is yet to restart.
         active = next(name for name in reversed(NAMES) if name != turns[0])
     assert turns[1:] == [NAMES[0], active]
@@ -234,13 +244,13 @@ def test_the_active_one_restarts_last_whichever_it_is_by_then(monkeypatch):
 
 def test_one_that_does_not_answer_has_its_turn_as_such(monkeypatch):
     told = []
-    monkeypatch.setattr(lifecycle, "next_turn", lambda of: told.extend(of) or NAMES[:1])
+    monkeypatch.setattr(lifecycle, "choose_next_servers", lambda of: told.extend(of) or NAMES[:1])
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     texts = {name: said(name, replace(WELL, leader=1001)) for name in NAMES}
     texts[NAMES[2]] = replace(said(NAMES[2], None), silent=True)
     with Run(of(texts)) as run, run.on(NAMES[0]):
-        forget()
-        CONTROLLER.next(CONTROLLERS, NAMES, 0)
+        clear_fact_cache()
+        CONTROLLER.host_for_turn(CONTROLLERS, NAMES, 0)
     assert [item.name for item in told if not item.serves] == [NAMES[2]]
 
 
@@ -249,7 +259,7 @@ def test_a_controller_does_not_come_with_the_number_of_another():
     with pytest.raises(
         OperationError, match=r"controller_id: 1001 is already a node ID .* such as 2001"
     ):
-        deploy.let_vote(None, [1001, 1002, 1003], {1, 1001})
+        deploy.prepare_quorum_for_joining(None, [1001, 1002, 1003], {1, 1001})
 
 
 def test_controllers_of_a_cluster_that_goes_back_are_dismissed_together(monkeypatch):
@@ -257,11 +267,11 @@ def test_controllers_of_a_cluster_that_goes_back_are_dismissed_together(monkeypa
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     texts = {name: said(name) for name in NAMES}
     with Run(of(texts), limit=[NAMES[0]]) as run, run.on(NAMES[0]):
-        forget()
+        clear_fact_cache()
         with pytest.raises(
             OperationError, match="kafka3: these controllers remain from an unfinished"
         ):
-            deploy.dismiss(CONTROLLERS)
+            deploy.stop_and_wipe_controllers(CONTROLLERS)
 
 
 def test_data_without_a_unit_is_emptied_too():
@@ -270,7 +280,7 @@ def test_data_without_a_unit_is_emptied_too():
         seen = replace(said(NAMES[0], None, running=False), enabled=unit)
         with Run(of({NAMES[0]: seen})) as run:
             node = CONTROLLERS[NAMES[0]]
-            *stops, empties = run.commands(NAMES[0], operations.stopped_and_empty, node=node)
+            *stops, empties = run.commands(NAMES[0], operations.stop_and_wipe_controller, node=node)
         assert bool(stops) == unit and "-delete" in empties
 
 
@@ -279,6 +289,6 @@ def test_controllers_that_may_decide_are_not_emptied(monkeypatch):
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     texts = {name: said(name, None, running=False) for name in NAMES}
     with Run(of(texts)) as run, run.on(NAMES[0]):
-        forget()
+        clear_fact_cache()
         with pytest.raises(OperationError, match="remove the group zookeepers from"):
-            deploy.dismiss(CONTROLLERS, lambda: False)
+            deploy.stop_and_wipe_controllers(CONTROLLERS, lambda: False)

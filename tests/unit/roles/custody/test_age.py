@@ -25,7 +25,7 @@ def custody(tmp_path_factory):
 
 
 def test_each_operator_can_unwrap_alone(tmp_path):
-    names = [age_identity.create(tmp_path / name) for name in ("anna", "ben")]
+    names = [age_identity.create_age_identity(tmp_path / name) for name in ("anna", "ben")]
     both = AgeCustody(names, IdentitySource())
     key, wrapped = both.new_key(CONTEXT)
     for name in ("anna", "ben"):
@@ -37,7 +37,8 @@ def test_each_operator_can_unwrap_alone(tmp_path):
 def test_rotation_goes_to_the_present_recipients(tmp_path):
     old, new = local(tmp_path, "old"), local(tmp_path, "new")
     both = AgeCustody(
-        (age_identity.create(tmp_path / "third"),), IdentitySource(file=str(tmp_path / "old.age"))
+        (age_identity.create_age_identity(tmp_path / "third"),),
+        IdentitySource(file=str(tmp_path / "old.age")),
     )
     key, wrapped = old.new_key(CONTEXT)
     assert not both.is_current(wrapped)
@@ -116,7 +117,7 @@ def test_recipient_with_a_typing_error():
 
 def test_identity_is_read_once_and_only_to_unwrap(tmp_path):
     path, count = tmp_path / "id", tmp_path / "count"
-    recipient = age_identity.create(path)
+    recipient = age_identity.create_age_identity(path)
     command = ("sh", "-c", f"echo x >>{count}; cat {path}")
     custody = AgeCustody((recipient,), IdentitySource(command=command))
     key, wrapped = custody.new_key(CONTEXT)
@@ -130,7 +131,7 @@ def test_identity_is_read_once_and_only_to_unwrap(tmp_path):
 def test_a_source_that_failed_is_not_asked_again(tmp_path):
     count = tmp_path / "count"
     source = IdentitySource(command=("sh", "-c", f"echo x >>{count}; exit 3"))
-    custody = AgeCustody((age_identity.create(tmp_path / "id"),), source)
+    custody = AgeCustody((age_identity.create_age_identity(tmp_path / "id"),), source)
     _, wrapped = custody.new_key(CONTEXT)
     for _ in range(2):
         with pytest.raises(CustodyError, match="command 'sh' failed with exit code 3"):
@@ -139,7 +140,7 @@ def test_a_source_that_failed_is_not_asked_again(tmp_path):
 
 
 def test_identity_is_nowhere(tmp_path):
-    custody = AgeCustody((age_identity.create(tmp_path / "id"),), IdentitySource())
+    custody = AgeCustody((age_identity.create_age_identity(tmp_path / "id"),), IdentitySource())
     _, wrapped = custody.new_key(CONTEXT)
     with pytest.raises(CustodyError, match="set custody_identity_file or custody_identity_command"):
         custody.unwrap(wrapped, CONTEXT)
@@ -148,28 +149,28 @@ def test_identity_is_nowhere(tmp_path):
 @pytest.mark.parametrize("mode", [0o640, 0o604, 0o620])
 def test_identity_that_others_can_read(tmp_path, mode):
     path = tmp_path / "an id"
-    age_identity.create(path)
+    age_identity.create_age_identity(path)
     path.chmod(mode)
     with pytest.raises(CustodyError, match=f"can be read by others.*chmod 600 '{path}'"):
-        age_identity.read(IdentitySource(file=str(path)))
+        age_identity.load_age_identities(IdentitySource(file=str(path)))
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
 def test_identity_that_belongs_to_another_user(tmp_path):
     path = tmp_path / "id"
-    age_identity.create(path)
+    age_identity.create_age_identity(path)
     os.chown(path, 12345, -1)
     with pytest.raises(CustodyError, match=f"user with id 12345.*chown 0 {path}"):
-        age_identity.read(IdentitySource(file=str(path)))
+        age_identity.load_age_identities(IdentitySource(file=str(path)))
 
 
 def test_identity_that_is_no_file(tmp_path):
     os.mkfifo(tmp_path / "pipe", 0o600)
     for path in (tmp_path / "pipe", tmp_path):
         with pytest.raises(CustodyError, match="is not a regular file"):
-            age_identity.read(IdentitySource(file=str(path)))
+            age_identity.load_age_identities(IdentitySource(file=str(path)))
     with pytest.raises(CustodyError, match="No such file"):
-        age_identity.read(IdentitySource(file=str(tmp_path / "absent")))
+        age_identity.load_age_identities(IdentitySource(file=str(tmp_path / "absent")))
 
 
 @pytest.mark.parametrize(
@@ -188,7 +189,7 @@ def test_identity_that_is_something_else(tmp_path, content, reason):
     path.write_text(content.replace("{canary}", secret))
     path.chmod(0o600)
     with pytest.raises(CustodyError, match=reason) as error:
-        age_identity.read(IdentitySource(file=str(path)))
+        age_identity.load_age_identities(IdentitySource(file=str(path)))
     assert secret not in str(error.value)
     assert error.value.__cause__ is None
 
@@ -196,16 +197,16 @@ def test_identity_that_is_something_else(tmp_path, content, reason):
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_an_identity_is_read_as_windows_saves_it(tmp_path, encoding):
     path = tmp_path / "identity"
-    recipient = age_identity.create(path)
+    recipient = age_identity.create_age_identity(path)
     path.write_bytes(path.read_text().replace("\n", " \r\n").encode(encoding))
-    assert age_identity.read(IdentitySource(str(path))).recipients == (recipient,)
+    assert age_identity.load_age_identities(IdentitySource(str(path))).recipients == (recipient,)
 
 
 def test_several_identities_are_all_tried(tmp_path):
     custody = local(tmp_path)
     key, wrapped = custody.new_key(CONTEXT)
     other = tmp_path / "other"
-    age_identity.create(other)
+    age_identity.create_age_identity(other)
     other.write_text(other.read_text() + "\n" + (tmp_path / "operator.age").read_text())
     both = AgeCustody(custody._recipients, IdentitySource(file=str(other)))
     assert both.unwrap(wrapped, CONTEXT) == key
@@ -225,17 +226,17 @@ def test_no_identity_is_ever_shown(tmp_path):
 
 def test_an_identity_is_never_overwritten(tmp_path):
     path = tmp_path / "id"
-    age_identity.create(path)
+    age_identity.create_age_identity(path)
     before = path.read_bytes()
     assert path.stat().st_mode & 0o777 == 0o600
     with pytest.raises(CustodyError, match="never overwritten"):
-        age_identity.create(path)
+        age_identity.create_age_identity(path)
     assert path.read_bytes() == before
     with pytest.raises(CustodyError, match="Not a directory"):
-        age_identity.create(path / "id")
+        age_identity.create_age_identity(path / "id")
 
 
 def test_the_folder_of_an_identity_is_made(tmp_path):
     path = tmp_path / ".config" / "strongbox.age"
-    age_identity.create(path)
+    age_identity.create_age_identity(path)
     assert path.parent.stat().st_mode & 0o777 == 0o700

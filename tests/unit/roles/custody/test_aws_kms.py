@@ -11,7 +11,7 @@ from botocore.stub import Stubber
 
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.custody.aws_kms import AwsKmsCustody
-from strongbox.roles.custody.mute_aws_logs import quiet
+from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError, WrappedKey
 from tests.speed import nobody
 
@@ -148,14 +148,14 @@ def test_other_unusable_states(stubbed):
     ],
 )
 def test_failures_of_boto3(failure, reason, away):
-    error = aws_kms.meaning(failure, "kms:Decrypt", ARN, CONTEXT)
+    error = aws_kms.translate_boto_error(failure, "kms:Decrypt", ARN, CONTEXT)
     assert reason in str(error)
     assert isinstance(error, CustodyAway) == away
     assert "the key" not in str(error).removeprefix("kms:Decrypt with").replace(str(CONTEXT), "")
 
 
 def test_nothing_is_passed_on_of_an_answer_without_a_code():
-    error = aws_kms.meaning(ClientError({}, "Decrypt"), "kms:Decrypt", ARN, CONTEXT)
+    error = aws_kms.translate_boto_error(ClientError({}, "Decrypt"), "kms:Decrypt", ARN, CONTEXT)
     assert "KMS refuses the request ()" in str(error)
 
 
@@ -260,8 +260,8 @@ def test_levels_come_back_when_the_last_one_leaves():
     logger = logging.getLogger("botocore.parsers")
     before = logger.level
     logger.setLevel(logging.DEBUG)
-    with quiet():
-        with quiet():
+    with mute_aws_logging():
+        with mute_aws_logging():
             assert not logger.isEnabledFor(logging.CRITICAL)
         assert not logger.isEnabledFor(logging.CRITICAL)
     assert logger.level == logging.DEBUG

@@ -13,12 +13,12 @@ from click.testing import CliRunner
 from moto.server import ThreadedMotoServer
 
 from strongbox.cli import common, main
-from strongbox.inventory.cluster import Declared, load
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.custody import age_identity, recovery_key
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.aws_kms import AwsKmsCustody
-from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import KeyContext
 from tests.kmip import Platform
 from tests.speed import HANGS_S
@@ -39,7 +39,7 @@ class Site:
 
     folder: Path
     settings: dict[str, Any]
-    hosts: dict[str, Declared] = field(default_factory=dict)
+    hosts: dict[str, RawInventoryHost] = field(default_factory=dict)
 
     def write(self, **settings):
         volume = {"device": "/dev/disk/by-id/one", "min_gib": 1, "max_gib": 9}
@@ -51,12 +51,12 @@ class Site:
             members.append((f"kafka{number}", "brokers", broker))
         for number, (name, group, own) in enumerate(members):
             own |= {"common_hostname": f"{name}.test", "common_addresses": [f"10.0.0.{number}"]}
-            self.hosts[name] = Declared({group}, shared | self.settings | settings | own)
+            self.hosts[name] = RawInventoryHost({group}, shared | self.settings | settings | own)
 
     def cluster(self, path):
         """In place of pyinfra's way to read it, which patches this process for gevent."""
         assert path == "cluster.py"
-        return load(self.hosts)
+        return build_cluster(self.hosts)
 
     def run(self, *arguments):
         return CliRunner().invoke(main, ["custody", *arguments])
@@ -67,7 +67,7 @@ class Site:
     @property
     def records(self):
         """Of the keys that Anna can unwrap."""
-        return Records("custody", self.custody(*self.settings["custody_recipients"]))
+        return KeyBackupStore("custody", self.custody(*self.settings["custody_recipients"]))
 
     def refused(self, said, *arguments):
         result = self.run(*arguments)
@@ -79,7 +79,7 @@ class Site:
 @pytest.fixture
 def site(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    recipient = age_identity.create(tmp_path / "anna.age")
+    recipient = age_identity.create_age_identity(tmp_path / "anna.age")
     made = Site(tmp_path, {"custody_recipients": [recipient], "custody_identity_file": "anna.age"})
     made.write()
     # The package has the command of that name, not the module.
@@ -93,7 +93,7 @@ def test_init_needs_no_inventory(site):
     assert result.exit_code == 0, result.output
     path = site.folder / "ben.age"
     assert path.stat().st_mode & 0o777 == 0o600
-    (recipient,) = age_identity.read(IdentitySource(file=str(path))).recipients
+    (recipient,) = age_identity.load_age_identities(IdentitySource(file=str(path))).recipients
     assert f'custody_recipients = ["{recipient}"]' in result.output
     assert 'custody_identity_file = "ben.age"' in result.output
     assert "AGE-SECRET-KEY" not in result.output
@@ -128,13 +128,15 @@ def test_init_never_overwrites(site):
 
 
 def test_show(site):
-    records = Records("custody", site.custody(*site.settings["custody_recipients"]))
-    records.put_recovery(CONTEXT, UUID, 2, recovery_key.generate().passphrase)
-    records.put_header(CONTEXT, UUID, 3, b"LUKS")
+    records = KeyBackupStore("custody", site.custody(*site.settings["custody_recipients"]))
+    records.save_recovery_key(CONTEXT, UUID, 2, recovery_key.generate_recovery_key().passphrase)
+    records.save_header_backup(CONTEXT, UUID, 3, b"LUKS")
     gone = replace(CONTEXT, host="gone.test")
-    records.put_header(gone, UUID, 1, b"LUKS")
-    stranger = Records("custody", site.custody(age_identity.create(site.folder / "x")))
-    stranger.put_header(gone, UUID, 2, b"LUKS")
+    records.save_header_backup(gone, UUID, 1, b"LUKS")
+    stranger = KeyBackupStore(
+        "custody", site.custody(age_identity.create_age_identity(site.folder / "x"))
+    )
+    stranger.save_header_backup(gone, UUID, 2, b"LUKS")
     (site.folder / "anna.age").unlink()
     result = site.run("show", "-i", "cluster.py")
     assert result.exit_code == 0, result.output
@@ -146,9 +148,9 @@ def test_show(site):
 
 
 def test_recover_prints_only_what_it_is_told_to(site):
-    keys = {epoch: recovery_key.generate() for epoch in (1, 2)}
+    keys = {epoch: recovery_key.generate_recovery_key() for epoch in (1, 2)}
     for epoch, key in keys.items():
-        site.records.put_recovery(CONTEXT, UUID, epoch, key.passphrase)
+        site.records.save_recovery_key(CONTEXT, UUID, epoch, key.passphrase)
     refused = site.refused("add --yes-print", "recover", "-i", "cluster.py", "zk1", "main")
     assert not any(key.reveal() in refused for key in keys.values())
     result = site.run("recover", "-i", "cluster.py", "zk1", "main", "--yes-print")
@@ -205,9 +207,9 @@ def test_from_kms_to_vault(site, bao, monkeypatch):
         endpoint = "http://{}:{}".format(*server.get_host_and_port())
         client = boto3.client("kms", region_name="eu-central-1", endpoint_url=endpoint)
         arn = client.create_key()["KeyMetadata"]["Arn"]
-        key = recovery_key.generate()
-        records = Records("custody", AwsKmsCustody(arn, endpoint))
-        records.put_recovery(CONTEXT, UUID, 1, key.passphrase)
+        key = recovery_key.generate_recovery_key()
+        records = KeyBackupStore("custody", AwsKmsCustody(arn, endpoint))
+        records.save_recovery_key(CONTEXT, UUID, 1, key.passphrase)
         on_vault(site, bao.address, bao.ca)
         site.write(custody_kms_old_keys=[arn], custody_kms_endpoint=endpoint)
         shown = on_a_terminal(site, environment, "rewrap", "recover zk1 main")
@@ -240,24 +242,24 @@ def on_vault(site, address, ca):
     ],
 )
 def test_recover_without_a_record(site, arguments, reason):
-    key = recovery_key.generate().passphrase
-    site.records.put_recovery(replace(CONTEXT, host="kafka1.test"), UUID, 1, key)
+    key = recovery_key.generate_recovery_key().passphrase
+    site.records.save_recovery_key(replace(CONTEXT, host="kafka1.test"), UUID, 1, key)
     site.refused(reason, "recover", "-i", "cluster.py", *arguments, "--yes-print")
 
 
 def test_recover_what_is_no_recovery_key(site):
-    site.records.put_recovery(CONTEXT, UUID, 1, b"\x1b[31m something else")
+    site.records.save_recovery_key(CONTEXT, UUID, 1, b"\x1b[31m something else")
     words = ("recover", "-i", "cluster.py", "zk1", "main", "--yes-print")
     assert "\x1b" not in site.refused("does not contain a valid recovery key", *words)
 
 
 def test_rewrap(site):
     anna = site.settings["custody_recipients"][0]
-    records = Records("custody", site.custody(anna))
-    records.put_recovery(CONTEXT, UUID, 1, recovery_key.generate().passphrase)
-    records.put_header(CONTEXT, UUID, 1, b"LUKS")
+    records = KeyBackupStore("custody", site.custody(anna))
+    records.save_recovery_key(CONTEXT, UUID, 1, recovery_key.generate_recovery_key().passphrase)
+    records.save_header_backup(CONTEXT, UUID, 1, b"LUKS")
     assert "nothing to do" in site.run("rewrap", "-i", "cluster.py").output
-    ben = age_identity.create(site.folder / "ben.age")
+    ben = age_identity.create_age_identity(site.folder / "ben.age")
     site.write(custody_recipients=[anna, ben])
     result = site.run("rewrap", "-i", "cluster.py")
     assert result.exit_code == 0
@@ -269,20 +271,22 @@ def test_rewrap(site):
 
 def test_rewrap_with_the_wrong_identity(site):
     (anna,) = site.settings["custody_recipients"]
-    site.records.put_header(CONTEXT, UUID, 1, b"LUKS")
-    ben = age_identity.create(site.folder / "ben.age")
+    site.records.save_header_backup(CONTEXT, UUID, 1, b"LUKS")
+    ben = age_identity.create_age_identity(site.folder / "ben.age")
     site.write(custody_recipients=[anna, ben], custody_identity_file="ben.age")
     output = site.refused("was wrapped before the age identity", "rewrap", "-i", "cluster.py")
     assert "run the command again to finish" in output
 
 
 def test_rewrap_goes_on_after_a_record_that_nobody_opens(site):
-    stranger = Records("custody", site.custody(age_identity.create(site.folder / "x")))
-    stranger.put_header(replace(CONTEXT, host="gone.test"), UUID, 1, b"LUKS")
-    site.records.put_header(CONTEXT, UUID, 1, b"LUKS")
+    stranger = KeyBackupStore(
+        "custody", site.custody(age_identity.create_age_identity(site.folder / "x"))
+    )
+    stranger.save_header_backup(replace(CONTEXT, host="gone.test"), UUID, 1, b"LUKS")
+    site.records.save_header_backup(CONTEXT, UUID, 1, b"LUKS")
     recipients = [
         *site.settings["custody_recipients"],
-        age_identity.create(site.folder / "ben.age"),
+        age_identity.create_age_identity(site.folder / "ben.age"),
     ]
     site.write(custody_recipients=recipients)
     output = site.refused("on gone.test", "rewrap", "-i", "cluster.py")
@@ -351,8 +355,8 @@ def test_policy_without_kms(site):
 
 
 def test_a_key_platform(site):
-    key = recovery_key.generate()
-    site.records.put_recovery(CONTEXT, UUID, 1, key.passphrase)
+    key = recovery_key.generate_recovery_key()
+    site.records.save_recovery_key(CONTEXT, UUID, 1, key.passphrase)
     with Platform(site.folder) as platform:
         unique_id = platform.create("kafka")
         site.settings |= kmip_settings(platform) | {"custody_kmip_key": unique_id}

@@ -78,7 +78,10 @@ def vault(request, folder):
 
 def local(folder):
     path = folder / "identity"
-    return {"custody_recipients": [age_identity.create(path)], "custody_identity_file": str(path)}
+    return {
+        "custody_recipients": [age_identity.create_age_identity(path)],
+        "custody_identity_file": str(path),
+    }
 
 
 SERVICES = {"aws-kms": aws_kms, "kmip": kmip, "vault": vault}

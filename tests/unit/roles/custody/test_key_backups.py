@@ -16,7 +16,7 @@ from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import age_identity, key_backup_file, recovery_key
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource
-from strongbox.roles.custody.key_backups import RecordError, Records
+from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
 from strongbox.roles.custody.protocol import CustodyError
 from tests.examples import examples
 from tests.speed import HANGS_S
@@ -39,7 +39,7 @@ def folder(tmp_path):
 
 @pytest.fixture
 def records(folder, custody):
-    return Records(folder, custody)
+    return KeyBackupStore(folder, custody)
 
 
 @pytest.fixture(scope="module")
@@ -55,10 +55,10 @@ def place(folder, name):
 
 
 def test_recovery_keys_newest_first(records, custody, folder):
-    made = {epoch: recovery_key.generate().passphrase for epoch in (1, 2, 10)}
+    made = {epoch: recovery_key.generate_recovery_key().passphrase for epoch in (1, 2, 10)}
     for epoch, key in made.items():
-        records.put_recovery(CONTEXT, UUID, epoch, key)
-    found = records.recoveries(CONTEXT)
+        records.save_recovery_key(CONTEXT, UUID, epoch, key)
+    found = records.list_recovery_keys(CONTEXT)
     assert [(item.epoch, item.uuid) for item in found] == [(10, UUID), (2, UUID), (1, UUID)]
     for item in found:
         assert custody.unwrap(item.wrapped, RECOVERY_CONTEXT) == made[item.epoch]
@@ -67,67 +67,69 @@ def test_recovery_keys_newest_first(records, custody, folder):
 
 def test_headers_newest_first(records, folder):
     for epoch in (1, 2):
-        records.put_header(CONTEXT, UUID, epoch, HEADER + bytes([epoch]))
+        records.save_header_backup(CONTEXT, UUID, epoch, HEADER + bytes([epoch]))
     newest, oldest = records.headers(CONTEXT)
     assert (newest.epoch, newest.path) == (2, place(folder, "header-2.sealed"))
-    assert records.open_header(CONTEXT, newest.path) == HEADER + b"\2"
-    assert records.open_header(CONTEXT, oldest.path) == HEADER + b"\1"
+    assert records.decrypt_header(CONTEXT, newest.path) == HEADER + b"\2"
+    assert records.decrypt_header(CONTEXT, oldest.path) == HEADER + b"\1"
     assert newest.path.stat().st_size < 10_000
 
 
 def test_nothing_kept_is_no_error(records):
-    assert records.recoveries(CONTEXT) == records.headers(CONTEXT) == []
+    assert records.list_recovery_keys(CONTEXT) == records.headers(CONTEXT) == []
     records.forget(CONTEXT)
-    records.forget_before(CONTEXT, 5)
-    assert records.contexts("payments") == []
+    records.delete_before_epoch(CONTEXT, 5)
+    assert records.list_volume_contexts("payments") == []
 
 
 @examples(40)
 @given(epochs=st.lists(st.integers(1, 6), min_size=1, max_size=8), sealed=st.booleans())
 def test_epochs_never_go_down(custody, tmp_path_factory, no_disk, epochs, sealed):
     folder = tmp_path_factory.mktemp("records")
-    records = Records(folder, custody)
+    records = KeyBackupStore(folder, custody)
     newest = 0
     for epoch in epochs:
         put = (
-            (lambda: records.put_header(CONTEXT, UUID, epoch, b"header"))  # noqa: B023
+            (lambda: records.save_header_backup(CONTEXT, UUID, epoch, b"header"))  # noqa: B023
             if sealed
-            else (lambda: records.put_recovery(CONTEXT, UUID, epoch, b"k" * 32))  # noqa: B023
+            else (lambda: records.save_recovery_key(CONTEXT, UUID, epoch, b"k" * 32))  # noqa: B023
         )
         if epoch < newest:
-            with pytest.raises(RecordError, match=f"epoch {epoch} .* is older than"):
+            with pytest.raises(KeyBackupError, match=f"epoch {epoch} .* is older than"):
                 put()
         else:
             put()
             newest = epoch
-        kept = records.headers(CONTEXT) if sealed else records.recoveries(CONTEXT)
+        kept = (
+            records.list_header_backups(CONTEXT) if sealed else records.list_recovery_keys(CONTEXT)
+        )
         assert kept[0].epoch == newest
     shutil.rmtree(folder)
 
 
 def test_same_epoch_replaces(records, custody):
     for key in (b"a" * 32, b"b" * 32):
-        records.put_recovery(CONTEXT, UUID, 3, key)
-    (only,) = records.recoveries(CONTEXT)
+        records.save_recovery_key(CONTEXT, UUID, 3, key)
+    (only,) = records.list_recovery_keys(CONTEXT)
     assert custody.unwrap(only.wrapped, RECOVERY_CONTEXT) == b"b" * 32
 
 
 def test_forget_before_leaves_the_newest(records):
-    records.put_recovery(CONTEXT, UUID, 1, b"k" * 32)
+    records.save_recovery_key(CONTEXT, UUID, 1, b"k" * 32)
     for epoch in (1, 2, 3):
-        records.put_header(CONTEXT, UUID, epoch, HEADER)
-    records.forget_before(CONTEXT, 3)
+        records.save_header_backup(CONTEXT, UUID, epoch, HEADER)
+    records.delete_before_epoch(CONTEXT, 3)
     assert [item.epoch for item in records.headers(CONTEXT)] == [3]
-    assert [item.epoch for item in records.recoveries(CONTEXT)] == [1], "the only one stays"
-    records.forget_before(CONTEXT, 4)
+    assert [item.epoch for item in records.list_recovery_keys(CONTEXT)] == [1], "the only one stays"
+    records.delete_before_epoch(CONTEXT, 4)
     assert [item.epoch for item in records.headers(CONTEXT)] == [3]
 
 
 def test_forget_leaves_nothing(records, folder):
     other = replace(CONTEXT, volume="data1")
     for context in (CONTEXT, other):
-        records.put_recovery(context, UUID, 1, b"k" * 32)
-        records.put_header(context, UUID, 1, HEADER)
+        records.save_recovery_key(context, UUID, 1, b"k" * 32)
+        records.save_header_backup(context, UUID, 1, HEADER)
     place(folder, ".recovery-2.json.1234").write_text("half written")
     records.forget(CONTEXT)
     assert not place(folder, "").exists()
@@ -137,8 +139,8 @@ def test_forget_leaves_nothing(records, folder):
 def test_files_are_private(records, folder):
     old = os.umask(0)
     try:
-        records.put_recovery(CONTEXT, UUID, 1, b"k" * 32)
-        records.put_header(CONTEXT, UUID, 1, HEADER)
+        records.save_recovery_key(CONTEXT, UUID, 1, b"k" * 32)
+        records.save_header_backup(CONTEXT, UUID, 1, HEADER)
     finally:
         os.umask(old)
     for path in [folder, *folder.rglob("*")]:
@@ -146,12 +148,12 @@ def test_files_are_private(records, folder):
 
 
 def test_files_are_safe_to_commit(records, custody, folder):
-    key, header = recovery_key.generate(), HEADER
-    records.put_recovery(CONTEXT, UUID, 1, key.passphrase)
-    records.put_header(CONTEXT, UUID, 1, header)
-    custody.unwrap(records.recoveries(CONTEXT)[0].wrapped, RECOVERY_CONTEXT)
+    key, header = recovery_key.generate_recovery_key(), HEADER
+    records.save_recovery_key(CONTEXT, UUID, 1, key.passphrase)
+    records.save_header_backup(CONTEXT, UUID, 1, header)
+    custody.unwrap(records.list_recovery_keys(CONTEXT)[0].wrapped, RECOVERY_CONTEXT)
     secret = Path(custody._source.file).read_text().splitlines()[-1]
-    head, _ = key_backup_file.read(place(folder, "header-1.sealed"))
+    head, _ = key_backup_file.read_key_backup(place(folder, "header-1.sealed"))
     data_key = custody.unwrap(head.wrapped, head.context)
     content = b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
     assert b"strongbox:cluster" in content
@@ -178,12 +180,14 @@ def test_files_are_safe_to_commit(records, custody, folder):
     ],
 )
 def test_damaged_record(records, folder, name, damage):
-    records.put_recovery(CONTEXT, UUID, 1, b"k" * 32)
-    records.put_header(CONTEXT, UUID, 1, HEADER)
+    records.save_recovery_key(CONTEXT, UUID, 1, b"k" * 32)
+    records.save_header_backup(CONTEXT, UUID, 1, HEADER)
     path = place(folder, name)
     path.write_bytes(damage(path.read_bytes()))
-    with pytest.raises(RecordError, match=f"{path} is damaged .*restore it from version control"):
-        records.recoveries(CONTEXT) if "recovery" in name else records.headers(CONTEXT)
+    with pytest.raises(
+        KeyBackupError, match=f"{path} is damaged .*restore it from version control"
+    ):
+        records.list_recovery_keys(CONTEXT) if "recovery" in name else records.headers(CONTEXT)
 
 
 @examples(60)
@@ -192,9 +196,9 @@ def test_no_bit_of_a_sealed_header_can_change(
     custody, tmp_path_factory, no_disk, position, bit, cut
 ):
     folder = tmp_path_factory.mktemp("records")
-    records = Records(folder, custody)
-    path = records.put_header(CONTEXT, UUID, 1, b"LUKS" * 20).path
-    original, _ = key_backup_file.read(path)
+    records = KeyBackupStore(folder, custody)
+    path = records.save_header_backup(CONTEXT, UUID, 1, b"LUKS" * 20).path
+    original, _ = key_backup_file.read_key_backup(path)
     data = bytearray(path.read_bytes())
     position %= len(data)
     if cut:
@@ -203,102 +207,106 @@ def test_no_bit_of_a_sealed_header_can_change(
         data[position] ^= 1 << bit
     path.write_bytes(bytes(data))
     try:
-        assert records.open_header(CONTEXT, path) == b"LUKS" * 20
-    except (RecordError, CustodyError) as error:
+        assert records.decrypt_header(CONTEXT, path) == b"LUKS" * 20
+    except (KeyBackupError, CustodyError) as error:
         assert "\n" not in str(error)
     else:
         # Only what it was wrapped under is not authenticated (it decides nothing), and how
         # base64 spells the ciphertext.
-        head, _ = key_backup_file.read(path)
+        head, _ = key_backup_file.read_key_backup(path)
         assert replace(head, wrapped=original.wrapped) == original
         assert head.wrapped != original.wrapped
     shutil.rmtree(folder)
 
 
 def test_foreign_file(records, folder):
-    records.put_recovery(CONTEXT, UUID, 1, b"k" * 32)
+    records.save_recovery_key(CONTEXT, UUID, 1, b"k" * 32)
     place(folder, "notes.txt").write_text("mine")
-    with pytest.raises(RecordError, match=r"notes\.txt is damaged or was not written by strongbox"):
-        records.recoveries(CONTEXT)
-    with pytest.raises(RecordError, match=r"notes\.txt"):
-        records.put_header(CONTEXT, UUID, 1, HEADER)
+    with pytest.raises(
+        KeyBackupError, match=r"notes\.txt is damaged or was not written by strongbox"
+    ):
+        records.list_recovery_keys(CONTEXT)
+    with pytest.raises(KeyBackupError, match=r"notes\.txt"):
+        records.save_header_backup(CONTEXT, UUID, 1, HEADER)
 
 
 def test_link_is_not_followed(records, folder, tmp_path):
-    records.put_recovery(CONTEXT, UUID, 1, b"k" * 32)
+    records.save_recovery_key(CONTEXT, UUID, 1, b"k" * 32)
     path = place(folder, "recovery-1.json")
     path.rename(tmp_path / "elsewhere")
     path.symlink_to(tmp_path / "elsewhere")
-    with pytest.raises(RecordError, match=f"key backup {path}"):
-        records.recoveries(CONTEXT)
+    with pytest.raises(KeyBackupError, match=f"key backup {path}"):
+        records.list_recovery_keys(CONTEXT)
 
 
 def test_record_of_another_volume(records, folder):
     other = replace(CONTEXT, host="kafka2.test")
-    records.put_recovery(CONTEXT, UUID, 1, b"k" * 32)
-    path = records.put_header(CONTEXT, UUID, 1, HEADER).path
+    records.save_recovery_key(CONTEXT, UUID, 1, b"k" * 32)
+    path = records.save_header_backup(CONTEXT, UUID, 1, HEADER).path
     shutil.copytree(folder / "kafka1.test", folder / "kafka2.test")
-    for ask in (records.recoveries, records.headers):
-        with pytest.raises(RecordError, match=r"belongs to the .* on kafka1\.test .*, not to the"):
+    for ask in (records.list_recovery_keys, records.headers):
+        with pytest.raises(
+            KeyBackupError, match=r"belongs to the .* on kafka1\.test .*, not to the"
+        ):
             ask(other)
-    with pytest.raises(RecordError, match="not to the header key"):
-        records.open_header(other, path)
-    with pytest.raises(RecordError, match="move it to"):
-        records.contexts("payments")
+    with pytest.raises(KeyBackupError, match="not to the header key"):
+        records.decrypt_header(other, path)
+    with pytest.raises(KeyBackupError, match="move it to"):
+        records.list_volume_contexts("payments")
 
 
 def test_records_of_other_clusters_are_left_alone(records):
     other = replace(CONTEXT, cluster="orders", host="kafka9.test")
     for context in (CONTEXT, other):
-        records.put_recovery(context, UUID, 1, b"k" * 32)
-    assert records.contexts("payments") == [replace(CONTEXT, purpose="")]
+        records.save_recovery_key(context, UUID, 1, b"k" * 32)
+    assert records.list_volume_contexts("payments") == [replace(CONTEXT, purpose="")]
 
 
 @pytest.mark.parametrize("host", ["..", ".", "", "a/b", "/etc"])
 def test_host_that_would_leave_the_folder(records, host):
-    with pytest.raises(RecordError, match="is not a valid name"):
-        records.put_recovery(replace(CONTEXT, host=host), UUID, 1, b"k" * 32)
+    with pytest.raises(KeyBackupError, match="is not a valid name"):
+        records.save_recovery_key(replace(CONTEXT, host=host), UUID, 1, b"k" * 32)
 
 
 @pytest.mark.parametrize(("uuid", "epoch"), [("nonsense", 1), (UUID, 0), (UUID, -1), ("", 1)])
 def test_nonsense_is_not_kept(records, folder, uuid, epoch):
-    with pytest.raises(RecordError, match=r"epochs count from 1|not the UUID"):
-        records.put_recovery(CONTEXT, uuid, epoch, b"k" * 32)
+    with pytest.raises(KeyBackupError, match=r"epochs count from 1|not the UUID"):
+        records.save_recovery_key(CONTEXT, uuid, epoch, b"k" * 32)
     assert not folder.exists()
 
 
 def test_header_of_no_sensible_size(records):
     for header in (b"", bytes(key_backup_file.LONGEST_HEADER + 1)):
-        with pytest.raises(RecordError, match="not be empty or larger than 64 MiB"):
-            records.put_header(CONTEXT, UUID, 1, header)
+        with pytest.raises(KeyBackupError, match="not be empty or larger than 64 MiB"):
+            records.save_header_backup(CONTEXT, UUID, 1, header)
 
 
 def test_folder_that_cannot_be_made(custody, tmp_path):
     (tmp_path / "custody").write_text("a file")
-    with pytest.raises(RecordError, match=r"Not a directory|File exists"):
-        Records(tmp_path / "custody", custody).put_recovery(CONTEXT, UUID, 1, b"k" * 32)
+    with pytest.raises(KeyBackupError, match=r"Not a directory|File exists"):
+        KeyBackupStore(tmp_path / "custody", custody).save_recovery_key(CONTEXT, UUID, 1, b"k" * 32)
 
 
 def test_write_that_fails_leaves_the_old_one(records, custody, folder, monkeypatch):
-    records.put_recovery(CONTEXT, UUID, 1, b"a" * 32)
+    records.save_recovery_key(CONTEXT, UUID, 1, b"a" * 32)
 
     def full(descriptor):
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(atomic_write.os, "fsync", full)
-    with pytest.raises(RecordError, match=r"recovery-1\.json: No space left on device"):
-        records.put_recovery(CONTEXT, UUID, 1, b"b" * 32)
+    with pytest.raises(KeyBackupError, match=r"recovery-1\.json: No space left on device"):
+        records.save_recovery_key(CONTEXT, UUID, 1, b"b" * 32)
     monkeypatch.undo()
     assert [path.name for path in place(folder, "").iterdir()] == ["recovery-1.json"]
-    (only,) = records.recoveries(CONTEXT)
+    (only,) = records.list_recovery_keys(CONTEXT)
     assert custody.unwrap(only.wrapped, RECOVERY_CONTEXT) == b"a" * 32
 
 
 def test_rewrap_goes_to_the_present_recipients_and_resumes(records, custody, folder, tmp_path):
     for epoch in (1, 2):
-        records.put_recovery(CONTEXT, UUID, epoch, b"k" * 32)
-        records.put_header(CONTEXT, UUID, epoch, HEADER)
-    newcomer = age_identity.create(tmp_path / "new.age")
+        records.save_recovery_key(CONTEXT, UUID, epoch, b"k" * 32)
+        records.save_header_backup(CONTEXT, UUID, epoch, HEADER)
+    newcomer = age_identity.create_age_identity(tmp_path / "new.age")
     both = AgeCustody((*custody._recipients, newcomer), custody._source)
 
     class Killed(BaseException):
@@ -313,41 +321,41 @@ def test_rewrap_goes_to_the_present_recipients_and_resumes(records, custody, fol
             self.left -= 1
             return super().rotate(*arguments)
 
-    assert not Records(folder, both).is_current(CONTEXT)
+    assert not KeyBackupStore(folder, both).is_current(CONTEXT)
     with pytest.raises(Killed):
-        Records(folder, DiesAfterTwo(both._recipients, custody._source)).rewrap(CONTEXT)
-    assert Records(folder, both).rewrap(CONTEXT) == 2
-    assert Records(folder, both).rewrap(CONTEXT) == 0
-    assert Records(folder, both).is_current(CONTEXT)
+        KeyBackupStore(folder, DiesAfterTwo(both._recipients, custody._source)).rewrap(CONTEXT)
+    assert KeyBackupStore(folder, both).rewrap(CONTEXT) == 2
+    assert KeyBackupStore(folder, both).rewrap(CONTEXT) == 0
+    assert KeyBackupStore(folder, both).is_current(CONTEXT)
     alone = AgeCustody(both._recipients, IdentitySource(file=str(tmp_path / "new.age")))
-    opened = Records(folder, alone)
-    for header in opened.headers(CONTEXT):
-        assert opened.open_header(CONTEXT, header.path) == HEADER
-    for item in opened.recoveries(CONTEXT):
+    opened = KeyBackupStore(folder, alone)
+    for header in opened.list_header_backups(CONTEXT):
+        assert opened.decrypt_header(CONTEXT, header.path) == HEADER
+    for item in opened.list_recovery_keys(CONTEXT):
         assert alone.unwrap(item.wrapped, RECOVERY_CONTEXT) == b"k" * 32
 
 
 def test_rewrap_keeps_a_record_until_the_new_one_is_proven(records, custody, folder, tmp_path):
-    records.put_recovery(CONTEXT, UUID, 1, b"k" * 32)
-    (before,) = records.recoveries(CONTEXT)
+    records.save_recovery_key(CONTEXT, UUID, 1, b"k" * 32)
+    (before,) = records.list_recovery_keys(CONTEXT)
 
     class Forgetful(AgeCustody):
         def rotate(self, *arguments):
             return self.wrap(b"x" * 32, arguments[1])
 
-    both = (*custody._recipients, age_identity.create(tmp_path / "new.age"))
+    both = (*custody._recipients, age_identity.create_age_identity(tmp_path / "new.age"))
     with pytest.raises(
         CustodyError, match=r"different key, so .*recovery-1\.json was left unchanged"
     ):
-        Records(folder, Forgetful(both, custody._source)).rewrap(CONTEXT)
-    assert records.recoveries(CONTEXT) == [before]
+        KeyBackupStore(folder, Forgetful(both, custody._source)).rewrap(CONTEXT)
+    assert records.list_recovery_keys(CONTEXT) == [before]
 
 
 def test_rewrap_for_others_alone(records, custody, folder, tmp_path):
-    records.put_recovery(CONTEXT, UUID, 1, b"k" * 32)
-    others = (age_identity.create(tmp_path / "new.age"),)
-    assert Records(folder, AgeCustody(others, custody._source)).rewrap(CONTEXT) == 1
-    (after,) = records.recoveries(CONTEXT)
+    records.save_recovery_key(CONTEXT, UUID, 1, b"k" * 32)
+    others = (age_identity.create_age_identity(tmp_path / "new.age"),)
+    assert KeyBackupStore(folder, AgeCustody(others, custody._source)).rewrap(CONTEXT) == 1
+    (after,) = records.list_recovery_keys(CONTEXT)
     heir = AgeCustody(others, IdentitySource(file=str(tmp_path / "new.age")))
     assert heir.unwrap(after.wrapped, RECOVERY_CONTEXT) == b"k" * 32
 
@@ -381,7 +389,7 @@ def test_records_under_gevent(custody, folder):
 
 
 def test_a_record_is_plain_json(records, folder):
-    records.put_recovery(CONTEXT, UUID, 7, b"k" * 32)
+    records.save_recovery_key(CONTEXT, UUID, 7, b"k" * 32)
     data = json.loads(place(folder, "recovery-7.json").read_text())
     assert (data["epoch"], data["uuid"], data["scheme"]) == (7, UUID, "age")
     assert data["context"] == RECOVERY_CONTEXT.as_dict()

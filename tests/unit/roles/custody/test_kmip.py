@@ -8,7 +8,7 @@ import pytest
 
 from strongbox.roles.custody.kmip import custody as custody_module
 from strongbox.roles.custody.kmip.custody import KmipCustody
-from strongbox.roles.custody.kmip.wire import Attributes
+from strongbox.roles.custody.kmip.wire import KmipKeyAttributes
 from strongbox.roles.custody.protocol import KEY_BYTES, CustodyAway, CustodyError
 from strongbox.roles.custody.settings import CustodySettings
 from tests import kmip
@@ -112,8 +112,8 @@ def test_a_key_that_is_not_fit(platform):
 )
 def test_which_keys_are_fit(change, reason):
     """Those that are destroyed PyKMIP forgets, others tell."""
-    fit = Attributes("1", object_type=2, algorithm=3, length=256, usage=12, state=2)
-    found = custody_module._unfit(replace(fit, **change), usage=12)
+    fit = KmipKeyAttributes("1", object_type=2, algorithm=3, length=256, usage=12, state=2)
+    found = custody_module._describe_key_problem(replace(fit, **change), usage=12)
     assert re.match(reason, found) if reason else not found
 
 

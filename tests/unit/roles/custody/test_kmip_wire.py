@@ -8,13 +8,13 @@ from hypothesis import strategies as st
 
 from strongbox.roles.custody.kmip import wire
 from strongbox.roles.custody.kmip.wire import (
-    Away,
-    Item,
     ItemType,
     KmipClient,
     KmipError,
-    KmipRefusal,
+    KmipRefusedError,
+    KmipUnavailableError,
     Tag,
+    TtlvItem,
 )
 from tests.examples import examples
 from tests.kmip import Platform, refused
@@ -26,14 +26,17 @@ _INTEGERS = {
 }
 tags = st.sampled_from(list(Tag)).map(int)
 leaves = st.one_of(
-    *(st.builds(Item, tags, st.just(kind), st.integers(*ends)) for kind, ends in _INTEGERS.items()),
-    st.builds(Item, tags, st.just(ItemType.TEXT), st.text()),
-    st.builds(Item, tags, st.sampled_from((ItemType.BYTES, 3, 4, 6, 9)), st.binary()),
+    *(
+        st.builds(TtlvItem, tags, st.just(kind), st.integers(*ends))
+        for kind, ends in _INTEGERS.items()
+    ),
+    st.builds(TtlvItem, tags, st.just(ItemType.TEXT), st.text()),
+    st.builds(TtlvItem, tags, st.sampled_from((ItemType.BYTES, 3, 4, 6, 9)), st.binary()),
 )
 items = st.recursive(
     leaves,
     lambda inner: st.builds(
-        Item, tags, st.just(ItemType.STRUCTURE), st.lists(inner, max_size=4).map(tuple)
+        TtlvItem, tags, st.just(ItemType.STRUCTURE), st.lists(inner, max_size=4).map(tuple)
     ),
     max_leaves=10,
 )
@@ -42,11 +45,11 @@ items = st.recursive(
 @examples(40)
 @given(items)
 def test_what_is_encoded_comes_back(item):
-    assert wire.decode(wire.encode(item)) == item
+    assert wire.decode_ttlv(wire.encode_ttlv(item)) == item
 
 
 @examples(40)
-@given(items.map(wire.encode), st.data())
+@given(items.map(wire.encode_ttlv), st.data())
 def test_damaged_messages_are_refused_or_read(message, data):
     changed = bytearray(message)
     for _ in range(data.draw(st.integers(1, 3))):
@@ -63,31 +66,34 @@ def test_arbitrary_bytes_are_refused_or_read(message):
 def read(message):
     """Everything that is done with what a server sent, once it is here."""
     try:
-        answer = wire.decode(message)
+        answer = wire.decode_ttlv(message)
         if isinstance(answer.value, tuple):
-            wire._answer(answer, wire.Operation.DECRYPT, b"number")
+            wire._extract_response_payload(answer, wire.Operation.DECRYPT, b"number")
     except KmipError as error:
         assert "\n" not in str(error)
 
 
 def test_the_worst_message_takes_bounded_memory():
-    empty, size = wire.encode(wire.structure(Tag.DATA)), wire.LONGEST // 16
-    message = wire.encode(Item(Tag.DATA, ItemType.BYTES, empty * (size // len(empty))))
+    empty, size = (
+        wire.encode_ttlv(wire.ttlv_structure(Tag.DATA)),
+        wire.MAX_KMIP_RESPONSE_BYTES // 16,
+    )
+    message = wire.encode_ttlv(TtlvItem(Tag.DATA, ItemType.BYTES, empty * (size // len(empty))))
     tracemalloc.start()
     try:
-        wire.decode(message[:3] + bytes([ItemType.STRUCTURE]) + message[4:])
+        wire.decode_ttlv(message[:3] + bytes([ItemType.STRUCTURE]) + message[4:])
         assert tracemalloc.get_traced_memory()[1] < 64 * size
     finally:
         tracemalloc.stop()
 
 
 def test_nesting_is_limited():
-    item = wire.structure(Tag.DATA)
-    for _ in range(wire._DEEPEST - 1):
-        item = wire.structure(Tag.DATA, item)
-    assert wire.decode(wire.encode(item)) == item
+    item = wire.ttlv_structure(Tag.DATA)
+    for _ in range(wire._MAX_DEPTH - 1):
+        item = wire.ttlv_structure(Tag.DATA, item)
+    assert wire.decode_ttlv(wire.encode_ttlv(item)) == item
     with pytest.raises(KmipError, match="nested too deeply"):
-        wire.decode(wire.encode(wire.structure(Tag.DATA, item)))
+        wire.decode_ttlv(wire.encode_ttlv(wire.ttlv_structure(Tag.DATA, item)))
 
 
 @pytest.mark.parametrize(
@@ -100,7 +106,7 @@ def test_nesting_is_limited():
     ],
 )
 def test_servers(text, found):
-    assert wire.server(text) == found
+    assert wire.parse_kmip_server(text) == found
 
 
 @pytest.mark.parametrize(
@@ -108,7 +114,7 @@ def test_servers(text, found):
 )
 def test_what_is_no_server(text):
     with pytest.raises(ValueError, match="HOST or HOST:PORT"):
-        wire.server(text)
+        wire.parse_kmip_server(text)
 
 
 @pytest.fixture(scope="module")
@@ -118,15 +124,17 @@ def key(platform):
 
 @pytest.mark.parametrize("version", wire.VERSIONS)
 def test_every_version_serves(platform, key, version):
-    client = KmipClient([wire.server(platform.server)], lambda: platform.context("kafka"))
+    client = KmipClient(
+        [wire.parse_kmip_server(platform.server)], lambda: platform.context("kafka")
+    )
     client._version = version
-    assert client.locate("wire") == [key]
-    assert client.attributes(key) == wire.Attributes(key, 2, 3, 256, 12, 2)
+    assert client.locate_by_name("wire") == [key]
+    assert client.get_attributes(key) == wire.KmipKeyAttributes(key, 2, 3, 256, 12, 2)
     iv, data = b"i" * 16, b"d" * 32
-    encrypted = client.crypt(wire.Operation.ENCRYPT, key, iv, data)
+    encrypted = client.encrypt_or_decrypt(wire.Operation.ENCRYPT, key, iv, data)
     assert len(encrypted) == len(data)
     assert encrypted != data
-    assert client.crypt(wire.Operation.DECRYPT, key, iv, encrypted) == data
+    assert client.encrypt_or_decrypt(wire.Operation.DECRYPT, key, iv, encrypted) == data
     assert client._version == version
 
 
@@ -135,19 +143,21 @@ def test_the_next_version_is_tried(platform, key, monkeypatch):
         versions = platform._engine._protocol_versions
         kept = [item for item in versions if (item.major, item.minor) != unknown]
         monkeypatch.setattr(platform._engine, "_protocol_versions", kept)
-        client = KmipClient([wire.server(platform.server)], lambda: platform.context("kafka"))
-        assert client.locate("wire") == [key]
+        client = KmipClient(
+            [wire.parse_kmip_server(platform.server)], lambda: platform.context("kafka")
+        )
+        assert client.locate_by_name("wire") == [key]
         assert client._version != unknown
     monkeypatch.setattr(platform._engine, "_protocol_versions", [])
     with pytest.raises(
         KmipError, match=r"does not accept the request in KMIP 1\.4 or 1\.2 or 2\.0"
     ):
-        client.locate("wire")
+        client.locate_by_name("wire")
 
 
 def renamed(answer):
     """Of another request."""
-    message = wire.decode(answer)
+    message = wire.decode_ttlv(answer)
     number = next(
         item.value
         for part in message.value
@@ -160,12 +170,20 @@ def renamed(answer):
 @pytest.mark.parametrize(
     ("change", "kind", "reason"),
     [
-        (lambda answer: answer[:5], Away, "closes the connection in the middle of its response"),
-        (lambda answer: answer[:-1], Away, "closes the connection in the middle of its response"),
+        (
+            lambda answer: answer[:5],
+            KmipUnavailableError,
+            "closes the connection in the middle of its response",
+        ),
+        (
+            lambda answer: answer[:-1],
+            KmipUnavailableError,
+            "closes the connection in the middle of its response",
+        ),
         (lambda answer: answer[:4] + b"\xff\xff\xff\xff", KmipError, "too long .4294967295 bytes"),
         (lambda answer: b"HTTP/1.1 400 Bad Request\r\n\r\n", KmipError, "not a response message"),
         (lambda answer: answer + b"more", KmipError, "has trailing data"),
-        (lambda answer: answer[:-8], Away, "in the middle of its response"),
+        (lambda answer: answer[:-8], KmipUnavailableError, "in the middle of its response"),
         (renamed, KmipError, "belongs to another request"),
         (lambda answer: answer.replace(b"\x42\x00\x5c", b"\x42\x00\x5d"), KmipError, "to another"),
     ],
@@ -173,75 +191,85 @@ def renamed(answer):
 def test_bad_answers(platform, key, change, kind, reason):
     platform.next(change)
     with pytest.raises(KmipError, match=reason) as error:
-        platform.admin.attributes(key)
+        platform.admin.get_attributes(key)
     assert type(error.value) is kind
     assert str(error.value).startswith(platform.server)
 
 
 def test_an_answer_about_another_key(platform, key):
     other = platform.create("other")
-    asked = wire.encode(wire.text(Tag.UNIQUE_IDENTIFIER, key))
+    asked = wire.encode_ttlv(wire.ttlv_text(Tag.UNIQUE_IDENTIFIER, key))
     platform.next(
-        lambda answer: answer.replace(asked, wire.encode(wire.text(Tag.UNIQUE_IDENTIFIER, other)))
+        lambda answer: answer.replace(
+            asked, wire.encode_ttlv(wire.ttlv_text(Tag.UNIQUE_IDENTIFIER, other))
+        )
     )
     with pytest.raises(KmipError, match="refers to another key"):
-        platform.admin.crypt(wire.Operation.DECRYPT, key, bytes(16), bytes(32))
+        platform.admin.encrypt_or_decrypt(wire.Operation.DECRYPT, key, bytes(16), bytes(32))
 
 
 def test_the_next_server_is_asked(platform, key):
     with nobody() as absent:
-        servers = [absent, wire.server(platform.server), wire.server(platform.server)]
+        servers = [
+            absent,
+            wire.parse_kmip_server(platform.server),
+            wire.parse_kmip_server(platform.server),
+        ]
         client = KmipClient(servers, lambda: platform.context("kafka"))
-        assert client.locate("wire") == [key]
+        assert client.locate_by_name("wire") == [key]
         platform.next(lambda answer: answer[:20])
-        assert client.locate("wire") == [key]
+        assert client.locate_by_name("wire") == [key]
         platform.next(refused(0x2A))
-        assert client.locate("wire") == [key]
+        assert client.locate_by_name("wire") == [key]
         platform.next(refused(0x100))
-        assert client.locate("wire") == [key]
+        assert client.locate_by_name("wire") == [key]
         platform.next(lambda answer: b"HTTP/1.1", lambda answer: answer[:20])
-        with pytest.raises(Away, match=r"127.0.0.1:\d+ does not answer .Connection refused."):
-            client.locate("wire")
+        with pytest.raises(
+            KmipUnavailableError, match=r"127.0.0.1:\d+ does not answer .Connection refused."
+        ):
+            client.locate_by_name("wire")
         platform.next(refused(0x100), refused(0x100))
-        with pytest.raises(KmipRefusal):
-            client.locate("wire")
+        with pytest.raises(KmipRefusedError):
+            client.locate_by_name("wire")
 
 
 def test_a_refusal_is_final(platform):
-    client = KmipClient([wire.server(platform.server)] * 2, lambda: platform.context("kafka"))
+    client = KmipClient(
+        [wire.parse_kmip_server(platform.server)] * 2, lambda: platform.context("kafka")
+    )
     before = platform.asked
-    with pytest.raises(KmipRefusal):
-        client.attributes("999")
+    with pytest.raises(KmipRefusedError):
+        client.get_attributes("999")
     assert platform.asked == before + 1
 
 
 def test_a_server_that_says_nothing(platform, monkeypatch):
-    monkeypatch.setattr(wire, "_SECONDS", 0.1)
+    monkeypatch.setattr(wire, "_TIMEOUT_S", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         client = KmipClient([silent.getsockname()], lambda: platform.context("kafka"))
-        with pytest.raises(Away, match="timed out"):
-            client.locate("wire")
+        with pytest.raises(KmipUnavailableError, match="timed out"):
+            client.locate_by_name("wire")
 
 
 def test_who_did_not_answer_is_asked_last(platform, key, monkeypatch):
-    asked, connect, there = [], socket.create_connection, wire.server(platform.server)
+    asked, connect, there = [], socket.create_connection, wire.parse_kmip_server(platform.server)
     monkeypatch.setattr(
         socket, "create_connection", lambda *to: asked.append(to[0]) or connect(*to)
     )
     with nobody() as absent:
         client = KmipClient([absent, there], lambda: platform.context("kafka"))
-        with pytest.raises(KmipRefusal):
-            client.attributes("999")
-        assert client.locate("wire") == [key]
+        with pytest.raises(KmipRefusedError):
+            client.get_attributes("999")
+        assert client.locate_by_name("wire") == [key]
         assert asked == [absent, there, there]
 
 
 @pytest.mark.parametrize("newest", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 def test_strangers(platform, tmp_path, newest):
     with Platform(tmp_path, newest) as other:
-        server = wire.server(other.server)
+        server = wire.parse_kmip_server(other.server)
         with pytest.raises(KmipError, match="certificate that is not trusted"):
-            KmipClient([server], lambda: platform.context("kafka")).locate("wire")
+            KmipClient([server], lambda: platform.context("kafka")).locate_by_name("wire")
 
         def ours():
             context = other.context("kafka")
@@ -249,10 +277,12 @@ def test_strangers(platform, tmp_path, newest):
             return context
 
         with pytest.raises(KmipError, match="custody_kmip_certificate"):
-            KmipClient([server], ours).locate("wire")
-        assert other.admin.locate("wire") == []
+            KmipClient([server], ours).locate_by_name("wire")
+        assert other.admin.locate_by_name("wire") == []
         with pytest.raises(KmipError, match=r"not trusted .Hostname mismatch"):
-            KmipClient([("localhost", server[1])], lambda: other.context("kafka")).locate("wire")
+            KmipClient([("localhost", server[1])], lambda: other.context("kafka")).locate_by_name(
+                "wire"
+            )
 
 
 def test_a_platform_of_former_times(tmp_path):
@@ -264,7 +294,7 @@ def test_a_platform_of_former_times(tmp_path):
             return context
 
         with pytest.raises(KmipError, match=r"does not offer TLS 1\.2"):
-            KmipClient([wire.server(platform.server)], newer).locate("wire")
+            KmipClient([wire.parse_kmip_server(platform.server)], newer).locate_by_name("wire")
         platform.tls.set_ciphers("AES256-SHA256:AES128-SHA256")  # of KMIP 1.x
         with pytest.raises(KmipError, match="has no TLS cipher suite in common with this machine"):
-            platform.admin.locate("wire")
+            platform.admin.locate_by_name("wire")

@@ -4,7 +4,7 @@ from fnmatch import fnmatchcase
 import pytest
 
 from strongbox.roles.custody import kms_policy
-from strongbox.roles.custody.kms_policy import PolicyError, Principals
+from strongbox.roles.custody.kms_policy import KmsKeyPrincipals, PolicyError
 from strongbox.roles.custody.protocol import KeyContext
 
 ACCOUNT = "arn:aws:iam::123456789012"
@@ -13,7 +13,9 @@ HOSTS = {f"kafka{number}.test": f"{ACCOUNT}:role/kafka{number}" for number in (1
 ARN = "arn:aws:kms:eu-central-1:123456789012:key/00000000-0000-0000-0000-000000000000"
 USE = ["kms:Decrypt", "kms:Encrypt"]
 OTHER_USE = ["kms:GenerateDataKey", "kms:GenerateDataKeyWithoutPlaintext", "kms:ReEncryptFrom"]
-POLICY = kms_policy.key_policy(ARN, "payments", Principals(ADMIN, CONTROLLER, HOSTS))
+POLICY = kms_policy.build_wrapping_key_policy(
+    ARN, "payments", KmsKeyPrincipals(ADMIN, CONTROLLER, HOSTS)
+)
 
 
 def allowed(policy, principal, action, context=None):
@@ -48,7 +50,7 @@ def test_administrators_use_the_key_for_nothing():
             assert not allowed(POLICY, principal, action, context())
 
 
-@pytest.mark.parametrize("policy", [POLICY, kms_policy.controller_policy(ARN, "payments")])
+@pytest.mark.parametrize("policy", [POLICY, kms_policy.build_operator_kms_policy(ARN, "payments")])
 def test_controller_uses_it_for_its_cluster_only(policy):
     assert allowed(policy, CONTROLLER, "kms:DescribeKey")
     for action in USE:
@@ -60,7 +62,9 @@ def test_controller_uses_it_for_its_cluster_only(policy):
         assert not allowed(policy, CONTROLLER, action, context())
 
 
-@pytest.mark.parametrize("policy", [POLICY, kms_policy.host_policy(ARN, "payments", "kafka1.test")])
+@pytest.mark.parametrize(
+    "policy", [POLICY, kms_policy.build_host_kms_policy(ARN, "payments", "kafka1.test")]
+)
 def test_host_unwraps_its_own_volume_keys_only(policy):
     role = HOSTS["kafka1.test"]
     assert allowed(policy, role, "kms:Decrypt", context())
@@ -93,8 +97,10 @@ def test_kms_takes_it(kms):
 def test_a_policy_that_is_too_long_is_not_printed():
     def printed(hosts):
         roles = {f"kafka{number}": f"{ACCOUNT}:role/kafka{number}" for number in range(hosts)}
-        whole = kms_policy.key_policy(ARN, "payments", Principals(ADMIN, CONTROLLER, roles))
-        return kms_policy.printed(whole, "fewer hosts")
+        whole = kms_policy.build_wrapping_key_policy(
+            ARN, "payments", KmsKeyPrincipals(ADMIN, CONTROLLER, roles)
+        )
+        return kms_policy.format_policy_json(whole, "fewer hosts")
 
     assert "\n" in printed(3)
     assert len(printed(80)) <= 32 * 1024

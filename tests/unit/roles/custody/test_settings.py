@@ -1,6 +1,6 @@
 import pytest
 
-from strongbox.roles.custody.backend import Custodian
+from strongbox.roles.custody.backend import CustodyBackendSettings
 from strongbox.roles.custody.settings import CUSTODIANS, CustodySettings
 
 RECIPIENT = "age1zxra6wa6x2nncsg6kl9drcfhyucw75uz8v9e2xwh5npqps9avu2qln0hjr"
@@ -29,7 +29,7 @@ def test_recipients_have_no_order():
 
 def test_no_kind_takes_a_name_of_another():
     """All are bases of one class, so the first would be called for the second."""
-    shared = {*vars(Custodian), *Custodian.__annotations__}
+    shared = {*vars(CustodyBackendSettings), *CustodyBackendSettings.__annotations__}
     own = [
         {name for name in vars(kind) if not name.startswith("__")} - shared
         for kind in CUSTODIANS.values()

@@ -13,12 +13,12 @@ from botocore.stub import ANY, Stubber
 
 from strongbox.engine.session import RunOptions
 from strongbox.roles.ebs import aws_client, operations, reconcile
-from strongbox.roles.ebs.aws_client import Aws
-from strongbox.roles.ebs.errors import AwsError, error_of, explain
+from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.errors import AwsError, explain_aws_error, make_aws_error
 from strongbox.roles.ebs.host_config import EbsHost
-from strongbox.roles.ebs.model import Place, Stage
-from strongbox.roles.ebs.plan import EbsRefusal, KeyStep, free_device
-from strongbox.roles.ebs.policy import key_policy
+from strongbox.roles.ebs.model import ReencryptionStage, VolumeRef
+from strongbox.roles.ebs.plan import EbsRefusedError, KmsKeyStep, find_free_device_name
+from strongbox.roles.ebs.policy import build_ebs_key_policy
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 from tests.aws import FakeAws
 
@@ -27,7 +27,7 @@ ACCOUNT = "123456789012"
 ID = "11111111-1111-1111-1111-111111111111"
 ARN = f"arn:aws:kms:{REGION}:{ACCOUNT}:key/{ID}"
 ROLE = f"arn:aws:iam::{ACCOUNT}:role/provisioner"
-PLACE = Place("payments", "kafka1.test", "main")
+PLACE = VolumeRef("payments", "kafka1.test", "main")
 NODE = EbsHost(
     "payments",
     "kafka1.test",
@@ -53,7 +53,7 @@ class Stubs:
         self.clients = clients
 
     def aws(self, **options):
-        return Aws(REGION, dry=False, clients=self.clients, **options)
+        return EbsAwsClient(REGION, dry=False, clients=self.clients, **options)
 
     def answer(self, service, operation, answer, expected=None):
         self._stubs[service].add_response(operation, answer, expected)
@@ -73,7 +73,7 @@ class Stubs:
         if state == "Enabled":
             rotation = rotation or {"KeyRotationEnabled": True, "RotationPeriodInDays": 180}
             self.answer("kms", "get_key_rotation_status", rotation)
-            policy = key_policy(ACCOUNT, REGION, (), (ROLE,))
+            policy = build_ebs_key_policy(ACCOUNT, REGION, (), (ROLE,))
             self.answer("kms", "get_key_policy", {"Policy": json.dumps(policy)})
 
     def identity(self):
@@ -88,9 +88,9 @@ class Stubs:
 
 @pytest.fixture(autouse=True)
 def logged_out():
-    aws_client._session.cache_clear()
+    aws_client._get_boto_session.cache_clear()
     yield
-    aws_client._session.cache_clear()
+    aws_client._get_boto_session.cache_clear()
 
 
 @pytest.fixture(scope="module")
@@ -133,20 +133,20 @@ def volume(**change):
 def test_a_key_that_is_off(stubs, state, said):
     stubs.identity()
     stubs.key(state)
-    with pytest.raises(EbsRefusal, match=said):
-        reconcile.look_at_key(stubs.aws(), NODE)
+    with pytest.raises(EbsRefusedError, match=said):
+        reconcile.inspect_kms_key(stubs.aws(), NODE)
 
 
 def test_the_rotation_period_is_read(stubs):
     stubs.identity()
     stubs.key(rotation={"KeyRotationEnabled": True, "RotationPeriodInDays": 365})
-    assert reconcile.look_at_key(stubs.aws(), NODE).steps == [KeyStep.ROTATION]
+    assert reconcile.inspect_kms_key(stubs.aws(), NODE).steps == [KmsKeyStep.ROTATION]
     stubs.identity()
     stubs.key()
-    assert reconcile.look_at_key(stubs.aws(), NODE).steps == []
+    assert reconcile.inspect_kms_key(stubs.aws(), NODE).steps == []
     stubs.identity()
     stubs.key(rotation={"KeyRotationEnabled": True})
-    assert reconcile.look_at_key(stubs.aws(), NODE).steps == [KeyStep.ROTATION]
+    assert reconcile.inspect_kms_key(stubs.aws(), NODE).steps == [KmsKeyStep.ROTATION]
 
 
 def test_a_change_without_effect_ends_the_run(stubs):
@@ -160,7 +160,7 @@ def test_a_change_without_effect_ends_the_run(stubs):
     with pytest.raises(
         AwsError, match=r"rotation of the KMS key: the request had no effect.* within 3 s"
     ):
-        reconcile.settle_key(stubs.aws(wait_s=3), NODE, lambda _line: None)
+        reconcile.reconcile_kms_key(stubs.aws(wait_s=3), NODE, lambda _line: None)
 
 
 def test_the_accounts_default_key(stubs):
@@ -176,7 +176,7 @@ def test_the_accounts_default_key(stubs):
             stubs.answer("ec2", "modify_ebs_default_kms_key_id", {}, {"KmsKeyId": ARN})
         elif not on:
             stubs.answer("ec2", "enable_ebs_encryption_by_default", {})
-    assert reconcile.settle_key(stubs.aws(), node, lambda _line: None) == ARN
+    assert reconcile.reconcile_kms_key(stubs.aws(), node, lambda _line: None) == ARN
 
 
 def test_a_key_of_another_account(stubs):
@@ -196,12 +196,12 @@ def test_a_key_of_another_account(stubs):
             stubs.fail("kms", "get_key_rotation_status", "AccessDeniedException")
         else:
             stubs.answer("kms", "get_key_rotation_status", {"KeyRotationEnabled": True})
-        return reconcile.look_at_key(stubs.aws(), replace(NODE, settings=settings))
+        return reconcile.inspect_kms_key(stubs.aws(), replace(NODE, settings=settings))
 
     assert (look().arn, look().steps) == (arn, [])
     assert look(rotation_days=0).steps == []
     with pytest.raises(
-        EbsRefusal, match=r"rotation status is not readable.*or set ebs_rotation_days = 0"
+        EbsRefusedError, match=r"rotation status is not readable.*or set ebs_rotation_days = 0"
     ):
         look(rotation_days=365)
 
@@ -219,7 +219,7 @@ def test_all_pages_are_read(stubs):
         stubs.answer("kms", "list_keys", {"Keys": [{"KeyId": ID, "KeyArn": ARN}], **of_keys})
         for of_tags in pages:
             stubs.answer("kms", "list_resource_tags", {"Tags": [], **of_tags})
-    assert stubs.aws().keys_of("payments") == ()
+    assert stubs.aws().list_cluster_keys("payments") == ()
 
 
 def test_a_change_is_asked_for_until_all_of_aws_knows_what_it_names(stubs):
@@ -230,7 +230,7 @@ def test_a_change_is_asked_for_until_all_of_aws_knows_what_it_names(stubs):
     stubs.fail("ec2", "describe_volumes", "RequestLimitExceeded")
     item = volume(State="in-use", Attachments=[attachment])
     stubs.answer("ec2", "describe_volumes", {"Volumes": [item]})
-    stubs.aws().attach("vol-00000001", "i-1", "/dev/sdf")
+    stubs.aws().attach_volume("vol-00000001", "i-1", "/dev/sdf")
 
 
 def test_a_key_is_never_asked_for_twice(monkeypatch):
@@ -241,7 +241,7 @@ def test_a_key_is_never_asked_for_twice(monkeypatch):
         monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", operator["aws_secret_access_key"])
         monkeypatch.setenv("AWS_ENDPOINT_URL_KMS", fake.kms_url)
         with pytest.raises(AwsError, match=r"create_key: .*: check the network, then run again"):
-            Aws(REGION, dry=False).create_key("payments", {}, {})
+            EbsAwsClient(REGION, dry=False).create_key("payments", {}, {})
         fake.wait_for(lambda calls: len(calls) > 0)
         assert len(fake.calls) == 1
 
@@ -255,14 +255,14 @@ def test_each_volume_has_an_attachment_name_of_its_own(stubs):
         "BlockDeviceMappings": [{"DeviceName": "/dev/sdf"}],
     }  # fmt: skip
     attached = volume(State="in-use", Attachments=[{"InstanceId": name, "State": "attached"}])
-    for act, state in ((client.attach, attached), (client.detach, volume()), (None, None)):
+    for act, state in ((client.attach_volume, attached), (client.detach, volume()), (None, None)):
         stubs.answer("ec2", "describe_instances", {"Reservations": [{"Instances": [instance]}]})
-        names.append(free_device(client.instances([name])[name].devices))
+        names.append(find_free_device_name(client.instances([name])[name].devices))
         if act is not None:
-            operation = "attach_volume" if act == client.attach else "detach_volume"
+            operation = "attach_volume" if act == client.attach_volume else "detach_volume"
             stubs.answer("ec2", operation, {})
             stubs.answer("ec2", "describe_volumes", {"Volumes": [state]})
-            act("vol-00000001", name, "/dev/sdg" if act == client.attach else "/dev/sdf")
+            act("vol-00000001", name, "/dev/sdg" if act == client.attach_volume else "/dev/sdf")
     assert names == ["/dev/sdg", "/dev/sdh", "/dev/sdf"]
 
 
@@ -313,8 +313,8 @@ def test_a_volume_that_came_out_otherwise(stubs, change, said):
         if there is not made:
             stubs.answer("ec2", "create_volume", {"VolumeId": "vol-00000001"})
             stubs.answer("ec2", "describe_volumes", made)
-    with pytest.raises(EbsRefusal, match=f"vol-00000001 is .*{said}.*it is not used"):
-        reconcile.settle_volume(stubs.aws(), NODE, "main", ARN, lambda _line: None)
+    with pytest.raises(EbsRefusedError, match=f"vol-00000001 is .*{said}.*it is not used"):
+        reconcile.create_and_attach_volume(stubs.aws(), NODE, "main", ARN, lambda _line: None)
 
 
 def test_a_volume_that_is_being_detached_is_attached_again(stubs):
@@ -329,7 +329,9 @@ def test_a_volume_that_is_being_detached_is_attached_again(stubs):
             stubs.answer("ec2", "describe_volumes", {"Volumes": [item]})
             if not state:
                 stubs.answer("ec2", "attach_volume", {})
-    assert reconcile.settle_volume(stubs.aws(), NODE, "main", ARN, lambda _line: None).attached_to
+    assert reconcile.create_and_attach_volume(
+        stubs.aws(), NODE, "main", ARN, lambda _line: None
+    ).attached_to
 
 
 def test_a_volume_that_does_not_show_is_not_made_again(stubs):
@@ -344,13 +346,15 @@ def test_a_volume_that_does_not_show_is_not_made_again(stubs):
     for item in (*answers.items(), *made, *answers.items(), list(answers.items())[-1]):
         stubs.answer("ec2", *item)
     with pytest.raises(AwsError, match="vol-00000001 was created, but is not listed"):
-        reconcile.settle_volume(stubs.aws(wait_s=1), NODE, "main", ARN, lambda _line: None)
+        reconcile.create_and_attach_volume(
+            stubs.aws(wait_s=1), NODE, "main", ARN, lambda _line: None
+        )
 
 
 def test_a_volume_that_fails(stubs):
     stubs.answer("ec2", "describe_volumes", {"Volumes": [volume(State="error")]})
     with pytest.raises(AwsError, match="went to state error"):
-        stubs.aws().wait_volume("vol-00000001", "available")
+        stubs.aws().wait_for_volume("vol-00000001", "available")
 
 
 def test_a_volume_that_vanishes(stubs):
@@ -359,26 +363,26 @@ def test_a_volume_that_vanishes(stubs):
     for there in ([], [creating], [], [creating], [], [], []):
         stubs.answer("ec2", "describe_volumes", {"Volumes": there})
     with pytest.raises(AwsError, match=r"disappeared after it was created.*KMS key"):
-        stubs.aws(wait_s=3).wait_volume("vol-00000001", "available")
+        stubs.aws(wait_s=3).wait_for_volume("vol-00000001", "available")
 
 
 def test_a_volume_is_waited_for_and_no_longer_than_told(stubs):
     for state in ("creating", "creating", "available"):
         stubs.answer("ec2", "describe_volumes", {"Volumes": [volume(State=state)]})
-    stubs.aws(wait_s=60).wait_volume("vol-00000001", "available")
+    stubs.aws(wait_s=60).wait_for_volume("vol-00000001", "available")
     attachment = {"InstanceId": "i-1", "State": "attaching"}
     for _ in range(4):
         item = volume(State="in-use", Attachments=[attachment])
         stubs.answer("ec2", "describe_volumes", {"Volumes": [item]})
     with pytest.raises(AwsError, match="did not become in-use within 6 s, it is in-use"):
-        stubs.aws(wait_s=6).wait_volume("vol-00000001", "in-use")
+        stubs.aws(wait_s=6).wait_for_volume("vol-00000001", "in-use")
 
 
 def test_the_run_is_as_patient_as_any_host_asks_for(monkeypatch):
-    monkeypatch.setattr(operations, "once", lambda _key, make: make())
-    monkeypatch.setattr(operations, "options", RunOptions)
+    monkeypatch.setattr(operations, "once_per_run", lambda _key, make: make())
+    monkeypatch.setattr(operations, "get_run_options", RunOptions)
     slow = replace(NODE, settings=NODE.settings.model_copy(update={"wait_s": 3600}))
-    assert operations.client({"kafka1": NODE, "kafka2": slow}).wait_s == 3600
+    assert operations.get_shared_aws_client({"kafka1": NODE, "kafka2": slow}).wait_s == 3600
 
 
 def test_a_snapshot_that_fails_or_takes_too_long(stubs):
@@ -388,20 +392,20 @@ def test_a_snapshot_that_fails_or_takes_too_long(stubs):
 
     answer("error")
     with pytest.raises(AwsError, match="snap-1 failed"):
-        stubs.aws().wait_snapshot("snap-1", 60)
+        stubs.aws().wait_for_snapshot("snap-1", 60)
     for _ in range(3):
         answer("pending")
     with pytest.raises(AwsError, match=r"is not complete after 3 s \(7%\)"):
-        stubs.aws().wait_snapshot("snap-1", 3)
+        stubs.aws().wait_for_snapshot("snap-1", 3)
 
 
 @pytest.mark.parametrize("request_s", [0, 25, 100])
 @pytest.mark.parametrize(
     "act",
     [
-        lambda client: client.wait_volume("vol-1", "available"),
-        lambda client: client.wait_snapshot("snap-1", 7200),
-        lambda client: client.mark("vol-1", Stage.REPLACED),
+        lambda client: client.wait_for_volume("vol-1", "available"),
+        lambda client: client.wait_for_snapshot("snap-1", 7200),
+        lambda client: client.mark("vol-1", ReencryptionStage.REPLACED),
     ],
 )
 def test_without_a_network_it_ends_after_a_minute(passed, act, request_s):
@@ -409,7 +413,9 @@ def test_without_a_network_it_ends_after_a_minute(passed, act, request_s):
         passed.append(request_s)
         raise AWAY
 
-    client = Aws(REGION, dry=False, clients={"ec2": Mock(get_paginator=away, create_tags=away)})
+    client = EbsAwsClient(
+        REGION, dry=False, clients={"ec2": Mock(get_paginator=away, create_tags=away)}
+    )
     with pytest.raises(AwsError, match="check the network, then run again"):
         act(client)
     assert 60 <= sum(passed) <= 60 + max(request_s, 15)
@@ -421,11 +427,11 @@ def test_a_network_that_comes_back_does_not_end_a_long_wait(passed):
     def look():
         answer = next(answers)
         if isinstance(answer, Exception):
-            raise error_of("ec2 describe_snapshots", answer) from answer
+            raise make_aws_error("ec2 describe_snapshots", answer) from answer
         return answer
 
-    client = Aws(REGION, dry=False, clients={})
-    assert client.until(look, lambda found: found == "completed", 7200) == "completed"
+    client = EbsAwsClient(REGION, dry=False, clients={})
+    assert client.poll_until(look, lambda found: found == "completed", 7200) == "completed"
     assert sum(passed) > 120
 
 
@@ -460,7 +466,7 @@ def test_a_network_that_comes_back_does_not_end_a_long_wait(passed):
 )
 def test_errors_are_one_line(service, operation, code, said):
     answer = {"Error": {"Code": code, "Message": "Said so.\nCANARY-second-line"}}
-    message = explain(f"{service} {operation}", ClientError(answer, operation))
+    message = explain_aws_error(f"{service} {operation}", ClientError(answer, operation))
     assert said in message
     assert operation in message
     assert "\n" not in message
@@ -470,35 +476,35 @@ def test_errors_are_one_line(service, operation, code, said):
 def test_a_profile_that_is_not_there(monkeypatch):
     monkeypatch.setenv("AWS_PROFILE", "absent")
     with pytest.raises(AwsError, match=r"sts get_caller_identity: .*profile \(absent\)"):
-        Aws(REGION, dry=True).identity()
+        EbsAwsClient(REGION, dry=True).get_caller_account()
 
 
 def test_credentials_are_looked_for_once(monkeypatch):
     session = Mock()
     monkeypatch.setattr(aws_client.boto3.session, "Session", session)
     for dry, service in ((True, "sts"), (True, "ec2"), (False, "sts"), (False, "kms")):
-        Aws(REGION, dry=dry)._client(service)
+        EbsAwsClient(REGION, dry=dry)._get_boto_client(service)
     session.assert_called_once()
 
 
 @pytest.mark.usefixtures("credentials")
 def test_a_dry_run_before_stops_no_later_one():
     """As when an inventory asks AWS, and then its deploy."""
-    Aws(REGION, dry=True)._client("kms")
-    client = Aws(REGION, dry=False)._client("kms")
+    EbsAwsClient(REGION, dry=True)._get_boto_client("kms")
+    client = EbsAwsClient(REGION, dry=False)._get_boto_client("kms")
     with Stubber(client) as stub:
         stub.add_response("create_alias", {})
         client.create_alias(AliasName="alias/a", TargetKeyId="b")
 
 
 def test_errors_without_an_answer():
-    said = explain("ec2 describe_volumes", NoCredentialsError())
+    said = explain_aws_error("ec2 describe_volumes", NoCredentialsError())
     assert said == (
         "AWS: ec2 describe_volumes: no credentials were found: set AWS_PROFILE, or run on an "
         "instance with an IAM role"
     )
     away = EndpointConnectionError(endpoint_url="https://ec2.eu-central-1.amazonaws.com/")
-    assert "Could not connect" in explain("ec2 describe_volumes", away)
+    assert "Could not connect" in explain_aws_error("ec2 describe_volumes", away)
 
 
 def test_a_key_whose_tags_may_not_be_read_is_none_of_ours(stubs):
@@ -506,8 +512,8 @@ def test_a_key_whose_tags_may_not_be_read_is_none_of_ours(stubs):
         stubs.identity()
     stubs.answer("kms", "list_keys", {"Keys": [{"KeyId": ID, "KeyArn": ARN}]})
     stubs.fail("kms", "list_resource_tags", "AccessDeniedException")
-    assert stubs.aws().keys_of("payments") == ()
+    assert stubs.aws().list_cluster_keys("payments") == ()
     stubs.answer("kms", "list_keys", {"Keys": [{"KeyId": ID, "KeyArn": ARN}]})
     stubs.fail("kms", "list_resource_tags", "KMSInternalException")
     with pytest.raises(AwsError, match="KMS is temporarily unavailable"):
-        stubs.aws().keys_of("payments")
+        stubs.aws().list_cluster_keys("payments")

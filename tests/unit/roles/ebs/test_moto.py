@@ -16,14 +16,20 @@ from hypothesis import strategies as st
 from moto import mock_aws
 
 from strongbox import project
-from strongbox.inventory.cluster import Declared, load
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.ebs import aws_client, reconcile
-from strongbox.roles.ebs.aws_client import Aws
+from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.errors import AwsError, DryRunError
 from strongbox.roles.ebs.host_config import EbsHost
-from strongbox.roles.ebs.model import CLUSTER, STATE, Place, Stage
-from strongbox.roles.ebs.plan import EbsRefusal, KeyStep, free_device
-from strongbox.roles.ebs.reencryption_plan import HostState, Step, next_step, plan_delete, swap
+from strongbox.roles.ebs.model import CLUSTER, STATE, ReencryptionStage, VolumeRef
+from strongbox.roles.ebs.plan import EbsRefusedError, KmsKeyStep, find_free_device_name
+from strongbox.roles.ebs.reencryption_plan import (
+    ReencryptionHostState,
+    ReencryptionStep,
+    derive_reencryption_state,
+    next_reencryption_step,
+    plan_old_volume_deletion,
+)
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 from tests.examples import examples
 from tests.unit.ebs_late import Late
@@ -54,7 +60,9 @@ def clients():
         made = boto3.session.Session(region_name=REGION)
         clock = SimpleNamespace(sleep=WAITED.append, monotonic=lambda: sum(WAITED))
         patch.setattr("strongbox.roles.ebs.aws_client.time", clock)
-        patch.setattr(aws_client, "_session", cache(aws_client._session.__wrapped__))
+        patch.setattr(
+            aws_client, "_get_boto_session", cache(aws_client._get_boto_session.__wrapped__)
+        )
         yield {name: made.client(name) for name in ("ec2", "kms", "sts")}
 
 
@@ -71,7 +79,7 @@ def ec2(clients):
 
 @pytest.fixture
 def aws(clients):
-    return Aws(REGION, dry=False, wait_s=10, clients=clients)
+    return EbsAwsClient(REGION, dry=False, wait_s=10, clients=clients)
 
 
 @pytest.fixture
@@ -95,15 +103,15 @@ def test_key_and_volume_are_made_once(aws, node, clients):
     ec2, kms = clients["ec2"], clients["kms"]
     before = len(kms.list_keys()["Keys"])
     WAITED.clear()
-    key = reconcile.settle_key(aws, node, quiet)
+    key = reconcile.reconcile_kms_key(aws, node, quiet)
     assert sum(WAITED) == aws.wait_s, "an earlier run may have made one that does not show yet"
     WAITED.clear()
-    disk = reconcile.settle_volume(aws, node, "main", key, quiet)
-    assert disk.is_under(key)
+    disk = reconcile.create_and_attach_volume(aws, node, "main", key, quiet)
+    assert disk.is_encrypted_with(key)
     assert disk.attached_to == (node.settings.instance,)
     said = []
-    assert reconcile.settle_key(aws, node, said.append) == key
-    assert reconcile.settle_volume(aws, node, "main", key, said.append) == disk
+    assert reconcile.reconcile_kms_key(aws, node, said.append) == key
+    assert reconcile.create_and_attach_volume(aws, node, "main", key, said.append) == disk
     assert said == []
     assert WAITED == []
     assert kms.get_key_rotation_status(KeyId=key)["KeyRotationEnabled"]
@@ -120,34 +128,34 @@ def test_key_and_volume_are_made_once(aws, node, clients):
 
 
 def test_a_run_killed_before_the_alias_goes_on_with_its_key(aws, node):
-    wanted = reconcile.look_at_key(aws, node)
+    wanted = reconcile.inspect_kms_key(aws, node)
     made = aws.create_key(node.cluster, wanted.policy, {})
-    assert reconcile.look_at_key(aws, node).steps == [KeyStep.ALIAS, KeyStep.ROTATION]
-    assert reconcile.settle_key(aws, node, quiet) == made
+    assert reconcile.inspect_kms_key(aws, node).steps == [KmsKeyStep.ALIAS, KmsKeyStep.ROTATION]
+    assert reconcile.reconcile_kms_key(aws, node, quiet) == made
 
 
 def test_a_changed_policy_is_set(aws, node):
-    key = reconcile.settle_key(aws, node, quiet)
+    key = reconcile.reconcile_kms_key(aws, node, quiet)
     other = replace(
         node, settings=node.settings.model_copy(update={"key_administrators": (USER + "-2",)})
     )
     said = []
-    reconcile.settle_key(aws, other, said.append)
-    assert said == [KeyStep.POLICY.value]
+    reconcile.reconcile_kms_key(aws, other, said.append)
+    assert said == [KmsKeyStep.POLICY.value]
     found = aws.key(key, node.cluster)
     assert USER + "-2" in str(found.policy)
 
 
 def test_another_volume_is_refused_and_left_alone(aws, node, ec2):
-    key = reconcile.settle_key(aws, node, quiet)
+    key = reconcile.reconcile_kms_key(aws, node, quiet)
     place = node.place("main")
     zone = aws.instances([node.settings.instance])[node.settings.instance].zone
     plain = ec2.create_volume(AvailabilityZone=zone, Size=8, VolumeType="gp3")["VolumeId"]
     ec2.create_tags(
         Resources=[plain], Tags=[{"Key": k, "Value": v} for k, v in place.tags().items()]
     )
-    with pytest.raises(EbsRefusal, match=rf"{plain} is not encrypted: .*ebs_reencrypt"):
-        reconcile.settle_volume(aws, node, "main", key, quiet)
+    with pytest.raises(EbsRefusedError, match=rf"{plain} is not encrypted: .*ebs_reencrypt"):
+        reconcile.create_and_attach_volume(aws, node, "main", key, quiet)
     before = ec2.describe_volumes(VolumeIds=[plain])["Volumes"]
     assert before[0]["State"] == "available"
 
@@ -156,44 +164,50 @@ def test_a_pinned_key_that_is_not_there(aws, node):
     arn = f"arn:aws:kms:{REGION}:123456789012:key/00000000-0000-0000-0000-000000000000"
     pinned = replace(node, settings=node.settings.model_copy(update={"kms_key": arn}))
     with pytest.raises(AwsError, match=r"ebs_kms_key: .* does not exist"):
-        reconcile.look_at_key(aws, pinned)
+        reconcile.inspect_kms_key(aws, pinned)
 
 
 def test_a_dry_client_sends_no_change(node, clients):
     before = clients["kms"].list_keys()["Keys"]
-    dry = Aws(REGION, dry=True)
-    assert reconcile.look_at_key(dry, node).steps == [
-        KeyStep.CREATE,
-        KeyStep.ALIAS,
-        KeyStep.ROTATION,
+    dry = EbsAwsClient(REGION, dry=True)
+    assert reconcile.inspect_kms_key(dry, node).steps == [
+        KmsKeyStep.CREATE,
+        KmsKeyStep.ALIAS,
+        KmsKeyStep.ROTATION,
     ]
     with pytest.raises(DryRunError):
-        dry.call("kms", "create_alias", AliasName="alias/a", TargetKeyId="b")
+        dry.send_request("kms", "create_alias", AliasName="alias/a", TargetKeyId="b")
     with pytest.raises(DryRunError, match="CreateKey was requested in a dry run"):
         dry.create_key("payments", {}, {})
     assert clients["kms"].list_keys()["Keys"] == before
 
 
-HOST_STEPS = {Step.STOP, Step.UNMOUNT, Step.RECORD, Step.MOUNT, Step.START}
+HOST_STEPS = {
+    ReencryptionStep.STOP,
+    ReencryptionStep.UNMOUNT,
+    ReencryptionStep.RECORD,
+    ReencryptionStep.MOUNT,
+    ReencryptionStep.START,
+}
 
 
 class Killed(Exception):
     pass
 
 
-class MortalAws(Aws):
+class MortalAws(EbsAwsClient):
     """The run that uses it is killed once, right after AWS has got its Nth change; what uses it
     then is the next run."""
 
     changes = 0
 
     def __init__(self, clients, last, wait_s=10):
-        self.last, self.new_run = last, partial(Aws, REGION, dry=False, wait_s=wait_s)
+        self.last, self.new_run = last, partial(EbsAwsClient, REGION, dry=False, wait_s=wait_s)
         self.given = clients
         vars(self).update(vars(self.new_run(clients=clients)))
 
     def call(self, service, operation, **arguments):
-        answer = super().call(service, operation, **arguments)
+        answer = super().send_request(service, operation, **arguments)
         if operation.startswith(("describe_", "get_")):
             return answer
         self.changes += 1
@@ -216,13 +230,13 @@ def test_killed_after_each_change_no_second_key_or_volume_is_made(clients, node)
         aws = MortalAws(clients, last)
         host = replace(node, cluster=f"killed-{last}")
         before = len(kms.list_keys()["Keys"])
-        key = until_it_lives(partial(reconcile.settle_key, aws, host, quiet))
-        until_it_lives(lambda aws=aws, host=host, key=key: reconcile.settle_volume(
+        key = until_it_lives(partial(reconcile.reconcile_kms_key, aws, host, quiet))
+        until_it_lives(lambda aws=aws, host=host, key=key: reconcile.create_and_attach_volume(
             aws, host, "main", key, quiet).id)  # fmt: skip
         assert aws.changes == 5
         assert len(kms.list_keys()["Keys"]) == before + 1
-        (disk,) = aws.volumes(host.cluster)[host.place("main")]
-        assert disk.is_under(key)
+        (disk,) = aws.list_volumes(host.cluster)[host.place("main")]
+        assert disk.is_encrypted_with(key)
         assert disk.attached_to == (node.settings.instance,)
 
 
@@ -232,7 +246,7 @@ def unencrypted(aws, node, ec2):
     instance = aws.instances([name])[name]
     made = ec2.create_volume(AvailabilityZone=instance.zone, Size=8, VolumeType="gp3")["VolumeId"]
     ec2.create_tags(Resources=[made], Tags=[{"Key": k, "Value": v} for k, v in tags.items()])
-    device = free_device(instance.devices)
+    device = find_free_device_name(instance.devices)
     ec2.attach_volume(VolumeId=made, InstanceId=name, Device=device)
     return str(made)
 
@@ -240,10 +254,10 @@ def unencrypted(aws, node, ec2):
 def exchange(aws, node, key, old):
     """What the deploy does, with a host that does as it is told."""
     place, name = node.place("main"), node.settings.instance
-    host = HostState(running=True, mounted=old)
+    host = ReencryptionHostState(running=True, mounted=old)
     taken = []
     while True:
-        now = swap(
+        now = derive_reencryption_state(
             place,
             key,
             aws.instances([name])[name],
@@ -254,18 +268,18 @@ def exchange(aws, node, key, old):
         )
         if now is None:
             return taken
-        step = next_step(now)
+        step = next_reencryption_step(now)
         taken.append(step)
         if step not in HOST_STEPS:
             with suppress(Killed):
-                reconcile.take_swap_step(aws, node, now, step)
-        elif step is Step.STOP:
+                reconcile.apply_reencryption_step(aws, node, now, step)
+        elif step is ReencryptionStep.STOP:
             host = replace(host, running=False)
-        elif step is Step.UNMOUNT:
+        elif step is ReencryptionStep.UNMOUNT:
             host = replace(host, mounted="")
-        elif step is Step.RECORD:
+        elif step is ReencryptionStep.RECORD:
             host = replace(host, recorded=frozenset({now.new.id}))
-        elif step is Step.MOUNT:
+        elif step is ReencryptionStep.MOUNT:
             host = replace(host, mounted=now.new.id)
         else:
             host = replace(host, running=True, in_sync=lambda: True)
@@ -288,45 +302,51 @@ def test_changes_that_show_late(clients, late, lag, last):
     aws = MortalAws(late.clients, last, wait_s=600)
     host = new_node(clients["ec2"], f"late-{uuid4().hex}")
     before = len(clients["kms"].list_keys()["Keys"])
-    key = until_it_lives(lambda: reconcile.settle_key(aws, host, quiet))
-    old = unencrypted(Aws(REGION, dry=False, clients=clients), host, clients["ec2"])
+    key = until_it_lives(lambda: reconcile.reconcile_kms_key(aws, host, quiet))
+    old = unencrypted(EbsAwsClient(REGION, dry=False, clients=clients), host, clients["ec2"])
     steps = exchange(aws, host, key, old)
-    assert steps == list(Step) or 3 < last < 12
-    assert reconcile.settle_key(aws, host, quiet) == key
+    assert steps == list(ReencryptionStep) or 3 < last < 12
+    assert reconcile.reconcile_kms_key(aws, host, quiet) == key
     assert len(clients["kms"].list_keys()["Keys"]) == before + 1
-    now = Aws(REGION, dry=False, clients=clients).volumes(host.cluster)[host.place("main")]
+    now = EbsAwsClient(REGION, dry=False, clients=clients).list_volumes(host.cluster)[
+        host.place("main")
+    ]
     disks = {disk.stage: disk for disk in now}
     assert len(now) == len(disks) == 2
-    assert disks[Stage.REPLACED].id == old
-    assert disks[Stage.CURRENT].is_under(key)
-    assert disks[Stage.CURRENT].attached_to == (host.settings.instance,)
+    assert disks[ReencryptionStage.REPLACED].id == old
+    assert disks[ReencryptionStage.CURRENT].is_encrypted_with(key)
+    assert disks[ReencryptionStage.CURRENT].attached_to == (host.settings.instance,)
 
 
 def test_reencryption(aws, node, ec2):
-    key = reconcile.settle_key(aws, node, quiet)
+    key = reconcile.reconcile_kms_key(aws, node, quiet)
     place, name = node.place("main"), node.settings.instance
     old = unencrypted(aws, node, ec2)
-    assert exchange(aws, node, key, old) == list(Step)
+    assert exchange(aws, node, key, old) == list(ReencryptionStep)
     (new,) = [disk.id for disk in aws.volumes(node.cluster)[place] if disk.id != old]
     disks = {disk.id: disk for disk in aws.volumes(node.cluster)[place]}
-    assert disks[old].stage is Stage.REPLACED
+    assert disks[old].stage is ReencryptionStage.REPLACED
     assert disks[old].state == "available"
-    assert disks[new].is_under(key)
+    assert disks[new].is_encrypted_with(key)
     assert disks[new].attached_to == (name,)
-    assert reconcile.look_at_volume(aws, node, "main", key)[0].is_attached
+    assert reconcile.inspect_ebs_volume(aws, node, "main", key)[0].is_attached
 
     assert len(aws.snapshots(node.cluster).get(place, [])) == 2
-    with pytest.raises(EbsRefusal):
-        plan_delete(new, key, [name], aws.volumes(node.cluster), aws.snapshots(node.cluster))
-    copies = plan_delete(old, key, [name], aws.volumes(node.cluster), aws.snapshots(node.cluster))
-    reconcile.delete_old(aws, old, copies)
+    with pytest.raises(EbsRefusedError):
+        plan_old_volume_deletion(
+            new, key, [name], aws.volumes(node.cluster), aws.snapshots(node.cluster)
+        )
+    copies = plan_old_volume_deletion(
+        old, key, [name], aws.volumes(node.cluster), aws.snapshots(node.cluster)
+    )
+    reconcile.delete_volume_and_snapshots(aws, old, copies)
     assert [disk.id for disk in aws.volumes(node.cluster)[place]] == [new]
     assert aws.snapshots(node.cluster).get(place, []) == []
 
 
 def test_tags_of_another_cluster_are_not_ours(aws, node, ec2):
     volume = ec2.create_volume(AvailabilityZone=f"{REGION}a", Size=8)["VolumeId"]
-    tags = Place("other", "kafka1.test", "main").tags() | {STATE: "current"}
+    tags = VolumeRef("other", "kafka1.test", "main").tags() | {STATE: "current"}
     ec2.create_tags(Resources=[volume], Tags=[{"Key": k, "Value": v} for k, v in tags.items()])
     assert aws.volumes(node.cluster) == {}
 
@@ -345,8 +365,8 @@ def test_the_aws_inventory(aws, node, ec2, monkeypatch, tmp_path, kind, name):
     ec2.stop_instances(InstanceIds=[ids[5]])  # a host that is down is a member all the same
     dns = ec2.describe_instances(InstanceIds=[ids[0]])["Reservations"][0]["Instances"][0]
     host = replace(node, cluster=tag, hostname=dns["PrivateDnsName"])
-    key = reconcile.settle_key(aws, host, quiet)
-    volume = reconcile.settle_volume(aws, host, "main", key, quiet).id
+    key = reconcile.reconcile_kms_key(aws, host, quiet)
+    volume = reconcile.create_and_attach_volume(aws, host, "main", key, quiet).id
 
     monkeypatch.setenv("STRONGBOX_CLUSTER", tag)
     monkeypatch.setenv("AWS_REGION", REGION)
@@ -360,7 +380,7 @@ def test_the_aws_inventory(aws, node, ec2, monkeypatch, tmp_path, kind, name):
     ]
     # It is a declaration that is right, but for the archives, which are in group_data.
     declared = {
-        host: Declared((group,), data | {f"{role}_archive": "x"})
+        host: RawInventoryHost((group,), data | {f"{role}_archive": "x"})
         for group, role in (
             ("brokers", "kafka"),
             ("controllers", "kafka"),
@@ -368,7 +388,7 @@ def test_the_aws_inventory(aws, node, ec2, monkeypatch, tmp_path, kind, name):
         )
         for host, data in made[group]
     }
-    cluster = load(declared, ("ssh_hostname", "ssh_user"))
+    cluster = build_cluster(declared, ("ssh_hostname", "ssh_user"))
     layout = cluster.nodes["kafka1"].volumes.layout
     assert layout["main"].ebs_volume == volume
     assert layout["main"].device.endswith(volume.replace("-", ""))

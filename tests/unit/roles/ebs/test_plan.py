@@ -7,29 +7,29 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.ebs.host_config import verified_paths
+from strongbox.roles.ebs.host_config import render_verified_file
 from strongbox.roles.ebs.model import (
     EbsDisk,
-    Instance,
-    Key,
-    Place,
-    Stage,
-    client_token,
-    device_link,
+    Ec2Instance,
+    KmsKeyState,
+    ReencryptionStage,
+    VolumeRef,
+    ebs_device_path,
+    make_idempotency_token,
 )
 from strongbox.roles.ebs.plan import (
-    EbsRefusal,
-    KeysSeen,
-    KeyStep,
+    EbsRefusedError,
+    KmsKeyStep,
     NvmeDisk,
+    ObservedKmsKeys,
     declared_device_problem,
-    each,
-    free_device,
-    plan_key,
-    plan_volume,
-    resolve,
+    find_free_device_name,
+    find_nvme_device,
+    find_usable_volume,
+    plan_all_or_refuse,
+    plan_kms_key,
 )
-from strongbox.roles.ebs.policy import MANAGE, USE, key_policy, same
+from strongbox.roles.ebs.policy import MANAGE, USE, build_ebs_key_policy, is_same_policy
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 from tests.examples import examples
 
@@ -37,16 +37,16 @@ ACCOUNT = "123456789012"
 ARN = f"arn:aws:kms:eu-central-1:{ACCOUNT}:key/11111111-1111-1111-1111-111111111111"
 OTHER_ARN = ARN.replace("1111-1111", "2222-2222")
 ROLE = f"arn:aws:iam::{ACCOUNT}:role/provisioner"
-PLACE = Place("payments", "kafka1.test", "main")
+PLACE = VolumeRef("payments", "kafka1.test", "main")
 WANTED = EbsVolume(size_gib=100)
 SETTINGS = EbsSettings(
     instance="i-0123456789abcdef0", region="eu-central-1", volumes={"main": WANTED},
     key_users=(ROLE,),
 )  # fmt: skip
-INSTANCE = Instance("i-0123456789abcdef0", "running", "eu-central-1a", ("/dev/xvda",))
-POLICY = key_policy(ACCOUNT, "eu-central-1", (), (ROLE,))
+INSTANCE = Ec2Instance("i-0123456789abcdef0", "running", "eu-central-1a", ("/dev/xvda",))
+POLICY = build_ebs_key_policy(ACCOUNT, "eu-central-1", (), (ROLE,))
 KEY = (SETTINGS, "alias/strongbox-payments-ebs", POLICY)
-GOOD = Key(ARN, rotation_days=365, policy=POLICY)
+GOOD = KmsKeyState(ARN, rotation_days=365, policy=POLICY)
 DISK = EbsDisk(
     "vol-0123456789abcdef0", "in-use", "eu-central-1a", True, ARN, 100, "gp3", 3000, 125,
     (INSTANCE.id,), "attached", "/dev/sdf",
@@ -57,13 +57,13 @@ def told(plan, *arguments):
     """What is planned, or why it is refused."""
     try:
         return plan(*arguments)
-    except EbsRefusal as refusal:
+    except EbsRefusedError as refusal:
         return refusal
 
 
 def plan(*tagged, key=ARN, instance=INSTANCE):
     instances = {INSTANCE.id: instance} if instance else {}
-    return told(plan_volume, PLACE, SETTINGS, key, instances, {PLACE: tagged})
+    return told(find_usable_volume, PLACE, SETTINGS, key, instances, {PLACE: tagged})
 
 
 def wanted(**settings):
@@ -102,15 +102,18 @@ def test_an_unfinished_run_goes_on(change):
         ({"state": "deleting"}, "is deleting"),
         ({"size_gib": 50}, "size_gib is 50, declared 100"),
         ({"type": "gp2"}, "type is gp2, declared gp3"),
-        ({"stage": Stage.COPY}, "a re-encryption is not finished"),
-        ({"stage": Stage.SWAPPED}, "a re-encryption is not finished"),
+        ({"stage": ReencryptionStage.COPY}, "a re-encryption is not finished"),
+        ({"stage": ReencryptionStage.SWAPPED}, "a re-encryption is not finished"),
         ({"stage": None}, "a re-encryption is not finished"),
-        ({"stage": Stage.REPLACED}, "is marked as replaced but its replacement no longer exists"),
+        (
+            {"stage": ReencryptionStage.REPLACED},
+            "is marked as replaced but its replacement no longer exists",
+        ),
     ],
 )
 def test_refused_by_name(change, said):
     found = plan(replace(DISK, **change))
-    assert isinstance(found, EbsRefusal)
+    assert isinstance(found, EbsRefusedError)
     assert said in str(found)
     assert DISK.id in str(found)
     assert "\n" not in str(found)
@@ -137,7 +140,7 @@ disks = st.builds(
     throughput_mib=st.just(125),
     attached_to=st.sampled_from([(), (INSTANCE.id,), ("i-0000000f",), (INSTANCE.id, "i-0000000f")]),
     attachment=st.sampled_from(["", "attached", "attaching", "detaching"]),
-    stage=st.sampled_from([*Stage, Stage.CURRENT, None]),
+    stage=st.sampled_from([*ReencryptionStage, ReencryptionStage.CURRENT, None]),
 )
 
 
@@ -145,44 +148,44 @@ disks = st.builds(
 @given(st.lists(disks, max_size=3), st.sampled_from([ARN, None]))
 def test_whatever_there_is(tagged, key):
     found = plan(*tagged, key=key)
-    if isinstance(found, EbsRefusal):
+    if isinstance(found, EbsRefusedError):
         assert str(found).count("\n") == 0
         return
     # A new volume only where none has these tags, in whatever state.
     assert (found is None) == (not tagged)
     if found is not None:
         assert found in tagged
-        assert found.stage is Stage.CURRENT
+        assert found.stage is ReencryptionStage.CURRENT
         assert found.encrypted
         assert found.key == key is not None
         assert found.state in ("creating", "available", "in-use")
         assert set(found.attached_to) <= {INSTANCE.id}
-        assert sum(disk.stage is Stage.CURRENT for disk in tagged) == 1
+        assert sum(disk.stage is ReencryptionStage.CURRENT for disk in tagged) == 1
 
 
 # The key
 
 
 def test_a_key_is_made_in_order_and_kept():
-    made = [KeyStep.CREATE, KeyStep.ALIAS, KeyStep.ROTATION]
-    assert plan_key(*KEY, KeysSeen(None)) == made
-    assert plan_key(*KEY, KeysSeen(None, (GOOD,))) == [KeyStep.ALIAS]
-    assert plan_key(*KEY, KeysSeen(GOOD)) == []
-    assert plan_key(*wanted(rotation_days=0), KeysSeen(None)) == made[:2]
+    made = [KmsKeyStep.CREATE, KmsKeyStep.ALIAS, KmsKeyStep.ROTATION]
+    assert plan_kms_key(*KEY, ObservedKmsKeys(None)) == made
+    assert plan_kms_key(*KEY, ObservedKmsKeys(None, (GOOD,))) == [KmsKeyStep.ALIAS]
+    assert plan_kms_key(*KEY, ObservedKmsKeys(GOOD)) == []
+    assert plan_kms_key(*wanted(rotation_days=0), ObservedKmsKeys(None)) == made[:2]
 
 
 @pytest.mark.parametrize(
     ("change", "steps"),
     [
-        ({"rotation_days": None}, [KeyStep.ROTATION]),
-        ({"rotation_days": 90}, [KeyStep.ROTATION]),
-        ({"policy": {}}, [KeyStep.POLICY]),
+        ({"rotation_days": None}, [KmsKeyStep.ROTATION]),
+        ({"rotation_days": 90}, [KmsKeyStep.ROTATION]),
+        ({"policy": {}}, [KmsKeyStep.POLICY]),
         ({"policy": {}, "ours": False}, []),
         ({"rotation_days": 90, "ours": False}, []),
     ],
 )
 def test_a_key_is_brought_in_line(change, steps):
-    assert plan_key(*KEY, KeysSeen(replace(GOOD, **change))) == steps
+    assert plan_kms_key(*KEY, ObservedKmsKeys(replace(GOOD, **change))) == steps
 
 
 @pytest.mark.parametrize(
@@ -198,46 +201,48 @@ def test_a_key_is_brought_in_line(change, steps):
     ],
 )
 def test_a_key_that_cannot_be_used(change, said):
-    found = told(plan_key, *KEY, KeysSeen(replace(GOOD, **change)))
-    assert isinstance(found, EbsRefusal)
+    found = told(plan_kms_key, *KEY, ObservedKmsKeys(replace(GOOD, **change)))
+    assert isinstance(found, EbsRefusedError)
     assert said in str(found)
 
 
 def test_which_key_is_meant_must_be_plain():
     other = replace(GOOD, arn=OTHER_ARN)
     pinned = wanted(kms_key=ARN)
-    assert "refers to" in str(told(plan_key, *pinned, KeysSeen(other, by_pin=GOOD)))
-    assert plan_key(*pinned, KeysSeen(None, by_pin=GOOD)) == [KeyStep.ALIAS]
-    assert plan_key(*pinned, KeysSeen(None, by_pin=replace(GOOD, ours=False))) == []
-    assert "2 keys have this" in str(told(plan_key, *KEY, KeysSeen(None, (GOOD, other))))
+    assert "refers to" in str(told(plan_kms_key, *pinned, ObservedKmsKeys(other, by_pin=GOOD)))
+    assert plan_kms_key(*pinned, ObservedKmsKeys(None, by_pin=GOOD)) == [KmsKeyStep.ALIAS]
+    assert plan_kms_key(*pinned, ObservedKmsKeys(None, by_pin=replace(GOOD, ours=False))) == []
+    assert "2 keys have this" in str(told(plan_kms_key, *KEY, ObservedKmsKeys(None, (GOOD, other))))
 
 
 def test_nobody_to_use_the_key():
     nobody = wanted(key_users=())
-    assert "ebs_key_users" in str(told(plan_key, *nobody, KeysSeen(None)))
-    assert "ebs_key_users" in str(told(plan_key, *nobody, KeysSeen(replace(GOOD, policy={}))))
+    assert "ebs_key_users" in str(told(plan_kms_key, *nobody, ObservedKmsKeys(None)))
+    assert "ebs_key_users" in str(
+        told(plan_kms_key, *nobody, ObservedKmsKeys(replace(GOOD, policy={})))
+    )
 
 
 def test_all_that_is_refused_is_told_at_once():
     def halve(number):
         if number % 2:
-            raise EbsRefusal(f"{number} is odd")
+            raise EbsRefusedError(f"{number} is odd")
         return number // 2
 
-    assert each([2, 4], halve) == {2: 1, 4: 2}
-    assert str(told(each, [1, 2, 3], halve)) == "1 is odd\n3 is odd"
+    assert plan_all_or_refuse([2, 4], halve) == {2: 1, 4: 2}
+    assert str(told(plan_all_or_refuse, [1, 2, 3], halve)) == "1 is odd\n3 is odd"
 
 
 def test_the_accounts_default_is_changed_only_when_asked_for():
     asked = wanted(encryption_by_default=True)
-    off = KeysSeen(GOOD, default_on=False, default_key="alias/aws/ebs")
-    assert plan_key(*KEY, off) == []
-    assert plan_key(*asked, off) == [KeyStep.DEFAULT_KEY, KeyStep.DEFAULT_ON]
-    assert plan_key(*asked, KeysSeen(GOOD, default_on=True, default_key=ARN)) == []
+    off = ObservedKmsKeys(GOOD, default_on=False, default_key="alias/aws/ebs")
+    assert plan_kms_key(*KEY, off) == []
+    assert plan_kms_key(*asked, off) == [KmsKeyStep.DEFAULT_KEY, KmsKeyStep.DEFAULT_ON]
+    assert plan_kms_key(*asked, ObservedKmsKeys(GOOD, default_on=True, default_key=ARN)) == []
 
 
 def test_the_policy_lets_nobody_both_manage_and_use():
-    policy = key_policy(ACCOUNT, "eu-central-1", (ROLE + "-admin",), (ROLE,))
+    policy = build_ebs_key_policy(ACCOUNT, "eu-central-1", (ROLE + "-admin",), (ROLE,))
     for statement in policy["Statement"]:
         actions = statement["Action"]
         actions = {actions} if isinstance(actions, str) else set(actions)
@@ -255,17 +260,17 @@ def test_the_policy_lets_nobody_both_manage_and_use():
 
 
 def test_ec2_is_named_as_endpoints_of_the_partition_end_too():
-    text = str(key_policy(ACCOUNT, "cn-north-1", (), (ROLE,), "aws-cn"))
+    text = str(build_ebs_key_policy(ACCOUNT, "cn-north-1", (), (ROLE,), "aws-cn"))
     assert "['ec2.cn-north-1.amazonaws.com', 'ec2.cn-north-1.amazonaws.com.cn']" in text
 
 
 def test_policies_are_compared_by_what_they_say():
     one = {"Statement": [{"Action": ["b", "a"], "Principal": {"AWS": ["x"]}}]}
-    assert same(one, {"Statement": {"Principal": {"AWS": "x"}, "Action": ["a", "b"]}})
+    assert is_same_policy(one, {"Statement": {"Principal": {"AWS": "x"}, "Action": ["a", "b"]}})
     both = [{"Sid": "x", "Effect": "Deny"}, {"Effect": "Allow", "Sid": "y"}]
     turned = [dict(reversed(item.items())) for item in both]
-    assert same({"Statement": both}, {"Statement": turned})
-    assert not same(one, {"Statement": [{"Action": ["a"], "Principal": {"AWS": "x"}}]})
+    assert is_same_policy({"Statement": both}, {"Statement": turned})
+    assert not is_same_policy(one, {"Statement": [{"Action": ["a"], "Principal": {"AWS": "x"}}]})
 
 
 # The host
@@ -278,35 +283,35 @@ STORE = "Amazon EC2 NVMe Instance Storage"
 def test_the_disk_is_found_by_its_serial():
     right = NvmeDisk("nvme2n1", "vol0123456789abcdef0", EBS)
     others = [NvmeDisk("nvme0n1", "vol0fedcba9876543210", EBS), NvmeDisk("nvme1n1", "AWS12", STORE)]
-    assert resolve(PLACE, DISK.id, [*others, right]) == "nvme2n1"
-    assert "no NVMe disk with the serial" in str(told(resolve, PLACE, DISK.id, others))
+    assert find_nvme_device(PLACE, DISK.id, [*others, right]) == "nvme2n1"
+    assert "no NVMe disk with the serial" in str(told(find_nvme_device, PLACE, DISK.id, others))
     twice = [right, replace(right, name="nvme3n1")]
-    assert "nvme2n1, nvme3n1 all have" in str(told(resolve, PLACE, DISK.id, twice))
+    assert "nvme2n1, nvme3n1 all have" in str(told(find_nvme_device, PLACE, DISK.id, twice))
     disguised = replace(right, model=STORE)
-    assert "not an EBS volume" in str(told(resolve, PLACE, DISK.id, [disguised]))
+    assert "not an EBS volume" in str(told(find_nvme_device, PLACE, DISK.id, [disguised]))
 
 
 def test_names():
-    assert device_link(DISK.id) == (
+    assert ebs_device_path(DISK.id) == (
         "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_vol0123456789abcdef0"
     )
-    assert declared_device_problem(PLACE, DISK.id, device_link(DISK.id)) == ""
-    assert DISK.id in declared_device_problem(PLACE, DISK.id, device_link("vol-00000000"))
-    assert free_device(["/dev/xvda", "/dev/xvdf", "/dev/sdg"]) == "/dev/sdh"
-    assert free_device([f"/dev/sd{letter}" for letter in "fghijklmnop"]) is None
-    _, file = verified_paths({"vol-2": "b", "vol-1": "a"})
+    assert declared_device_problem(PLACE, DISK.id, ebs_device_path(DISK.id)) == ""
+    assert DISK.id in declared_device_problem(PLACE, DISK.id, ebs_device_path("vol-00000000"))
+    assert find_free_device_name(["/dev/xvda", "/dev/xvdf", "/dev/sdg"]) == "/dev/sdh"
+    assert find_free_device_name([f"/dev/sd{letter}" for letter in "fghijklmnop"]) is None
+    _, file = render_verified_file({"vol-2": "b", "vol-1": "a"})
     assert file.content == b"vol-1 a\nvol-2 b\n"
 
 
 def test_the_token_is_the_same_for_the_same_volume_only():
     now = datetime.datetime(2026, 1, 1, 10, 59, tzinfo=datetime.UTC)
-    token = client_token(PLACE, "a", WANTED, now)
+    token = make_idempotency_token(PLACE, "a", WANTED, now)
     assert len(token) <= 64
-    assert token == client_token(PLACE, "a", WANTED, now.replace(minute=50))
+    assert token == make_idempotency_token(PLACE, "a", WANTED, now.replace(minute=50))
     different = [
-        client_token(replace(PLACE, volume="data1"), "a", WANTED, now),
-        client_token(PLACE, "b", WANTED, now),
-        client_token(PLACE, "a", EbsVolume(size_gib=101), now),
-        client_token(PLACE, "a", WANTED, now.replace(minute=49)),
+        make_idempotency_token(replace(PLACE, volume="data1"), "a", WANTED, now),
+        make_idempotency_token(PLACE, "b", WANTED, now),
+        make_idempotency_token(PLACE, "a", EbsVolume(size_gib=101), now),
+        make_idempotency_token(PLACE, "a", WANTED, now.replace(minute=49)),
     ]
     assert len({token, *different}) == 5

@@ -80,7 +80,7 @@ def host(tmp_path):
 def look(host):
     result = host.run("look.sh", "kafka", TARGET)
     assert result.returncode == 0, result.stderr
-    return facts.parse(result.stdout.splitlines())
+    return facts.parse_host_disks(result.stdout.splitlines())
 
 
 def test_look(host):
@@ -103,9 +103,9 @@ def test_look(host):
 def test_a_cut_off_look_is_not_an_empty_host():
     fact = facts.HostDisks()
     assert fact.process(["nvme\tnvme1n1\tvol1\tx"]) is None
-    assert fact.process([facts.END]) == facts.Seen((), {}, False, {})
-    assert facts.Succeeds().process(["yes"]) is None
-    assert facts.Succeeds().process(["no", facts.END]) is False
+    assert fact.process([facts.END]) == facts.ObservedHostDisks((), {}, False, {})
+    assert facts.CommandSucceeds().process(["yes"]) is None
+    assert facts.CommandSucceeds().process(["no", facts.END]) is False
 
 
 def test_wait(host):

@@ -2,7 +2,7 @@ import pytest
 
 from strongbox.roles.ebs import discover
 from strongbox.roles.ebs.errors import AwsError
-from strongbox.roles.ebs.model import Instance
+from strongbox.roles.ebs.model import Ec2Instance
 from strongbox.roles.ebs.settings import EbsSettings, problems
 from tests.unit.roles.ebs.test_plan import ARN, DISK, ROLE
 
@@ -20,7 +20,7 @@ def test_a_host_elsewhere_needs_none_of_it():
 
 def test_defaults():
     settings = EbsSettings.load(GOOD)
-    assert settings.alias("payments") == "alias/strongbox-payments-ebs"
+    assert settings.resolve_kms_alias("payments") == "alias/strongbox-payments-ebs"
     assert (settings.rotation_days, settings.encryption_by_default) == (365, False)
     volume = settings.volumes["main"]
     assert (volume.type, volume.iops, volume.throughput_mib) == ("gp3", 3000, 125)
@@ -68,11 +68,11 @@ def test_hosts_must_agree():
 
 def tagged(name, role="broker", number="1"):
     tags = {"strongbox:role": role, "strongbox:number": number}
-    return Instance(name, "running", "a", tags=tags)
+    return Ec2Instance(name, "running", "a", tags=tags)
 
 
 def test_hosts_by_tags():
-    found = discover.hosts("payments", [
+    found = discover.hosts_from_instances("payments", [
         tagged("i-2", number="10"), tagged("i-1", "zookeeper"), tagged("i-3", "controller"),
         tagged("i-4", "worker"),
     ])  # fmt: skip
@@ -95,24 +95,29 @@ def test_hosts_by_tags():
 )
 def test_hosts_that_are_tagged_wrongly(instances, said):
     with pytest.raises(AwsError) as caught:
-        discover.hosts("payments", instances)
+        discover.hosts_from_instances("payments", instances)
     assert said in str(caught.value)
 
 
 def test_which_volume_is_in_place():
     from dataclasses import replace
 
-    from strongbox.roles.ebs.model import Stage
+    from strongbox.roles.ebs.model import ReencryptionStage
 
-    old = replace(DISK, id="vol-00000001", stage=Stage.REPLACED)
+    old = replace(DISK, id="vol-00000001", stage=ReencryptionStage.REPLACED)
     new = replace(DISK, id="vol-00000002")
-    assert discover.present([]) is discover.present([old]) is None
-    assert discover.present([old, replace(new, stage=Stage.COPY)]) == new.id
-    assert discover.present([old, replace(new, stage=Stage.SWAPPED)]) == new.id
-    assert discover.present([replace(old, stage=Stage.CURRENT), replace(new, stage=Stage.COPY)]) \
+    assert discover.find_active_volume_id([]) is discover.find_active_volume_id([old]) is None
+    assert (
+        discover.find_active_volume_id([old, replace(new, stage=ReencryptionStage.COPY)]) == new.id
+    )
+    assert (
+        discover.find_active_volume_id([old, replace(new, stage=ReencryptionStage.SWAPPED)])
+        == new.id
+    )
+    assert discover.find_active_volume_id([replace(old, stage=ReencryptionStage.CURRENT), replace(new, stage=ReencryptionStage.COPY)]) \
         == old.id  # fmt: skip
     tagged = {"main": [old, new], "data1": [], "data2": []}
-    found = discover.layout(
+    found = discover.build_volumes_layout(
         {"main": 100, "data1": 1, "data2": 1}, tagged.__getitem__, filesystem="ext4"
     )
     assert found["main"] == {

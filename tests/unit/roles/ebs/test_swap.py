@@ -8,23 +8,29 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.roles.ebs import operations
-from strongbox.roles.ebs.model import EbsDisk, Instance, Place, Snapshot, Stage
-from strongbox.roles.ebs.plan import EbsRefusal
+from strongbox.roles.ebs.model import (
+    EbsDisk,
+    EbsSnapshot,
+    Ec2Instance,
+    ReencryptionStage,
+    VolumeRef,
+)
+from strongbox.roles.ebs.plan import EbsRefusedError
 from strongbox.roles.ebs.reencryption_plan import (
     OTHER,
-    HostState,
-    Step,
-    next_step,
-    plan_delete,
-    remaining,
-    swap,
+    ReencryptionHostState,
+    ReencryptionStep,
+    derive_reencryption_state,
+    next_reencryption_step,
+    plan_old_volume_deletion,
+    plan_reencryption_steps,
 )
 from tests.examples import examples
 from tests.unit.roles.ebs.test_plan import told
 
 ARN = "arn:aws:kms:eu-central-1:123456789012:key/1"
-PLACE = Place("payments", "kafka1.test", "main")
-INSTANCE = Instance("i-1", "running", "a")
+PLACE = VolumeRef("payments", "kafka1.test", "main")
+INSTANCE = Ec2Instance("i-1", "running", "a")
 OLD, NEW = "vol-0001", "vol-0002"
 
 
@@ -44,7 +50,7 @@ class World:
     """
 
     disks: dict[str, EbsDisk] = field(default_factory=lambda: {OLD: disk(OLD)})
-    snapshots: list[Snapshot] = field(default_factory=list)
+    snapshots: list[EbsSnapshot] = field(default_factory=list)
     content: dict[str, int] = field(default_factory=lambda: {OLD: 1})
     writes: int = 1
     running: bool = True
@@ -53,8 +59,12 @@ class World:
     in_sync: bool = True
 
     def look(self):
-        host = HostState(self.running, self.mounted, frozenset(self.recorded), lambda: self.in_sync)
-        return swap(PLACE, ARN, INSTANCE, host, list(self.disks.values()), self.snapshots, 100)
+        host = ReencryptionHostState(
+            self.running, self.mounted, frozenset(self.recorded), lambda: self.in_sync
+        )
+        return derive_reencryption_state(
+            PLACE, ARN, INSTANCE, host, list(self.disks.values()), self.snapshots, 100
+        )
 
     def set(self, name, **change):
         self.disks[name] = replace(self.disks[name], **change)
@@ -80,48 +90,53 @@ class World:
         """The first half of a step: killed after it, the second half is left to AWS."""
         new = next((d.id for d in self.disks.values() if d.copy_of == OLD), "")
         match step:
-            case Step.STOP:
+            case ReencryptionStep.STOP:
                 self.running = self.in_sync = False
-            case Step.UNMOUNT:
+            case ReencryptionStep.UNMOUNT:
                 assert not self.running
                 self.mounted = ""
-            case Step.DETACH:
+            case ReencryptionStep.DETACH:
                 assert self.mounted == ""
                 self.set(OLD, attachment="detaching")
-            case Step.SNAPSHOT if not self.snapshots:
+            case ReencryptionStep.SNAPSHOT if not self.snapshots:
                 assert self.disks[OLD].state == "available"
-                self.snapshots.append(Snapshot("snap-1", "pending", OLD, False, ""))
+                self.snapshots.append(EbsSnapshot("snap-1", "pending", OLD, False, ""))
                 self.content["snap-1"] = self.content[OLD]
-            case Step.SEAL if len(self.snapshots) == 1:
+            case ReencryptionStep.SEAL if len(self.snapshots) == 1:
                 assert self.snapshots[-1].state == "completed"
-                self.snapshots.append(Snapshot("snap-2", "pending", OLD, True, ARN))
+                self.snapshots.append(EbsSnapshot("snap-2", "pending", OLD, True, ARN))
                 self.content["snap-2"] = self.content["snap-1"]
-            case Step.CREATE if NEW not in self.disks:
+            case ReencryptionStep.CREATE if NEW not in self.disks:
                 assert self.snapshots[-1].state == "completed"
                 self.disks[NEW] = disk(
-                    NEW, attached=False, key=ARN, state="creating", stage=Stage.COPY, copy_of=OLD
+                    NEW,
+                    attached=False,
+                    key=ARN,
+                    state="creating",
+                    stage=ReencryptionStage.COPY,
+                    copy_of=OLD,
                 )
                 self.content[NEW] = self.content["snap-2"]
-            case Step.ATTACH if self.disks[new].state == "available":
+            case ReencryptionStep.ATTACH if self.disks[new].state == "available":
                 self.set(new, state="in-use", attached_to=("i-1",), attachment="attaching")
-            case Step.RETIRE:
-                self.set(OLD, stage=Stage.REPLACED)
-            case Step.SWAP:
-                self.set(new, stage=Stage.SWAPPED)
-            case Step.RECORD:
+            case ReencryptionStep.RETIRE:
+                self.set(OLD, stage=ReencryptionStage.REPLACED)
+            case ReencryptionStep.SWAP:
+                self.set(new, stage=ReencryptionStage.SWAPPED)
+            case ReencryptionStep.RECORD:
                 self.recorded.add(new)
-            case Step.MOUNT:
+            case ReencryptionStep.MOUNT:
                 assert not self.running
                 assert new in self.recorded
                 self.mounted = new
-            case Step.START:
+            case ReencryptionStep.START:
                 self.running = True
-            case Step.FINISH:
-                self.set(new, stage=Stage.CURRENT)
+            case ReencryptionStep.FINISH:
+                self.set(new, stage=ReencryptionStage.CURRENT)
 
     def finish(self, step):
         self.settle()
-        if step is Step.START:
+        if step is ReencryptionStep.START:
             self.in_sync = True
 
     def check(self):
@@ -139,7 +154,7 @@ def run(world, kills):
         now = world.look()
         if now is None:
             return taken
-        step = next_step(now)
+        step = next_reencryption_step(now)
         if step is None:
             return taken
         taken.append(step)
@@ -156,12 +171,12 @@ def run(world, kills):
 def is_done(world):
     new = world.disks[NEW]
     return (
-        new.stage is Stage.CURRENT
-        and new.is_under(ARN)
+        new.stage is ReencryptionStage.CURRENT
+        and new.is_encrypted_with(ARN)
         and world.mounted == NEW
         and world.running
         and world.in_sync
-        and world.disks[OLD].stage is Stage.REPLACED
+        and world.disks[OLD].stage is ReencryptionStage.REPLACED
         and len(world.disks) == 2
         and len(world.snapshots) == 2
     )
@@ -169,15 +184,15 @@ def is_done(world):
 
 def test_without_a_kill_each_step_is_taken_once_in_order():
     world = World()
-    assert run(world, []) == list(Step)
+    assert run(world, []) == list(ReencryptionStep)
     assert is_done(world)
 
 
 def test_what_a_dry_run_tells_is_what_is_done():
-    assert list(remaining(World().look())) == list(Step)
+    assert list(plan_reencryption_steps(World().look())) == list(ReencryptionStep)
 
 
-@pytest.mark.parametrize("at", range(len(Step)))
+@pytest.mark.parametrize("at", range(len(ReencryptionStep)))
 def test_killed_after_each_request(at):
     world = World()
     run(world, [False] * at + [True])
@@ -195,11 +210,16 @@ def test_killed_anywhere_any_number_of_times(kills):
 
 def test_one_attached_again_after_it_was_copied_is_not_trusted():
     world = World()
-    for step in (Step.STOP, Step.UNMOUNT, Step.DETACH, Step.SNAPSHOT):
+    for step in (
+        ReencryptionStep.STOP,
+        ReencryptionStep.UNMOUNT,
+        ReencryptionStep.DETACH,
+        ReencryptionStep.SNAPSHOT,
+    ):
         world.request(step)
         world.finish(step)
     world.set(OLD, state="in-use", attached_to=("i-1",), attachment="attached")
-    said = str(told(next_step, world.look()))
+    said = str(told(next_reencryption_step, world.look()))
     assert "was attached again after it was copied, so snap-1 may lack" in said
 
 
@@ -219,8 +239,8 @@ def changed(**change):
     ],
 )
 def test_an_old_volume_that_is_refused(change, said):
-    found = told(next_step, changed(**change))
-    assert isinstance(found, EbsRefusal)
+    found = told(next_reencryption_step, changed(**change))
+    assert isinstance(found, EbsRefusedError)
     assert said in str(found)
 
 
@@ -235,7 +255,9 @@ def test_nothing_to_do():
 def test_an_open_luks_volume_is_not_touched():
     world = World(mounted=OTHER)
     now = world.look()
-    assert str(told(next_step, replace(now, host=replace(now.host, running=False)))) == (
+    assert str(
+        told(next_reencryption_step, replace(now, host=replace(now.host, running=False)))
+    ) == (
         f"{PLACE}: the device at its mount point is not an EBS volume (it may be an open LUKS "
         "volume): only a file system directly on an EBS volume can be re-encrypted"
         " (for LUKS, see `strongbox help volume-keys`)"
@@ -250,33 +272,35 @@ def test_other_volumes_stay_recorded_under_the_key_they_have():
     ]  # fmt: skip
     aws = SimpleNamespace(volumes=lambda _cluster: {PLACE: others})
     recorded = {"vol-1": ARN} | dict.fromkeys(("vol-2", "vol-3", "vol-4", "vol-5"), "old")
-    found = operations._still_right(aws, World().look(), recorded)
+    found = operations._still_verified_volumes(aws, World().look(), recorded)
     assert found == {"vol-1": ARN, "vol-2": "old"}
 
 
 def test_a_copy_under_another_key_is_not_used():
     world = World()
     run(world, [])
-    world.set(NEW, key="other", stage=Stage.COPY)
-    world.set(OLD, stage=Stage.CURRENT)
-    assert "is not encrypted under" in str(told(next_step, world.look()))
+    world.set(NEW, key="other", stage=ReencryptionStage.COPY)
+    world.set(OLD, stage=ReencryptionStage.CURRENT)
+    assert "is not encrypted under" in str(told(next_reencryption_step, world.look()))
 
 
 def delete(world, name):
     disks, snapshots = {PLACE: list(world.disks.values())}, {PLACE: world.snapshots}
-    return told(plan_delete, name, ARN, ["i-1"], disks, snapshots)
+    return told(plan_old_volume_deletion, name, ARN, ["i-1"], disks, snapshots)
 
 
 def test_only_what_was_replaced_is_deleted():
     world = World()
-    for step in Step:
-        assert isinstance(delete(world, OLD), EbsRefusal)
+    for step in ReencryptionStep:
+        assert isinstance(delete(world, OLD), EbsRefusedError)
         world.request(step)
         world.finish(step)
     assert delete(world, OLD) == ("snap-1", "snap-2")
     assert "was not replaced" in str(delete(world, NEW))
     later = World(disks=dict(world.disks), snapshots=world.snapshots)
-    later.set(NEW, state="available", attached_to=(), attachment="", stage=Stage.REPLACED)
+    later.set(
+        NEW, state="available", attached_to=(), attachment="", stage=ReencryptionStage.REPLACED
+    )
     later.disks["vol-0003"] = disk("vol-0003", key=ARN, copy_of=NEW)
     assert delete(later, OLD) == ("snap-1", "snap-2")
     assert "no volume vol-0009 has this cluster's tags" in str(delete(world, "vol-0009"))

@@ -8,23 +8,23 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from strongbox.engine.plan import Kind, ManagedDirectory, ManagedFile, PathState
+from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.protocol import kafka_api
 from strongbox.roles.evidence import broker_checks, compliance_controls, evaluate
 from strongbox.roles.evidence.compliance_controls import REQUIREMENTS
-from strongbox.roles.evidence.facts import question
+from strongbox.roles.evidence.facts import build_host_state_query
 from strongbox.roles.evidence.model import (
-    Answer,
     Check,
-    CouldNotLook,
-    Expected,
+    CheckAnswer,
+    CheckOutcome,
     ExpectedBroker,
+    ExpectedHost,
+    HostInspection,
+    InspectionError,
     KeyStore,
     Listener,
-    Looked,
-    Outcome,
 )
-from strongbox.roles.evidence.process_checks import known_faults
+from strongbox.roles.evidence.process_checks import check_known_cves
 from strongbox.services import advisories
 from strongbox.wiring import evidence
 
@@ -49,15 +49,15 @@ def declared(name="kafka1", **more):
         "identities": {"zookeeper": IDENTITY},
         "guard": "#!/bin/sh", "ports": frozenset({"tcp/22"}), "stores": ["/x.pem"],
     }  # fmt: skip
-    return Expected(**values | more)
+    return ExpectedHost(**values | more)
 
 
 def seen():
     """What a host says that is as declared."""
     return {
         "paths": {
-            FOLDER.path: PathState(Kind.DIRECTORY, "root", "kafka", "750"),
-            FILE.path: PathState(Kind.FILE, "root", "kafka", "640", FILE.sha256),
+            FOLDER.path: PathState(PathKind.DIRECTORY, "root", "kafka", "750"),
+            FILE.path: PathState(PathKind.FILE, "root", "kafka", "640", FILE.sha256),
         },
         "below": {
             "/srv/x/kafka": {"count": 7, "odd": {}}, "/opt/strongbox": {"count": 9, "odd": {}},
@@ -89,7 +89,9 @@ def seen():
 
 
 def answers(said):
-    found = evaluate.judge({"kafka1": declared()}, {"kafka1": Looked(host=said)}, NOW)
+    found = evaluate.evaluate_all_checks(
+        {"kafka1": declared()}, {"kafka1": HostInspection(host=said)}, NOW
+    )
     return [item for item in found if not item.check.id.startswith("wire.")]
 
 
@@ -98,7 +100,7 @@ def outcomes(said, outcome):
 
 
 def test_everything_holds_on_a_host_as_declared():
-    assert {item.outcome for item in answers(seen())} == {Outcome.HOLDS}
+    assert {item.outcome for item in answers(seen())} == {CheckOutcome.HOLDS}
     assert len(answers(seen())) > 20
 
 
@@ -140,8 +142,8 @@ OPTIONS = {"service.options"}
     ("change", "found"),
     [
         (lies(FILE.path, sha256="0" * 64), {"files.content"}),
-        (at("paths", FILE.path, to=PathState(Kind.ABSENT)), {"files.content"}),
-        (lies(FILE.path, kind=Kind.LINK), {"files.content"}),
+        (at("paths", FILE.path, to=PathState(PathKind.ABSENT)), {"files.content"}),
+        (lies(FILE.path, kind=PathKind.LINK), {"files.content"}),
         (lies(FOLDER.path, owner="kafka"), {"files.owner"}),
         (lies(FILE.path, mode="644"), {"files.mode"}),
         (lies(FILE.path, acl=True), {"files.acl"}),
@@ -206,8 +208,8 @@ OPTIONS = {"service.options"}
 def test_each_deviation_has_its_check(change, found):
     said = copy.deepcopy(seen())
     change(said)
-    assert outcomes(said, Outcome.FINDING) == found
-    assert outcomes(said, Outcome.UNKNOWN) == set()
+    assert outcomes(said, CheckOutcome.FINDING) == found
+    assert outcomes(said, CheckOutcome.UNKNOWN) == set()
 
 
 @pytest.mark.parametrize("part", sorted(seen()))
@@ -215,20 +217,20 @@ def test_what_could_not_be_read_is_never_taken_for_well(part):
     """Nor does it take anything from the checks that need it not."""
     said = seen()
     said[part] = {"error": "PermissionError: no"}
-    unknown = outcomes(said, Outcome.UNKNOWN)
+    unknown = outcomes(said, CheckOutcome.UNKNOWN)
     assert unknown
-    assert outcomes(said, Outcome.FINDING) == set()
+    assert outcomes(said, CheckOutcome.FINDING) == set()
     assert len(unknown) < len(answers(said))
 
 
 def test_a_host_that_answers_nonsense_is_told_and_nothing_fails():
     found = answers({"paths": 1, "process": "?"})
-    assert {item.outcome for item in found} == {Outcome.UNKNOWN}
+    assert {item.outcome for item in found} == {CheckOutcome.UNKNOWN}
 
 
 def test_what_a_service_writes_to_is_its_own_and_its_keys_are_for_its_group():
     data = ManagedDirectory("/srv/x/kafka/data", "kafka", "kafka")
-    trees = question(declared(managed=[FOLDER, data]))["trees"]
+    trees = build_host_state_query(declared(managed=[FOLDER, data]))["trees"]
     own = {"users": ["kafka"], "groups": ["kafka"], "closed": 0o077}
     assert trees["/srv/x/kafka/data"] == own
     assert trees["/run/strongbox-kafka"] == own | {"pipes": True}
@@ -238,19 +240,21 @@ def test_what_a_service_writes_to_is_its_own_and_its_keys_are_for_its_group():
 @pytest.mark.parametrize(
     ("nodes", "outcome"),
     [
-        ({"/kafka": [(31, "x509", "CN=b"), (1, "world", "anyone")]}, Outcome.HOLDS),
+        ({"/kafka": [(31, "x509", "CN=b"), (1, "world", "anyone")]}, CheckOutcome.HOLDS),
         ({"/kafka": [(31, "x509", "CN=b")], "/kafka/kafka-acl/Cluster/kafka-cluster":
-          [(31, "world", "anyone")]}, Outcome.FINDING),
-        ({}, Outcome.UNKNOWN),
+          [(31, "world", "anyone")]}, CheckOutcome.FINDING),
+        ({}, CheckOutcome.UNKNOWN),
     ],
 )  # fmt: skip
 def test_who_may_change_nodes_of_zookeeper(nodes, outcome):
     broker = ExpectedBroker(1, "kafka1.test", 9093, ("zk1.test", 2182), "/kafka", "CN=b", {}, {})
     host = declared(broker=broker, identities=dict.fromkeys(("cluster", "zookeeper"), IDENTITY))
-    asked = question(host)["zookeeper"]
+    asked = build_host_state_query(host)["zookeeper"]
     assert "/kafka/kafka-acl" in asked["trees"]
     said = seen() | {"zookeeper": {"acls": nodes, "more": False}, "kafka": []}
-    found = evaluate.judge({"kafka1": host}, {"kafka1": Looked(host=said)}, NOW)
+    found = evaluate.evaluate_all_checks(
+        {"kafka1": host}, {"kafka1": HostInspection(host=said)}, NOW
+    )
     assert [item.outcome for item in found if item.check.id == "zookeeper.acls"] == [outcome]
 
 
@@ -268,12 +272,12 @@ def test_who_may_change_nodes_of_zookeeper(nodes, outcome):
     ],
 )
 def test_what_was_changed_at_run_time_is_found(monkeypatch, name, value, is_wrong):
-    told = [kafka_api.Setting(name, value, min(kafka_api.DYNAMIC))]
-    monkeypatch.setattr(broker_checks, "_told", lambda *_: told)
+    told = [kafka_api.ConfigEntry(name, value, min(kafka_api.DYNAMIC))]
+    monkeypatch.setattr(broker_checks, "_parse_broker_response", lambda *_: told)
     properties = {"metric.reporters": "strongbox.Metrics", "ssl.key.password": "x"}
     properties["listener.name.users.scram-sha-512.sasl.jaas.config"] = "x"
     declared = MagicMock(broker=MagicMock(properties=properties))
-    judged = broker_checks.settings.judge(declared, {})
+    judged = broker_checks.check_dynamic_settings.judge(declared, {})
     fix = "remove the override with kafka-configs --delete-config"
     assert judged.wrong == [f"{name} was changed at run time: {fix}"] * is_wrong
 
@@ -285,7 +289,7 @@ def test_workers_have_faults_of_their_own():
     said["process"]["arguments"].append(advisories.NO_OAUTH_URLS)
     said["versions"] = {"kafka": "3.9.2"}
     broker, worker = (
-        known_faults.judge(declared(unit=unit, identities={}), said)
+        check_known_cves.judge(declared(unit=unit, identities={}), said)
         for unit in ("kafka", "kafka-connect")
     )
     assert broker.wrong
@@ -308,53 +312,60 @@ def test_workers_have_faults_of_their_own():
     ],
 )
 def test_the_cves_of_a_worker(version, arguments, cves):
-    lines = advisories.opened("connect", version, arguments)
+    lines = advisories.list_unmitigated_cves("connect", version, arguments)
     assert {re.search(r"CVE-[\d-]+", line)[0] for line in lines} == cves
 
 
 def test_a_kafka_of_unknown_version_does_not_pass_as_free_of_cves():
     said = seen()
     del said["versions"]["kafka"]
-    assert outcomes(said, Outcome.OFF) == {"service.faults"}
+    assert outcomes(said, CheckOutcome.OFF) == {"service.faults"}
 
 
 def test_a_data_directory_that_was_not_searched_is_unknown():
     host = declared(roots=["/srv/x/kafka", "/srv/x-data/kafka"])
-    found = evaluate.judge({"kafka1": host}, {"kafka1": Looked(host=seen())}, NOW)
+    found = evaluate.evaluate_all_checks(
+        {"kafka1": host}, {"kafka1": HostInspection(host=seen())}, NOW
+    )
     unknown = {it.check.id for it in found if it.evidence == ("/srv/x-data/kafka: not found",)}
     assert unknown >= {"files.private", "files.acl", "files.dumps"}
 
 
 def test_software_is_compared_with_what_was_written_down():
     folders = "/opt/strongbox/dist/0a-x-3.8.6", "/opt/strongbox/plugins/2c/a"
-    assert question(declared(installed=folders))["installed"] == {
+    assert build_host_state_query(declared(installed=folders))["installed"] == {
         folders[0]: "/etc/strongbox/dist-0a-x-3.8.6.sha256",
         folders[1]: "/etc/strongbox/plugins-2c-a.sha256",
     }
     said = seen()
     said["installed"]["/opt/strongbox/dist/0a"]["recorded"] = False
-    assert outcomes(said, Outcome.UNKNOWN) == {"files.software"}
+    assert outcomes(said, CheckOutcome.UNKNOWN) == {"files.software"}
 
 
 def test_folders_that_are_not_there_are_no_proof():
     said = seen()
     said["below"] = {"/run/strongbox-kafka": {"count": 1, "odd": {}}}
-    assert "files.private" in outcomes(said, Outcome.UNKNOWN)
+    assert "files.private" in outcomes(said, CheckOutcome.UNKNOWN)
 
 
 def test_a_value_in_an_unknown_argument_is_not_shown():
     said = seen()
     said["process"]["arguments"].append("-Dpassword=CANARY")
-    (found,) = [item for item in answers(said) if item.outcome is Outcome.FINDING]
+    (found,) = [item for item in answers(said) if item.outcome is CheckOutcome.FINDING]
     assert "-Dpassword" in found.evidence[0]
     assert "CANARY" not in found.evidence[0]
 
 
 def test_a_host_that_is_down_is_unknown_in_all():
     hosts = {"kafka1": declared(), "kafka2": declared("kafka2")}
-    looked = {"kafka1": Looked(host=seen()), "kafka2": Looked(problem="it cannot be reached")}
-    found = [item for item in evaluate.judge(hosts, looked, NOW) if item.host == "kafka2"]
-    assert {item.outcome for item in found} == {Outcome.UNKNOWN}
+    looked = {
+        "kafka1": HostInspection(host=seen()),
+        "kafka2": HostInspection(problem="it cannot be reached"),
+    }
+    found = [
+        item for item in evaluate.evaluate_all_checks(hosts, looked, NOW) if item.host == "kafka2"
+    ]
+    assert {item.outcome for item in found} == {CheckOutcome.UNKNOWN}
     assert ("it cannot be reached",) in {item.evidence for item in found}
 
 
@@ -365,14 +376,17 @@ CHECK = Check("x", "x", ())
     ("found", "code"),
     [
         ([], 1),
-        ([Outcome.HOLDS], 0),
-        ([Outcome.HOLDS, Outcome.FINDING], 2),
-        ([Outcome.HOLDS, Outcome.UNKNOWN], 1),
-        ([Outcome.FINDING, Outcome.UNKNOWN], 1),
+        ([CheckOutcome.HOLDS], 0),
+        ([CheckOutcome.HOLDS, CheckOutcome.FINDING], 2),
+        ([CheckOutcome.HOLDS, CheckOutcome.UNKNOWN], 1),
+        ([CheckOutcome.FINDING, CheckOutcome.UNKNOWN], 1),
     ],
 )
 def test_the_exit_code(found, code):
-    assert evaluate.verdict([Answer(CHECK, "a", outcome, ()) for outcome in found]) == code
+    assert (
+        evaluate.compute_exit_code([CheckAnswer(CHECK, "a", outcome, ()) for outcome in found])
+        == code
+    )
 
 
 def test_a_check_that_stumbles_says_so():
@@ -380,19 +394,23 @@ def test_a_check_that_stumbles_says_so():
         raise KeyError("x")
 
     def cannot():
-        raise CouldNotLook("no such file")
+        raise InspectionError("no such file")
 
-    assert [item.outcome for item in evaluate.answered(CHECK, "a", stumbles)] == [Outcome.UNKNOWN]
-    assert [item.evidence for item in evaluate.answered(CHECK, "a", cannot)] == [("no such file",)]
+    assert [item.outcome for item in evaluate.evaluate_check(CHECK, "a", stumbles)] == [
+        CheckOutcome.UNKNOWN
+    ]
+    assert [item.evidence for item in evaluate.evaluate_check(CHECK, "a", cannot)] == [
+        ("no such file",)
+    ]
 
 
 def test_every_claim_is_one_and_cites_what_is_known():
-    claims = evidence.claims()
+    claims = evidence.list_all_checks()
     assert len({item.id for item in claims}) == len(claims)
     for item in claims:
         assert item.serves, item.id
         assert set(item.serves) <= set(REQUIREMENTS), item.id
-    shown = compliance_controls.shown(compliance_controls.TEXTS, claims)
+    shown = compliance_controls.map_checks_to_requirements(compliance_controls.FRAMEWORKS, claims)
     assert set(REQUIREMENTS) == {item.code for items in shown.values() for item in items}
     ids = {item.id for item in claims}
     assert {like for item in REQUIREMENTS.values() for like in item.like} <= ids | set(REQUIREMENTS)

@@ -11,9 +11,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from strongbox.engine.host.paths import path_state
-from strongbox.engine.plan import Kind, PathState
-from strongbox.roles.evidence.facts import Probe
+from strongbox.engine.host.paths import read_path_state
+from strongbox.engine.plan import PathKind, PathState
+from strongbox.roles.evidence.facts import EvidenceProbeFact
 from strongbox.roles.evidence.host import collect_state
 from strongbox.system.archive import LISTING
 
@@ -42,19 +42,22 @@ def rule(closed=0o077):
 
 
 def odd(folder):
-    found = collect_state.below(str(folder), {str(folder): rule()}, set())
+    found = collect_state.find_tree_anomalies(str(folder), {str(folder): rule()}, set())
     return {kind: item["paths"] for kind, item in found["odd"].items()}
 
 
 def test_nothing_is_odd_in_a_folder_as_it_should_be(folder):
-    assert collect_state.below(str(folder), {str(folder): rule()}, set()) == {"count": 4, "odd": {}}
+    assert collect_state.find_tree_anomalies(str(folder), {str(folder): rule()}, set()) == {
+        "count": 4,
+        "odd": {},
+    }
 
 
 def test_each_folder_has_its_own_rule_and_what_is_declared_has_none(folder):
     for path in (folder, folder / "log", folder / "b", folder / "log/a"):
         path.chmod(0o750)
     rules = {str(folder): rule(0o007), str(folder / "log"): rule()}
-    found = collect_state.below(str(folder), rules, {str(folder / "log")})
+    found = collect_state.find_tree_anomalies(str(folder), rules, {str(folder / "log")})
     assert found == {
         "count": 3,
         "odd": {"open": {"count": 1, "paths": [str(folder / "log/a")]}},
@@ -95,13 +98,15 @@ def test_an_acl_is_found(folder):
         pytest.skip("this file system has no ACLs")
     # The mask of an ACL takes the place of the group's rights.
     assert odd(folder) == {"acl": [f"{folder}/b"], "open": [f"{folder}/b"]}
-    assert path_state(str(folder / "b")).acl
+    assert read_path_state(str(folder / "b")).acl
 
 
 def test_many_are_counted_and_a_few_are_named(folder):
     for number in range(50):
         (folder / f"link{number}").symlink_to("x")
-    found = collect_state.below(str(folder), {str(folder): rule()}, set())["odd"]["link"]
+    found = collect_state.find_tree_anomalies(str(folder), {str(folder): rule()}, set())["odd"][
+        "link"
+    ]
     assert found["count"] == 50
     assert len(found["paths"]) == 20
 
@@ -111,32 +116,40 @@ def test_links_without_a_file_are_on_record_like_others(folder, tmp_path):
         (folder / name).symlink_to(target)
     record = tmp_path / "record"
     record.write_bytes(subprocess.check_output(["sh", "-c", LISTING], cwd=folder))
-    assert collect_state.installed(str(folder), str(record))["changed"] == []
+    assert collect_state.find_modified_software(str(folder), str(record))["changed"] == []
     (folder / "dangling").unlink()
-    assert collect_state.installed(str(folder), str(record))["changed"] == [f"{folder}/dangling"]
+    assert collect_state.find_modified_software(str(folder), str(record))["changed"] == [
+        f"{folder}/dangling"
+    ]
 
 
 def test_software_that_was_changed_is_found_and_what_was_only_touched_is_not(folder, tmp_path):
     record = tmp_path / "record"
-    assert collect_state.installed(str(folder), str(record)) == {"recorded": False, "changed": []}
+    assert collect_state.find_modified_software(str(folder), str(record)) == {
+        "recorded": False,
+        "changed": [],
+    }
     record.write_bytes(subprocess.check_output(["sh", "-c", LISTING], cwd=folder))
-    assert collect_state.installed(str(folder), str(record)) == {"recorded": True, "changed": []}
+    assert collect_state.find_modified_software(str(folder), str(record)) == {
+        "recorded": True,
+        "changed": [],
+    }
     (folder / "b").chmod(0o644)
-    assert collect_state.installed(str(folder), str(record))["changed"] == []
+    assert collect_state.find_modified_software(str(folder), str(record))["changed"] == []
     before = (folder / "b").stat()
     (folder / "b").write_text("y")
     os.utime(folder / "b", ns=(before.st_atime_ns, before.st_mtime_ns))
     (folder / "log/a").unlink()
     (folder / "log/planted.jar").symlink_to("/etc/passwd")
-    assert collect_state.installed(str(folder), str(record))["changed"] == [
+    assert collect_state.find_modified_software(str(folder), str(record))["changed"] == [
         f"{folder}/b", f"{folder}/log/a", f"{folder}/log/planted.jar",
     ]  # fmt: skip
 
 
 def test_a_path_is_told_without_following_it(folder):
     (folder / "link").symlink_to("b")
-    assert path_state(str(folder / "link")).kind is Kind.LINK
-    assert path_state(str(folder / "b/none")) == PathState(Kind.ABSENT)
+    assert read_path_state(str(folder / "link")).kind is PathKind.LINK
+    assert read_path_state(str(folder / "b/none")) == PathState(PathKind.ABSENT)
 
 
 def test_of_an_environment_and_of_undeclared_arguments_only_names_are_told(tmp_path):
@@ -150,8 +163,8 @@ def test_of_an_environment_and_of_undeclared_arguments_only_names_are_told(tmp_p
     )  # fmt: skip
     try:
         child.stdout.readline()
-        found = collect_state.process_state(child.pid, ["/srv"], ["-Xmx1g"])
-        inside = collect_state.process_state(child.pid, [str(tmp_path)], [])
+        found = collect_state.inspect_service_process(child.pid, ["/srv"], ["-Xmx1g"])
+        inside = collect_state.inspect_service_process(child.pid, [str(tmp_path)], [])
     finally:
         child.communicate()
     assert "STORE_PASSWORD" in found["environment"]
@@ -178,7 +191,7 @@ def test_who_shares_a_group_is_told_however_he_came_into_it(monkeypatch):
     monkeypatch.setattr(grp, "getgrall", lambda: groups)
     monkeypatch.setattr(grp, "getgrgid", lambda number: groups[number - 990])
     monkeypatch.setattr(os, "getgrouplist", lambda name, group: [990, 991])
-    assert collect_state.account_state("kafka") == {
+    assert collect_state.read_group_memberships("kafka") == {
         "members": ["alice", "bob"],
         "groups": ["docker"],
     }
@@ -187,7 +200,7 @@ def test_who_shares_a_group_is_told_however_he_came_into_it(monkeypatch):
 @pytest.mark.skipif(not ROOT, reason="only root can take groups")
 def test_groups_of_a_process_are_told_but_for_its_own():
     with subprocess.Popen(["sleep", "60"], group=65534, extra_groups=[65534, 4]) as child:
-        found = collect_state.process_state(child.pid, ["/srv"], [])
+        found = collect_state.inspect_service_process(child.pid, ["/srv"], [])
         child.kill()
     assert found["groups"] == [grp.getgrgid(4).gr_name]
 
@@ -215,23 +228,23 @@ def test_nodes_of_zookeeper_are_looked_at_with_what_is_below_them(monkeypatch):
     def conversation(*_):
         yield answer
 
-    monkeypatch.setattr(collect_state, "conversation", conversation)
+    monkeypatch.setattr(collect_state, "open_transport", conversation)
     asked = {"name": "zk1", "port": 2182, "keystore": "", "password": "", "most": 9,
              "nodes": ["/k", "/k/none"], "trees": ["/k/acl", "/k/data"]}  # fmt: skip
-    found = collect_state.node_acls(asked)
+    found = collect_state.read_znode_acls(asked)
     assert list(found["acls"]) == [
         "/k", "/k/acl", "/k/acl/Cluster", "/k/acl/Cluster/kafka", "/k/data",
     ]  # fmt: skip
     assert found["acls"]["/k"] == [(31, "digest", "")]
     assert found["more"] is False
-    assert collect_state.node_acls(asked | {"most": 2})["more"] is True
+    assert collect_state.read_znode_acls(asked | {"most": 2})["more"] is True
 
 
 def test_pipes_are_found_but_where_there_may_be_some(folder):
     os.mkfifo(folder / "log/pipe", 0o600)
     os.mkfifo(folder / "pipe", 0o600)
     rules = {str(folder): rule(), str(folder / "log"): rule() | {"pipes": True}}
-    found = collect_state.below(str(folder), rules, set())["odd"]
+    found = collect_state.find_tree_anomalies(str(folder), rules, set())["odd"]
     assert found == {"special": {"count": 1, "paths": [str(folder / "pipe")]}}
 
 
@@ -246,25 +259,25 @@ def test_open_ports_are_told_with_their_address():
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-        found = [item for item in collect_state.sockets() if item["port"] == port]
+        found = [item for item in collect_state.list_listening_sockets() if item["port"] == port]
     assert [(item["protocol"], item["address"]) for item in found] == [("tcp", "127.0.0.1")]
 
 
 def test_a_process_uses_its_stores_only_when_it_says_so(tmp_path, monkeypatch):
     store, said = tmp_path / "x.pem", [""]
     store.write_text("new")
-    monkeypatch.setattr(collect_state, "said_by", lambda _unit, _name: said[0])
+    monkeypatch.setattr(collect_state, "read_runtime_file", lambda _unit, _name: said[0])
     command = f"sha256sum {store} | sha256sum | cut -c1-64"
     there = subprocess.run(["sh", "-c", command], capture_output=True, text=True).stdout.strip()
     told = []
     for text in ("", f"renewed {'0' * 64}\nrefused {there} damaged\n", f"renewed {there}\n"):
         said[0] = text
-        told.append(collect_state.unused_stores("kafka", [str(store)]))
+        told.append(collect_state.explain_unloaded_stores("kafka", [str(store)]))
     assert told == [["the process gives no reason: see `strongbox help rotation`"],
                     ["damaged"], []]  # fmt: skip
     store.write_text("newer, and the process has not seen it")
-    assert collect_state.unused_stores("kafka", [str(store)])
-    assert collect_state.unused_stores("zookeeper", []) == []
+    assert collect_state.explain_unloaded_stores("kafka", [str(store)])
+    assert collect_state.explain_unloaded_stores("zookeeper", []) == []
 
 
 def test_what_cannot_be_read_is_told_beside_the_rest(folder):
@@ -275,7 +288,7 @@ def test_what_cannot_be_read_is_told_beside_the_rest(folder):
         "trees": {str(folder): rule(), str(folder / "log"): rule(), "/none": rule()},
         "installed": {"/none": "/none"}, "command": [], "kafka": None, "zookeeper": None,
     }  # fmt: skip
-    said = collect_state.look(question)
+    said = collect_state.collect_host_state(question)
     assert said["below"] == {str(folder): {"count": 4, "odd": {}}}
     assert said["guard"] == {"status": 1, "said": "refused"}
     assert "error" in said["versions"]
@@ -293,4 +306,4 @@ def test_what_cannot_be_read_is_told_beside_the_rest(folder):
     ],
 )
 def test_how_a_probe_ends(output, said):
-    assert Probe().process(output) == said
+    assert EvidenceProbeFact().process(output) == said

@@ -4,12 +4,17 @@ from unittest.mock import Mock
 
 import pytest
 
-from strongbox.engine.probes import Untold
-from strongbox.inventory.cluster import ROLES, Declared, _accepted, load
+from strongbox.engine.probes import ProbeError
+from strongbox.inventory.cluster import (
+    ROLES,
+    RawInventoryHost,
+    _accepted_key_problems,
+    build_cluster,
+)
 from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.volumes.boot.files import MODULES
-from strongbox.services.log4j import Log4j2, RedactedLog
+from strongbox.services.log4j import RedactedLog4j2Config, RedactedLogConfig
 from strongbox.wiring import evidence
 
 UNIT = """\
@@ -24,24 +29,24 @@ SuccessExitStatus=143
 
 
 def test_a_process_has_the_arguments_of_its_unit():
-    assert evidence.command(UNIT, "/usr/bin/java") == [
+    assert evidence.parse_unit_java_command(UNIT, "/usr/bin/java") == [
         "/usr/bin/java", "-Xmx1g", "-XX:ErrorFile=/x/hs_err_%p.log", "-cp", "/opt/libs/*",
         "kafka.Kafka", "/etc/server.properties",
     ]  # fmt: skip
 
 
-@pytest.mark.parametrize("kind", [RedactedLog, Log4j2])
+@pytest.mark.parametrize("kind", [RedactedLogConfig, RedactedLog4j2Config])
 def test_a_logger_inherits_the_level_of_the_nearest_above(kind):
     log = kind("kafka", "/opt/x", "", {}, 1, 1)
     config = "\n".join((
         "# Logging", log.logger("", "INFO", "file"), log.appender("file", "/x"),
         log.logger("kafka.request.logger", "WARN"), log.logger("kafka", "ERROR", "file"),
     ))  # fmt: skip
-    levels = log.levels(evidence.properties(config))
+    levels = log.levels(evidence.parse_rendered_properties(config))
     assert levels == {"root": "INFO", "kafka.request.logger": "WARN", "kafka": "ERROR"}
-    assert broker_checks.level("kafka.request.logger", levels) == "WARN"
-    assert broker_checks.level("kafka.server.KafkaServer", levels) == "ERROR"
-    assert broker_checks.level("org.apache.zookeeper", levels) == "INFO"
+    assert broker_checks.effective_log_level("kafka.request.logger", levels) == "WARN"
+    assert broker_checks.effective_log_level("kafka.server.KafkaServer", levels) == "ERROR"
+    assert broker_checks.effective_log_level("org.apache.zookeeper", levels) == "INFO"
 
 
 def test_every_weaker_choice_is_marked():
@@ -70,7 +75,11 @@ def test_every_weaker_choice_is_marked():
 
 @pytest.mark.parametrize(
     ("said", "since"),
-    [("2026-03-01", "2026-03-01"), (Untold("python3 is gone"), "an unknown day"), (None, "an unk")],
+    [
+        ("2026-03-01", "2026-03-01"),
+        (ProbeError("python3 is gone"), "an unknown day"),
+        (None, "an unk"),
+    ],
 )
 def test_a_host_that_cannot_tell_when_it_joined_does_not_end_a_verification(
     monkeypatch, said, since
@@ -78,7 +87,7 @@ def test_a_host_that_cannot_tell_when_it_joined_does_not_end_a_verification(
     of = Mock(get_fact=Mock(return_value=said))
     monkeypatch.setattr(evidence, "inventory", Mock(get_host=Mock(return_value=of)))
     here = Mock(broker=None, controller=Mock(quorum=Mock(plain="OLD", listeners={"OLD": 9093})))
-    (line,) = evidence._without_tls("controller1", here)
+    (line,) = evidence._describe_takeover_risks("controller1", here)
     assert f"port 9093 is open without TLS since {since}" in line
 
 
@@ -99,19 +108,19 @@ def test_hosts_that_open_their_volumes_at_boot_can_be_verified(tmp_path):
         "kafka_archive_sha512": "0" * 128,
     }
     controllers = {
-        "controller": Declared(
+        "controller": RawInventoryHost(
             ["controllers"], everywhere | {"controller_id": 9, "common_hostname": "c.example.test"}
         )
     }
     brokers = {
-        f"kafka{number}": Declared(
+        f"kafka{number}": RawInventoryHost(
             ["brokers"],
             everywhere
             | {"kafka_broker_id": number, "common_hostname": f"kafka{number}.example.test"},
         )
         for number in (1, 2, 3)
     }
-    expected = evidence.evidence(load(controllers | brokers))
+    expected = evidence.build_expected_hosts(build_cluster(controllers | brokers))
     assert {item.path for item in expected["kafka1"].managed} >= {MODULES}
     assert expected["kafka1"].broker.properties["node.id"] == "1"
 
@@ -122,7 +131,7 @@ def test_a_weaker_choice_is_found_after_its_last_day():
         data = {"evidence_accepted": accepted, "evidence_allow_crashes": True}
         node = Mock(evidence=EvidenceSettings.load(data))
         choices = ["evidence_allow_crashes = True: lets `strongbox prove` crash"]
-        return evidence._accepted(node, choices).judged()
+        return evidence._check_acceptance_expiry(node, choices).evaluate()
 
     over = found(until="2020-12-31")
     assert "accepted only until 2020-12-31: staging" in over.wrong[0]
@@ -132,7 +141,7 @@ def test_a_weaker_choice_is_found_after_its_last_day():
 
 def test_a_last_day_of_no_setting_is_refused():
     data = {"evidence_accepted": {"volumes_unencryptd": {"reason": "x"}}}
-    said = _accepted(EvidenceSettings.load(data))
+    said = _accepted_key_problems(EvidenceSettings.load(data))
     assert said == [
         "evidence_accepted: there is no setting 'volumes_unencryptd': did you mean "
         "'volumes_unencrypted'?"

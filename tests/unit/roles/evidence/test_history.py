@@ -15,16 +15,22 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.cli import main
-from strongbox.cli.evidence_git_history import NoCommits, of_settings
+from strongbox.cli.evidence_git_history import GitHistoryError, find_setting_commits
 from strongbox.inventory.cluster import FORMER_KEYS
-from strongbox.roles.evidence.history import History, lasted
-from strongbox.roles.evidence.model import Outcome
-from strongbox.roles.evidence.stored_reports import Kept, KeptAnswer, KeptClaim, filed, latest
+from strongbox.roles.evidence.history import ReportHistory, format_failure_duration
+from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.roles.evidence.stored_reports import (
+    StoredAnswer,
+    StoredCheck,
+    StoredReport,
+    find_latest_evidence,
+    load_stored_reports,
+)
 from tests.fake.conftest import PROJECT
 
 RELEASED = PROJECT / "tests/data/released/evidence/payments"
 FIRST = datetime.date(2030, 1, 1)
-HOLDS, FINDING, UNKNOWN = Outcome.HOLDS, Outcome.FINDING, Outcome.UNKNOWN
+HOLDS, FINDING, UNKNOWN = CheckOutcome.HOLDS, CheckOutcome.FINDING, CheckOutcome.UNKNOWN
 OF = {"+": HOLDS, "x": FINDING, "?": UNKNOWN}
 
 
@@ -35,10 +41,10 @@ def kept(day, answers, left_out=(), weaker=(), accepted=None, check="files.mode"
     """
     time = datetime.datetime.combine(FIRST, datetime.time(6), datetime.UTC)
     said = tuple(
-        KeptAnswer(host, OF[sign], (f"{sign} on {host}",)) for host, sign in answers.items()
+        StoredAnswer(host, OF[sign], (f"{sign} on {host}",)) for host, sign in answers.items()
     )
-    claims = (KeptClaim(check, "Every mode is right", said),) if said else ()
-    return Kept(
+    claims = (StoredCheck(check, "Every mode is right", said),) if said else ()
+    return StoredReport(
         "payments", time + datetime.timedelta(days=day), tuple(answers) or ("a",),
         {text: ("a",) for text in weaker}, claims, tuple(left_out), accepted or {}, f"day{day}",
     )  # fmt: skip
@@ -46,7 +52,7 @@ def kept(day, answers, left_out=(), weaker=(), accepted=None, check="files.mode"
 
 def history(*reports, days=10, begins=0):
     first = FIRST + datetime.timedelta(days=begins)
-    return History(reports, {}, first, FIRST + datetime.timedelta(days=days - 1))
+    return ReportHistory(reports, {}, first, FIRST + datetime.timedelta(days=days - 1))
 
 
 def days(failures):
@@ -145,17 +151,17 @@ def test_checks_of_removed_hosts_do_not_count_as_passing_now():
 
 @pytest.mark.parametrize(("remainder", "mended"), [("", None), ("port 9093", 2)])
 def test_switching_a_check_off_is_neither_a_pass_nor_a_fix(remainder, mended):
-    answer = KeptAnswer("a", Outcome.OFF, ("x = True",), remainder)
-    off = replace(kept(2, {}), switched_off=(KeptClaim("files.mode", "", (answer,)),))
+    answer = StoredAnswer("a", CheckOutcome.OFF, ("x = True",), remainder)
+    off = replace(kept(2, {}), switched_off=(StoredCheck("files.mode", "", (answer,)),))
     assert days(history(kept(1, {"a": "x"}), off).failures) == [(1, mended)]
     (course,) = history(kept(1, {"a": "+"}), off).courses
-    assert (course.outcome, course.since, course.settings) == (Outcome.OFF, None, ["x = True"])
+    assert (course.outcome, course.since, course.settings) == (CheckOutcome.OFF, None, ["x = True"])
 
 
 def partly_off(day, *settings, finding=False):
-    answers = [KeptAnswer("a", Outcome.OFF, settings, "" if finding else "the rest")]
-    answers += [KeptAnswer("a", FINDING, ("wrong",))] * finding
-    return replace(kept(day, {}), claims=(KeptClaim("files.mode", "", tuple(answers)),))
+    answers = [StoredAnswer("a", CheckOutcome.OFF, settings, "" if finding else "the rest")]
+    answers += [StoredAnswer("a", FINDING, ("wrong",))] * finding
+    return replace(kept(day, {}), claims=(StoredCheck("files.mode", "", tuple(answers)),))
 
 
 @pytest.mark.parametrize("before", [kept(0, {"a": "x"}), partly_off(0, "y = 1", finding=True)])
@@ -197,7 +203,7 @@ def test_hosts_that_an_early_release_left_out_without_saying_so_are_noticed(tmp_
         (folder / "report.json").write_text(text)
         digest = hashlib.sha256(text.encode()).hexdigest()
         (folder / "SHA256SUMS").write_text(f"{digest}  report.json\n")
-    found = history(*filed(tmp_path).reports, days=3)
+    found = history(*load_stored_reports(tmp_path).reports, days=3)
     assert [day.outcome for day in found.days] == [FINDING, UNKNOWN, FINDING]
     assert days(found.failures) == [(0, None)]
 
@@ -222,15 +228,15 @@ def test_a_weaker_choice_is_one_while_its_value_changes():
     [(30, "a minute"), (600, "10 minutes"), (86400, "24 hours"), (3e5, "3 days")],
 )
 def test_how_long_is_told_in_large_units(seconds, words):
-    assert lasted(datetime.timedelta(seconds=seconds)) == words
+    assert format_failure_duration(datetime.timedelta(seconds=seconds)) == words
 
 
 def test_reports_of_earlier_releases_are_compared():
-    found = filed(RELEASED)
+    found = load_stored_reports(RELEASED)
     assert (len(found.reports), found.unread) == (3, {})
-    over = History(found.reports, {}, datetime.date(2026, 12, 1), datetime.date(2026, 12, 31))
+    over = ReportHistory(found.reports, {}, datetime.date(2026, 12, 1), datetime.date(2026, 12, 31))
     (failure,) = over.failures
-    assert (failure.id, failure.hosts, lasted(failure.lasted(over.newest))) == (
+    assert (failure.id, failure.hosts, format_failure_duration(failure.lasted(over.newest))) == (
         "service.runs", ["kafka2"], "36 hours",
     )  # fmt: skip
     assert [choice.setting for choice in over.choices] == ["volumes_unencrypted"]
@@ -255,18 +261,18 @@ def git(*words):
 
 def test_whoever_declared_a_weaker_choice_is_named_without_its_line(folder):
     settings = folder / "group_data/all.py"
-    with pytest.raises(NoCommits, match="git"):
-        of_settings(folder / "inventories/onprem.py", ["volumes_unencrypted"])
+    with pytest.raises(GitHistoryError, match="git"):
+        find_setting_commits(folder / "inventories/onprem.py", ["volumes_unencrypted"])
     git("init", "-q")
-    with pytest.raises(NoCommits, match="has no commits"):
-        of_settings(folder / "inventories/onprem.py", ["volumes_unencrypted"])
+    with pytest.raises(GitHistoryError, match="has no commits"):
+        find_setting_commits(folder / "inventories/onprem.py", ["volumes_unencrypted"])
     before = settings.read_text()
     weaker = f"{before}\nvolumes_unencrypted = True  # s3cret\n"
     for text, subject in ((before, "Begin"), (weaker, "Try"), (before, "End")):
         settings.write_text(text)
         git("add", "group_data", "inventories")
         git("commit", "-qm", subject)
-    found = of_settings(folder / "inventories/onprem.py", ["volumes_unencrypted"])
+    found = find_setting_commits(folder / "inventories/onprem.py", ["volumes_unencrypted"])
     commits = found["volumes_unencrypted"]
     assert [(item.did, item.subject) for item in commits] == [
         ("withdrew", "End"),
@@ -286,9 +292,11 @@ def test_a_weaker_choice_goes_on_when_its_setting_is_renamed(folder):
         git("add", "group_data")
         git("commit", "-qm", name)
         reports.append(kept(day, {"a": "+"}, weaker=[f"{name} = True: in the words of {day}"]))
-    (choice,) = History(reports, {}, FIRST, reports[1].time.date(), renamed=FORMER_KEYS).choices
+    (choice,) = ReportHistory(
+        reports, {}, FIRST, reports[1].time.date(), renamed=FORMER_KEYS
+    ).choices
     assert (choice.setting, choice.since, choice.ended) == (new, reports[0].time, None)
-    commits = of_settings(folder / "inventories/onprem.py", [new])[new]
+    commits = find_setting_commits(folder / "inventories/onprem.py", [new])[new]
     assert [(item.did, item.subject) for item in commits] == [("changed", new), ("declared", old)]
 
 
@@ -352,6 +360,6 @@ def test_what_cannot_be_answered_is_one_line(folder, options, refusal):
 
 
 def test_what_was_said_of_a_host_is_that_of_the_last_report_that_could_tell():
-    assert latest(RELEASED, "kafka2", "service.runs") == ("process 7",)
-    assert latest(RELEASED, "kafka2", "wire.open") == ()
-    assert latest(RELEASED, "kafka2", "host.updates") == ()
+    assert find_latest_evidence(RELEASED, "kafka2", "service.runs") == ("process 7",)
+    assert find_latest_evidence(RELEASED, "kafka2", "wire.open") == ()
+    assert find_latest_evidence(RELEASED, "kafka2", "host.updates") == ()

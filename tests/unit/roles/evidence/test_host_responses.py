@@ -7,11 +7,11 @@ from unittest.mock import Mock
 import pytest
 from paramiko import SSHException
 
-from strongbox.compliance.crypto_assets import Listing
+from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.roles.evidence import crash_test, deploy, evaluate
-from strongbox.roles.evidence.crash_test import Crashing
-from strongbox.roles.evidence.model import Check, Looked, Outcome, RoleClaim
-from strongbox.roles.evidence.report import Report
+from strongbox.roles.evidence.crash_test import CrashTestBroker
+from strongbox.roles.evidence.model import Check, CheckOutcome, HostInspection, RoleCheck
+from strongbox.roles.evidence.report import VerificationReport
 from tests.unit.roles.evidence.test_checks import NOW, declared, seen
 from tests.unit.roles.evidence.test_wire import answer
 
@@ -25,24 +25,26 @@ def report(monkeypatch, look, ask):
         "kafka1": {"collect_state": seen(), "port_scan": ASKED},
         "kafka2": {"collect_state": look, "port_scan": ask},
     }
-    monkeypatch.setattr(deploy, "_probe", lambda name, program, _: said[name].get(program, {}))
-    monkeypatch.setattr(deploy, "observed", lambda paths, name: seen()["paths"])
-    looked = {name: deploy._look(name, HOSTS) for name in HOSTS}
+    monkeypatch.setattr(deploy, "_run_probe", lambda name, program, _: said[name].get(program, {}))
+    monkeypatch.setattr(deploy, "observe_paths", lambda paths, name: seen()["paths"])
+    looked = {name: deploy._inspect_host(name, HOSTS) for name in HOSTS}
     now = datetime.datetime.now(datetime.UTC)
-    return Report.of("x", HOSTS, looked, evaluate.judge(HOSTS, looked, NOW), now)
+    return VerificationReport.from_results(
+        "x", HOSTS, looked, evaluate.evaluate_all_checks(HOSTS, looked, NOW), now
+    )
 
 
 def test_a_host_without_python_is_no_evidence(monkeypatch):
     """Its roles are answered by what a plan goes by, and one that is down answers nothing."""
     claim = Check("host.swap", "x", ())
-    hosts = {"kafka1": replace(declared(), questions=[RoleClaim(claim, list, "no swap")])}
+    hosts = {"kafka1": replace(declared(), questions=[RoleCheck(claim, list, "no swap")])}
     said = {"error": "sh: 1: python3: not found"}
     of = Mock(get_fact=Mock(return_value=said))
     monkeypatch.setattr(deploy, "inventory", Mock(get_host=Mock(return_value=of)))
-    for looked in (deploy._look("kafka1", hosts), Looked(problem="it is down")):
-        found = evaluate.judge(hosts, {"kafka1": looked}, NOW)
+    for looked in (deploy._inspect_host("kafka1", hosts), HostInspection(problem="it is down")):
+        found = evaluate.evaluate_all_checks(hosts, {"kafka1": looked}, NOW)
         (answer,) = [item for item in found if item.check == claim]
-        assert (answer.outcome, answer.evidence) == (Outcome.UNKNOWN, (looked.problem,))
+        assert (answer.outcome, answer.evidence) == (CheckOutcome.UNKNOWN, (looked.problem,))
 
 
 def unknown(of, host):
@@ -50,7 +52,8 @@ def unknown(of, host):
     return {
         item.check.id
         for item in of.answers
-        if (item.host, item.outcome) == (host, Outcome.UNKNOWN) and "wire." not in item.check.id
+        if (item.host, item.outcome) == (host, CheckOutcome.UNKNOWN)
+        and "wire." not in item.check.id
     }
 
 
@@ -81,7 +84,7 @@ def test_what_makes_no_sense_is_no_finding_of_the_port_that_it_is_about(monkeypa
     found = report(monkeypatch, seen(), {"answers": [said]})
     assert not unknown(found, "kafka1") | unknown(found, "kafka2")
     (item,) = [it for it in found.answers if (it.host, it.check.id) == ("kafka1", "wire.expiry")]
-    assert item.outcome is Outcome.UNKNOWN
+    assert item.outcome is CheckOutcome.UNKNOWN
 
 
 def test_a_host_that_is_lost_ends_neither_a_proof_nor_a_verification(monkeypatch):
@@ -89,12 +92,12 @@ def test_a_host_that_is_lost_ends_neither_a_proof_nor_a_verification(monkeypatch
     lost.get_host().run_shell_command.side_effect = SSHException("SSH session not active")
     for module in (crash_test, deploy):
         monkeypatch.setattr(module, "inventory", lost)
-    broker = Crashing(gate=lambda: None, ready="true", timeout_s=1, forbidden=())
-    assert crash_test._crashed("kafka1", broker) == (
+    broker = CrashTestBroker(gate=lambda: None, ready="true", timeout_s=1, forbidden=())
+    assert crash_test._crash_and_recover_broker("kafka1", broker) == (
         "could not run the broker's out-of-memory test on kafka1: the host is no longer reachable: "
         "SSH session not active; see `journalctl -u kafka` there, then run again"
     )
-    deploy._tell(declared(metrics="/x"), [], Listing(), NOW)
+    deploy._write_host_metrics(declared(metrics="/x"), [], AssetListing(), NOW)
 
 
 def test_a_host_whose_probe_failed_does_not_keep_the_metrics_of_its_last_pass(
@@ -102,12 +105,14 @@ def test_a_host_whose_probe_failed_does_not_keep_the_metrics_of_its_last_pass(
 ):
     hosts = {name: declared(name, metrics="/x") for name in ("kafka1", "kafka2")}
     told = {}
-    monkeypatch.setattr(deploy, "_looked", lambda *_: Looked(problem="the probe failed"))
-    monkeypatch.setattr(deploy, "options", lambda: Mock(dry=False, json=True))
+    monkeypatch.setattr(
+        deploy, "_inspect_host_once", lambda *_: HostInspection(problem="the probe failed")
+    )
+    monkeypatch.setattr(deploy, "get_run_options", lambda: Mock(dry=False, json=True))
     monkeypatch.setattr(deploy, "state", Mock())
     monkeypatch.setattr(
-        deploy, "_tell", lambda host, answers, *_: told.update({host.name: answers})
+        deploy, "_write_host_metrics", lambda host, answers, *_: told.update({host.name: answers})
     )
-    deploy._conclude("payments", hosts, {"kafka2": "down"}, str(tmp_path))
+    deploy._evaluate_and_report("payments", hosts, {"kafka2": "down"}, str(tmp_path))
     assert [*told] == ["kafka1"]
-    assert {item.outcome for item in told["kafka1"]} == {Outcome.UNKNOWN}
+    assert {item.outcome for item in told["kafka1"]} == {CheckOutcome.UNKNOWN}

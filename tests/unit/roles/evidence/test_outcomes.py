@@ -9,14 +9,14 @@ from itertools import product
 
 import pytest
 
-from strongbox.compliance.checks import Judgement, Observed, RoleClaim
+from strongbox.compliance.checks import CheckResult, PassEvidence, RoleCheck
 from strongbox.engine import fact_cache
-from strongbox.inventory.cluster import ROLES, Declared, load
+from strongbox.inventory.cluster import ROLES, RawInventoryHost, build_cluster
 from strongbox.roles.evidence import compliance_controls, crash_test, evaluate, switched_off_checks
-from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
-from strongbox.roles.evidence.report import Report
+from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
+from strongbox.roles.evidence.report import VerificationReport
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.pki.keystores import pem_keystore
+from strongbox.roles.tls.pki.keystores import encode_pem_keystore
 from strongbox.services import advisories
 from strongbox.wiring import evidence
 from strongbox.wiring.hosts import PARTS
@@ -43,7 +43,7 @@ STRICT = {
     "audit_siem": "relp://siem.test:2514",
     "metrics_port": 9100,
     "access_complete": ["topics"],
-    "evidence_requirements": [*compliance_controls.TEXTS],
+    "evidence_requirements": [*compliance_controls.FRAMEWORKS],
 }
 
 
@@ -68,15 +68,17 @@ def hosts(folder, groups=("zookeepers", "brokers"), **settings):
     for number, (group, at) in enumerate(product(groups, (1, 2, 3)), 1):
         own = {"common_hostname": f"{group}{at}", "common_addresses": [f"192.0.2.{number}"]}
         own |= {IDS[group]: number} if group in IDS else {}
-        declared[f"{group}{at}"] = Declared([group], shared | STRICT | own | settings)
-    return evidence.evidence(load(declared))
+        declared[f"{group}{at}"] = RawInventoryHost([group], shared | STRICT | own | settings)
+    return evidence.build_expected_hosts(build_cluster(declared))
 
 
 def hosts_with_every_check(folder):
     """Of several clusters, as no single one has all checks."""
     identity = folder / "identity.pem"
     identity.touch(0o600)
-    identity.write_bytes(pem_keystore(issued(profiles.sender("payments", "siem"))))
+    identity.write_bytes(
+        encode_pem_keystore(issued(profiles.audit_forwarder_cert_spec("payments", "siem")))
+    )
     external = {"audit_identity": str(identity), "tls_client_issuer": "external"}
     provider = {name: f"https://login.test/{name}" for name in ("issuer", "keys", "tokens")}
     provider |= {"audience": "kafka", "claim": "azp", "application_proof": {"client_id": "{azp}"}}
@@ -95,13 +97,13 @@ def hosts_with_every_check(folder):
 
 
 def passed(answers):
-    return {item.check.id for item in answers if item.outcome is Outcome.HOLDS}
+    return {item.check.id for item in answers if item.outcome is CheckOutcome.HOLDS}
 
 
-@pytest.mark.parametrize("nothing", ["", Observed(0, "0 files"), Observed(3, "")])
+@pytest.mark.parametrize("nothing", ["", PassEvidence(0, "0 files"), PassEvidence(3, "")])
 def test_a_pass_needs_an_observation(nothing):
-    (answer,) = evaluate.answered(Check("x", "x", ()), "a", lambda: Judgement([], nothing))
-    assert answer.outcome is Outcome.UNKNOWN
+    (answer,) = evaluate.evaluate_check(Check("x", "x", ()), "a", lambda: CheckResult([], nothing))
+    assert answer.outcome is CheckOutcome.UNKNOWN
 
 
 def test_no_check_of_a_probe_passes_on_missing_or_empty_evidence(tmp_path):
@@ -109,17 +111,17 @@ def test_no_check_of_a_probe_passes_on_missing_or_empty_evidence(tmp_path):
     nothing = (None, {}, [], "", {"error": "unreadable"})
     for declared, value in product(hosts_with_every_check(tmp_path), nothing):
         wires = {
-            name: {"answers": [{"met": value} for _ in evaluate.targets(declared, name)]}
+            name: {"answers": [{"met": value} for _ in evaluate.list_scan_targets(declared, name)]}
             for name in declared
         }
         for host in (None, {}, dict.fromkeys(parts, value)):
-            answers = evaluate.judge(
-                declared, {it: Looked(host, wires[it]) for it in declared}, NOW
+            answers = evaluate.evaluate_all_checks(
+                declared, {it: HostInspection(host, wires[it]) for it in declared}, NOW
             )
             ran |= {item.check for item in answers}
             # A port that accepts the connection is reachable, whatever it says then.
             assert passed(answers) <= {"wire.open"}, (value, host)
-        assert not passed(evaluate.judge(declared, {}, NOW))
+        assert not passed(evaluate.evaluate_all_checks(declared, {}, NOW))
     assert ran >= {*evaluate.ALL}
 
 
@@ -140,7 +142,7 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
         for name, item in declared.items()
         for claim in item.questions
         if claim.check is not evidence.ACCEPTED  # about the declaration, not about a host
-        for answer in evaluate.answered(claim.check, name, claim.judged)
+        for answer in evaluate.evaluate_check(claim.check, name, claim.evaluate)
     ]
     assert {item.check for item in answers} == {check for part in PARTS for check in part.checks}
     # The forwarder's certificate is a file on this machine, which was really examined.
@@ -153,40 +155,48 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
           "journal": True, "disks": {}, "inside": 0}],
 )  # fmt: skip
 def test_no_proof_passes_on_empty_evidence(tmp_path, monkeypatch, said):
-    monkeypatch.setattr(crash_test, "_probe", lambda *_: said)
-    monkeypatch.setattr(crash_test, "run", lambda *_: ["0"])  # the process id of a stopped unit
+    monkeypatch.setattr(crash_test, "_run_canary_probe", lambda *_: said)
+    monkeypatch.setattr(
+        crash_test, "run_test_step", lambda *_: ["0"]
+    )  # the process id of a stopped unit
     answers = [
-        *crash_test._searched(hosts(tmp_path)["brokers1"], "canary", 0, crashed=True),
-        *evaluate.answered(crash_test.NETWORK, "a", lambda: crash_test._heard(said)),
-        *evaluate.answered(crash_test.TRACE, "a", lambda: crash_test._traced("a", "kafka")),
+        *crash_test._search_host_for_leaks(hosts(tmp_path)["brokers1"], "canary", 0, crashed=True),
+        *evaluate.evaluate_check(
+            crash_test.NETWORK, "a", lambda: crash_test._check_packet_capture(said)
+        ),
+        *evaluate.evaluate_check(
+            crash_test.TRACE, "a", lambda: crash_test._check_ptrace_denied("a", "kafka")
+        ),
     ]
     assert {item.check for item in answers} == {*crash_test.CHECKS}
-    assert {item.outcome for item in answers} == {Outcome.UNKNOWN}
+    assert {item.outcome for item in answers} == {CheckOutcome.UNKNOWN}
 
 
 def best_report(declared, monkeypatch):
     """The report of a cluster on which every check that runs passes."""
 
     def passing(claim):
-        return claim if claim.off else RoleClaim(claim.check, list, "seen")
+        return claim if claim.off else RoleCheck(claim.check, list, "seen")
 
     def judged(checks, host, *_):
-        return [Answer(it.check, host.name, Outcome.HOLDS, ("seen",)) for it in checks
+        return [CheckAnswer(it.check, host.name, CheckOutcome.HOLDS, ("seen",)) for it in checks
                 if it.where(host)]  # fmt: skip
 
-    monkeypatch.setattr(evaluate, "_judged", judged)
+    monkeypatch.setattr(evaluate, "_evaluate_applicable_checks", judged)
     looked = {
-        name: Looked(
+        name: HostInspection(
             host={},
             answers=[
                 answer
                 for claim in map(passing, item.questions)
-                for answer in evaluate.answered(claim.check, name, claim.judged)
+                for answer in evaluate.evaluate_check(claim.check, name, claim.evaluate)
             ],
         )
         for name, item in declared.items()
     }
-    return Report.of("payments", declared, looked, evaluate.judge(declared, looked, NOW), NOW)
+    return VerificationReport.from_results(
+        "payments", declared, looked, evaluate.evaluate_all_checks(declared, looked, NOW), NOW
+    )
 
 
 def required(report):
@@ -207,7 +217,7 @@ def test_every_weaker_setting_says_which_checks_it_switches_off():
     assert switched_off_checks.SWITCHED_OFF.keys() >= WEAKER.keys()
     named = (*switched_off_checks.SWITCHED_OFF.values(), switched_off_checks.BY_PLAINTEXT_PORT,
              switched_off_checks.BY_PLAINTEXT_ZOOKEEPER)  # fmt: skip
-    assert {id for ids in named for id in ids} <= {check.id for check in evidence.claims()}
+    assert {id for ids in named for id in ids} <= {check.id for check in evidence.list_all_checks()}
 
 
 def without(setting):
@@ -226,9 +236,9 @@ def test_no_requirement_is_ticked_or_dropped_when_a_setting_switches_its_check_o
     weak = best_report(hosts(tmp_path, **settings), monkeypatch)
     before, after = required(strict), required(weak)
     assert after.keys() == before.keys()
-    assert weak.verdict == 0
+    assert weak.exit_code == 0
     # Whatever passed before, and no longer does on every host, is switched off by this setting.
-    runs = [{(it.check.id, it.host) for it in report.answers if it.outcome is Outcome.HOLDS}
+    runs = [{(it.check.id, it.host) for it in report.answers if it.outcome is CheckOutcome.HOLDS}
             for report in (strict, weak)]  # fmt: skip
     lost = {id for id, _ in runs[0] - runs[1]}
     assert lost == {*switched_off_checks.SWITCHED_OFF.get(setting, lost)}
@@ -259,14 +269,19 @@ def test_disk_encryption_alone_is_not_ticked_for_card_numbers(tmp_path, monkeypa
 def test_a_finding_is_reported_beside_the_setting_that_weakens_its_check(tmp_path):
     host = hosts(tmp_path, hardening_kdump_allowed=True)["brokers1"]
     (check,) = host.switched_off
-    finding = Answer(check, host.name, Outcome.FINDING, ("sleep.target is not masked",))
-    found = evaluate.judge({host.name: host}, {host.name: Looked(answers=[finding])}, NOW)
-    assert [it.outcome for it in found if it.check == check] == [Outcome.FINDING, Outcome.OFF]
+    finding = CheckAnswer(check, host.name, CheckOutcome.FINDING, ("sleep.target is not masked",))
+    found = evaluate.evaluate_all_checks(
+        {host.name: host}, {host.name: HostInspection(answers=[finding])}, NOW
+    )
+    assert [it.outcome for it in found if it.check == check] == [
+        CheckOutcome.FINDING,
+        CheckOutcome.OFF,
+    ]
 
 
 def test_a_worker_as_declared_has_no_unmitigated_cve(tmp_path):
     worker = hosts(tmp_path, ("controllers", "brokers", "connect"))["connect1"]
-    assert advisories.opened("connect", "3.9.2", worker.command) == []
+    assert advisories.list_unmitigated_cves("connect", "3.9.2", worker.command) == []
 
 
 def test_the_roots_of_an_external_ca_are_those_of_the_client_listeners(tmp_path):
@@ -307,7 +322,7 @@ def test_a_requirement_with_its_own_period_is_not_ticked_for_a_weaker_one(
     assert line.startswith(f"{setting} = {too_weak}")
     assert line in short.as_html("")
     assert [key for key in before if before[key] != after[key]] == [code]
-    assert short.verdict == 0
+    assert short.exit_code == 0
 
 
 def ids(report, key):
@@ -346,7 +361,9 @@ def test_a_check_that_two_settings_switch_off_is_listed_once(tmp_path, monkeypat
 def test_acls_are_not_reported_as_in_force_while_a_plaintext_port_bypasses_them(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr(evidence, "_joined", lambda here: {"OLD": 9092} if here.broker else {})
-    monkeypatch.setattr(evidence, "_joined_since", lambda *_: None)
+    monkeypatch.setattr(
+        evidence, "_takeover_plaintext_ports", lambda here: {"OLD": 9092} if here.broker else {}
+    )
+    monkeypatch.setattr(evidence, "_fetch_join_date", lambda *_: None)
     report = best_report(hosts(tmp_path), monkeypatch)
     assert not passed(report.answers) & {"kafka.acls", "access.declared", "access.revoked"}

@@ -11,12 +11,12 @@ from contextlib import contextmanager
 import pytest
 from cryptography import x509
 
-from strongbox.protocol.connection import context
-from strongbox.roles.evidence.facts import understood
+from strongbox.protocol.connection import make_client_context
+from strongbox.roles.evidence.facts import validate_probe_response
 from strongbox.roles.evidence.host import collect_state, port_scan
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.pki.keystores import pem_keystore, pem_truststore
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.keystores import encode_pem_certificates, encode_pem_keystore
+from strongbox.roles.tls.pki.profiles import CaName
 from tests import signing_ca
 from tests.speed import HANGS_S, nobody
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
@@ -31,14 +31,14 @@ def identities(tmp_path_factory):
     for name, spec in (
         ("cluster", profiles.broker_internal(CLUSTER, "localhost")),
         ("clients", profiles.client(CLUSTER, "app")),
-        ("zookeeper", profiles.broker_zookeeper_client(CLUSTER)),
+        ("zookeeper", profiles.zookeeper_client_cert_spec(CLUSTER)),
     ):
         issuer = authorities.current(spec.authority, now)
         path = folder / f"{name}.pem"
-        path.write_bytes(pem_keystore(keyring.issue(spec, issuer, YEAR, now)))
+        path.write_bytes(encode_pem_keystore(keyring.issue(spec, issuer, YEAR, now)))
         made[name] = str(path)
     trust = folder / "trust.pem"
-    trust.write_bytes(pem_truststore(authorities.trusted(AuthorityName.CLUSTER, now)))
+    trust.write_bytes(encode_pem_certificates(authorities.trusted(CaName.CLUSTER, now)))
     return made | {"trust": str(trust)}
 
 
@@ -85,9 +85,13 @@ def listener(context):
 
 
 def asked(target, identities, stranger=None):
-    other = {"nobody": stranger} if stranger else {"zookeeper": context(identities["zookeeper"])}
-    answer = port_scan.ask(target, {"": context(), **other})
-    understood("port_scan", {"answers": [answer]}, 1)
+    other = (
+        {"nobody": stranger}
+        if stranger
+        else {"zookeeper": make_client_context(identities["zookeeper"])}
+    )
+    answer = port_scan.scan_port(target, {"": make_client_context(), **other})
+    validate_probe_response("port_scan", {"answers": [answer]}, 1)
     return answer
 
 
@@ -137,23 +141,26 @@ def test_the_exchange_of_keys_is_told(identities, curve, group):
     using.minimum_version = ssl.TLSVersion.TLSv1_2
     using.maximum_version = ssl.TLSVersion.TLSv1_2
     with listener(using) as target:
-        assert port_scan.exchange(target) == ""
+        assert port_scan.find_preferred_group(target) == ""
 
 
 def test_a_host_of_one_authority_shows_a_certificate_that_nobody_signed(identities):
     with listener(strict(identities)) as target:
-        assert asked(target, identities, port_scan.stranger())["other"]["let_in"] is False
+        assert (
+            asked(target, identities, port_scan.make_self_signed_context())["other"]["let_in"]
+            is False
+        )
     welcoming = strict(identities)
     welcoming.verify_mode = ssl.CERT_NONE
     with listener(welcoming) as target:
-        assert asked(target, identities, port_scan.stranger())["other"]["let_in"]
+        assert asked(target, identities, port_scan.make_self_signed_context())["other"]["let_in"]
 
 
 def test_the_right_identity_is_let_in(identities):
     """The control of the refusals."""
-    right = context(identities["cluster"])
+    right = make_client_context(identities["cluster"])
     with listener(strict(identities)) as target:
-        assert port_scan.shake(target, right)["let_in"]
+        assert port_scan.try_tls_handshake(target, right)["let_in"]
 
 
 def test_a_listener_that_asks_for_no_certificate(identities):
@@ -190,7 +197,9 @@ def test_a_member_of_the_quorum_that_closes_on_the_silent(identities, monkeypatc
         thread = threading.Thread(target=serve, args=(server,), daemon=True)
         thread.start()
         port = server.getsockname()[1]
-        answer = port_scan.plain({"name": "127.0.0.1", "port": port, "protocol": "quorum"})
+        answer = port_scan.try_plaintext_access(
+            {"name": "127.0.0.1", "port": port, "protocol": "quorum"}
+        )
         thread.join(HANGS_S)
     assert answer["let_in"] is not secure
     assert len(b"".join(received)) == (8 if secure else 15)
@@ -236,7 +245,7 @@ def test_one_weak_cipher_is_enough(identities, cipher):
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_ciphers(f"{cipher}:@SECLEVEL=0")
     with listener(context) as target:
-        assert port_scan.greet(target, 0x0303, port_scan._WEAK) == "TLSv1.2"
+        assert port_scan.try_client_hello(target, 0x0303, port_scan._WEAK) == "TLSv1.2"
 
 
 @contextmanager
@@ -268,7 +277,7 @@ def speechless(end):
 
 
 def test_silence_is_not_taken_for_a_refusal(identities, monkeypatch):
-    monkeypatch.setattr(port_scan, "PATIENCE_S", 0.3)
+    monkeypatch.setattr(port_scan, "SCAN_TIMEOUT_S", 0.3)
     with speechless(lambda raw: None) as target:
         answer = asked(target, identities)
     assert answer["met"]["let_in"] is answer["plain"]["let_in"] is answer["other"]["let_in"] is None
@@ -293,26 +302,26 @@ def test_any_words_in_plaintext_are_an_answer(identities):
         raw.close()
 
     with speechless(complain) as target:
-        assert port_scan.plain(target | {"protocol": "zookeeper"})["let_in"] is True
+        assert port_scan.try_plaintext_access(target | {"protocol": "zookeeper"})["let_in"] is True
 
 
 def test_a_port_that_wants_https_and_says_so_has_refused(identities):
     """As servers written in Go do."""
     said = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
     with speechless(lambda peer: peer.sendall(said)) as target:
-        assert port_scan.plain(target | {"protocol": "https"})["let_in"] is False
+        assert port_scan.try_plaintext_access(target | {"protocol": "https"})["let_in"] is False
 
 
 def test_nobody_there():
     with nobody() as (host, port):
         target = {"name": host, "port": port, "protocol": "kafka", "authority": "cluster"}
-        assert "refused" in port_scan.ask(target, {"": context()})["absent"]
+        assert "refused" in port_scan.scan_port(target, {"": make_client_context()})["absent"]
         assert (
-            port_scan.plain(target)["let_in"]
-            is port_scan.shake(target, context())["let_in"]
+            port_scan.try_plaintext_access(target)["let_in"]
+            is port_scan.try_tls_handshake(target, make_client_context())["let_in"]
             is None
         )
-        assert port_scan.greet(target, 0x0303, (0xC02B,)) is None
+        assert port_scan.try_client_hello(target, 0x0303, (0xC02B,)) is None
 
 
 @pytest.mark.parametrize("count", [2, 3])
@@ -332,7 +341,7 @@ def test_a_broker_answers_frames_in_turn_or_not_at_all(identities, count):
     sent = [base64.b64encode(item).decode() for item in (b"one", b"three", b"more")][:count]
     asked = {"name": "localhost", "port": server.getsockname()[1], "frames": sent}
     with server:
-        said = collect_state.answered(lambda: collect_state.talk({
+        said = collect_state.call_or_report_error(lambda: collect_state.send_broker_requests({
             **asked, "keystore": identities["cluster"], "password": "",
         }))  # fmt: skip
         thread.join(HANGS_S)

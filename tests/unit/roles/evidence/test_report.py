@@ -11,10 +11,10 @@ import pytest
 from rich.console import Console
 
 from strongbox import version
-from strongbox.engine.plan import Kind, PathState
-from strongbox.roles.evidence.model import Answer, Check, Looked, Outcome
-from strongbox.roles.evidence.report import Report, show, write
-from strongbox.roles.evidence.stored_reports import filed
+from strongbox.engine.plan import PathKind, PathState
+from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
+from strongbox.roles.evidence.report import VerificationReport, print_report, store_report
+from strongbox.roles.evidence.stored_reports import load_stored_reports
 from tests.unit.roles.evidence.test_checks import declared
 
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)
@@ -24,9 +24,9 @@ HOSTS = ("kafka1", "kafka2")
 
 
 def report(*answers, weaker=(), left_out=()):
-    paths = {"/etc/x": PathState(Kind.FILE, sha256="a" * 64)}
-    looked = Looked(host={"versions": {"kafka": "3.9.2"}, "paths": paths})
-    return Report.of(
+    paths = {"/etc/x": PathState(PathKind.FILE, sha256="a" * 64)}
+    looked = HostInspection(host={"versions": {"kafka": "3.9.2"}, "paths": paths})
+    return VerificationReport.from_results(
         "payments",
         {name: declared(name, weaker=weaker) for name in HOSTS},
         dict.fromkeys(HOSTS, looked),
@@ -37,20 +37,20 @@ def report(*answers, weaker=(), left_out=()):
 
 
 def answer(check, host, outcome, *evidence):
-    return Answer(check, host, outcome, evidence)
+    return CheckAnswer(check, host, outcome, evidence)
 
 
 FOUND = (
-    answer(MODE, "kafka1", Outcome.FINDING, "<b>/etc/x</b> has mode 644"),
-    answer(MODE, "kafka2", Outcome.FINDING, "<b>/etc/x</b> has mode 644"),
-    answer(OPEN, "kafka1", Outcome.HOLDS, "port 9093"),
-    answer(OPEN, "kafka2", Outcome.UNKNOWN, "no other host could ask"),
+    answer(MODE, "kafka1", CheckOutcome.FINDING, "<b>/etc/x</b> has mode 644"),
+    answer(MODE, "kafka2", CheckOutcome.FINDING, "<b>/etc/x</b> has mode 644"),
+    answer(OPEN, "kafka1", CheckOutcome.HOLDS, "port 9093"),
+    answer(OPEN, "kafka2", CheckOutcome.UNKNOWN, "no other host could ask"),
 )
 
 
 def shown(of, every=False):
     console = Console(file=io.StringIO(), width=100, highlight=False)
-    show(of, console, every)
+    print_report(of, console, every)
 
     return console.file.getvalue()
 
@@ -64,29 +64,33 @@ def test_findings_come_first_and_the_same_is_said_once():
 
 
 def test_claims_that_hold_are_counted_and_listed_when_asked_for():
-    holds = report(*(answer(OPEN, host, Outcome.HOLDS, "x") for host in HOSTS))
+    holds = report(*(answer(OPEN, host, CheckOutcome.HOLDS, "x") for host in HOSTS))
     assert OPEN.claim not in shown(holds)
     assert "all checks passed. 1 check on 2 hosts: 1 passed" in shown(holds)
     assert OPEN.claim in shown(holds, every=True)
 
 
 def test_a_host_that_is_down_reads_as_unknown_not_as_failed():
-    looked = {"kafka1": Looked(host={}), "kafka2": Looked(problem="down")}
-    found = Report.of("payments", dict.fromkeys(HOSTS, declared()), looked, FOUND, NOW)
+    looked = {"kafka1": HostInspection(host={}), "kafka2": HostInspection(problem="down")}
+    found = VerificationReport.from_results(
+        "payments", dict.fromkeys(HOSTS, declared()), looked, FOUND, NOW
+    )
     assert "2 checks on 2 hosts: 1 failed, 1 unknown (kafka2 could not be inspected)" in shown(
         found
     )
 
 
 def test_one_host_is_singular_and_unreadable_paths_do_not_end_the_report():
-    looked = {"kafka1": Looked(host={"paths": {"error": "lost"}})}
-    found = Report.of("payments", {"kafka1": declared()}, looked, FOUND[2:3], NOW)
+    looked = {"kafka1": HostInspection(host={"paths": {"error": "lost"}})}
+    found = VerificationReport.from_results(
+        "payments", {"kafka1": declared()}, looked, FOUND[2:3], NOW
+    )
     assert "1 check on 1 host: 1 passed" in shown(found)
 
 
 def test_a_switched_off_check_is_listed_and_leaves_the_exit_code_alone(tmp_path):
-    off = [answer(MODE, host, Outcome.OFF, "x_off = True") for host in HOSTS]
-    found = report(*off, answer(OPEN, "kafka1", Outcome.HOLDS, "x"))
+    off = [answer(MODE, host, CheckOutcome.OFF, "x_off = True") for host in HOSTS]
+    found = report(*off, answer(OPEN, "kafka1", CheckOutcome.HOLDS, "x"))
     assert "all enabled checks passed. 2 checks on 2 hosts: 1 passed, 1 switched off" in shown(
         found
     )
@@ -97,18 +101,18 @@ def test_a_switched_off_check_is_listed_and_leaves_the_exit_code_alone(tmp_path)
     ]  # fmt: skip
     required = {it["code"]: (it["outcome"], it["switched_off_by"]) for it in data["requirements"]}
     assert required == {"AC-3": ("switched off", ["x_off = True"]), "CM-6": ("holds", [])}
-    (kept,) = filed(write(found, str(tmp_path)).parent).reports
+    (kept,) = load_stored_reports(store_report(found, str(tmp_path)).parent).reports
     assert [claim.id for claim in kept.switched_off] == [MODE.id]
 
 
 def test_the_verdict_does_not_say_that_every_claim_holds_beside_one_that_does_not():
-    partly = Answer(MODE, "kafka1", Outcome.OFF, ("x = 1",), "the rest")
-    data = json.loads(report(partly, answer(MODE, "kafka2", Outcome.HOLDS, "x")).as_json())
+    partly = CheckAnswer(MODE, "kafka1", CheckOutcome.OFF, ("x = 1",), "the rest")
+    data = json.loads(report(partly, answer(MODE, "kafka2", CheckOutcome.HOLDS, "x")).as_json())
     assert data["verdict"] == "every claim holds, but 1 is switched off in part"
 
 
 def test_a_weaker_choice_is_never_passed_over():
-    holds = [answer(OPEN, host, Outcome.HOLDS, "x") for host in HOSTS]
+    holds = [answer(OPEN, host, CheckOutcome.HOLDS, "x") for host in HOSTS]
     text = shown(report(*holds, weaker=("volumes_unencrypted = True: for tests",)))
     assert "volumes_unencrypted = True" in text
     assert "but 1 weaker setting" in text
@@ -116,7 +120,9 @@ def test_a_weaker_choice_is_never_passed_over():
 
 
 def test_a_report_of_some_hosts_does_not_pass_for_one_of_the_cluster():
-    holds = report(*(answer(OPEN, host, Outcome.HOLDS, "x") for host in HOSTS), left_out=["zk1"])
+    holds = report(
+        *(answer(OPEN, host, CheckOutcome.HOLDS, "x") for host in HOSTS), left_out=["zk1"]
+    )
     assert "payments: all checks passed, without zk1" in shown(holds)
     assert json.loads(holds.as_json())["verdict"] == "every claim holds, without zk1"
     assert "all checks passed, without zk1</span>" in holds.as_html("")
@@ -146,8 +152,8 @@ def test_as_data():
 def test_what_a_requirement_is_shown_by_and_what_not():
     choice = "volumes_unencrypted = True: for tests"
     why = {"volumes_unencrypted": {"reason": "the disks are late", "until": "2030-06-01"}}
-    paths = Looked(host={"versions": {}, "paths": {}})
-    found = Report.of(
+    paths = HostInspection(host={"versions": {}, "paths": {}})
+    found = VerificationReport.from_results(
         "payments",
         {"kafka1": declared(weaker=[choice], accepted=why, texts=["nis2", "hipaa"])},
         {"kafka1": paths}, FOUND[::2], NOW,
@@ -163,13 +169,13 @@ def test_what_a_requirement_is_shown_by_and_what_not():
 
 def test_each_form_says_which_strongbox_has_checked():
     found = report(*FOUND)
-    assert json.loads(found.as_json())["strongbox"] == version.running()
+    assert json.loads(found.as_json())["strongbox"] == version.get_running_version()
     for text in (found.as_html(""), shown(found)):
-        assert f"by strongbox {version.running()}" in text
+        assert f"by strongbox {version.get_running_version()}" in text
 
 
 def test_a_report_that_was_changed_is_noticed(tmp_path):
-    place = write(report(*FOUND), str(tmp_path))
+    place = store_report(report(*FOUND), str(tmp_path))
     assert place.relative_to(tmp_path) == Path("payments/2030-05-01T120000Z")
     assert place.stat().st_mode & 0o777 == 0o700
     check = ["sha256sum", "--check", "--quiet", "SHA256SUMS"]
@@ -185,34 +191,34 @@ def test_a_run_that_is_killed_leaves_no_half_of_a_report(tmp_path, monkeypatch):
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patched, pytest.raises(KeyboardInterrupt):
-        patched.setattr("strongbox.operator_io.atomic_write.write", killed)
-        write(report(*FOUND), str(tmp_path))
+        patched.setattr("strongbox.operator_io.atomic_write.write_atomically", killed)
+        store_report(report(*FOUND), str(tmp_path))
     (cluster,) = tmp_path.iterdir()
-    assert filed(cluster) == ([], {})
-    write(report(*FOUND), str(tmp_path))
-    assert len(filed(cluster).reports) == 1
+    assert load_stored_reports(cluster) == ([], {})
+    store_report(report(*FOUND), str(tmp_path))
+    assert len(load_stored_reports(cluster).reports) == 1
 
 
 @pytest.mark.parametrize("count", [1, 2])
 def test_one_line_for_all_hosts_that_are_down(count):
     down = [
-        answer(check, host, Outcome.UNKNOWN, "it cannot be reached over SSH")
+        answer(check, host, CheckOutcome.UNKNOWN, "it cannot be reached over SSH")
         for check in (MODE, OPEN) for host in HOSTS[:count]
     ]  # fmt: skip
-    (line,) = report(*down).lines(Outcome.UNKNOWN)
+    (line,) = report(*down).lines(CheckOutcome.UNKNOWN)
     assert (line.hosts, line.checks) == (HOSTS[:count], (MODE, OPEN))
 
 
 def test_a_name_that_was_made_to_confuse_is_shown_as_it_is(tmp_path):
     """A service names the files in its folders, and a host says what it wants."""
     odd = "/srv/x[/b] [red]y[/] :smile: \udcff\x1b[2J\x07\n\u202e"
-    paths = {odd: PathState(Kind.FILE, sha256=odd)}
-    seen = Looked(host={"versions": {"kafka": odd}, "paths": paths})
-    found = Report.of(
+    paths = {odd: PathState(PathKind.FILE, sha256=odd)}
+    seen = HostInspection(host={"versions": {"kafka": odd}, "paths": paths})
+    found = VerificationReport.from_results(
         "payments", {"kafka1": declared()}, {"kafka1": seen},
-        [answer(MODE, "kafka1", Outcome.FINDING, odd)], NOW,
+        [answer(MODE, "kafka1", CheckOutcome.FINDING, odd)], NOW,
     )  # fmt: skip
     plain = r"/srv/x[/b] [red]y[/] :smile: \udcff\x1b[2J\x07\n\u202e"
     assert shown(found).count(plain) == 2
     assert json.loads(found.as_json())["claims"][0]["answers"][0]["evidence"] == [plain]
-    assert plain in (write(found, str(tmp_path)) / "report.html").read_text()
+    assert plain in (store_report(found, str(tmp_path)) / "report.html").read_text()

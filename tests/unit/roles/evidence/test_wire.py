@@ -9,9 +9,9 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.engine.listener import LOGIN, Listener
 from strongbox.roles.evidence import evaluate
-from strongbox.roles.evidence.model import KeyStore, Looked, Outcome
+from strongbox.roles.evidence.model import CheckOutcome, HostInspection, KeyStore
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.profiles import CaName
 from tests.unit.roles.evidence.test_checks import declared
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
 
@@ -25,7 +25,9 @@ LISTENER = Listener(9093, "kafka", "cluster")
 
 def certificate(spec, now=NOW):
     issuer = AUTHORITIES.current(spec.authority, NOW)
-    made = profiles.issue(spec, issuer.certificate, KEYRING.key(issuer), YEAR, now).certificate
+    made = profiles.issue_leaf_certificate(
+        spec, issuer.certificate, KEYRING.key(issuer), YEAR, now
+    ).certificate
     return base64.b64encode(made.public_bytes(Encoding.DER)).decode()
 
 
@@ -43,7 +45,7 @@ def answer():
 
 
 def hosts(listener=LISTENER):
-    issuers = {str(name): AUTHORITIES.trusted(name, NOW) for name in AuthorityName}
+    issuers = {str(name): AUTHORITIES.trusted(name, NOW) for name in CaName}
     return {
         "kafka1": declared(listeners=[listener], issuers=issuers, renew_fraction=0.3),
         "zk1": declared("zk1", listeners=[]),
@@ -54,14 +56,16 @@ def hosts(listener=LISTENER):
 def outcomes(first, second=None, listener=LISTENER):
     """Of the checks that do not hold, when zk1 and zk2 got these answers."""
     looked = {
-        name: Looked(wire={"answers": [said]})
+        name: HostInspection(wire={"answers": [said]})
         for name, said in (("zk1", first), ("zk2", second or answer()))
     }
     found = {}
-    for item in evaluate.judge(hosts(listener), looked, NOW):
+    for item in evaluate.evaluate_all_checks(hosts(listener), looked, NOW):
         if item.host == "kafka1" and item.check.id.startswith("wire."):
             found.setdefault(item.check.id, set()).add(item.outcome)
-    return {check: outcomes for check, outcomes in found.items() if outcomes != {Outcome.HOLDS}}
+    return {
+        check: outcomes for check, outcomes in found.items() if outcomes != {CheckOutcome.HOLDS}
+    }
 
 
 def met(**more):
@@ -74,7 +78,7 @@ def said_of(**more):
 
 def test_a_port_must_show_the_name_that_it_advertises():
     listener = replace(LISTENER, reached="kafka.bank.test:443")
-    assert outcomes(answer(), listener=listener) == {"wire.name": {Outcome.FINDING}}
+    assert outcomes(answer(), listener=listener) == {"wire.name": {CheckOutcome.FINDING}}
     said = answer()
     spec = profiles.broker_client_listener(CLUSTER, "kafka1.test", (), ("kafka.bank.test",))
     said["met"]["certificate"] = certificate(spec)
@@ -84,7 +88,9 @@ def test_a_port_must_show_the_name_that_it_advertises():
 def test_a_port_with_a_server_name_must_show_that_name():
     listener = replace(LISTENER, server_name=profiles.EXPORTER_NAME)
     said = answer()
-    said["met"]["certificate"] = certificate(profiles.exporter(CLUSTER, "kafka1.test"))
+    said["met"]["certificate"] = certificate(
+        profiles.node_exporter_cert_spec(CLUSTER, "kafka1.test")
+    )
     assert outcomes(said, said, listener) == {}
     assert [*outcomes(said, said)] == [*outcomes(answer(), listener=listener)] == ["wire.name"]
 
@@ -92,24 +98,32 @@ def test_a_port_with_a_server_name_must_show_that_name():
 @pytest.mark.parametrize(
     ("roots", "untrusted", "outcome"),
     [
-        ("PEM", "", Outcome.HOLDS),
-        ("PEM", "unable to get local issuer certificate", Outcome.FINDING),
-        ("PEM", None, Outcome.UNKNOWN),
-        ("", "", Outcome.UNKNOWN),
+        ("PEM", "", CheckOutcome.HOLDS),
+        ("PEM", "unable to get local issuer certificate", CheckOutcome.FINDING),
+        ("PEM", None, CheckOutcome.UNKNOWN),
+        ("", "", CheckOutcome.UNKNOWN),
     ],
 )
 def test_with_an_external_ca_the_validation_of_the_chain_decides(roots, untrusted, outcome):
     cluster = hosts(replace(LISTENER, authority="clients"))
     cluster["kafka1"] = replace(cluster["kafka1"], external_roots={"clients": roots})
-    assert [target.roots for target in evaluate.targets(cluster, "zk1")] == [roots]
-    looked = {"zk1": Looked(wire={"answers": [answer() | {"untrusted": untrusted}]})}
-    found = [it for it in evaluate.judge(cluster, looked, NOW) if it.check.id == "wire.issuer"]
+    assert [target.roots for target in evaluate.list_scan_targets(cluster, "zk1")] == [roots]
+    looked = {"zk1": HostInspection(wire={"answers": [answer() | {"untrusted": untrusted}]})}
+    found = [
+        it
+        for it in evaluate.evaluate_all_checks(cluster, looked, NOW)
+        if it.check.id == "wire.issuer"
+    ]
     assert [it.outcome for it in found if it.host == "kafka1"] == [outcome]
 
 
 def test_a_key_exchange_group_is_reported_as_a_preference():
-    looked = {"zk1": Looked(wire={"answers": [answer() | {"group": "X25519MLKEM768"}]})}
-    found = next(it for it in evaluate.judge(hosts(), looked, NOW) if it.check.id == "wire.cipher")
+    looked = {"zk1": HostInspection(wire={"answers": [answer() | {"group": "X25519MLKEM768"}]})}
+    found = next(
+        it
+        for it in evaluate.evaluate_all_checks(hosts(), looked, NOW)
+        if it.check.id == "wire.cipher"
+    )
     assert found.evidence == (
         "port 9093 from 1 host: TLS_AES_256_GCM_SHA384 (key exchange: offers hybrid, "
         "X25519MLKEM768)",
@@ -146,11 +160,11 @@ def test_everything_holds_for_a_port_as_declared():
 def test_what_one_host_saw_is_a_finding(change, check):
     said = copy.deepcopy(answer())
     change(said)
-    assert outcomes(said) == {check: {Outcome.FINDING}}
+    assert outcomes(said) == {check: {CheckOutcome.FINDING}}
     # Nor is it hidden by a host to which the port said nothing, or hides that one.
     quiet = {"met": SILENT, "plain": SILENT, "old": None, "weak": None,
              "other": {"authority": "zookeeper"} | SILENT}  # fmt: skip
-    assert outcomes(said, quiet)[check] == {Outcome.FINDING, Outcome.UNKNOWN}
+    assert outcomes(said, quiet)[check] == {CheckOutcome.FINDING, CheckOutcome.UNKNOWN}
 
 
 def test_who_does_not_log_in_is_refused_where_a_password_is_demanded():
@@ -158,13 +172,13 @@ def test_who_does_not_log_in_is_refused_where_a_password_is_demanded():
     assert outcomes(answer(), listener=listener) == {}
     open_to_all = answer()
     open_to_all["met"].update(ANSWERED)
-    assert outcomes(open_to_all, listener=listener) == {"wire.password": {Outcome.FINDING}}
+    assert outcomes(open_to_all, listener=listener) == {"wire.password": {CheckOutcome.FINDING}}
 
 
 def test_a_port_that_nobody_reaches():
     found = outcomes({"absent": "Connection refused"}, {"absent": "timed out"})
-    assert found.pop("wire.open") == {Outcome.FINDING}
-    assert all(item == {Outcome.UNKNOWN} for item in found.values())
+    assert found.pop("wire.open") == {CheckOutcome.FINDING}
+    assert all(item == {CheckOutcome.UNKNOWN} for item in found.values())
     assert outcomes({"absent": "Connection refused"}) == {}, "a firewall may keep hosts apart"
 
 
@@ -181,7 +195,7 @@ def test_a_port_that_nobody_reaches():
 def test_silence_is_neither_refusal_nor_welcome(change, check):
     said = copy.deepcopy(answer())
     change(said)
-    assert outcomes(said) == {check: {Outcome.UNKNOWN}}
+    assert outcomes(said) == {check: {CheckOutcome.UNKNOWN}}
 
 
 def test_without_a_handshake_nothing_is_said_of_certificates_and_ciphers():
@@ -189,10 +203,10 @@ def test_without_a_handshake_nothing_is_said_of_certificates_and_ciphers():
     said = answer() | {"plain": ANSWERED}
     said["met"] = {"version": "", "let_in": None, "why": "WRONG_VERSION_NUMBER"}
     assert outcomes(said, said) == {
-        "wire.plaintext": {Outcome.FINDING},
-        "wire.version": {Outcome.FINDING},
+        "wire.plaintext": {CheckOutcome.FINDING},
+        "wire.version": {CheckOutcome.FINDING},
     } | {
-        f"wire.{name}": {Outcome.UNKNOWN}
+        f"wire.{name}": {CheckOutcome.UNKNOWN}
         for name in ("certificate", "cipher", "expiry", "issuer", "name")
     }
 
@@ -202,7 +216,7 @@ def test_what_nobody_tried_is_unknown():
     for name in ("plain", "other", "old", "weak"):
         said.pop(name)
     assert outcomes(said, said) == {
-        f"wire.{name}": {Outcome.UNKNOWN}
+        f"wire.{name}": {CheckOutcome.UNKNOWN}
         for name in ("plaintext", "authority", "version", "cipher")
     }
 
@@ -217,27 +231,27 @@ def test_a_port_that_is_declared_to_demand_nothing():
 def test_without_the_authorities_nothing_is_said_of_issuers():
     declared_hosts = hosts()
     declared_hosts["kafka1"] = declared(listeners=[LISTENER])
-    looked = {"zk1": Looked(wire={"answers": [answer()]})}
+    looked = {"zk1": HostInspection(wire={"answers": [answer()]})}
     (found,) = [
-        item for item in evaluate.judge(declared_hosts, looked, NOW) if item.check.id == "wire.issuer"
+        item for item in evaluate.evaluate_all_checks(declared_hosts, looked, NOW) if item.check.id == "wire.issuer"
         and item.host == "kafka1"
     ]  # fmt: skip
-    assert found.outcome is Outcome.UNKNOWN
+    assert found.outcome is CheckOutcome.UNKNOWN
 
 
 def test_hosts_begin_at_different_ports():
     names = {name: declared(name) for name in ("a", "b", "c")}
-    assert [item.host for item in evaluate.targets(names, "b")] == ["c", "a"]
-    assert [item.host for item in evaluate.targets(names, "c")] == ["a", "b"]
+    assert [item.host for item in evaluate.list_scan_targets(names, "b")] == ["c", "a"]
+    assert [item.host for item in evaluate.list_scan_targets(names, "c")] == ["a", "b"]
 
 
 def test_of_many_hosts_a_few_try_what_must_be_refused():
     names = {f"h{number:02}": declared(f"h{number:02}") for number in range(24)}
     trying = [
-        asking for asking in names for item in evaluate.targets(names, asking)
+        asking for asking in names for item in evaluate.list_scan_targets(names, asking)
         if item.host == "h07" and item.refusals
     ]  # fmt: skip
-    assert len(trying) == evaluate.ASKERS
+    assert len(trying) == evaluate.REJECTION_TESTERS
 
 
 def test_somebody_who_must_be_refused_is_among_them():
@@ -255,7 +269,7 @@ def test_somebody_who_must_be_refused_is_among_them():
     }
     broker = declared("kafka1", identities={"cluster": identity, "zookeeper": identity})
     names = {"kafka1": broker, **members}
-    tried = {item.host for item in evaluate.targets(names, "kafka1") if item.refusals}
+    tried = {item.host for item in evaluate.list_scan_targets(names, "kafka1") if item.refusals}
     assert tried == members.keys()
 
 
@@ -263,8 +277,11 @@ def test_hosts_of_each_service_try_what_must_be_refused():
     """A firewall may let only some services reach a port."""
     units = {f"{unit}{number}": unit for unit in ("kafka", "zookeeper") for number in (1, 2, 3)}
     names = {name: declared(name, unit=unit) for name, unit in units.items()}
-    trying = {(asking, item.host) for asking in names for item in evaluate.targets(names, asking)
+    trying = {(asking, item.host) for asking in names for item in evaluate.list_scan_targets(names, asking)
               if item.refusals}  # fmt: skip
     for name in names:
         found = [units[asking] for asking, host in trying if host == name]
-        assert sorted(found) == ["kafka"] * evaluate.ASKERS + ["zookeeper"] * evaluate.ASKERS
+        assert (
+            sorted(found)
+            == ["kafka"] * evaluate.REJECTION_TESTERS + ["zookeeper"] * evaluate.REJECTION_TESTERS
+        )

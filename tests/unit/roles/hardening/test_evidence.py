@@ -5,22 +5,22 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.compliance.checks import CouldNotLook
+from strongbox.compliance.checks import InspectionError
 from strongbox.roles.hardening import evidence
 from strongbox.roles.hardening.files import NO_DUMPS
 from strongbox.roles.hardening.host import clock
-from strongbox.roles.hardening.host.clock import time_source
-from strongbox.roles.hardening.host.kernel import Kernel, Swap, in_force
-from strongbox.roles.hardening.plan import SLEEP_TARGETS, sysctl
+from strongbox.roles.hardening.host.clock import probe_time_source
+from strongbox.roles.hardening.host.kernel import KernelState, SwapArea, probe_systemd_config
+from strongbox.roles.hardening.plan import SLEEP_TARGETS, get_desired_sysctls
 from strongbox.roles.hardening.role import Hardening
 from strongbox.roles.hardening.settings import HardeningSettings
 
 SETTINGS = HardeningSettings()
-ENCRYPTED = Swap("/dev/dm-1", 9, "swap", "CRYPT-PLAIN-swap")
-RIGHT = Kernel(
-    sysctl(SETTINGS) | {"kernel.yama.ptrace_scope": "3"},
+ENCRYPTED = SwapArea("/dev/dm-1", 9, "swap", "CRYPT-PLAIN-swap")
+RIGHT = KernelState(
+    get_desired_sysctls(SETTINGS) | {"kernel.yama.ptrace_scope": "3"},
     available_kib=1024,
-    swaps=(ENCRYPTED, Swap("/dev/zram0", 9, memory=True)),
+    swaps=(ENCRYPTED, SwapArea("/dev/zram0", 9, memory=True)),
     random=frozenset({"swap"}),
     masked=frozenset(SLEEP_TARGETS),
 )
@@ -31,11 +31,11 @@ def judged(monkeypatch, seen, dumps=NO_DUMPS, settings=SETTINGS):
 
     def recall(question, name):
         assert name == "kafka1"
-        return dumps if question.arguments["asked"].function is in_force else seen
+        return dumps if question.arguments["asked"].function is probe_systemd_config else seen
 
-    monkeypatch.setattr(evidence, "recall", recall)
+    monkeypatch.setattr(evidence, "get_cached", recall)
     here = SimpleNamespace(name="kafka1", node=SimpleNamespace(hardening=settings))
-    found = {item.check.id: item.judged() for item in Hardening(here).claims}
+    found = {item.check.id: item.evaluate() for item in Hardening(here).claims}
     assert found.pop("host.time").off == ("hardening_time_servers is not set",)
     assert len(found) == (1 if settings.kernel_unprotected else 6)
     assert all(item.seen for item in found.values())
@@ -66,7 +66,7 @@ def test_a_host_as_declared_has_no_deviation(monkeypatch):
          "a crash kernel is loaded, which writes all memory to a disk after a panic"),
         ({"random": frozenset()}, "host.swap",
             "swap on /dev/dm-1 is not encrypted with a random key"),
-        ({"swaps": (Swap("/swapfile", 0),)}, "host.swap",
+        ({"swaps": (SwapArea("/swapfile", 0),)}, "host.swap",
          "swap on /swapfile is not encrypted with a random key"),
     ],
 )  # fmt: skip
@@ -86,7 +86,7 @@ def test_another_file_can_have_cores_stored(monkeypatch):
 
 
 def test_where_others_look_after_the_kernel_only_swap_is_judged(monkeypatch):
-    seen = Kernel({}, 1024, swaps=(Swap("/swapfile", 0),))
+    seen = KernelState({}, 1024, swaps=(SwapArea("/swapfile", 0),))
     found = judged(monkeypatch, seen, settings=HardeningSettings(kernel_unprotected=True))
     assert found.keys() == {"host.swap"}
 
@@ -115,8 +115,8 @@ def test_by_whose_time_a_clock_goes(monkeypatch, tmp_path, leap, servers, wrong)
     program.write_text(CHRONY.format(leap=leap))
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    monkeypatch.setattr(evidence, "recall", lambda *_: time_source())
-    assert evidence.other_time("kafka1", servers) == wrong
+    monkeypatch.setattr(evidence, "get_cached", lambda *_: probe_time_source())
+    assert evidence.find_undeclared_time_source("kafka1", servers) == wrong
 
 
 def test_a_server_that_is_configured_by_its_address_is_told_once(monkeypatch, tmp_path):
@@ -126,11 +126,11 @@ def test_a_server_that_is_configured_by_its_address_is_told_once(monkeypatch, tm
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(clock, "_SYNCHRONIZED", str(tmp_path / "systemctl"))
-    assert time_source() == clock.TimeSource("systemd-timesyncd", ["192.0.2.1"])
+    assert probe_time_source() == clock.TimeSource("systemd-timesyncd", ["192.0.2.1"])
 
 
 def test_a_clock_that_nobody_known_sets_is_not_taken_for_well(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(evidence, "recall", lambda *_: time_source())
-    with pytest.raises(CouldNotLook, match="neither chronyd nor systemd-timesyncd"):
-        evidence.other_time("kafka1", ["time.example.com"])
+    monkeypatch.setattr(evidence, "get_cached", lambda *_: probe_time_source())
+    with pytest.raises(InspectionError, match="neither chronyd nor systemd-timesyncd"):
+        evidence.find_undeclared_time_source("kafka1", ["time.example.com"])

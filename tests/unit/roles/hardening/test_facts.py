@@ -10,16 +10,16 @@ import pytest
 from strongbox.roles.hardening import facts, operations
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host import kernel as host
-from strongbox.roles.hardening.host.heap import heap
-from strongbox.roles.hardening.host.kernel import Swap, kernel
-from strongbox.roles.hardening.host.permissions import loose
+from strongbox.roles.hardening.host.heap import probe_heap_dump_state
+from strongbox.roles.hardening.host.kernel import SwapArea, probe_kernel_state
+from strongbox.roles.hardening.host.permissions import probe_file_permissions
 from strongbox.roles.hardening.settings import HardeningSettings
 
 PROC = Path("/proc/sys")
 
 
 def test_kernel_settings_are_read_and_absent_ones_are_told_apart():
-    seen = kernel(["vm.max_map_count", "kernel.no_such_thing"], ["no-such.target"])
+    seen = probe_kernel_state(["vm.max_map_count", "kernel.no_such_thing"], ["no-such.target"])
     assert seen.sysctl == {"vm.max_map_count": (PROC / "vm/max_map_count").read_text().strip()}
     assert seen.available_kib > 0
     assert seen.masked == frozenset()
@@ -27,7 +27,7 @@ def test_kernel_settings_are_read_and_absent_ones_are_told_apart():
 
 def test_a_setting_that_cannot_be_read_is_not_absent():
     with pytest.raises(PermissionError):
-        kernel(["net.ipv4.route.flush"], [])  # only for writing
+        probe_kernel_state(["net.ipv4.route.flush"], [])  # only for writing
 
 
 def test_swap_in_a_line_that_is_indented(tmp_path, monkeypatch):
@@ -36,11 +36,11 @@ def test_swap_in_a_line_that_is_indented(tmp_path, monkeypatch):
     crypttab.write_text("\tb /dev/b /dev/urandom swap\n#c /dev/c /dev/urandom\nd /dev/d /key\n")
     monkeypatch.setattr(host, "_FSTAB", fstab)
     monkeypatch.setattr(host, "_CRYPTTAB", crypttab)
-    seen = kernel([], [])
+    seen = probe_kernel_state([], [])
     assert (seen.fstab, seen.random) == ((" /dev/b none swap sw 0 0",), {"b"})
-    command = str(operations._comment_out()).replace("/etc/fstab", str(fstab))
+    command = str(operations._build_fstab_swap_disabler()).replace("/etc/fstab", str(fstab))
     subprocess.run(["sh", "-c", command.replace("systemctl", ": systemctl")], check=True)
-    assert kernel([], []).fstab == ()
+    assert probe_kernel_state([], []).fstab == ()
     assert fstab.read_text().count("\n") == 3
 
 
@@ -54,9 +54,9 @@ def test_what_is_behind_a_swap(tmp_path, monkeypatch):
         (tmp_path / path).write_text(f"{text}\n")
     table = ("/dev/dm-0 partition 100 12 -2", "/swapfile file 100 0 -3",
              "/dev/zram0 partition 100 0 5", "/dev/zram1 partition 100 0 5")  # fmt: skip
-    assert [*map(host.swap, table)] == [
-        Swap("/dev/dm-0", 12, "swap", "CRYPT-PLAIN-swap"), Swap("/swapfile", 0),
-        Swap("/dev/zram0", 0, memory=True), Swap("/dev/zram1", 0),
+    assert [*map(host.parse_swap_line, table)] == [
+        SwapArea("/dev/dm-0", 12, "swap", "CRYPT-PLAIN-swap"), SwapArea("/swapfile", 0),
+        SwapArea("/dev/zram0", 0, memory=True), SwapArea("/dev/zram1", 0),
     ]  # fmt: skip
 
 
@@ -77,7 +77,7 @@ def test_the_last_of_several_files_decides_what_is_in_force(tmp_path, monkeypatc
     )
     tool.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    found = host.in_force("systemd/coredump.conf")
+    found = host.probe_systemd_config("systemd/coredump.conf")
     assert found == {"Storage": "journal", "ProcessSizeMax": "0"}
 
 
@@ -88,10 +88,10 @@ def test_whether_a_heap_can_be_written(tmp_path, monkeypatch, guard, exposed):
     (tmp_path / "systemctl").write_text(f"#!/bin/sh\necho {os.getpid()}\n")
     (tmp_path / "systemctl").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    seen = heap("kafka", str(tmp_path), str(tmp_path / "heap-dump"), guard)
+    seen = probe_heap_dump_state("kafka", str(tmp_path), str(tmp_path / "heap-dump"), guard)
     assert (seen.pid, seen.dump, seen.exposed) == (os.getpid(), False, exposed)
     assert seen.free_kib > 0 and seen.process_kib > 0
-    assert heap("kafka", "/none", str(tmp_path), guard).free_kib == 0
+    assert probe_heap_dump_state("kafka", "/none", str(tmp_path), guard).free_kib == 0
 
 
 def found(monkeypatch, user, folder, state, software):
@@ -99,7 +99,9 @@ def found(monkeypatch, user, folder, state, software):
     monkeypatch.setattr(facts, "SOFTWARE", str(software))
     monkeypatch.setattr(HardenedHost, "state", str(state))
     node = HardenedHost(HardeningSettings(), "", user, [str(folder)], "", "", "")
-    return sorted(loose(*facts.files_question(node).arguments["asked"].arguments))
+    return sorted(
+        probe_file_permissions(*facts.make_permissions_probe(node).arguments["asked"].arguments)
+    )
 
 
 def test_whatever_others_have_a_right_to_is_found(tmp_path, monkeypatch):
@@ -140,17 +142,19 @@ def test_software_that_others_could_change_is_closed_and_compared(tmp_path, monk
         path.mkdir(0o755)
     (folder / "a.jar").write_text("x")
     monkeypatch.setattr(operations, "SOFTWARE", str(root))
-    monkeypatch.setattr(operations, "record", lambda path: f"{record}-{Path(path).name}")
+    monkeypatch.setattr(
+        operations, "checksum_list_path", lambda path: f"{record}-{Path(path).name}"
+    )
 
     def loose():
         return found(monkeypatch, "root", tmp_path / "none", tmp_path / "none", root)
 
     def close():
-        command = str(operations._close_software([str(folder), str(other)]))
+        command = str(operations._build_lock_software_command([str(folder), str(other)]))
         return subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=False)
 
     for each in (folder, other):
-        subprocess.run(["sh", "-c", operations._record(str(each))], check=True)
+        subprocess.run(["sh", "-c", operations._build_manifest_command(str(each))], check=True)
     assert loose() == []
     assert close().returncode == 0
     folder.chmod(0o777)

@@ -11,7 +11,11 @@ import pytest
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.hardening import heap_dumper
 from strongbox.roles.hardening.files import HardenedHost
-from strongbox.roles.hardening.heap_dumper import Process, check, named
+from strongbox.roles.hardening.heap_dumper import (
+    HeapDumpState,
+    check_heap_dump_possible,
+    find_heap_dump_host,
+)
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.system.package_managers import Apt
 
@@ -24,13 +28,15 @@ NODE = HardenedHost(
     java="/usr/bin/java",
     guard="guard /srv/strongbox/kafka",
 )
-RIGHT = Process(pid=7, ptrace_scope=2, dump=False, free_kib=2048, process_kib=1024, exposed="")
+RIGHT = HeapDumpState(
+    pid=7, ptrace_scope=2, dump=False, free_kib=2048, process_kib=1024, exposed=""
+)
 
 
 def test_a_running_service_on_an_encrypted_volume():
-    check(NODE, RIGHT)
-    check(NODE, replace(RIGHT, ptrace_scope=-1))
-    assert heap_dumper.path(NODE) == "/srv/strongbox/kafka/heap-dump/kafka.hprof"
+    check_heap_dump_possible(NODE, RIGHT)
+    check_heap_dump_possible(NODE, replace(RIGHT, ptrace_scope=-1))
+    assert heap_dumper.get_heap_dump_path(NODE) == "/srv/strongbox/kafka/heap-dump/kafka.hprof"
 
 
 @pytest.mark.parametrize(
@@ -44,15 +50,15 @@ def test_a_running_service_on_an_encrypted_volume():
 )
 def test_refused(change, said):
     with pytest.raises(OperatorError, match=re.escape(said)):
-        check(NODE, replace(RIGHT, **change))
+        check_heap_dump_possible(NODE, replace(RIGHT, **change))
 
 
 def test_one_host_is_named_for_one_run():
     hosts = {"k1": NODE, "k2": replace(NODE, hostname="kafka2.example.test")}
-    assert named(hosts, "kafka2.example.test") == "k2"
+    assert find_heap_dump_host(hosts, "kafka2.example.test") == "k2"
     for name in ("", "k1", "all"):
         with pytest.raises(OperatorError, match=r"kafka1\.example\.test, kafka2\.example\.test"):
-            named(hosts, name)
+            find_heap_dump_host(hosts, name)
 
 
 def test_a_debugger_that_a_failed_attempt_has_left_still_goes(tmp_path):

@@ -7,8 +7,8 @@ from functools import cache
 import pytest
 
 SCRIPT = """
-from strongbox.roles.hardening.operations import _swap_off
-print(_swap_off("/PATH").get_raw_value())
+from strongbox.roles.hardening.operations import _build_swapoff_command
+print(_build_swapoff_command("/PATH").get_raw_value())
 """
 
 

@@ -6,34 +6,34 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.hardening.files import wanted
+from strongbox.roles.hardening.files import render_hardening_files
 from strongbox.roles.hardening.plan import (
     PTRACE_SCOPE,
     SLEEP_TARGETS,
     SWAP_TARGET,
     UNITS,
-    Kernel,
-    Steps,
-    Swap,
-    refusals,
-    steps,
-    sysctl,
+    KernelHardeningSteps,
+    KernelState,
+    SwapArea,
+    find_kernel_blockers,
+    get_desired_sysctls,
+    plan_kernel_hardening,
 )
 from strongbox.roles.hardening.settings import HardeningSettings
 
 DEFAULTS = HardeningSettings()
 ENCRYPTED = HardeningSettings(swap="encrypted")
-RIGHT = Kernel(sysctl(DEFAULTS), available_kib=4096, masked=frozenset(UNITS))
+RIGHT = KernelState(get_desired_sysctls(DEFAULTS), available_kib=4096, masked=frozenset(UNITS))
 MAPPING = "CRYPT-PLAIN-swap"
 
 
 def test_a_host_as_it_should_be_needs_nothing():
-    assert refusals(DEFAULTS, RIGHT) == []
-    assert not steps(DEFAULTS, RIGHT)
+    assert find_kernel_blockers(DEFAULTS, RIGHT) == []
+    assert not plan_kernel_hardening(DEFAULTS, RIGHT)
 
 
 def test_a_host_as_debian_installs_it():
-    seen = Kernel(
+    seen = KernelState(
         {
             "kernel.core_pattern": "core",
             "fs.suid_dumpable": "2",
@@ -41,11 +41,11 @@ def test_a_host_as_debian_installs_it():
             "vm.max_map_count": "65530",
         },
         available_kib=4096,
-        swaps=(Swap("/dev/sda5", 100),),
+        swaps=(SwapArea("/dev/sda5", 100),),
         fstab=("UUID=1 none swap sw 0 0",),
     )
-    assert refusals(DEFAULTS, seen) == []
-    found = steps(DEFAULTS, seen)
+    assert find_kernel_blockers(DEFAULTS, seen) == []
+    found = plan_kernel_hardening(DEFAULTS, seen)
     assert found.sysctl == {
         "kernel.core_pattern": "|/bin/false",
         "fs.suid_dumpable": "0",
@@ -57,87 +57,93 @@ def test_a_host_as_debian_installs_it():
     assert SWAP_TARGET in found.mask and set(SLEEP_TARGETS) < set(found.mask)
 
 
-@pytest.mark.parametrize("key", list(sysctl(DEFAULTS)))
+@pytest.mark.parametrize("key", list(get_desired_sysctls(DEFAULTS)))
 def test_a_kernel_without_a_setting_is_a_finding(key):
     there = {name: value for name, value in RIGHT.sysctl.items() if name != key}
-    (said,) = refusals(DEFAULTS, replace(RIGHT, sysctl=there))
+    (said,) = find_kernel_blockers(DEFAULTS, replace(RIGHT, sysctl=there))
     assert f"this kernel has no {key}" in said
 
 
 def test_a_stricter_ptrace_scope_and_more_memory_areas_stay():
     seen = replace(RIGHT, sysctl={**RIGHT.sysctl, PTRACE_SCOPE: "3"})
-    assert not steps(DEFAULTS, seen)
+    assert not plan_kernel_hardening(DEFAULTS, seen)
     more = replace(RIGHT, sysctl={**RIGHT.sysctl, "vm.max_map_count": "2147483642"})
-    assert not steps(DEFAULTS, more)
-    assert steps(HardeningSettings(ptrace_scope=3), RIGHT).sysctl == {PTRACE_SCOPE: "3"}
+    assert not plan_kernel_hardening(DEFAULTS, more)
+    assert plan_kernel_hardening(HardeningSettings(ptrace_scope=3), RIGHT).sysctl == {
+        PTRACE_SCOPE: "3"
+    }
 
 
 def test_swap_that_does_not_fit_into_memory_is_left_on_and_told():
-    seen = replace(RIGHT, swaps=(Swap("/dev/sda5", 3 << 20), Swap("/swapfile", 1 << 20)))
-    (said,) = refusals(DEFAULTS, seen)
+    seen = replace(RIGHT, swaps=(SwapArea("/dev/sda5", 3 << 20), SwapArea("/swapfile", 1 << 20)))
+    (said,) = find_kernel_blockers(DEFAULTS, seen)
     assert "4096 MiB of swap are in use and only 4 MiB of memory are free" in said
-    assert refusals(DEFAULTS, replace(seen, available_kib=4 << 20)) == []
+    assert find_kernel_blockers(DEFAULTS, replace(seen, available_kib=4 << 20)) == []
 
 
 def test_a_crash_kernel_is_refused_or_accepted_by_name():
     seen = replace(RIGHT, crash_kernel=True)
-    (said,) = refusals(DEFAULTS, seen)
+    (said,) = find_kernel_blockers(DEFAULTS, seen)
     assert "disable --now kdump-tools, or set hardening_kdump_allowed" in said
-    assert "disable --now kdump, or" in refusals(DEFAULTS, seen, "kdump")[0]
-    assert refusals(HardeningSettings(kdump_allowed=True), seen) == []
+    assert "disable --now kdump, or" in find_kernel_blockers(DEFAULTS, seen, "kdump")[0]
+    assert find_kernel_blockers(HardeningSettings(kdump_allowed=True), seen) == []
 
 
 @pytest.mark.parametrize(
     ("swap", "random", "refused"),
     [
-        (Swap("/dev/dm-0", 0, "swap", MAPPING), {"swap"}, False),
-        (Swap("/dev/dm-0", 0, "swap", MAPPING), set(), True),  # a key that stays
-        (Swap("/dev/dm-0", 0, "swap", "CRYPT-LUKS2-1-swap"), {"swap"}, True),
-        (Swap("/dev/dm-0", 0, "swap", "LVM-1"), {"swap"}, True),
-        (Swap("/dev/sda5", 0), {"swap"}, True),
-        (Swap("/swapfile", 0), {"swap"}, True),
+        (SwapArea("/dev/dm-0", 0, "swap", MAPPING), {"swap"}, False),
+        (SwapArea("/dev/dm-0", 0, "swap", MAPPING), set(), True),  # a key that stays
+        (SwapArea("/dev/dm-0", 0, "swap", "CRYPT-LUKS2-1-swap"), {"swap"}, True),
+        (SwapArea("/dev/dm-0", 0, "swap", "LVM-1"), {"swap"}, True),
+        (SwapArea("/dev/sda5", 0), {"swap"}, True),
+        (SwapArea("/swapfile", 0), {"swap"}, True),
     ],
 )
 def test_only_swap_with_a_random_key_counts_as_encrypted(swap, random, refused):
     seen = replace(RIGHT, swaps=(swap,), random=frozenset(random), masked=frozenset(SLEEP_TARGETS))
-    assert [swap.path in said for said in refusals(ENCRYPTED, seen)] == [True] * refused
+    assert [swap.path in said for said in find_kernel_blockers(ENCRYPTED, seen)] == [True] * refused
     if not refused:
-        assert not steps(ENCRYPTED, seen)
+        assert not plan_kernel_hardening(ENCRYPTED, seen)
 
 
 def test_swap_that_the_next_boot_would_turn_on_must_be_encrypted_too():
     lines = ("/dev/mapper/swap none swap sw 0 0", "/dev/sdb1 none swap sw 0 0")
     seen = replace(RIGHT, fstab=lines, random=frozenset({"swap"}))
-    (said,) = refusals(ENCRYPTED, seen)
+    (said,) = find_kernel_blockers(ENCRYPTED, seen)
     assert "/dev/sdb1" in said
 
 
 def test_going_from_no_swap_to_an_encrypted_one_frees_its_target():
-    assert steps(ENCRYPTED, RIGHT) == Steps(mask=[], unmask=[SWAP_TARGET])
+    assert plan_kernel_hardening(ENCRYPTED, RIGHT) == KernelHardeningSteps(
+        mask=[], unmask=[SWAP_TARGET]
+    )
 
 
 @given(
-    st.dictionaries(st.sampled_from(sorted(sysctl(DEFAULTS))), st.sampled_from("0123"), min_size=4),
+    st.dictionaries(
+        st.sampled_from(sorted(get_desired_sysctls(DEFAULTS))), st.sampled_from("0123"), min_size=4
+    ),
     st.lists(st.integers(0, 100), max_size=2),
     st.sets(st.sampled_from(UNITS)),
 )
 def test_doing_the_steps_leaves_none(values, used, masked):
-    swaps = tuple(Swap(f"/dev/sd{n}", kib) for n, kib in enumerate(used))
-    before = Kernel(values, 1000, swaps, masked=frozenset(masked))
-    assert refusals(DEFAULTS, before) == []
-    found = steps(DEFAULTS, before)
+    swaps = tuple(SwapArea(f"/dev/sd{n}", kib) for n, kib in enumerate(used))
+    before = KernelState(values, 1000, swaps, masked=frozenset(masked))
+    assert find_kernel_blockers(DEFAULTS, before) == []
+    found = plan_kernel_hardening(DEFAULTS, before)
     after = replace(
         before,
         sysctl={**before.sysctl, **found.sysctl},
         swaps=tuple(swap for swap in swaps if swap.path not in found.swap_off),
         masked=before.masked | set(found.mask),
     )
-    assert not steps(DEFAULTS, after)
+    assert not plan_kernel_hardening(DEFAULTS, after)
 
 
 def test_what_the_next_boot_sets_is_what_this_run_sets():
-    by_path = {item.path: item for item in wanted(DEFAULTS)}
+    by_path = {item.path: item for item in render_hardening_files(DEFAULTS)}
     text = by_path["/etc/sysctl.d/zz-strongbox.conf"].content.decode()
     lines = [line for line in text.splitlines() if not line.startswith("#")]
-    assert dict(line.split(" = ") for line in lines) == sysctl(DEFAULTS)
-    assert wanted(HardeningSettings(kernel_unprotected=True)) == []
+    assert dict(line.split(" = ") for line in lines) == get_desired_sysctls(DEFAULTS)
+    assert render_hardening_files(HardeningSettings(kernel_unprotected=True)) == []

@@ -1,7 +1,7 @@
 import pytest
 
 from strongbox.engine.facts import END
-from strongbox.roles.kafka.config_check import Verdict
+from strongbox.roles.kafka.config_check import ConfigCheckFact
 
 NOISE = ["[0.004s][info][gc] Using G1", "log4j:WARN No appenders could be found for logger"]
 
@@ -28,8 +28,8 @@ NOISE = ["[0.004s][info][gc] Using G1", "log4j:WARN No appenders could be found 
     ],
 )
 def test_what_kafka_says_is_one_line(said, why):
-    assert Verdict().process([*said, "", END]) == why
+    assert ConfigCheckFact().process([*said, "", END]) == why
 
 
 def test_a_connection_that_ended_gives_no_verdict():
-    assert Verdict().process(NOISE) is None
+    assert ConfigCheckFact().process(NOISE) is None

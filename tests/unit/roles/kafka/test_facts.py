@@ -37,14 +37,14 @@ class Machine:
 
     def observe(self):
         config, data = self.folder / "server.properties", self.folder / "data"
-        return on_host.broker("kafka", [], str(config), [str(data)], ("kafka1", 9093, "", ""))
+        return on_host.probe_broker("kafka", [], str(config), [str(data)], ("kafka1", 9093, "", ""))
 
 
 @pytest.fixture
 def machine(tmp_path, monkeypatch):
     made = Machine(tmp_path)
-    monkeypatch.setattr(on_host, "service", lambda *_: {"running": made.running})
-    monkeypatch.setattr(on_host, "answers", lambda *_: made.answers)
+    monkeypatch.setattr(on_host, "read_service_fields", lambda *_: {"running": made.running})
+    monkeypatch.setattr(on_host, "is_broker_responding", lambda *_: made.answers)
     return made
 
 
@@ -121,16 +121,18 @@ def test_whom_a_broker_follows(machine, lines, has_quorum, joins):
 def test_a_broker_answers_whatever_certificate_it_has(stores):
     asked = stores.internal.keystore, stores.internal.password
     with test_partition_state.broker(stores, {}) as port:
-        assert on_host.answers("127.0.0.1", port, *asked)
-    assert not on_host.answers("127.0.0.1", port, *asked)
-    assert on_host.answers("127.0.0.1", port, "/none", ""), "there is nothing to ask with"
+        assert on_host.is_broker_responding("127.0.0.1", port, *asked)
+    assert not on_host.is_broker_responding("127.0.0.1", port, *asked)
+    assert on_host.is_broker_responding("127.0.0.1", port, "/none", ""), (
+        "there is nothing to ask with"
+    )
 
 
 def test_since_when_a_broker_is_in_its_cluster(machine):
     data = machine.data()
     said = subprocess.check_output(["stat", "-c", "%y", data / "meta.properties"], text=True)
-    assert on_host.joined_since(str(data)) == said.split()[0]
-    assert on_host.joined_since("/none") == ""
+    assert on_host.read_join_date(str(data)) == said.split()[0]
+    assert on_host.read_join_date("/none") == ""
 
 
 def test_a_host_that_was_not_reached_has_no_answer():

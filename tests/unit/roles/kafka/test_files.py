@@ -13,12 +13,12 @@ from hypothesis import strategies as st
 from strongbox.engine.settings import CommonSettings, SettingsError
 from strongbox.roles.kafka import files
 from strongbox.roles.kafka.cli_tools import TOOLS
-from strongbox.roles.kafka.commands import ready_command
-from strongbox.roles.kafka.files import started_with, wanted
-from strongbox.roles.kafka.layout import CHROOT, BrokerHost, Layout, Stores
+from strongbox.roles.kafka.commands import listeners_ready_command
+from strongbox.roles.kafka.files import expected_start_digests, render_broker_files
+from strongbox.roles.kafka.layout import CHROOT, BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.tls.pki.keystores import StoreType, paths
-from strongbox.services.kafka_node import Ensemble, Quorum
+from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
+from strongbox.services.kafka_node import QuorumAccess, ZookeeperAccess
 from tests import signing_ca
 from tests.unit import host_files
 from tests.unit.host_files import LOG, written
@@ -29,8 +29,10 @@ COMPANY = signing_ca.root("Company root", datetime.datetime.now(datetime.UTC)).c
 
 
 def stores(kind):
-    tls = Layout(COMMON.base_dir).tls
-    return Stores(*(paths(f"{tls}/{name}", kind) for name in ("internal", "client")))
+    tls = BrokerLayout(COMMON.base_dir).tls
+    return ListenerStores(
+        *(build_store_paths(f"{tls}/{name}", kind) for name in ("internal", "client"))
+    )
 
 
 PEM, PKCS12 = stores(StoreType.PEM), stores(StoreType.PKCS12)
@@ -39,7 +41,7 @@ PEM, PKCS12 = stores(StoreType.PEM), stores(StoreType.PKCS12)
 def shown(of):
     """To ZooKeeper."""
     kind = StoreType.PKCS12 if of.internal.password else StoreType.PEM
-    return paths(f"{Layout(COMMON.base_dir).tls}/zookeeper", kind)
+    return build_store_paths(f"{BrokerLayout(COMMON.base_dir).tls}/zookeeper", kind)
 
 
 def host(of=PEM, common=COMMON, **settings):
@@ -47,7 +49,9 @@ def host(of=PEM, common=COMMON, **settings):
     return BrokerHost(
         settings=KafkaSettings.load(data),
         common=common,
-        ensemble=Ensemble([f"zk{n}.example.test:2182" for n in (3, 1, 2)], CHROOT, shown(of)),
+        ensemble=ZookeeperAccess(
+            [f"zk{n}.example.test:2182" for n in (3, 1, 2)], CHROOT, shown(of)
+        ),
         brokers=[f"kafka{n}.example.test:9093" for n in (2, 1, 3)],
         stores=of,
         software="/opt/strongbox/dist/0123456789abcdef",
@@ -57,7 +61,7 @@ def host(of=PEM, common=COMMON, **settings):
 
 
 def file(of, name):
-    return written(wanted(of), name)
+    return written(render_broker_files(of), name)
 
 
 def properties(of, name="server.properties"):
@@ -147,7 +151,7 @@ def test_suites_fit_the_protocols_and_have_forward_secrecy():
 
 
 def test_another_listener_is_like_client_with_stores_and_names_of_its_own():
-    own = paths(f"{Layout(COMMON.base_dir).tls}/partners", StoreType.PEM)
+    own = build_store_paths(f"{BrokerLayout(COMMON.base_dir).tls}/partners", StoreType.PEM)
     of = host(
         replace(PEM, added={"PARTNERS": own}),
         kafka_listeners={"PARTNERS": {"port": 9095, "advertised": "kafka{id}.partners.example"}},
@@ -183,7 +187,7 @@ def test_where_users_log_in_with_passwords(auth, shown):
 
 
 def test_where_a_company_s_certificates_are_taken():
-    own = paths(f"{Layout(COMMON.base_dir).tls}/company", StoreType.PEM)
+    own = build_store_paths(f"{BrokerLayout(COMMON.base_dir).tls}/company", StoreType.PEM)
 
     def declared(**names):
         listener = {"port": 9095, "issuers": "company.pem", "applications": names}
@@ -200,14 +204,14 @@ def test_where_a_company_s_certificates_are_taken():
     authority = base64.b64encode(COMPANY.public_bytes(Encoding.DER))
     assert listed.content == b"COMPANY %s\nCOMPANY billing CN=billing\n" % authority
     # Others come and go without a restart.
-    assert started_with(declared(orders="CN=orders")) == started_with(of)
+    assert expected_start_digests(declared(orders="CN=orders")) == expected_start_digests(of)
     assert file(declared(), "applications").content == b"COMPANY %s\n" % authority
     # A broker that still has the listener lets nobody in any more.
     assert file(host(), "applications").content == b""
 
 
 def test_a_listener_takes_tokens_of_one_provider():
-    own = paths(f"{Layout(COMMON.base_dir).tls}/staff", StoreType.PEM)
+    own = build_store_paths(f"{BrokerLayout(COMMON.base_dir).tls}/staff", StoreType.PEM)
 
     def declared(**changes):
         provider = {**PROVIDER, "authorities": "company-web.pem"}
@@ -236,7 +240,7 @@ def test_a_listener_takes_tokens_of_one_provider():
         b"STAFF billing 9c1e\nSTAFF @example.com preferred_username\n"
     )
     # Others come and go without a restart.
-    assert started_with(declared()) == started_with(of)
+    assert expected_start_digests(declared()) == expected_start_digests(of)
     # Who has an address is no application, also where no people come in.
     assert file(declared(), "applications").content == b"STAFF @ preferred_username\n"
 
@@ -316,17 +320,17 @@ def test_renewed_stores_for_zookeeper_need_no_restart():
 
 def test_what_only_the_tools_use_needs_no_restart():
     more = replace(host(), brokers=[*host().brokers, "kafka4.example.test:9093"])
-    assert wanted(more) != wanted(host())
-    assert started_with(more) == started_with(host())
+    assert render_broker_files(more) != render_broker_files(host())
+    assert expected_start_digests(more) == expected_start_digests(host())
     # Nor does the order in which an inventory lists hosts.
     ensemble = host().ensemble
     shuffled = replace(host(), ensemble=replace(ensemble, servers=sorted(ensemble.servers)))
-    assert wanted(shuffled) == wanted(host())
+    assert render_broker_files(shuffled) == render_broker_files(host())
 
 
 @pytest.mark.parametrize("of", [PEM, PKCS12])
 def test_readiness_is_a_verified_handshake_on_both_listeners(of):
-    command = ready_command(host(of))
+    command = listeners_ready_command(host(of))
     subprocess.run(["sh", "-n", "-c", command], check=True)
     assert command.count("timeout 5 openssl s_client") == command.count("s_client") == 2
     assert command.count("-verify_return_error -verify_hostname kafka1.example.test") == 2
@@ -465,7 +469,7 @@ def test_volumes_for_data_hold_all_partitions_below_their_top():
     assert properties(many)["log.dirs"] == "/srv/a/kafka,/srv/b/kafka"
     unit = file(many, "kafka.service").content.decode()
     assert "ReadWritePaths=/srv/strongbox/kafka /srv/a /srv/b\n" in unit
-    folders = [item.path for item in wanted(many)]
+    folders = [item.path for item in render_broker_files(many)]
     assert folders.index("/srv/a") < folders.index("/srv/a/kafka")
 
 
@@ -481,7 +485,8 @@ strongbox.refuses=false
 def test_a_broker_that_joins_another_cluster_has_its_listeners_beside_its_own():
     joins = JOINS | {"zookeeper": "old1:2181/old", "protocol": "2.8", "creates_topics": True}
     joined = replace(
-        host(kafka_broker_id=101, kafka_joins=joins), ensemble=Ensemble(["old1:2181"], "/old", None)
+        host(kafka_broker_id=101, kafka_joins=joins),
+        ensemble=ZookeeperAccess(["old1:2181"], "/old", None),
     )
     told = properties(joined)
     assert host_files.properties(IN_PLAIN.encode()).items() <= told.items()
@@ -494,7 +499,7 @@ def test_a_broker_that_joins_another_cluster_has_its_listeners_beside_its_own():
 
 def test_one_that_joins_controllers_reaches_them_as_their_brokers_do():
     joins = JOINS | {"controllers": "1@old1:9093"}
-    quorum = Quorum(["old1:9093"], PEM.internal, 101, voters="1@old1:9093",
+    quorum = QuorumAccess(["old1:9093"], PEM.internal, 101, voters="1@old1:9093",
                     listeners={"CONTROLLER": 9093}, plain="CONTROLLER")  # fmt: skip
     joined = host(kafka_broker_id=101, kafka_joins=joins)
     told = properties(replace(joined, quorum=quorum, ensemble=None))
@@ -538,5 +543,5 @@ def test_what_cannot_be_joined(settings, said):
 def test_logs_are_flushed_periodically_unless_kafka_config_says_otherwise():
     key = "log.flush.scheduler.interval.ms"
     for config, expected in (({}, "1000"), ({key: 5000}, "5000")):
-        text = files.properties(host(kafka_config=config)).decode()
+        text = files.render_server_properties(host(kafka_config=config)).decode()
         assert re.findall(rf"^{key}=(.*)", text, re.MULTILINE) == [expected]

@@ -19,17 +19,21 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.state import StateStage
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
-from strongbox.engine.fact_cache import forget
+from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.settings import CommonSettings
 from strongbox.roles.kafka import deploy, operations
-from strongbox.roles.kafka.facts import SeenBroker, Told
-from strongbox.roles.kafka.files import started_with
+from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker
+from strongbox.roles.kafka.files import expected_start_digests
 from strongbox.roles.kafka.layout import BrokerHost
-from strongbox.roles.kafka.operations import KAFKA, changes_refused
-from strongbox.roles.kafka.plan import Partition
+from strongbox.roles.kafka.operations import KAFKA, find_unsafe_broker_changes
+from strongbox.roles.kafka.plan import PartitionStatus
 from strongbox.services import lifecycle
-from strongbox.services.lifecycle import restart, start, take_over_stores
-from strongbox.services.restart_order import Server
+from strongbox.services.lifecycle import (
+    ensure_service_started,
+    ensure_stores_loaded,
+    restart_if_outdated,
+)
+from strongbox.services.restart_order import TurnCandidate
 from tests.answers import answer
 from tests.unit.roles.kafka.test_files import PEM, host
 from tests.unit.tls_support import canary
@@ -55,14 +59,14 @@ def brokers(**settings: Any) -> dict[str, BrokerHost]:
     return {name: broker(number, **settings) for number, name in enumerate(NAMES, 1)}
 
 
-def observed(node: BrokerHost, **more: Any) -> SeenBroker:
+def observed(node: BrokerHost, **more: Any) -> ObservedBroker:
     """A broker that is as declared, with data, and answers."""
     values: dict[str, Any] = {
         "running": True, "enabled": True, "has_data": True, "stores": STORES,
-        "started_with": {**started_with(node), "stores": STORES},
+        "started_with": {**expected_start_digests(node), "stores": STORES},
         "broker_id": node.settings.broker_id, "internal_port": node.settings.internal_port,
     }  # fmt: skip
-    return SeenBroker(**{**values, **more})
+    return ObservedBroker(**{**values, **more})
 
 
 @dataclass
@@ -102,7 +106,7 @@ class Run:
     def commands(self, name: str, operation: Any, **arguments: Any) -> list[str]:
         with self.on(name):
             # pyinfra's state is one object for the whole process, and so is what was read before.
-            forget()
+            clear_fact_cache()
             return [str(item.get_raw_value()) for item in operation._inner(**arguments)]
 
     def asked(self, name: str) -> list[str]:
@@ -110,7 +114,7 @@ class Run:
         return found
 
 
-def answers(seen: Mapping[str, SeenBroker], partitions: str = "") -> dict[str, dict[str, Any]]:
+def answers(seen: Mapping[str, ObservedBroker], partitions: str = "") -> dict[str, dict[str, Any]]:
     return {
         name: {
             ASKED: f"{partitions or described()}\n\n--end--",
@@ -130,15 +134,16 @@ def nodes() -> Iterator[dict[str, BrokerHost]]:
     yield brokers()
 
 
-def refused(seen: Mapping[str, SeenBroker], of: dict[str, BrokerHost], **run: Any) -> list[str]:
+def refused(seen: Mapping[str, ObservedBroker], of: dict[str, BrokerHost], **run: Any) -> list[str]:
     with Run({}, **run):
-        return changes_refused(seen, of)
+        return find_unsafe_broker_changes(seen, of)
 
 
 def test_what_is_as_declared_is_not_refused(nodes: dict[str, BrokerHost]) -> None:
     assert refused({name: observed(node) for name, node in nodes.items()}, nodes) == []
     new = {
-        name: SeenBroker(running=False, enabled=False, started_with={}, stores="") for name in nodes
+        name: ObservedBroker(running=False, enabled=False, started_with={}, stores="")
+        for name in nodes
     }
     assert refused(new, nodes) == []
 
@@ -155,10 +160,10 @@ def test_another_id_than_the_datas_is_refused(nodes: dict[str, BrokerHost]) -> N
 def test_one_configured_broker_is_enough_to_tell(monkeypatch: pytest.MonkeyPatch) -> None:
     nodes = brokers()
     seen = {name: observed(node, internal_port=None) for name, node in nodes.items()}
-    monkeypatch.setattr(lifecycle.Lifecycle, "look", lambda *_: seen)
-    assert not deploy.are_configured(nodes)
+    monkeypatch.setattr(lifecycle.ServiceLifecycle, "observe_all", lambda *_: seen)
+    assert not deploy.is_any_broker_configured(nodes)
     seen[NAMES[2]] = observed(nodes[NAMES[2]])
-    assert deploy.are_configured(nodes)
+    assert deploy.is_any_broker_configured(nodes)
 
 
 def test_another_internal_port_is_refused_while_any_broker_runs() -> None:
@@ -204,7 +209,7 @@ def test_the_folder_of_a_new_volume_is_told_from_one_that_was_lost(
     folders = tuple(f"{tmp_path}/{name}/kafka" for name in present)
     seen = observed(node, has_data=has_data, log_dirs=folders)
     with Run(answers({NAMES[0]: seen})) as run:
-        commands = run.commands(NAMES[0], operations.begun_folders, node=node)
+        commands = run.commands(NAMES[0], operations.init_new_log_dirs, node=node)
     for command in commands:
         subprocess.run(shlex.split(command)[-3:], check=True)
     found = tmp_path / "b/kafka/meta.properties"
@@ -239,12 +244,14 @@ def test_brokers_stay_in_the_cluster_that_has_their_data(nodes: dict[str, Broker
 
 
 def start_of(
-    item: SeenBroker, nodes: dict[str, BrokerHost], *, executing: bool = True, **arguments: Any
+    item: ObservedBroker, nodes: dict[str, BrokerHost], *, executing: bool = True, **arguments: Any
 ) -> list[str]:
     seen = {name: observed(node) for name, node in nodes.items()} | {NAMES[0]: item}
     partitions = arguments.pop("partitions", "")
     with Run(answers(seen, partitions), executing=executing) as run:
-        return run.commands(NAMES[0], start, service=KAFKA, hosts=nodes, **arguments)
+        return run.commands(
+            NAMES[0], ensure_service_started, service=KAFKA, hosts=nodes, **arguments
+        )
 
 
 def test_a_broker_whose_volumes_turn_out_empty_is_not_started_as_one_with_data(
@@ -283,11 +290,13 @@ def test_without_stores_to_ask_with_planning_does_not_take_it_for_silent(
 ) -> None:
     silent = observed(nodes[NAMES[0]], silent=True)
     started: list[dict[str, Any]] = []
-    monkeypatch.setattr(lifecycle, "start", lambda **arguments: started.append(arguments))
+    monkeypatch.setattr(
+        lifecycle, "ensure_service_started", lambda **arguments: started.append(arguments)
+    )
     monkeypatch.setattr(lifecycle, "barrier", lambda **_: None)
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     with Run(answers(dict.fromkeys(NAMES, silent)), executing=False) as run, run.on(NAMES[0]):
-        deploy.start_down(nodes, lambda _: due, lambda _: usable, lambda _: False)
+        deploy.start_stopped(nodes, lambda _: due, lambda _: usable, lambda _: False)
     (arguments,) = started
     assert arguments["askable"] == (usable and not due)
     found = start_of(silent, nodes, executing=False, askable=arguments["askable"])
@@ -295,7 +304,7 @@ def test_without_stores_to_ask_with_planning_does_not_take_it_for_silent(
     assert start_of(silent, nodes, executing=True, askable=arguments["askable"]) != []
 
 
-def empty(node: BrokerHost) -> SeenBroker:
+def empty(node: BrokerHost) -> ObservedBroker:
     return observed(node, running=False, has_data=False, broker_id=None)
 
 
@@ -337,10 +346,12 @@ def test_an_empty_broker_is_refused_when_nobody_can_tell(nodes: dict[str, Broker
         Run(told) as run,
         pytest.raises(OperationError, match=r"not started, .* kafka1:9093: timed out"),
     ):
-        run.commands(NAMES[0], start, service=KAFKA, hosts=nodes, after_others=True)
+        run.commands(
+            NAMES[0], ensure_service_started, service=KAFKA, hosts=nodes, after_others=True
+        )
 
 
-def outdated(node: BrokerHost, **more: Any) -> SeenBroker:
+def outdated(node: BrokerHost, **more: Any) -> ObservedBroker:
     return observed(node, started_with={"config": "1" * 64, "stores": STORES}, **more)
 
 
@@ -354,7 +365,7 @@ def test_the_gate_tells_why_it_could_not_be_asked(nodes: dict[str, BrokerHost]) 
     ):
         told[NAMES[0]][ASKED] = said
         with Run(told) as run, pytest.raises(OperationError) as raised:
-            run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes)
+            run.commands(NAMES[0], restart_if_outdated, service=KAFKA, hosts=nodes)
         message = str(raised.value)
         assert message.startswith("@fake/kafka1: not restarted, as no broker could report")
         assert why in message
@@ -364,20 +375,20 @@ def test_the_gate_tells_why_it_could_not_be_asked(nodes: dict[str, BrokerHost]) 
 def test_the_gate_can_be_opened_without_an_answer() -> None:
     nodes = brokers(kafka_allow_unsafe_restart=True)
     with Run(answers({NAMES[0]: outdated(nodes[NAMES[0]])})) as run:
-        begin, _ = run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes)
+        begin, _ = run.commands(NAMES[0], restart_if_outdated, service=KAFKA, hosts=nodes)
         assert "systemctl restart kafka.service" in begin
         assert not [command for command in run.asked(NAMES[0]) if ASKED in command]
 
 
 def planned(
-    seen: dict[str, SeenBroker],
+    seen: dict[str, ObservedBroker],
     nodes: dict[str, BrokerHost],
     partitions: str,
     limit: Sequence[str] | None = None,
 ) -> None:
     state.__dict__.pop("_strongbox_shared", None)
     with Run(answers(seen, partitions), executing=False, limit=limit) as run, run.on(NAMES[0]):
-        deploy._refuse_what_never_can(seen, nodes, lambda _: True)
+        deploy._check_planned_restarts(seen, nodes, lambda _: True)
 
 
 def test_the_controller_is_last(
@@ -386,7 +397,7 @@ def test_the_controller_is_last(
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: outdated(node) for name, node in nodes.items()}
     with Run(answers(seen, described())) as run, run.on(NAMES[0]):
-        turns = [KAFKA.next(nodes, NAMES, turn) for turn in range(len(NAMES))]
+        turns = [KAFKA.host_for_turn(nodes, NAMES, turn) for turn in range(len(NAMES))]
     assert sorted(turns) == NAMES and turns[-1] == NAMES[0]
 
 
@@ -396,14 +407,14 @@ def test_a_broker_that_systemd_is_starting_has_a_turn(
 ) -> None:
     """Its start may have recorded the configuration that this run replaces."""
     turns: list[list[str]] = []
-    monkeypatch.setattr(lifecycle, "restart", lambda of, **_: turns.append(of))
+    monkeypatch.setattr(lifecycle, "restart_if_outdated", lambda of, **_: turns.append(of))
     monkeypatch.setattr(lifecycle, "barrier", lambda **_: None)
-    monkeypatch.setattr(lifecycle, "take_over_stores", lambda **_: None)
+    monkeypatch.setattr(lifecycle, "ensure_stores_loaded", lambda **_: None)
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: observed(node) for name, node in nodes.items()}
     seen[NAMES[0]] = observed(nodes[NAMES[0]], running=False, under_way=under_way)
     with Run(answers(seen), executing=False) as run, run.on(NAMES[0]):
-        KAFKA.roll(nodes, lambda _: False)
+        KAFKA.rolling_restart(nodes, lambda _: False)
     assert turns == ([[NAMES[0]]] if under_way else [])
 
 
@@ -415,7 +426,9 @@ def test_a_broker_that_has_crashed_again_before_its_turn_is_waited_for(
     seen = {name: observed(node) for name, node in nodes.items()}
     seen[NAMES[0]] = observed(nodes[NAMES[0]], **since)
     with Run(answers(seen)) as run:
-        begin, wait = run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes, of=NAMES[:1])
+        begin, wait = run.commands(
+            NAMES[0], restart_if_outdated, service=KAFKA, hosts=nodes, of=NAMES[:1]
+        )
     assert "systemctl start kafka.service" in begin and "did not come back" in wait
 
 
@@ -425,7 +438,10 @@ def test_a_broker_that_was_stopped_before_its_turn_stays_down(
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: observed(node, running=name != NAMES[0]) for name, node in nodes.items()}
     with Run(answers(seen)) as run:
-        assert run.commands(NAMES[0], restart, service=KAFKA, hosts=nodes, of=NAMES[:1]) == []
+        assert (
+            run.commands(NAMES[0], restart_if_outdated, service=KAFKA, hosts=nodes, of=NAMES[:1])
+            == []
+        )
 
 
 def test_a_broker_that_was_starting_and_leads_by_now_is_last(
@@ -434,9 +450,11 @@ def test_a_broker_that_was_starting_and_leads_by_now_is_last(
     seen = {name: outdated(node) for name, node in nodes.items()}
     starting = outdated(nodes[NAMES[0]], running=False, under_way=True)
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
-    monkeypatch.setattr(lifecycle.Lifecycle, "look", lambda *_: seen | {NAMES[0]: starting})
+    monkeypatch.setattr(
+        lifecycle.ServiceLifecycle, "observe_all", lambda *_: seen | {NAMES[0]: starting}
+    )
     with Run(answers(seen, described())) as run, run.on(NAMES[0]):
-        assert KAFKA.order(nodes, NAMES)[-1] == NAMES[0]
+        assert KAFKA.restart_order(nodes, NAMES)[-1] == NAMES[0]
 
 
 def test_who_is_next_is_one_of_those_that_are_asked_about(
@@ -446,20 +464,20 @@ def test_who_is_next_is_one_of_those_that_are_asked_about(
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: outdated(node) for name, node in nodes.items()}
     with Run(answers(seen, described())) as run, run.on(NAMES[0]):
-        first = KAFKA.next(nodes, NAMES, 0)
+        first = KAFKA.host_for_turn(nodes, NAMES, 0)
         others = [name for name in NAMES if name != first]
-        assert KAFKA.next(nodes, others, 0) in others
+        assert KAFKA.host_for_turn(nodes, others, 0) in others
 
 
 def test_a_host_whose_broker_is_down_has_its_turn_as_such(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    told: list[Server[str]] = []
-    monkeypatch.setattr(lifecycle, "next_turn", lambda of: told.extend(of) or NAMES[:1])
+    told: list[TurnCandidate[str]] = []
+    monkeypatch.setattr(lifecycle, "choose_next_servers", lambda of: told.extend(of) or NAMES[:1])
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: observed(node, running=name != NAMES[2]) for name, node in nodes.items()}
     with Run(answers(seen, described()), executing=False) as run, run.on(NAMES[0]):
-        KAFKA.next(nodes, NAMES, 0)
+        KAFKA.host_for_turn(nodes, NAMES, 0)
     assert [item.name for item in told if not item.serves] == [NAMES[2]]
 
 
@@ -476,16 +494,18 @@ def test_only_brokers_of_the_run_are_refused_for_what_they_cannot_spare(
 
 
 def test_what_a_deploy_was_told_itself_counts_too(nodes: dict[str, BrokerHost]) -> None:
-    two = Partition("t", 0, 2, (2, 3), frozenset({2, 3}), min_isr=2)
-    operations.planned_refusals(NAMES[:1], Told([two], 1), nodes)
+    two = PartitionStatus("t", 0, 2, (2, 3), frozenset({2, 3}), min_isr=2)
+    operations.check_restarts_possible(NAMES[:1], ClusterReport([two], 1), nodes)
     with pytest.raises(OperationError, match=r"@fake/kafka2: not restarted, as 1 partition"):
-        operations.planned_refusals(outdated_brokers=NAMES, told=Told([two], 1), brokers=nodes)
+        operations.check_restarts_possible(
+            outdated_brokers=NAMES, told=ClusterReport([two], 1), brokers=nodes
+        )
 
 
 def test_nobody_is_asked_when_nothing_restarts(nodes: dict[str, BrokerHost]) -> None:
     seen = {name: observed(node) for name, node in nodes.items()}
     with Run({}, executing=False) as run, run.on(NAMES[0]):
-        deploy._refuse_what_never_can(seen, nodes, lambda _: True)
+        deploy._check_planned_restarts(seen, nodes, lambda _: True)
         assert [run.asked(name) for name in NAMES] == [[], [], []]
 
 
@@ -504,7 +524,7 @@ def taken_over(
     seen[NAMES[0]] = observed(nodes[NAMES[0]], stores=stores, **(seen_as or {}))
     with Run(answers(seen, described()), executing=executing) as run:
         return run.commands(
-            NAMES[0], take_over_stores, service=KAFKA, hosts=nodes, stores_change=change,
+            NAMES[0], ensure_stores_loaded, service=KAFKA, hosts=nodes, stores_change=change,
             differs=lambda *_: pytest.fail("the process tells what it uses"),
         )  # fmt: skip
 
@@ -517,7 +537,7 @@ def test_new_stores_are_taken_over_without_a_restart(nodes: dict[str, BrokerHost
 def test_a_broker_of_which_nobody_knows_what_it_uses_is_looked_at_again(
     nodes: dict[str, BrokerHost],
 ) -> None:
-    started = {"started_with": started_with(nodes[NAMES[0]])}
+    started = {"started_with": expected_start_digests(nodes[NAMES[0]])}
     assert len(taken_over(nodes, stores=STORES, seen_as=started)) == 1
     # What the process says counts, and not what was there when it started.
     started["started_with"] |= {"stores": STORES, "renewed": "e" * 64}
@@ -548,9 +568,9 @@ def test_who_would_need_a_restart_for_new_stores(
     nodes: dict[str, BrokerHost], config: str, renewed: dict[str, str], needs: bool
 ) -> None:
     node = nodes[NAMES[0]]
-    started = {**started_with(node), "stores": STORES, **renewed}
+    started = {**expected_start_digests(node), "stores": STORES, **renewed}
     seen = observed(node, started_with=started | ({"config": config} if config else {}))
-    assert KAFKA.is_former(seen, node) is needs
+    assert KAFKA.needs_restart_for_stores(seen, node) is needs
 
 
 def test_a_silent_broker_that_has_them_is_waited_for(nodes: dict[str, BrokerHost]) -> None:
@@ -563,11 +583,11 @@ def test_a_silent_broker_that_has_them_is_waited_for(nodes: dict[str, BrokerHost
 def test_another_host_asks_for_one_whose_certificates_nobody_accepts(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    in_step = Partition("t", 0, 2, (1, 2, 3), frozenset({1, 2, 3}))
-    told = {NAMES[0]: Told(None, problem="refused"), NAMES[1]: Told([in_step], 1)}
-    monkeypatch.setattr(operations, "ask", lambda name, _brokers: told[name])
+    in_step = PartitionStatus("t", 0, 2, (1, 2, 3), frozenset({1, 2, 3}))
+    told = {NAMES[0]: ClusterReport(None, problem="refused"), NAMES[1]: ClusterReport([in_step], 1)}
+    monkeypatch.setattr(operations, "fetch_cluster_report", lambda name, _brokers: told[name])
     operations.gate(NAMES[0], nodes)
-    told = dict.fromkeys(NAMES, Told(None, problem="refused"))
+    told = dict.fromkeys(NAMES, ClusterReport(None, problem="refused"))
     with pytest.raises(OperationError, match="no broker could report"):
         operations.gate(NAMES[0], nodes)
 
@@ -576,10 +596,13 @@ def test_partitions_get_a_moment_to_come_into_step(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As brokers do not hear at once that the one before is in sync again."""
-    lagging = Partition("t", 0, 2, (1, 2, 3), frozenset({1, 2}))
-    told = [Told([lagging], 1), Told([replace(lagging, isr=frozenset({1, 2, 3}))], 1)]
+    lagging = PartitionStatus("t", 0, 2, (1, 2, 3), frozenset({1, 2}))
+    told = [
+        ClusterReport([lagging], 1),
+        ClusterReport([replace(lagging, isr=frozenset({1, 2, 3}))], 1),
+    ]
     monkeypatch.setattr(lifecycle, "SETTLES_S", 60.0)
-    monkeypatch.setattr(operations, "ask", lambda _name, _brokers: told.pop(0))
+    monkeypatch.setattr(operations, "fetch_cluster_report", lambda _name, _brokers: told.pop(0))
     operations.gate(NAMES[0], nodes)
     assert told == []
 
@@ -592,8 +615,8 @@ def test_a_disk_with_little_room_is_told_with_what_takes_it(nodes: dict[str, Bro
     seen[NAMES[0]] = {"retention.ms": largest, **seen[NAMES[0]]}
     seen[NAMES[1]] = {"retention.ms": "", **seen[NAMES[1]]}  # nobody could tell
     with Run(seen) as run, run.on(NAMES[0]):
-        forget()
-        told = [KAFKA.nearly_full(name, nodes) for name in NAMES]
+        clear_fact_cache()
+        told = [KAFKA.list_nearly_full_volumes(name, nodes) for name in NAMES]
     assert told == [
         ["/srv/data is 93% full, mostly with 3 GiB of orders (retention 7 days): see `strongbox "
          "help operations`"],
@@ -635,6 +658,6 @@ def test_passwords_are_set_when_they_are_not_in_force(
     )
     answer = {NAMES[0]: {'"login"': json.dumps(said)}}
     with Run(answer, executing=executing) as run:
-        commands = run.commands(NAMES[0], operations.set_users, node=node)
+        commands = run.commands(NAMES[0], operations.sync_scram_users, node=node)
         assert len(commands) == sets
         assert password.read_text() not in str(commands + run.asked(NAMES[0]))

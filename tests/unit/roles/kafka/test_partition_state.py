@@ -22,21 +22,21 @@ from hypothesis import strategies as st
 
 from strongbox.engine.settings import CommonSettings
 from strongbox.protocol import kafka_api
-from strongbox.protocol.kafka_api import Metadata, PartitionState
-from strongbox.roles.kafka.commands import ask_command
+from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
+from strongbox.roles.kafka.commands import partition_state_command
 from strongbox.roles.kafka.host import partition_state
-from strongbox.roles.kafka.layout import Stores
+from strongbox.roles.kafka.layout import ListenerStores
 from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.pki.keystores import (
     StoreType,
-    paths,
-    pem_keystore,
-    pem_truststore,
-    pkcs12_keystore,
-    pkcs12_truststore,
+    build_store_paths,
+    encode_pem_certificates,
+    encode_pem_keystore,
+    encode_pkcs12_keystore,
+    encode_pkcs12_truststore,
 )
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.services.kafka_node import Quorum
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.services.kafka_node import QuorumAccess
 from tests.examples import examples
 from tests.speed import HANGS_S, nobody
 from tests.unit.protocol.test_kafka_api import (
@@ -51,7 +51,7 @@ from tests.unit.tls_support import CLUSTER, YEAR, canary, make_cluster
 METADATA, DESCRIBE_CONFIGS, DESCRIBE_LOG_DIRS, QUORUM = 3, 32, 35, 55
 BOTH = {1: "kafka1:9093", 2: "kafka2:9093"}
 # The second partition is offline, and kafka1 does not follow in it.
-CLUSTER_OF_TWO = Metadata(
+CLUSTER_OF_TWO = ClusterMetadata(
     BOTH,
     2,
     [PartitionState("orders", 0, 2, [1, 2], [2, 1]), PartitionState("orders", 1, -1, [2, 1], [2])],
@@ -68,23 +68,23 @@ def stores(request, tmp_path_factory):
     store_type = getattr(request, "param", StoreType.PEM)
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.current(AuthorityName.CLUSTER, now)
+    issuer = authorities.current(CaName.CLUSTER, now)
     own = keyring.issue(profiles.broker_internal(CLUSTER, "localhost"), issuer, YEAR, now)
-    trusted = authorities.trusted(AuthorityName.CLUSTER, now)
+    trusted = authorities.trusted(CaName.CLUSTER, now)
     folder = tmp_path_factory.mktemp("stores")
-    made = paths(str(folder / "internal"), store_type)
+    made = build_store_paths(str(folder / "internal"), store_type)
     if store_type is StoreType.PEM:
-        Path(made.keystore).write_bytes(pem_keystore(own))
-        Path(made.truststore).write_bytes(pem_truststore(trusted))
+        Path(made.keystore).write_bytes(encode_pem_keystore(own))
+        Path(made.truststore).write_bytes(encode_pem_certificates(trusted))
     else:
         password = canary()
         Path(made.password).write_text(password)
-        Path(made.keystore).write_bytes(pkcs12_keystore(own, password))
-        Path(made.truststore).write_bytes(pkcs12_truststore(trusted, password))
+        Path(made.keystore).write_bytes(encode_pkcs12_keystore(own, password))
+        Path(made.truststore).write_bytes(encode_pkcs12_truststore(trusted, password))
     AUTHORITIES[str(folder)] = authorities, keyring
-    (folder / "server.pem").write_bytes(pem_keystore(own))
-    (folder / "trusted.pem").write_bytes(pem_truststore(trusted))
-    return Stores(made, made)
+    (folder / "server.pem").write_bytes(encode_pem_keystore(own))
+    (folder / "trusted.pem").write_bytes(encode_pem_certificates(trusted))
+    return ListenerStores(made, made)
 
 
 @contextmanager
@@ -157,7 +157,7 @@ def ask(stores, ports, until="", controllers=None, how=at_once):
         quorum=controllers,
         ensemble=None if controllers else node.ensemble,
     )  # fmt: skip
-    return how(ask_command(node, until))
+    return how(partition_state_command(node, until))
 
 
 def told(stores, *ports, how=at_once):
@@ -198,8 +198,8 @@ def test_the_minimum_in_force_is_told(stores, answer, expected):
     assert found == ([expected] * 2 if expected else [])
 
 
-NOBODY = {METADATA: cluster_answer(Metadata({}, -1, []))}
-EMPTY = cluster_answer(Metadata({1: "kafka1:9093"}, -1, []))
+NOBODY = {METADATA: cluster_answer(ClusterMetadata({}, -1, []))}
+EMPTY = cluster_answer(ClusterMetadata({1: "kafka1:9093"}, -1, []))
 # After its own start or the controller's it hears of brokers first.
 UNTOLD = {METADATA: EMPTY, DESCRIBE_LOG_DIRS: log_dirs_answer("orders", old=True)}
 
@@ -227,20 +227,20 @@ def test_another_server_is_not_believed(stores, tmp_path, name, why):
     now = datetime.datetime.now(datetime.UTC)
     own = Path(stores.internal.keystore).parent
     authorities, keyring = AUTHORITIES[str(own)] if name == "kafka2" else make_cluster(now)
-    issuer = authorities.current(AuthorityName.CLUSTER, now)
+    issuer = authorities.current(CaName.CLUSTER, now)
     other = keyring.issue(profiles.broker_internal(CLUSTER, name), issuer, YEAR, now)
-    (tmp_path / "server.pem").write_bytes(pem_keystore(other))
+    (tmp_path / "server.pem").write_bytes(encode_pem_keystore(other))
     (tmp_path / "trusted.pem").write_bytes((own / "trusted.pem").read_bytes())
-    there = paths(str(tmp_path / "internal"), StoreType.PEM)
-    with broker(Stores(there, there), {METADATA: cluster_answer(CLUSTER_OF_TWO)}) as port:
+    there = build_store_paths(str(tmp_path / "internal"), StoreType.PEM)
+    with broker(ListenerStores(there, there), {METADATA: cluster_answer(CLUSTER_OF_TWO)}) as port:
         assert why in told(stores, port)["problem"]
 
 
 def test_missing_stores_are_told(stores, tmp_path):
-    absent = paths(str(tmp_path / "internal"), StoreType.PEM)
+    absent = build_store_paths(str(tmp_path / "internal"), StoreType.PEM)
     assert (
         f"No such file or directory: '{absent.keystore}'"
-        in told(Stores(absent, absent), 1)["problem"]
+        in told(ListenerStores(absent, absent), 1)["problem"]
     )
 
 
@@ -271,7 +271,7 @@ def test_a_wait_goes_on_while_nobody_can_tell(stores, until, early):
 
 def test_only_a_broker_itself_says_that_it_is_in_sync(stores):
     """Others may not have noticed yet that it was away."""
-    known = Metadata(BOTH, 2, [PartitionState("orders", 0, 2, [1, 2], [1, 2])])
+    known = ClusterMetadata(BOTH, 2, [PartitionState("orders", 0, 2, [1, 2], [1, 2])])
     with broker(stores, NOBODY) as own, broker(stores, {METADATA: cluster_answer(known)}) as other:
         said = ask(stores, [own, other], "in")
     assert (said.returncode, said.stderr) == (1, "")
@@ -295,13 +295,13 @@ def test_a_broker_that_has_lost_the_controllers_is_not_believed(stores, until):
     with broker(stores, answers[0]) as stale, broker(stores, answers[1]) as fresh:
         both = {1: f"localhost:{stale}", 2: f"localhost:{fresh}"}
         for answer, isr in zip(answers, ([2], [1, 2]), strict=True):
-            known = Metadata(both, 2, [PartitionState("orders", 0, 2, [1, 2], isr)])
+            known = ClusterMetadata(both, 2, [PartitionState("orders", 0, 2, [1, 2], isr)])
             answer |= {
                 METADATA: cluster_answer(known),
                 DESCRIBE_CONFIGS: min_isr_answer({"orders": ("2", 1)}),
                 QUORUM: following(2),
             }
-        controllers = Quorum([f"localhost:{fresh}"], stores.internal, 1)
+        controllers = QuorumAccess([f"localhost:{fresh}"], stores.internal, 1)
         said = ask(stores, [stale, fresh], until, controllers)
     if until:
         assert said.returncode == 1
@@ -312,21 +312,26 @@ def test_a_broker_that_has_lost_the_controllers_is_not_believed(stores, until):
 def test_nobody_can_tell_when_all_have_lost_the_controllers(monkeypatch):
     monkeypatch.setattr(partition_state, "_PAUSE_S", 0)
     told = {
-        partition_state.cluster: CLUSTER_OF_TWO,
-        partition_state.active: kafka_api.quorum(following()),
+        partition_state.fetch_cluster_metadata: CLUSTER_OF_TWO,
+        partition_state.fetch_quorum: kafka_api.parse_quorum(following()),
     }
-    monkeypatch.setattr(partition_state, "first_answer", lambda _, of: told[of])
+    monkeypatch.setattr(partition_state, "query_any_server", lambda _, of: told[of])
     with pytest.raises(OSError, match="no reachable broker has caught up"):
-        partition_state.informed({"quorum": ["controller:9096"], "servers": list(BOTH.values())})
+        partition_state.limit_to_caught_up_brokers(
+            {"quorum": ["controller:9096"], "servers": list(BOTH.values())}
+        )
 
 
 def test_a_broker_that_is_a_controller_too_has_all_metadata(monkeypatch):
     """It has a vote, and follows nobody."""
     both = replace(CLUSTER_OF_TWO, brokers={1001: "old:9092"})
-    told = {partition_state.cluster: both, partition_state.active: kafka_api.quorum(ACTIVE)}
-    monkeypatch.setattr(partition_state, "first_answer", lambda _, of: told[of])
+    told = {
+        partition_state.fetch_cluster_metadata: both,
+        partition_state.fetch_quorum: kafka_api.parse_quorum(ACTIVE),
+    }
+    monkeypatch.setattr(partition_state, "query_any_server", lambda _, of: told[of])
     asked = {"quorum": ["old:9093"], "servers": ["new:9092", "old:9092"]}
-    assert partition_state.informed(asked)["servers"] == ["old:9092"]
+    assert partition_state.limit_to_caught_up_brokers(asked)["servers"] == ["old:9092"]
 
 
 IDS = st.integers(1, 4)
@@ -339,6 +344,6 @@ PARTITIONS = st.lists(
 @given(PARTITIONS, IDS)
 @examples(40)
 def test_in_sync_is_in_sync_everywhere(partitions, broker):
-    known = Metadata(BOTH, 1, partitions)
+    known = ClusterMetadata(BOTH, 1, partitions)
     behind = [item for item in partitions if broker in item.replicas and broker not in item.isr]
-    assert partition_state.in_sync(known, broker) == (broker in (1, 2) and not behind)
+    assert partition_state.is_broker_in_sync(known, broker) == (broker in (1, 2) and not behind)

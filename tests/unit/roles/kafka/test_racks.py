@@ -5,17 +5,17 @@ from dataclasses import replace
 import pytest
 from pyinfra import state
 
-from strongbox.compliance.checks import CouldNotLook
+from strongbox.compliance.checks import InspectionError
 from strongbox.engine.facts import END
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.ebs import discover
-from strongbox.roles.ebs.model import Instance
+from strongbox.roles.ebs.model import Ec2Instance
 from strongbox.roles.kafka import operations
-from strongbox.roles.kafka.facts import ClusterState, Told
-from strongbox.roles.kafka.files import properties, started_with
+from strongbox.roles.kafka.facts import ClusterReport, ClusterState
+from strongbox.roles.kafka.files import expected_start_digests, render_server_properties
 from strongbox.roles.kafka.host import partition_state
-from strongbox.roles.kafka.plan import Partition
-from strongbox.roles.kafka.rack_check import judge
+from strongbox.roles.kafka.plan import PartitionStatus
+from strongbox.roles.kafka.rack_check import evaluate_rack_placement
 from strongbox.roles.kafka.settings import problems
 from tests.unit.roles.controller.test_files import in_kraft
 from tests.unit.roles.kafka.test_operations import NAMES, Run, answers, broker, brokers, observed
@@ -27,14 +27,14 @@ RACKS = {1: "a", 2: "b", 3: "c", 4: "a"}
 def test_moving_the_rack_out_of_kafka_config_restarts_nothing(more):
     before = broker(1, kafka_config={"broker.rack": "a"} | more)
     after = broker(1, kafka_rack="a", kafka_config=more, kafka_restart_batch=4)
-    assert b"\nbroker.rack=a\n" in properties(after)
-    assert started_with(after) == started_with(before)
+    assert b"\nbroker.rack=a\n" in render_server_properties(after)
+    assert expected_start_digests(after) == expected_start_digests(before)
 
 
 def test_a_rack_in_kafka_config_survives_an_inventory_that_adds_the_zone():
     own = {"broker.rack": "euc1-az2"}
     after = broker(1, kafka_rack="eu-central-1a", kafka_config=own)
-    assert started_with(after) == started_with(broker(1, kafka_config=own))
+    assert expected_start_digests(after) == expected_start_digests(broker(1, kafka_config=own))
     assert after.settings.broker_rack == "euc1-az2"
 
 
@@ -57,13 +57,15 @@ def test_racks_are_set_on_all_brokers_or_on_none():
 
 def test_an_instance_is_discovered_with_its_zone():
     tags = {discover.ROLE: "broker", discover.NUMBER: "1"}
-    (found,) = discover.hosts("c", [Instance("i-1", "running", "eu-central-1b", tags=tags)])
+    (found,) = discover.hosts_from_instances(
+        "c", [Ec2Instance("i-1", "running", "eu-central-1b", tags=tags)]
+    )
     assert found.zone == "eu-central-1b"
 
 
 def batch_size(count, **settings):
     numbers = range(1, count + 1)
-    return operations._batch_size({f"k{it}": broker(it, **settings) for it in numbers})
+    return operations._max_restart_batch_size({f"k{it}": broker(it, **settings) for it in numbers})
 
 
 def test_brokers_that_join_another_cluster_restart_one_at_a_time():
@@ -83,53 +85,66 @@ def test_no_broker_leads_once_a_migration_has_reached_all(monkeypatch, has_quoru
     seen = {name: observed(node, has_quorum=has_quorum) for name, node in nodes.items()}
     nodes = {name: replace(node, quorum=in_kraft().quorum) for name, node in nodes.items()}
     with Run(answers(seen)) as run, run.on(NAMES[0]):
-        assert operations._placement(nodes).leader == operations.KAFKA.leader(nodes) == leader
+        assert (
+            operations._fetch_replica_placement(nodes).leader
+            == operations.KAFKA.leader(nodes)
+            == leader
+        )
 
 
 def told(racks, *placed):
-    partitions = [Partition("t", at, it[0], it, frozenset(it)) for at, it in enumerate(placed)]
-    return Told(partitions, racks=racks)
+    partitions = [
+        PartitionStatus("t", at, it[0], it, frozenset(it)) for at, it in enumerate(placed)
+    ]
+    return ClusterReport(partitions, racks=racks)
 
 
 def test_replicas_that_share_a_rack_are_a_finding():
-    found = judge(told(RACKS, (1, 2, 3), (1, 2, 4), (1,), (1, 2, 3, 4), (4, 1)), RACKS)
+    found = evaluate_rack_placement(
+        told(RACKS, (1, 2, 3), (1, 2, 4), (1,), (1, 2, 3, 4), (4, 1)), RACKS
+    )
     assert found.wrong == [
         "replicas share a rack in 2 partitions (t-1, t-4): run deploys/move_partitions.py"
     ]
 
 
 def test_the_racks_that_brokers_run_with_count_and_the_declared_one_of_a_broker_that_is_down():
-    assert judge(told(RACKS | {2: "a", 4: "b"}, (1, 2, 3)), RACKS).wrong
-    passed = judge(told({1: "a", 2: "b"}, (1, 2, 3)), RACKS)
+    assert evaluate_rack_placement(told(RACKS | {2: "a", 4: "b"}, (1, 2, 3)), RACKS).wrong
+    passed = evaluate_rack_placement(told({1: "a", 2: "b"}, (1, 2, 3)), RACKS)
     assert passed.wrong == [] and passed.seen
 
 
 def test_a_live_broker_that_has_not_restarted_with_its_rack_is_a_finding():
-    found = judge(told({1: "a", 2: "b", 3: ""}, (1, 2, 3)), RACKS)
+    found = evaluate_rack_placement(told({1: "a", 2: "b", 3: ""}, (1, 2, 3)), RACKS)
     assert found.wrong[0].startswith("the brokers with these IDs run without a rack: 3")
 
 
 def test_a_replica_on_a_broker_that_no_longer_exists_is_a_finding_and_in_no_rack():
-    (gone,) = judge(told(RACKS, (1, 2, 99)), RACKS).wrong
+    (gone,) = evaluate_rack_placement(told(RACKS, (1, 2, 99)), RACKS).wrong
     assert "neither running nor in the inventory: 99" in gone
-    assert "share a rack in 1 partition" in judge(told(RACKS, (1, 4, 99)), RACKS).wrong[1]
+    assert (
+        "share a rack in 1 partition"
+        in evaluate_rack_placement(told(RACKS, (1, 4, 99)), RACKS).wrong[1]
+    )
 
 
 def test_a_single_rack_is_a_finding():
     racks = dict.fromkeys(RACKS, "a")
-    (wrong,) = judge(told(racks, (1, 2, 3)), racks).wrong
+    (wrong,) = evaluate_rack_placement(told(racks, (1, 2, 3)), racks).wrong
     assert "at least two racks" in wrong
 
 
 def test_the_check_does_not_pass_without_an_answer():
-    with pytest.raises(CouldNotLook, match="timed out"):
-        judge(Told(None, problem="timed out"), RACKS)
-    assert not judge(told({}, (1, 2, 3)), RACKS).seen
+    with pytest.raises(InspectionError, match="timed out"):
+        evaluate_rack_placement(ClusterReport(None, problem="timed out"), RACKS)
+    assert not evaluate_rack_placement(told({}, (1, 2, 3)), RACKS).seen
 
 
 def test_a_long_answer_is_compressed_and_read_back():
     rows = [["orders", number, 1, [1, 2, 3], [1, 2, 3], None, 2] for number in range(3000)]
-    line = partition_state.answer_line({"controller": 1, "partitions": rows, "racks": [[1, "a"]]})
+    line = partition_state.encode_output_line(
+        {"controller": 1, "partitions": rows, "racks": [[1, "a"]]}
+    )
     assert len(line) < 20_000
     found = ClusterState().process([line, END])
     assert [item.number for item in found.partitions] == [*range(3000)]

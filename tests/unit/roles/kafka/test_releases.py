@@ -2,8 +2,13 @@
 
 import pytest
 
-from strongbox.roles.kafka.releases import KAFKA_3, KAFKA_4, faults, release_of
-from strongbox.services.advisories import KNOWN, opened
+from strongbox.roles.kafka.releases import (
+    KAFKA_3,
+    KAFKA_4,
+    detect_kafka_release,
+    find_open_kafka_cves,
+)
+from strongbox.services.advisories import ADVISORIES, list_unmitigated_cves
 from strongbox.system.archive import Archive, ArchiveError
 
 URL = "https://mirror.example/kafka"
@@ -35,7 +40,7 @@ def archive(*jars, source="k.tgz", outdated=False):
     ],
 )
 def test_the_release_of_an_archive(given, release):
-    assert release_of(given) is release
+    assert detect_kafka_release(given) is release
 
 
 @pytest.mark.parametrize(
@@ -45,7 +50,7 @@ def test_one_that_is_not_known_is_refused_in_one_line(given):
     with pytest.raises(
         ArchiveError, match=r"has Kafka \d\.0, .* not support: use 4\.4, or 3\.9 with ZooKeeper$"
     ):
-        release_of(given)
+        detect_kafka_release(given)
 
 
 @pytest.mark.parametrize(
@@ -59,7 +64,7 @@ def test_one_that_is_not_known_is_refused_in_one_line(given):
     ],
 )
 def test_faults_that_nothing_closes_are_told(given, told):
-    assert faults(given) == told
+    assert find_open_kafka_cves(given) == told
 
 
 @pytest.mark.parametrize(
@@ -69,13 +74,13 @@ def test_faults_that_nothing_closes_are_told(given, told):
      ("zookeeper", "3.10.0", 0)],
 )  # fmt: skip
 def test_a_process_without_our_classes_has_more_of_them(software, version, count):
-    assert len(opened(software, version, ["java", "kafka.Kafka"])) == count
+    assert len(list_unmitigated_cves(software, version, ["java", "kafka.Kafka"])) == count
 
 
 def test_each_release_that_is_allowed_has_its_faults_closed():
     for name in ("3.9.1", "3.9.2", "4.4.0"):
-        assert not opened("kafka", name)
-    assert {item.software for item in KNOWN} == {"connect", "kafka", "zookeeper"}
+        assert not list_unmitigated_cves("kafka", name)
+    assert {item.software for item in ADVISORIES} == {"connect", "kafka", "zookeeper"}
 
 
 def test_settings_are_those_of_the_release():

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.protocol.kafka_api import Metadata, PartitionState
+from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
 from strongbox.roles.kafka.host import resync_estimate
 from strongbox.roles.kafka.operations import KAFKA
-from strongbox.services.kafka_node import identity
-from strongbox.services.lifecycle import start
+from strongbox.services.kafka_node import store_credentials
+from strongbox.services.lifecycle import ensure_service_started
 from tests.answers import answer
 from tests.unit.protocol.test_kafka_api import cluster_answer, log_dirs_answer
 from tests.unit.roles.kafka import test_partition_state
@@ -31,7 +31,7 @@ def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatc
         test_partition_state.broker(stores, answers) as port,
         test_partition_state.nobody() as (_, down),
     ):
-        known = Metadata({1: f"localhost:{down}", 2: f"localhost:{port}"}, 2, [
+        known = ClusterMetadata({1: f"localhost:{down}", 2: f"localhost:{port}"}, 2, [
             PartitionState("orders", 0, 2, [1, 2], [2]),
             PartitionState("bills", 0, 1, [1, 2], [1]),  # nobody has noticed yet that it is down
             PartitionState("others", 0, 2, [2, 3], [2]),
@@ -39,7 +39,7 @@ def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatc
         ])  # fmt: skip
         answers[test_partition_state.METADATA] = cluster_answer(known)
         question = {"broker": 1, "servers": [f"localhost:{down}", f"localhost:{port}"],
-                    **identity(stores.internal)}  # fmt: skip
+                    **store_credentials(stores.internal)}  # fmt: skip
         resync_estimate.main(question, str(tmp_path), str(tmp_path / "b"))  # both are on one disk
     told = json.loads(capsys.readouterr().out)
     assert told == {"free": 3 * 4096, "topics": {"orders": 1 << 40}}
@@ -49,7 +49,7 @@ def begin(told, **seen):
     nodes = brokers()
     state = answer(observed(nodes[NAMES[0]], **seen))
     with Run({NAMES[0]: {"at_leaders": json.dumps(told), "broker.broker": state}}) as run:
-        return run.commands(NAMES[0], start, service=KAFKA, hosts=nodes)
+        return run.commands(NAMES[0], ensure_service_started, service=KAFKA, hosts=nodes)
 
 
 def test_a_broker_is_not_started_to_fill_its_disk():

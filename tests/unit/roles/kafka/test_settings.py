@@ -109,7 +109,7 @@ def test_a_provider_s_tokens_are_refused_with_a_reason(changes, reason):
 
 def test_a_provider_is_reported_as_weaker():
     settings = load(kafka_listeners={"STAFF": staff()})
-    (line,) = evidence.weaker(SimpleNamespace(kafka=settings))
+    (line,) = evidence.list_weaker_settings(SimpleNamespace(kafka=settings))
     assert line.startswith(f"kafka_listeners: STAFF: provider: issuer = {LOGIN!r}: the listener")
 
 
@@ -120,7 +120,9 @@ def test_a_subject_is_taken_as_openssl_prints_it_and_listed_as_java_does():
         "payroll": r"postalCode=80331+CN=\ payroll ltd.,jurisdictionC=DE,SN=M\C3\BCller",
     }
     settings = load(kafka_listeners={"COMPANY": company(applications=written)})
-    assert external_principals.listed(settings.outside, {}).decode().splitlines() == [
+    assert external_principals.render_principal_mapping(
+        settings.outside, {}
+    ).decode().splitlines() == [
         f"COMPANY billing {SUBJECT}",
         "COMPANY billing CN=billing,O=Example Bank",
         r"COMPANY orders emailAddress=a@b.test,STREET=x,CN=Müller\, S\=1",
@@ -131,7 +133,7 @@ def test_a_subject_is_taken_as_openssl_prints_it_and_listed_as_java_does():
 def test_no_broker_reads_a_company_s_authority_beside_the_rules_for_our_own():
     """As it would when it starts between two steps of a run that was killed."""
     before, after = (
-        load(kafka_listeners={"COMPANY": item}).entrances[1].store
+        load(kafka_listeners={"COMPANY": item}).client_listeners[1].store
         for item in ({"port": 9095}, company())
     )
     assert before != after
@@ -355,7 +357,11 @@ def test_a_listener_may_be_advertised_differently_by_each_broker_and_nothing_els
 
     same = cluster(3, kafka_listeners=partners())
     assert problems(same) == []
-    assert [item.entrances[1].advertised_port for item in same.values()] == [19091, 19092, 19093]
+    assert [item.client_listeners[1].advertised_port for item in same.values()] == [
+        19091,
+        19092,
+        19093,
+    ]
     own = load(kafka_broker_id=3, kafka_listeners=partners(advertised="other.example"))
     assert problems({**same, "kafka3": own}) == []
     other = load(kafka_broker_id=3, kafka_listeners=partners(port=9096))

@@ -7,9 +7,9 @@ import pytest
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.protocol import kafka_api, scram
-from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, FrameError
+from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, ProtocolError
 from strongbox.roles.kafka.host import scram_users
-from strongbox.roles.kafka.scram_passwords import passwords
+from strongbox.roles.kafka.scram_passwords import read_scram_passwords
 from tests.unit.protocol.test_kafka_api import answered
 from tests.unit.roles.kafka.test_settings import cluster, load, problems
 from tests.unit.tls_support import canary
@@ -53,7 +53,7 @@ def test_a_password_comes_from_a_file_or_a_command(tmp_path):
     file.touch(0o600)
     file.write_text(f"{old}\n")
     users = declared({"billing": {"sha512_file": str(file), "sha256_command": f"echo {new}"}}).users
-    found = passwords(users)
+    found = read_scram_passwords(users)
     assert {name: secret.reveal() for name, secret in found["billing"].items()} == {
         "SCRAM-SHA-512": old,
         "SCRAM-SHA-256": new,
@@ -71,7 +71,7 @@ def test_a_password_that_is_none_is_refused(tmp_path, content):
     with pytest.raises(
         SecretError, match=r"password of billing .*(must be one|is empty)"
     ) as raised:
-        passwords(declared({"billing": {"sha512_file": str(file)}}).users)
+        read_scram_passwords(declared({"billing": {"sha512_file": str(file)}}).users)
     assert not content or content not in str(raised.value)
 
 
@@ -80,10 +80,10 @@ def test_a_file_that_others_can_read_is_refused(tmp_path):
     file.write_text(canary())
     file.chmod(0o644)
     with pytest.raises(SecretError, match=r"password of billing file .* chmod 600"):
-        passwords(declared({"billing": {"sha512_file": str(file)}}).users)
+        read_scram_passwords(declared({"billing": {"sha512_file": str(file)}}).users)
 
 
-@pytest.mark.parametrize("other", [OSError("is down"), FrameError("is no controller", 41)])
+@pytest.mark.parametrize("other", [OSError("is down"), ProtocolError("is no controller", 41)])
 def test_the_active_controller_is_asked_whichever_it_is(monkeypatch, other):
     asked = []
 
@@ -94,26 +94,28 @@ def test_the_active_controller_is_asked_whichever_it_is(monkeypatch, other):
             raise other
         yield lambda _: answered(kafka_api._ALTER_USERS, [])
 
-    monkeypatch.setattr(scram_users, "identified", lambda _: talk)
-    scram_users.alter({"servers": ["kafka1:9093", "kafka3:9093", "kafka2:9093"]}, [], {})
+    monkeypatch.setattr(scram_users, "make_connector", lambda _: talk)
+    scram_users.alter_scram_credentials(
+        {"servers": ["kafka1:9093", "kafka3:9093", "kafka2:9093"]}, [], {}
+    )
     assert asked == ["kafka1:9093", "kafka3:9093"]
 
 
 def test_another_refusal_is_told_at_once(monkeypatch):
     def refuse(*_):
-        raise FrameError("may not", 31)
+        raise ProtocolError("may not", 31)
 
-    monkeypatch.setattr(scram_users, "identified", lambda _: refuse)
-    with pytest.raises(FrameError, match="may not"):
-        scram_users.alter({"servers": ["kafka1:9093"]}, [], {})
+    monkeypatch.setattr(scram_users, "make_connector", lambda _: refuse)
+    with pytest.raises(ProtocolError, match="may not"):
+        scram_users.alter_scram_credentials({"servers": ["kafka1:9093"]}, [], {})
 
 
 def test_no_request_changes_a_user_twice():
     slots = [("a", "SCRAM-SHA-512"), ("b", "SCRAM-SHA-256"), ("a", "SCRAM-SHA-256")]
-    assert scram_users.apart(slots) == [slots[:2], slots[2:]]
-    assert scram_users.apart([]) == []
+    assert scram_users.batch_credentials_by_user(slots) == [slots[:2], slots[2:]]
+    assert scram_users.batch_credentials_by_user([]) == []
     new, gone = [("b", "SCRAM-SHA-256"), ("a", "SCRAM-SHA-512")], ("a", "SCRAM-SHA-256")
-    assert scram_users.apart([*new, gone]) == [new, [gone]]
+    assert scram_users.batch_credentials_by_user([*new, gone]) == [new, [gone]]
 
 
 # The exchange in RFC 7677.
@@ -144,8 +146,8 @@ def test_who_poses_as_a_broker_is_found_out(monkeypatch, first, last, why):
         return answered(AUTHENTICATE, None, (first, last)[len(asked) - 2], 0)
 
     if why:
-        with pytest.raises(FrameError, match=why):
-            scram.log_in_as(ask, "user", "SCRAM-SHA-256", "pencil")
+        with pytest.raises(ProtocolError, match=why):
+            scram.scram_login(ask, "user", "SCRAM-SHA-256", "pencil")
     else:
-        scram.log_in_as(ask, "user", "SCRAM-SHA-256", "pencil")
+        scram.scram_login(ask, "user", "SCRAM-SHA-256", "pencil")
         assert asked[2].endswith(PROOF.encode())

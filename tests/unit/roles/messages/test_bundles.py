@@ -12,7 +12,7 @@ from strongbox_messages import load as library_load
 from strongbox_messages.custody import age
 
 from strongbox.cli import common, main
-from strongbox.inventory.cluster import Declared
+from strongbox.inventory.cluster import RawInventoryHost
 
 from .test_custody_cli import Site
 from .tls_support import FastAge
@@ -287,7 +287,7 @@ def test_settings_of_a_writer_need_its_bundle(site):
 
 def test_hosts_that_declare_different_topics_are_refused(site):
     data = {**site.hosts["kafka1"].data, "messages_topics": {}}
-    site.hosts["kafka1"] = Declared({"brokers"}, data)
+    site.hosts["kafka1"] = RawInventoryHost({"brokers"}, data)
     refused = site.run("client", *INVENTORY, "payments")
     assert refused.exit_code == 1
     assert "messages_… settings differ between hosts" in refused.output

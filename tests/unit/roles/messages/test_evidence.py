@@ -6,9 +6,9 @@ import subprocess
 import pytest
 from pyrage import x25519
 
-from strongbox.roles.evidence.evaluate import answered
-from strongbox.roles.evidence.model import Outcome
-from strongbox.roles.messages.evidence import evaluate, judged
+from strongbox.roles.evidence.evaluate import evaluate_check
+from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.roles.messages.evidence import evaluate_message_encryption, find_record_deviations
 from strongbox.roles.messages.facts import NULL, NewestMessages
 from strongbox.roles.messages.role import MESSAGES
 
@@ -36,8 +36,15 @@ def writer(site):
 def test_what_a_declared_writer_sends_is_well(site, writer):
     messages = [(topic, writer.encrypt(b"", topic) or b"") for topic in ("orders", "shop-1")]
     settings = site.cluster("cluster.py").messages
-    assert judged(settings, [*messages, ("orders", NULL.encode()), ("other", b"clear")]) == []
-    assert judged(settings, [("shop-1", messages[0][1])]) == [OTHER[0].replace("orders", "shop-1")]
+    assert (
+        find_record_deviations(
+            settings, [*messages, ("orders", NULL.encode()), ("other", b"clear")]
+        )
+        == []
+    )
+    assert find_record_deviations(settings, [("shop-1", messages[0][1])]) == [
+        OTHER[0].replace("orders", "shop-1")
+    ]
 
 
 def test_a_mirror_within_a_pattern_is_judged_as_its_origin(site, writer):
@@ -45,8 +52,10 @@ def test_a_mirror_within_a_pattern_is_judged_as_its_origin(site, writer):
     shop = ORDERS | {"clear_until": "9999-12-31"}
     site.declare(**{"orders": ORDERS | {"mirrors": ["shop-orders"]}, "shop-*": shop})
     settings = site.cluster("cluster.py").messages
-    assert judged(settings, [("shop-orders", value)]) == []
-    assert judged(settings, [("shop-orders", b"{}")]) == [f"topic shop-orders {CLEAR}"]
+    assert find_record_deviations(settings, [("shop-orders", value)]) == []
+    assert find_record_deviations(settings, [("shop-orders", b"{}")]) == [
+        f"topic shop-orders {CLEAR}"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -59,7 +68,7 @@ def test_what_is_declared_otherwise_is_found(site, writer, change):
     domain = {"messages_domain": change.pop("domain")} if "domain" in change else {}
     site.settings["messages_age_recipients"] |= recipients
     site.write(messages_topics={"orders": ORDERS | change}, **domain)
-    assert judged(site.cluster("cluster.py").messages, [("orders", value)]) == OTHER
+    assert find_record_deviations(site.cluster("cluster.py").messages, [("orders", value)]) == OTHER
 
 
 def test_damaged_heads_and_clear_text_are_found(site, writer):
@@ -67,23 +76,25 @@ def test_damaged_heads_and_clear_text_are_found(site, writer):
     settings = site.cluster("cluster.py").messages
     for at in (3, 6, 23):
         damaged = value[:at] + b"\xff" + value[at + 1 :]
-        assert judged(settings, [("orders", damaged)]) == OTHER
+        assert find_record_deviations(settings, [("orders", damaged)]) == OTHER
     clear = [("orders", b"{}"), ("orders", b"[]")]
-    assert judged(settings, clear) == [f"topic orders {CLEAR}"]
+    assert find_record_deviations(settings, clear) == [f"topic orders {CLEAR}"]
     site.declare(orders=ORDERS | {"clear_until": "9999-12-31"})
-    assert judged(site.cluster("cluster.py").messages, clear) == []
+    assert find_record_deviations(site.cluster("cluster.py").messages, clear) == []
 
 
 def result(site, messages, others=()):
     settings = site.cluster("cluster.py").messages
-    (answer,) = answered(MESSAGES, "kafka1", lambda: evaluate(settings, messages, others))
+    (answer,) = evaluate_check(
+        MESSAGES, "kafka1", lambda: evaluate_message_encryption(settings, messages, others)
+    )
     return answer.outcome, answer.evidence[0]
 
 
 def test_a_pass_names_its_samples_and_the_topics_without_encryption(site, writer):
     sample = [("orders", writer.encrypt(b"", "orders"))]
     assert result(site, sample, ["orders", "cards"]) == (
-        Outcome.HOLDS,
+        CheckOutcome.HOLDS,
         "1 encrypted record from orders, one per sampled partition; declared topics without "
         "message encryption: cards",
     )
@@ -92,20 +103,20 @@ def test_a_pass_names_its_samples_and_the_topics_without_encryption(site, writer
 @pytest.mark.parametrize("messages", [[], [("orders", NULL.encode())]])
 def test_no_sample_and_tombstones_are_no_evidence(site, writer, messages):
     outcome, why = result(site, messages)
-    assert outcome is Outcome.UNKNOWN
+    assert outcome is CheckOutcome.UNKNOWN
     assert "no record with a value could be sampled from orders" in why
 
 
 def test_patterns_that_match_nothing_switch_the_check_off(site):
     site.declare(**{"shop-*": ORDERS})
     off = "messages_topics matches no topic with records (shop-*)"
-    assert result(site, []) == (Outcome.OFF, off)
+    assert result(site, []) == (CheckOutcome.OFF, off)
 
 
 def test_plaintext_under_clear_until_is_no_pass(site):
     site.declare(orders=ORDERS | {"clear_until": "9999-12-31"})
     off = "messages_topics: orders: clear_until = '9999-12-31'"
-    assert result(site, [("orders", b"{}")]) == (Outcome.OFF, off)
+    assert result(site, [("orders", b"{}")]) == (CheckOutcome.OFF, off)
 
 
 def test_a_writer_that_still_encrypts_for_a_removed_reader_is_found(site, writer):
@@ -114,7 +125,7 @@ def test_a_writer_that_still_encrypts_for_a_removed_reader_is_found(site, writer
     recipients = dict.fromkeys(site.settings["messages_age_recipients"], (other,))
     site.write(messages_topics={"orders": ORDERS}, messages_age_recipients=recipients)
     outcome, why = result(site, [("orders", value)])
-    assert outcome is Outcome.FINDING
+    assert outcome is CheckOutcome.FINDING
     assert "for other recipients" in why
 
 

@@ -7,9 +7,9 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
 from strongbox.cli import messages_key_usage
-from strongbox.cli.common import OneLine
+from strongbox.cli.common import CliError
 from strongbox.roles.messages import key_disabling
-from strongbox.roles.messages.key_disabling import DisablingError
+from strongbox.roles.messages.key_disabling import KeyDisableError
 from strongbox.roles.messages.settings import MessagesSettings
 from tests.speed import HANGS_S
 from tests.vault import ROOT, serving
@@ -49,8 +49,8 @@ def test_keys_are_counted_and_what_readers_refuse_is_marked(site, broker, monkey
 
     def lines(*topics):
         found = []
-        with pytest.raises(OneLine, match="waiting for controller"):
-            for line in messages_key_usage.report(
+        with pytest.raises(CliError, match="waiting for controller"):
+            for line in messages_key_usage.report_key_usage(
                 site.cluster("cluster.py").messages, topics, CLIENT
             ):
                 found.append(line)
@@ -62,7 +62,7 @@ def test_keys_are_counted_and_what_readers_refuse_is_marked(site, broker, monkey
     assert encrypted.startswith("  age:orders ") and encrypted.endswith(f": {when}")
     assert lines("o*") == ["orders:", clear, encrypted, "other:", encrypted]
     messages = site.cluster("cluster.py").messages
-    assert [*messages_key_usage.report(messages, ["ordres*"], CLIENT)] == [
+    assert [*messages_key_usage.report_key_usage(messages, ["ordres*"], CLIENT)] == [
         "ordres*: no topic has this prefix"
     ]
     recipients = {"orders": site.settings["custody_recipients"]}
@@ -134,8 +134,8 @@ def test_keys_that_are_not_disabled(site, monkeypatch):
         ("vault:a/b", {"vault_address": "https://[::1]", "vault_ca_file": "/none"},
          "/none: No such file or directory: .* The file is needed on this machine too"),
     ):  # fmt: skip
-        with pytest.raises(DisablingError, match=reason):
-            key_disabling.find(MessagesSettings(**settings), key, 0, "/none")
+        with pytest.raises(KeyDisableError, match=reason):
+            key_disabling.find_key_to_disable(MessagesSettings(**settings), key, 0, "/none")
 
 
 def test_a_key_is_disabled_through_an_agent_on_this_machine(bao, tmp_path):
@@ -150,5 +150,5 @@ def test_a_key_is_disabled_through_an_agent_on_this_machine(bao, tmp_path):
 
     with serving(agent) as address:
         settings = MessagesSettings(vault_address=address)
-        key_disabling.find(settings, "vault:transit/agent", 0, str(token)).disable()
+        key_disabling.find_key_to_disable(settings, "vault:transit/agent", 0, str(token)).disable()
     assert bao.call("transit/keys/agent", "GET")["data"]["min_decryption_version"] == 2

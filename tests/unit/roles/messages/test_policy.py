@@ -67,7 +67,9 @@ def test_writers_make_keys_and_readers_open_them_for_their_topic(site):
 @given(topics=TOPICS)
 def test_a_topic_is_open_to_those_alone_that_it_names(topics):
     """Also when a pattern would have it too."""
-    found = policy.kms(load(topics), lambda arn, name: f"arn:aws:iam::111122223333:role/{name}")
+    found = policy.build_message_kms_statements(
+        load(topics), lambda arn, name: f"arn:aws:iam::111122223333:role/{name}"
+    )
     declared = ByTopic(topics)
     for topic in ("a", "ab", "a.b", "b-a", *(name.rstrip("*") for name in topics)):
         item = declared.of(topic)

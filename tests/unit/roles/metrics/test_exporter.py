@@ -9,7 +9,7 @@ import time
 import pytest
 
 from strongbox.roles.metrics import files
-from strongbox.roles.metrics.host.exporter import Exporter, exporter
+from strongbox.roles.metrics.host.exporter import ExporterState, probe_exporter
 from strongbox.roles.metrics.settings import MetricsSettings
 
 HOST = files.MetricsHost(9100, "kafka-connect", "/srv/connect", (), 0.3, MetricsSettings())
@@ -28,7 +28,7 @@ def told(tmp_path, monkeypatch):
         (tmp_path / "said").write_text(f"{lines}ActiveEnterTimestamp={since}\n")
         (tmp_path / "systemctl").write_text(f"#!/bin/sh\ncat {tmp_path}/said\n")
         (tmp_path / "systemctl").chmod(0o755)
-        return exporter("host-metrics", str(file), port)
+        return probe_exporter("host-metrics", str(file), port)
 
     return tell
 
@@ -38,12 +38,14 @@ def test_it_is_current_when_it_listens_since_its_unit_was_written(told):
         port = server.getsockname()[1]
         words = [sys.executable, "-c", "input()", f"--web.listen-address=:{port}"]
         with subprocess.Popen(words, stdin=subprocess.PIPE) as own:
-            assert told(port, own.pid) == Exporter(True, True, taken=False)
-            assert told(port, own.pid, since="@1799999999") == Exporter(True, False, taken=False)
+            assert told(port, own.pid) == ExporterState(True, True, taken=False)
+            assert told(port, own.pid, since="@1799999999") == ExporterState(
+                True, False, taken=False
+            )
             own.stdin.close()
-        assert told(port, os.getpid()) == Exporter(True, True, taken=True)
-        assert told(port, 0, state="inactive") == Exporter(True, False, taken=True)
-    assert told(port, 0, state="inactive") == Exporter(True, False, taken=False)
+        assert told(port, os.getpid()) == ExporterState(True, True, taken=True)
+        assert told(port, 0, state="inactive") == ExporterState(True, False, taken=True)
+    assert told(port, 0, state="inactive") == ExporterState(True, False, taken=False)
 
 
 @pytest.mark.parametrize(
@@ -76,12 +78,16 @@ def test_it_gets_the_tls_option_of_its_version(tmp_path, monkeypatch, known):
     program.write_text(f'#!/bin/sh\ncase "$*" in *{known}=*) echo "$*" ;; *) exit 1 ;; esac\n')
     program.chmod(0o755)
     monkeypatch.setattr(files, "PROGRAM", str(program))
-    words = subprocess.check_output(["sh", "-c", files.command(HOST)], text=True).split()
+    words = subprocess.check_output(["sh", "-c", files.exporter_command(HOST)], text=True).split()
     assert f"{known}=/etc/strongbox/host-metrics.yml" in words
 
 
 def test_its_unit_hides_all_of_the_services_folder_that_it_does_not_need():
-    (unit,) = [file for file in files.wanted(HOST) if file.path.endswith("/host-metrics.service")]
+    (unit,) = [
+        file
+        for file in files.render_exporter_files(HOST)
+        if file.path.endswith("/host-metrics.service")
+    ]
     lines = unit.content.decode().splitlines()
     assert "TemporaryFileSystem=/srv/connect:ro" in lines
     bound = " ".join(line.partition("=")[2] for line in lines if line.startswith("Bind"))

@@ -18,8 +18,7 @@ from strongbox.roles.metrics.role import Metrics
 from strongbox.roles.tls import store_state
 from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.wiring import exporters
-from strongbox.wiring import site as site_of
+from strongbox.wiring import get_host_context, metrics_scrape_targets
 from strongbox.wiring.role_inputs import archive_problems
 from tests.unit.cli.test_client import site as site
 from tests.unit.roles.access.test_settings import cluster
@@ -32,8 +31,8 @@ def shown(**more):
 
 
 def test_every_host_shows_metrics_or_none():
-    assert exporters(cluster()) == {}
-    assert exporters(shown()) == {
+    assert metrics_scrape_targets(cluster()) == {}
+    assert metrics_scrape_targets(shown()) == {
         "kafka1:9100": "kafka",
         "kafka2:9100": "kafka",
         "kafka3:9100": "kafka",
@@ -71,27 +70,27 @@ def test_prometheus_gets_what_it_needs(site):
     folder = site.folder / "metrics/payments"
     key = folder / "identity.pem"
     assert key.stat().st_mode & 0o777 == 0o600
-    (certificate,) = keystores.read_pem(key.read_bytes())
+    (certificate,) = keystores.parse_pem_certificates(key.read_bytes())
     assert "OU=metrics" in certificate.subject.rfc4514_string()
     assert "/etc/our prometheus/identity.pem" in (folder / "prometheus.yml").read_text()
     hosts = [item["targets"][0] for item in json.loads((folder / "targets.json").read_text())]
-    assert hosts == [*exporters(site.cluster("cluster.py"))]
+    assert hosts == [*metrics_scrape_targets(site.cluster("cluster.py"))]
     # Again for other hosts, and with another key only when one is asked for.
     before = key.read_bytes()
     assert site.run("metrics", *INVENTORY).exit_code == 0 and key.read_bytes() == before
     assert site.run("metrics", *INVENTORY, "--renew").exit_code == 0 and key.read_bytes() != before
-    issued = issued_certificates.load(site.folder / "ca/payments")
+    issued = issued_certificates.load_identity_records(site.folder / "ca/payments")
     assert [(item.principal, item.command) for item in issued] == [
         ("prometheus@metrics", "strongbox metrics -i INVENTORY --renew")
     ]
     # An operator of that name is somebody else.
     site.client("prometheus", "--operator")
     assert site.run("client", *INVENTORY, "prometheus", "--operator", "--forget").exit_code == 0
-    assert len(issued_certificates.load(site.folder / "ca/payments")) == 1
+    assert len(issued_certificates.load_identity_records(site.folder / "ca/payments")) == 1
     # What is off the record is not used again.
     before = key.read_bytes()
     assert site.run("metrics", *INVENTORY, "--forget").exit_code == 0
-    assert not issued_certificates.load(site.folder / "ca/payments")
+    assert not issued_certificates.load_identity_records(site.folder / "ca/payments")
     assert site.run("metrics", *INVENTORY).exit_code == 0 and key.read_bytes() != before
 
 
@@ -119,7 +118,9 @@ def test_files_that_are_written_again_are_for_the_same_place(site):
 
 def test_prometheus_of_any_age_reads_its_file():
     """Before release 2.35 it does not start with a `min_version`. Hosts speak TLS 1.3 alone."""
-    written = yaml.safe_load(monitoring_config.files("payments", {}, "/etc")["prometheus.yml"])
+    written = yaml.safe_load(
+        monitoring_config.render_monitoring_files("payments", {}, "/etc")["prometheus.yml"]
+    )
     keys = {"ca_file", "cert_file", "key_file", "server_name"}
     assert written["scrape_configs"][0]["tls_config"].keys() == keys
 
@@ -154,9 +155,9 @@ def test_the_exporter_can_ask_systemd(monkeypatch, tmp_path, there, installed):
         said = subprocess.run(["sh", "-c", command], env=path, capture_output=True, text=True)
         return fact.process(said.stdout.splitlines())
 
-    monkeypatch.setattr(operations, "settled", answer)
+    monkeypatch.setattr(operations, "read_confirmed", answer)
     monkeypatch.setattr(operations, "host", MagicMock())
-    monkeypatch.setattr(operations, "changing", lambda _: None)
+    monkeypatch.setattr(operations, "report_change", lambda _: None)
     said = [str(item.get_raw_value()) for item in operations.exporter_installed._inner()]
     assert (f" -- {installed} " in " ".join(said)) if installed else not said
 
@@ -169,11 +170,17 @@ def test_the_exporter_can_come_as_an_archive(tmp_path):
     assert f"metrics_archive: {archive} has no digest: give its SHA-512" in "\n".join(found)
     declared = shown(metrics_archive=str(archive), metrics_archive_sha512="ab" * 64)
     assert "metrics_archive" not in "\n".join(archive_problems(declared))
-    host = site_of(declared, "kafka1").part(Metrics).host
+    host = get_host_context(declared, "kafka1").get_role(Metrics).host
     assert host.packages == ("dbus",)
-    asked = [*site_of(declared, "kafka1").part(Metrics).questions]
-    assert operations.base_question(host.packages, ()) in asked, "with all others, in one command"
-    (unit,) = (item for item in files.wanted(host) if item.path.endswith("/host-metrics.service"))
+    asked = [*get_host_context(declared, "kafka1").get_role(Metrics).questions]
+    assert operations.make_prerequisites_query(host.packages, ()) in asked, (
+        "with all others, in one command"
+    )
+    (unit,) = (
+        item
+        for item in files.render_exporter_files(host)
+        if item.path.endswith("/host-metrics.service")
+    )
     program = f"/opt/strongbox/dist/{'ab' * 8}/node_exporter"
     assert f"; exec {program} " in unit.content.decode()
 
@@ -182,7 +189,7 @@ def test_an_application_of_a_listener_called_metrics_is_one(site):
     site.settings["kafka_listeners"] = {"METRICS": {"port": 9099, "auth": "certificate+scram"}}
     site.write()
     site.client("billing", "--listener", "METRICS")
-    (issued,) = issued_certificates.load(site.folder / "ca/payments")
+    (issued,) = issued_certificates.load_identity_records(site.folder / "ca/payments")
     assert issued.principal == "billing" and "--listener METRICS" in issued.command
 
 
@@ -191,26 +198,26 @@ def test_the_exporter_s_store_says_nothing_of_the_service(monkeypatch):
     certificates = MagicMock(pem=("exporter",))
     there, missing = MagicMock(writes=False, usable=True), MagicMock(writes=True, usable=False)
     found = MagicMock(decisions={"internal": there, "exporter": missing})
-    monkeypatch.setattr(store_state, "reading", lambda *_: found)
-    assert store_state.stores_usable(certificates)
-    assert not store_state.stores_due(certificates)
+    monkeypatch.setattr(store_state, "get_host_store_plan", lambda *_: found)
+    assert store_state.has_usable_stores(certificates)
+    assert not store_state.has_store_updates(certificates)
 
 
 @pytest.mark.parametrize("kind", StoreType)
 def test_a_host_tells_how_long_its_certificates_last(tmp_path, kind):
     now = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
     authorities, keyring = make_cluster(now)
-    spec = profiles.exporter(CLUSTER, "kafka1")
+    spec = profiles.node_exporter_cert_spec(CLUSTER, "kafka1")
     issuer = authorities.current(spec.authority, now)
     made = keyring.issue(spec, issuer, YEAR, now)
     tls, told = tmp_path / "tls", tmp_path / "certificates.prom"
     tls.mkdir()
-    paths = keystores.paths(str(tls / "internal"), kind)
+    paths = keystores.build_store_paths(str(tls / "internal"), kind)
     if kind is StoreType.PEM:
-        Path(paths.keystore).write_bytes(keystores.pem_keystore(made))
+        Path(paths.keystore).write_bytes(keystores.encode_pem_keystore(made))
     else:
         Path(paths.password).write_text("a password")
-        Path(paths.keystore).write_bytes(keystores.pkcs12_keystore(made, "a password"))
+        Path(paths.keystore).write_bytes(keystores.encode_pkcs12_keystore(made, "a password"))
     Path(paths.truststore).write_bytes(b"is not looked at")
     program = Path(files.__file__).parent / "host/certificates.py"
     subprocess.run([sys.executable, "-I", program, "0.5", told, tls], check=True)

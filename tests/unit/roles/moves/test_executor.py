@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 
 from strongbox.protocol import kafka_api
-from strongbox.protocol.kafka_api import FrameError, Metadata, PartitionState
+from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState, ProtocolError
 from strongbox.roles.moves import admin_client, executor, operations
-from strongbox.roles.moves.admin_client import LeftOver, Relay
-from strongbox.roles.moves.move_assessment import Outlook, Wanted
-from strongbox.roles.moves.plan import Name
+from strongbox.roles.moves.admin_client import BrokerRelay, LeftoverThrottles
+from strongbox.roles.moves.move_assessment import DesiredPlacement, MoveAssessment
+from strongbox.roles.moves.plan import TopicPartition
 from tests.unit.protocol.test_kafka_api import (
     answered,
     cluster_answer,
@@ -25,7 +25,7 @@ from tests.unit.protocol.test_kafka_api import (
 )
 
 NAMES = {1: "kafka1", 2: "kafka2"}
-ORDERS = Name("orders", 0)
+ORDERS = TopicPartition("orders", 0)
 METADATA, CONFIGS, DISKS, ELECT, ALTER, REASSIGN, REASSIGNMENTS = 3, 32, 35, 43, 44, 45, 46
 
 
@@ -36,7 +36,7 @@ class Kafka:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.replicas, self.looks, self.now = [1], 0, 0.0
         self.partitions, self.fails, self.fails_next = True, set[int](), set[int]()
-        self.relay = Relay(self.run, ["kafka1:9093", "kafka2:9093"])
+        self.relay = BrokerRelay(self.run, ["kafka1:9093", "kafka2:9093"])
         self.answers: dict[int, Callable[[], bytes]] = {
             METADATA: self.metadata, REASSIGN: self.reassign, REASSIGNMENTS: self.reassignments,
             CONFIGS: lambda: answered(kafka_api._DESCRIBE_CONFIGS, []),
@@ -66,7 +66,7 @@ class Kafka:
 
     def metadata(self) -> bytes:
         there = [PartitionState("orders", 0, 1, self.replicas, self.replicas)] * self.partitions
-        return cluster_answer(Metadata({1: "kafka1:9093", 2: "kafka2:9093"}, 1, there))
+        return cluster_answer(ClusterMetadata({1: "kafka1:9093", 2: "kafka2:9093"}, 1, there))
 
     def reassign(self) -> bytes:
         self.replicas, self.looks = [2, 1], 9
@@ -84,10 +84,10 @@ class Kafka:
 def test_a_run_ends_when_all_has_arrived(monkeypatch: pytest.MonkeyPatch) -> None:
     """Also when a broker does not answer right after the last partition has begun to move."""
     kafka = Kafka(monkeypatch)
-    wanted, seen = Wanted(NAMES, off=[1]), admin_client.look(kafka.relay)
-    found = Outlook(wanted, seen, {ORDERS: (2,)}, LeftOver((), (), ()))
+    wanted, seen = DesiredPlacement(NAMES, off=[1]), admin_client.fetch_assignment(kafka.relay)
+    found = MoveAssessment(wanted, seen, {ORDERS: (2,)}, LeftoverThrottles((), (), ()))
     kafka.fails_next = {METADATA}
-    assert [*executor.move(kafka.relay, found)] == []
+    assert [*executor.execute_reassignment(kafka.relay, found)] == []
     assert (kafka.looks, kafka.replicas) == (0, [2])
 
 
@@ -97,8 +97,10 @@ def test_a_controller_that_has_just_started_may_know_no_partitions(
     """So a broker that leaves is not taken for an empty one."""
     kafka = Kafka(monkeypatch)
     kafka.partitions = False
-    with pytest.raises(FrameError, match="kafka1:9093 has not received the partitions' metadata"):
-        admin_client.look(kafka.relay)
+    with pytest.raises(
+        ProtocolError, match="kafka1:9093 has not received the partitions' metadata"
+    ):
+        admin_client.fetch_assignment(kafka.relay)
 
 
 def test_a_partition_that_arrives_while_it_is_looked_at_has_no_copy_more(
@@ -106,7 +108,7 @@ def test_a_partition_that_arrives_while_it_is_looked_at_has_no_copy_more(
 ) -> None:
     kafka = Kafka(monkeypatch)
     kafka.replicas, kafka.looks = [2, 1], 1
-    assert admin_client.look(kafka.relay).partitions[ORDERS].replicas == (2,)
+    assert admin_client.fetch_assignment(kafka.relay).partitions[ORDERS].replicas == (2,)
 
 
 def test_a_partition_that_was_deleted_does_not_move(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -114,7 +116,7 @@ def test_a_partition_that_was_deleted_does_not_move(monkeypatch: pytest.MonkeyPa
     kafka = Kafka(monkeypatch)
     kafka.partitions, kafka.looks = False, 9
     kafka.answers[DISKS] = log_dirs_answer
-    assert admin_client.look(kafka.relay).moving == {}
+    assert admin_client.fetch_assignment(kafka.relay).moving == {}
 
 
 def test_half_an_answer_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -122,9 +124,13 @@ def test_half_an_answer_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
     half = False, SimpleNamespace(stdout='{"kafka1:9093": ["AAAA', stderr="")
     host = SimpleNamespace(run_shell_command=lambda *_, **__: half)
     monkeypatch.setattr(operations, "inventory", SimpleNamespace(get_host=lambda _: host))
-    relay = operations.relay("kafka1", '{"servers": ["kafka1:9093"], "keystore": "internal.pem"}')
-    with pytest.raises(FrameError, match="kafka1 could not query the brokers: the command failed"):
-        relay.ask({})
+    relay = operations.make_broker_relay(
+        "kafka1", '{"servers": ["kafka1:9093"], "keystore": "internal.pem"}'
+    )
+    with pytest.raises(
+        ProtocolError, match="kafka1 could not query the brokers: the command failed"
+    ):
+        relay.send_requests({})
 
 
 def test_a_topic_whose_settings_are_not_known_does_not_move(
@@ -132,7 +138,7 @@ def test_a_topic_whose_settings_are_not_known_does_not_move(
 ) -> None:
     """Its new brokers might delete its messages earlier."""
     kafka = Kafka(monkeypatch)
-    seen = admin_client.look(kafka.relay)
+    seen = admin_client.fetch_assignment(kafka.relay)
 
     def said(error: int, *kept: str) -> bytes:
         settings = [
@@ -144,8 +150,8 @@ def test_a_topic_whose_settings_are_not_known_does_not_move(
 
     answers = iter([said(0, "1000"), said(0, "2000"), said(7)])
     kafka.answers[CONFIGS] = lambda: next(answers)
-    with pytest.raises(FrameError, match="timed out"):
-        admin_client.taken_from_brokers(kafka.relay, seen, ["orders"])
+    with pytest.raises(ProtocolError, match="timed out"):
+        admin_client.find_settings_to_preserve(kafka.relay, seen, ["orders"])
 
 
 def test_a_setting_that_a_broker_keeps_without_knowing_it_is_taken_back(
@@ -153,10 +159,10 @@ def test_a_setting_that_a_broker_keeps_without_knowing_it_is_taken_back(
 ) -> None:
     """As Kafka 3.9 does with that of 4.4, which would hold once the broker is upgraded."""
     kafka = Kafka(monkeypatch)
-    kept = settings_answer([kafka_api.Setting("cordoned.log.dirs", None, kafka_api.OF_BROKER)])
+    kept = settings_answer([kafka_api.ConfigEntry("cordoned.log.dirs", None, kafka_api.OF_BROKER)])
     kafka.answers[CONFIGS] = lambda: kept
-    seen = admin_client.look(kafka.relay)
-    assert {*admin_client.left_over(kafka.relay, seen).closed} == {1}
+    seen = admin_client.fetch_assignment(kafka.relay)
+    assert {*admin_client.find_leftover_throttles(kafka.relay, seen).closed} == {1}
 
 
 def test_leaders_of_many_partitions_are_elected_some_at_a_time(
@@ -167,7 +173,11 @@ def test_leaders_of_many_partitions_are_elected_some_at_a_time(
     monkeypatch.setattr(
         admin_client, "_ELECT", lambda _ask, _kind, topics, _ms: sent.append(topics)
     )
-    names = {Name(f"topic {topic}", number) for topic in range(30) for number in range(500)}
-    admin_client.elect(lambda _: b"", names)
+    names = {
+        TopicPartition(f"topic {topic}", number) for topic in range(30) for number in range(500)
+    }
+    admin_client.elect_preferred_leaders(lambda _: b"", names)
     assert max(sum(len(numbers) for _, numbers in topics) for topics in sent) < 10_000
-    assert {Name(topic, it) for topics in sent for topic, some in topics for it in some} == names
+    assert {
+        TopicPartition(topic, it) for topics in sent for topic, some in topics for it in some
+    } == names

@@ -7,72 +7,85 @@ from typing import Any
 
 import pytest
 
-from strongbox.protocol.kafka_api import Folder
-from strongbox.roles.moves.admin_client import LeftOver, Seen
-from strongbox.roles.moves.move_assessment import GIB, MIB, Outlook, Wanted, problems, told
-from strongbox.roles.moves.plan import Copies, Name
+from strongbox.protocol.kafka_api import LogDir
+from strongbox.roles.moves.admin_client import LeftoverThrottles, ObservedAssignment
+from strongbox.roles.moves.move_assessment import (
+    GIB,
+    MIB,
+    DesiredPlacement,
+    MoveAssessment,
+    find_reassignment_problems,
+    format_reassignment_plan,
+)
+from strongbox.roles.moves.plan import ReplicaSet, TopicPartition
 
 NAMES = {1: "kafka1", 2: "kafka2", 3: "kafka3", 4: "kafka4"}
-ORDERS = Name("orders", 0)
-BILLS = Name("bills", 0)
-SWAPPED = {ORDERS: Copies((1, 2, 3), 30 * GIB), BILLS: Copies((1, 2, 4), 30 * GIB)}
+ORDERS = TopicPartition("orders", 0)
+BILLS = TopicPartition("bills", 0)
+SWAPPED = {ORDERS: ReplicaSet((1, 2, 3), 30 * GIB), BILLS: ReplicaSet((1, 2, 4), 30 * GIB)}
 THREE = {1: "a", 2: "b", 3: "c"}
-NOTHING = LeftOver((), (), ())
+NOTHING = LeftoverThrottles((), (), ())
 
 
-def folder(free: int = 90 * GIB, **sizes: int) -> Folder:
-    return Folder("/data", 100 * GIB, free, {(name, 0): size for name, size in sizes.items()})
+def folder(free: int = 90 * GIB, **sizes: int) -> LogDir:
+    return LogDir("/data", 100 * GIB, free, {(name, 0): size for name, size in sizes.items()})
 
 
-SEEN = Seen(
+SEEN = ObservedAssignment(
     {id_: f"{name}:9093" for id_, name in NAMES.items()},
     "kafka1:9093",
     folders={id_: [folder()] for id_ in NAMES},
-    partitions={ORDERS: Copies((1, 2, 3), 30 * GIB)},
+    partitions={ORDERS: ReplicaSet((1, 2, 3), 30 * GIB)},
     leaders={ORDERS: 1},
 )
-FOUND = Outlook(Wanted(NAMES), SEEN, {ORDERS: (1, 2, 4)}, NOTHING, {ORDERS: 2 * MIB})
+FOUND = MoveAssessment(
+    DesiredPlacement(NAMES), SEEN, {ORDERS: (1, 2, 4)}, NOTHING, {ORDERS: 2 * MIB}
+)
 
 
-def seen(**other: Any) -> Outlook:
+def seen(**other: Any) -> MoveAssessment:
     return replace(FOUND, seen=replace(SEEN, **other))
 
 
 @pytest.mark.parametrize(
     ("found", "wanted", "said"),
     [
-        (FOUND, Wanted(NAMES), None),
-        (seen(addresses=THREE), Wanted(NAMES), "kafka4: Kafka is not running"),
-        (seen(addresses=THREE), Wanted(NAMES, off=[4]), None),
-        (replace(FOUND, left=LeftOver((), (), [4])), Wanted(NAMES), "kafka4: is cordoned"),
-        (replace(FOUND, left=LeftOver((), (), [4])), Wanted(NAMES, off=[4]), None),
-        (FOUND, Wanted(NAMES, off=[3, 4]), "orders: 2 brokers would be left for 3 replicas"),
-        (FOUND, Wanted(NAMES, copies={"orders": 5}), "4 brokers would be left for 5 replicas"),
-        (FOUND, Wanted(NAMES, copies={"not-made-yet": 5}), None),
-        (seen(leaders={}), Wanted(NAMES), "orders-0: all brokers with an in-sync replica are down"),
-        (FOUND, Wanted(NAMES, rate=2 * MIB), "--data move_throughput_mib=5"),
-        (seen(folders=SEEN.folders | {4: [folder(free=35 * GIB)]}), Wanted(NAMES),
+        (FOUND, DesiredPlacement(NAMES), None),
+        (seen(addresses=THREE), DesiredPlacement(NAMES), "kafka4: Kafka is not running"),
+        (seen(addresses=THREE), DesiredPlacement(NAMES, off=[4]), None),
+        (replace(FOUND, left=LeftoverThrottles((), (), [4])), DesiredPlacement(NAMES), "kafka4: is cordoned"),
+        (replace(FOUND, left=LeftoverThrottles((), (), [4])), DesiredPlacement(NAMES, off=[4]), None),
+        (FOUND, DesiredPlacement(NAMES, off=[3, 4]), "orders: 2 brokers would be left for 3 replicas"),
+        (FOUND, DesiredPlacement(NAMES, copies={"orders": 5}), "4 brokers would be left for 5 replicas"),
+        (FOUND, DesiredPlacement(NAMES, copies={"not-made-yet": 5}), None),
+        (seen(leaders={}), DesiredPlacement(NAMES), "orders-0: all brokers with an in-sync replica are down"),
+        (FOUND, DesiredPlacement(NAMES, rate=2 * MIB), "--data move_throughput_mib=5"),
+        (seen(folders=SEEN.folders | {4: [folder(free=35 * GIB)]}), DesiredPlacement(NAMES),
          "kafka4: too little disk space: it would receive 30.0 GiB, and 35.0 GiB "
          "of 100.0 GiB are free"),
         # What goes makes room only later.
         (replace(seen(folders={id_: [folder(free=16 * GIB)] for id_ in NAMES}, partitions=SWAPPED),
                  goal={ORDERS: (1, 2, 4), BILLS: (1, 2, 3)}),
-         Wanted(NAMES), "kafka3: too little disk space: it would receive 30.0 GiB, and 16.0 GiB"),
+         DesiredPlacement(NAMES), "kafka3: too little disk space: it would receive 30.0 GiB, and 16.0 GiB"),
         # An earlier run was killed when most had arrived.
         (replace(seen(folders=SEEN.folders | {4: [folder(free=35 * GIB, orders=25 * GIB)]},
-                      moving={ORDERS: [4]}), goal={}, written={}), Wanted(NAMES), None),
-        (replace(FOUND, settings={"orders": {"retention.ms": "7"}}), Wanted(NAMES), None),
+                      moving={ORDERS: [4]}), goal={}, written={}), DesiredPlacement(NAMES), None),
+        (replace(FOUND, settings={"orders": {"retention.ms": "7"}}), DesiredPlacement(NAMES), None),
         (replace(FOUND, settings={"orders": {"retention.ms": "7"}}),
-         Wanted(NAMES, complete=["orders"]), "declare {'retention.ms': '7'}"),
+         DesiredPlacement(NAMES, complete=["orders"]), "declare {'retention.ms': '7'}"),
     ],
 )  # fmt: skip
-def test_why_nothing_is_moved(found: Outlook, wanted: Wanted, said: str | None) -> None:
-    lines = problems(replace(found, wanted=wanted))
+def test_why_nothing_is_moved(
+    found: MoveAssessment, wanted: DesiredPlacement, said: str | None
+) -> None:
+    lines = find_reassignment_problems(replace(found, wanted=wanted))
     assert lines == [] if said is None else said in "\n".join(lines)
 
 
 def test_what_is_about_to_happen() -> None:
-    assert told(replace(FOUND, wanted=Wanted(NAMES, rate=10 * MIB))) == [
+    assert format_reassignment_plan(
+        replace(FOUND, wanted=DesiredPlacement(NAMES, rate=10 * MIB))
+    ) == [
         "to other brokers: 1 partition, 30.0 GiB to copy in about 64 min (move_throughput_mib 10)",
         "kafka3: 1 partition with 30.0 GiB, then 0 with 0 MiB",
         "kafka4: 0 partitions with 0 MiB, then 1 with 30.0 GiB",
@@ -87,19 +100,19 @@ def test_what_is_about_to_happen() -> None:
         (replace(seen(moving={ORDERS: [4]}), goal={}), True),
     ],
 )
-def test_what_is_under_way_is_a_reason_to_run(found: Outlook, due: bool) -> None:
-    assert found.is_due is due
+def test_what_is_under_way_is_a_reason_to_run(found: MoveAssessment, due: bool) -> None:
+    assert found.has_pending_moves is due
 
 
 def test_a_disk_that_failed_gets_nothing() -> None:
-    broken = Folder("/broken", 0, 0, {})
+    broken = LogDir("/broken", 0, 0, {})
     disks = [folder(), broken, replace(folder(), path="/second")]
-    assert seen(folders={4: [folder(), broken]}).places == {}
-    assert seen(folders={4: disks}).places[4][ORDERS] != "/broken"
+    assert seen(folders={4: [folder(), broken]}).target_log_dirs == {}
+    assert seen(folders={4: disks}).target_log_dirs[4][ORDERS] != "/broken"
 
 
 def test_disks_that_somebody_else_installed_stay_as_they_are() -> None:
-    full = Folder("/data", 100 * GIB, 0, {("bills", at): 20 * GIB for at in range(4)})
+    full = LogDir("/data", 100 * GIB, 0, {("bills", at): 20 * GIB for at in range(4)})
     uneven = replace(FOUND, seen=replace(SEEN, folders={1: [full, replace(folder(), path="/b")]}))
-    assert uneven.places
-    assert not replace(uneven, wanted=Wanted(NAMES, old=[1])).places
+    assert uneven.target_log_dirs
+    assert not replace(uneven, wanted=DesiredPlacement(NAMES, old=[1])).target_log_dirs

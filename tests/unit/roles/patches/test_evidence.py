@@ -4,10 +4,10 @@ import datetime
 
 import pytest
 
-from strongbox.compliance.checks import CouldNotLook
+from strongbox.compliance.checks import InspectionError
 from strongbox.roles.patches import plan
-from strongbox.roles.patches.evidence import Missing
-from strongbox.roles.patches.facts import Updates
+from strongbox.roles.patches.evidence import OverdueUpdatesCheck
+from strongbox.roles.patches.facts import PendingUpdates
 
 TODAY = datetime.datetime.now(datetime.UTC).date()
 
@@ -17,33 +17,45 @@ def day(ago):
 
 
 def test_a_package_is_missing_since_the_first_report_that_names_it():
-    first = plan.missing(["openssl", "curl"], (), day(9))
-    second = plan.missing(["curl", "vim", "openssl"], [plan.told(first)], day(5))
+    first = plan.group_updates_by_date(["openssl", "curl"], (), day(9))
+    second = plan.group_updates_by_date(
+        ["curl", "vim", "openssl"], [plan.format_pending_updates(first)], day(5)
+    )
     assert second == {day(9): ["curl", "openssl"], day(5): ["vim"]}
-    late = f"not installed within 3 days: {plan.told(second)}"
+    late = f"not installed within 3 days: {plan.format_pending_updates(second)}"
     # An update that was installed, and is followed by another, begins anew.
-    third = plan.missing(["vim", "libssl3:i386"], [late], day(1))
+    third = plan.group_updates_by_date(["vim", "libssl3:i386"], [late], day(1))
     assert third == {day(5): ["vim"], day(1): ["libssl3:i386"]}
-    assert plan.missing(["openssl"], [plan.told(third)], TODAY) == {TODAY: ["openssl"]}
+    assert plan.group_updates_by_date(["openssl"], [plan.format_pending_updates(third)], TODAY) == {
+        TODAY: ["openssl"]
+    }
 
 
 @pytest.mark.parametrize(
     ("found", "said", "wrong"),
     [
-        (Updates(), (), False),
-        (Updates(["vim"]), (f"missing since {day(30)}: vim",), False),
-        (Updates(["vim"]), (f"missing since {day(31)}: vim",), True),
-        (Updates(["vim"], security=[]), (f"missing since {day(31)}: vim",), False),
-        (Updates(["vim"], problem="Failed to fetch"), (f"missing since {day(31)}: vim",), True),
+        (PendingUpdates(), (), False),
+        (PendingUpdates(["vim"]), (f"missing since {day(30)}: vim",), False),
+        (PendingUpdates(["vim"]), (f"missing since {day(31)}: vim",), True),
+        (PendingUpdates(["vim"], security=[]), (f"missing since {day(31)}: vim",), False),
+        (
+            PendingUpdates(["vim"], problem="Failed to fetch"),
+            (f"missing since {day(31)}: vim",),
+            True,
+        ),
     ],
 )
 def test_what_is_missing_for_longer_than_declared_is_found(monkeypatch, found, said, wrong):
-    monkeypatch.setattr(Missing, "updates", lambda _: found)
-    of = Missing("kafka1", "/usr/bin/java", "kafka", 30, lambda: said)
-    assert bool(of.wrong()) is wrong
+    monkeypatch.setattr(OverdueUpdatesCheck, "get_pending_updates", lambda _: found)
+    of = OverdueUpdatesCheck("kafka1", "/usr/bin/java", "kafka", 30, lambda: said)
+    assert bool(of.find_overdue_updates()) is wrong
 
 
 def test_nothing_is_well_while_a_mirror_cannot_be_asked(monkeypatch):
-    monkeypatch.setattr(Missing, "updates", lambda _: Updates(problem="Failed to fetch x"))
-    with pytest.raises(CouldNotLook, match="Failed to fetch x"):
-        Missing("kafka1", "/usr/bin/java", "kafka", 30, tuple).wrong()
+    monkeypatch.setattr(
+        OverdueUpdatesCheck,
+        "get_pending_updates",
+        lambda _: PendingUpdates(problem="Failed to fetch x"),
+    )
+    with pytest.raises(InspectionError, match="Failed to fetch x"):
+        OverdueUpdatesCheck("kafka1", "/usr/bin/java", "kafka", 30, tuple).find_overdue_updates()

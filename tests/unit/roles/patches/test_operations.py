@@ -8,7 +8,7 @@ from pyinfra import state
 from pyinfra.api.command import FunctionCommand, StringCommand
 
 from strongbox.roles.patches import operations
-from strongbox.roles.patches.operations import PatchedHost, patch, patched
+from strongbox.roles.patches.operations import PatchTarget, check_patching_is_safe, install_updates
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 
 QUIET = {"kernel": "", "stale": False}
@@ -24,7 +24,7 @@ def done(monkeypatch, found, after=QUIET, reboot=False, executing=True):
         steps.append("prove keys")
         yield from ()
 
-    node = PatchedHost(
+    node = PatchTarget(
         "kafka", "/usr/bin/java", reboot,
         gate=lambda: steps.append("gate"), check=lambda: checks.append(1), opens=opens,
     )  # fmt: skip
@@ -33,8 +33,8 @@ def done(monkeypatch, found, after=QUIET, reboot=False, executing=True):
         "newer_kernel": f"{json.dumps(after)}\n--end--",
     }
     with Run({NAMES[0]: answers}, executing=executing) as run, run.on(NAMES[0]):
-        patch(node)
-        for command in patched._inner(node=node):
+        check_patching_is_safe(node)
+        for command in install_updates._inner(node=node):
             if isinstance(command, FunctionCommand):
                 steps.append("reboot")
             elif isinstance(command, StringCommand):
@@ -84,10 +84,10 @@ def test_a_plan_changes_nothing_and_refuses_what_never_can_be(monkeypatch):
 )
 def test_a_host_is_back_when_it_has_booted_again(monkeypatch, boots, is_back, asked):
     monkeypatch.setattr(operations, "_AGAIN_S", 0)
-    monkeypatch.setattr(operations.session, "resume", lambda _: None)
+    monkeypatch.setattr(operations.session, "relock_after_reboot", lambda _: None)
     host = Mock(
         connected=True, **{"connect.side_effect": lambda **_: setattr(host, "connected", 1)}
     )
     host.run_shell_command.side_effect = [(True, Mock(stdout=boot)) for boot in boots]
-    assert operations._reboot(None, host) is is_back
+    assert operations._reboot_and_reconnect(None, host) is is_back
     assert host.run_shell_command.call_count == asked

@@ -4,15 +4,15 @@ import datetime
 
 import pytest
 
-from strongbox.compliance.checks import Observed
+from strongbox.compliance.checks import PassEvidence
 from strongbox.roles.redaction import evidence
-from strongbox.roles.redaction.host.logs import logs
+from strongbox.roles.redaction.host.logs import probe_log_history
 from strongbox.roles.redaction.settings import RedactionSettings
 
 
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
-    monkeypatch.setattr(evidence, "_seen", lambda _, folder: logs(folder))
+    monkeypatch.setattr(evidence, "_get_log_history", lambda _, folder: probe_log_history(folder))
     return tmp_path
 
 
@@ -23,7 +23,7 @@ def line(days_ago):
 
 def found(folder, **settings):
     declared = RedactionSettings(log_days=90, log_files=2, **settings)
-    return evidence.too_short("kafka1", str(folder), declared)
+    return evidence.find_short_log_retention("kafka1", str(folder), declared)
 
 
 def test_only_a_log_of_which_lines_were_removed_is_too_short(folder):
@@ -32,7 +32,7 @@ def test_only_a_log_of_which_lines_were_removed_is_too_short(folder):
         (folder / name).write_text(f"    at x.y(Z.java)\n{line(age)}{line(0)}")
     (wrong,) = found(folder)
     assert wrong.startswith("server.log begins on ")
-    assert "authorizer.log begins on" in evidence.reach("kafka1", str(folder)).text
+    assert "authorizer.log begins on" in evidence.describe_log_coverage("kafka1", str(folder)).text
     (folder / "server.log.2").write_text(line(100))
     assert found(folder) == []
 
@@ -41,12 +41,14 @@ def test_of_ten_files_the_tenth_is_the_oldest(folder):
     for number in range(1, 11):
         (folder / f"server.log.{number}").write_text(line(number))
     (folder / "server.log").write_text("")
-    assert logs(str(folder))["server.log"].closed == 10
-    age = datetime.datetime.now().timestamp() - logs(str(folder))["server.log"].since
+    assert probe_log_history(str(folder))["server.log"].closed == 10
+    age = datetime.datetime.now().timestamp() - probe_log_history(str(folder))["server.log"].since
     assert round(age / 86400) == 10
 
 
 def test_a_log_without_a_line_says_nothing(folder):
     (folder / "server.log").touch()
     assert found(folder) == []
-    assert evidence.reach("kafka1", str(folder)) == Observed(0, "all logs are empty")
+    assert evidence.describe_log_coverage("kafka1", str(folder)) == PassEvidence(
+        0, "all logs are empty"
+    )

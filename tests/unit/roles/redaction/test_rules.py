@@ -11,13 +11,19 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.rules import MASK, Rule, RuleError, load, redact
+from strongbox.roles.redaction.rules import (
+    MASK,
+    RedactionRule,
+    RedactionRuleError,
+    load_redaction_rules,
+    redact_log_text,
+)
 from tests.examples import examples
 from tests.speed import JAVA
 from tests.unit.roles.tls.test_keystores import java_compiles
 
 DATA = Path(__file__).resolve().parents[3] / "data"
-RULES = load()
+RULES = load_redaction_rules()
 
 
 def digits(*lengths):
@@ -77,7 +83,7 @@ def test_no_secret_survives_wherever_it_stands(kind):
     @given(logged(kind))
     def survives(case):
         text, secret = case
-        assert secret not in redact(text, RULES)
+        assert secret not in redact_log_text(text, RULES)
 
     survives()
 
@@ -92,7 +98,7 @@ def test_what_operators_read_is_left():
         "sessionid = 0x100000b8e2f0001, negotiated timeout = 18000, zxid 0x100000004",
         "CN=kafka1.example.test,OU=brokers,O=payments, serial 4711, 1798761599999 ms",
     ):
-        assert redact(line, RULES) == line
+        assert redact_log_text(line, RULES) == line
 
 
 RULE = {"name": "customer", "pattern": r"(customer )\d+", "hides": "customer «4711»", "spares": "x"}
@@ -108,9 +114,11 @@ def write(folder, **changed):
 
 
 def test_rules_of_ones_own_come_on_top(tmp_path):
-    rules = load(write(tmp_path))
+    rules = load_redaction_rules(write(tmp_path))
     assert rules[:-1] == RULES
-    assert redact("customer 4711, password=x", rules) == f"customer {MASK}, password={MASK}"
+    assert (
+        redact_log_text("customer 4711, password=x", rules) == f"customer {MASK}, password={MASK}"
+    )
 
 
 @pytest.mark.parametrize(
@@ -136,8 +144,8 @@ def test_rules_of_ones_own_come_on_top(tmp_path):
 )
 def test_a_rule_that_cannot_be_trusted_is_refused_by_name(tmp_path, changed, reason):
     path = write(tmp_path, **changed)
-    with pytest.raises(RuleError, match=reason) as refused:
-        load(path)
+    with pytest.raises(RedactionRuleError, match=reason) as refused:
+        load_redaction_rules(path)
     assert all(line.startswith(f"{path}: ") for line in str(refused.value).splitlines())
 
 
@@ -145,15 +153,15 @@ def test_a_rule_that_cannot_be_trusted_is_refused_by_name(tmp_path, changed, rea
 def test_a_file_without_rules_is_refused(tmp_path, text):
     path = tmp_path / "rules.yaml"
     path.write_bytes(text.encode("latin-1"))
-    with pytest.raises(RuleError, match=re.escape(str(path))):
-        load(path)
-    with pytest.raises(RuleError, match="No such file"):
-        load(tmp_path / "none.yaml")
+    with pytest.raises(RedactionRuleError, match=re.escape(str(path))):
+        load_redaction_rules(path)
+    with pytest.raises(RedactionRuleError, match="No such file"):
+        load_redaction_rules(tmp_path / "none.yaml")
 
 
 def test_what_decides_changes_the_folder():
-    changed = Rule.model_validate(RULE | {"hides": ["customer «4711»"], "spares": ["x"]})
-    assert Redactor(RULES).digest == Redactor(load()).digest
+    changed = RedactionRule.model_validate(RULE | {"hides": ["customer «4711»"], "spares": ["x"]})
+    assert Redactor(RULES).digest == Redactor(load_redaction_rules()).digest
     assert Redactor((*RULES, changed)).directory != Redactor(RULES).directory
 
 
@@ -161,7 +169,9 @@ class Java:
     """The redactor as the services run it."""
 
     def __init__(self, folder, rules):
-        subprocess.run(["tar", "-xC", folder], input=Redactor(rules).archive(), check=True)
+        subprocess.run(
+            ["tar", "-xC", folder], input=Redactor(rules).build_source_archive(), check=True
+        )
         # It needs log4j; tests/lab has the whole.
         (folder / "strongbox/RedactingLayout.java").unlink()
         shutil.copy(DATA / "RedactLines.java", folder / "strongbox")
@@ -187,7 +197,7 @@ class Java:
 def java(tmp_path_factory):
     if not java_compiles():
         pytest.skip("no Java with a compiler")
-    slow = Rule(name="slow", pattern="(x+x+)+y", hides=("«xxxxy»",), spares=("x",))
+    slow = RedactionRule(name="slow", pattern="(x+x+)+y", hides=("«xxxxy»",), spares=("x",))
     made = Java(tmp_path_factory.mktemp("java"), (*RULES, slow))
     yield made
     made.process.terminate()
@@ -198,7 +208,7 @@ def test_java_masks_what_python_masks(java):
     @examples(200)
     @given(st.one_of([logged(kind) for kind in KINDS]))
     def agrees(case):
-        assert java.redact(case[0]) == redact(case[0], RULES)
+        assert java.redact(case[0]) == redact_log_text(case[0], RULES)
 
     agrees()
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.redaction import files
-from strongbox.services.log4j import RedactedLog
+from strongbox.services.log4j import RedactedLogConfig
 from tests.speed import HANGS_S, until
 
 SCRIPTS = Path(files.__file__).parent / "scripts"
@@ -79,7 +79,7 @@ def prove(logs, pid, path=os.environ["PATH"]):
 @pytest.fixture
 def appenders(logs):
     path = logs.parent / "log4j.properties"
-    log = RedactedLog("kafka", "/opt/x", DIGEST, {}, 1, 1)
+    log = RedactedLogConfig("kafka", "/opt/x", DIGEST, {}, 1, 1)
     path.write_text(f"{log.appender('file', '/x')}\n{log.appender('authorizer', '/y')}\n")
     return path
 
@@ -113,7 +113,7 @@ def test_a_full_disk_is_named(logs):
     df.write_text('#!/bin/sh\necho "Avail Mounted on"; case $* in *" /srv/logs/"*) '
                   'echo "9999999 /run"; echo "  0 /srv" ;; esac\n')  # fmt: skip
     df.chmod(0o755)
-    log = RedactedLog("kafka", "/opt/x", DIGEST, {}, 1, 1)
+    log = RedactedLogConfig("kafka", "/opt/x", DIGEST, {}, 1, 1)
     (logs.parent / "log4j.properties").write_text(log.appender("file", "/srv/logs/server.log"))
     (logs.parent / "run/started-with").touch()
     service = subprocess.Popen(["true"])

@@ -20,28 +20,28 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.roles.tls.pki import authority, ca_lifecycle, keys
 from strongbox.roles.tls.pki.authority import (
-    AlreadyThere,
-    Authorities,
-    AuthorityError,
-    AuthorityMissing,
-    Keyring,
-    Stage,
-    WrongPassphrase,
+    CaError,
+    CaExistsError,
+    CaKeyring,
+    CaMissingError,
+    ClusterCas,
+    RotationStage,
+    WrongPassphraseError,
 )
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.passphrase import Passphrase, PassphraseError
 from strongbox.roles.tls.pki.profiles import (
-    AuthorityName,
-    LeafError,
-    authority_subject,
+    CaName,
+    CertificateIssueError,
     broker_internal,
+    build_ca_subject,
     client,
 )
 
 from .tls_support import CLUSTER, NOW, YEAR, FastAge, canary, make_authority
 
 DAY = datetime.timedelta(days=1)
-FIRST = next(iter(AuthorityName))
+FIRST = next(iter(CaName))
 
 
 @pytest.fixture(scope="module")
@@ -53,7 +53,7 @@ def real(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         age = Mock(encrypt=lambda *given, **options: next(encrypt)(*given, **options))
         patch.setattr(pyrage, "passphrase", age)
-        ca_lifecycle.create(folder, CLUSTER, passphrase, NOW)
+        ca_lifecycle.create_initial_cas(folder, CLUSTER, passphrase, NOW)
     return folder, passphrase
 
 
@@ -71,11 +71,11 @@ def passphrase():
 @pytest.fixture
 def made(tmp_path, fast, passphrase):
     """New authorities in that folder."""
-    return ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
+    return ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
 
 
 def first(made):
-    return made.current(AuthorityName.CLUSTER, NOW)
+    return made.current(CaName.CLUSTER, NOW)
 
 
 def names(folder):
@@ -83,7 +83,7 @@ def names(folder):
 
 
 SUFFIXES = ("-g1.crt", "-g1.key.age", ".manifest.json")
-EVERYTHING = {f"{name}{suffix}" for name in AuthorityName for suffix in SUFFIXES}
+EVERYTHING = {f"{name}{suffix}" for name in CaName for suffix in SUFFIXES}
 
 
 def test_files_are_there_private_and_armoured(real):
@@ -102,9 +102,11 @@ def test_files_are_there_private_and_armoured(real):
 
 def test_real_key_opens_and_issues(real):
     folder, passphrase = real
-    loaded = authority.load(folder, CLUSTER)
-    current = loaded.current(FIRST, NOW)
-    leaf = Keyring(lambda: passphrase).issue(broker_internal(CLUSTER, "a"), current, YEAR, NOW)
+    loaded = authority.load_cluster_cas(folder, CLUSTER)
+    current = loaded.get_host_issuer(FIRST, NOW)
+    leaf = CaKeyring(lambda: passphrase).issue_certificate(
+        broker_internal(CLUSTER, "a"), current, YEAR, NOW
+    )
     leaf.certificate.verify_directly_issued_by(current.certificate)
 
 
@@ -112,12 +114,12 @@ def test_a_wrong_passphrase_is_tried_once_for_all_hosts(made, monkeypatch):
     tried, decrypt = [], FastAge.decrypt
     monkeypatch.setattr(FastAge, "decrypt", lambda *given: tried.append(1) or decrypt(*given))
     secret = canary()
-    keyring = Keyring(lambda: Passphrase(secret))
+    keyring = CaKeyring(lambda: Passphrase(secret))
     for _ in range(3):
         with pytest.raises(
-            WrongPassphrase, match=r"does not decrypt .*cluster-g1\.key\.age"
+            WrongPassphraseError, match=r"does not decrypt .*cluster-g1\.key\.age"
         ) as error:
-            keyring.key(first(made))
+            keyring.get_private_key(first(made))
         assert secret not in str(error.value)
     assert len(tried) == 1
 
@@ -135,10 +137,10 @@ def test_a_busy_machine_is_not_a_damaged_key(made, passphrase, monkeypatch, refu
     monkeypatch.setattr(FastAge, "decrypt", measured)
     monkeypatch.setattr(authority.time, "sleep", lambda _seconds: None)
     if refusals < 20:
-        Keyring(lambda: passphrase).key(first(made))
+        CaKeyring(lambda: passphrase).get_private_key(first(made))
         return
-    with pytest.raises(AuthorityError, match="when this machine is less busy"):
-        Keyring(lambda: passphrase).key(first(made))
+    with pytest.raises(CaError, match="when this machine is less busy"):
+        CaKeyring(lambda: passphrase).get_private_key(first(made))
 
 
 @pytest.mark.parametrize(
@@ -156,12 +158,12 @@ def test_a_busy_machine_is_not_a_damaged_key(made, passphrase, monkeypatch, refu
 def test_a_key_that_cannot_be_used(made, passphrase, change, reason):
     path = first(made).key_path
     path.write_bytes(change(path, passphrase.reveal()))
-    with pytest.raises(AuthorityError, match=reason):
-        Keyring(lambda: passphrase).key(first(made))
+    with pytest.raises(CaError, match=reason):
+        CaKeyring(lambda: passphrase).get_private_key(first(made))
 
 
 def test_extensions_of_an_authority():
-    item, key = make_authority(AuthorityName.CLUSTER, 3)
+    item, key = make_authority(CaName.CLUSTER, 3)
     certificate = item.certificate
     assert certificate.subject.rfc4514_string() == "CN=payments cluster CA g3,O=payments"
     assert certificate.issuer == certificate.subject
@@ -178,40 +180,42 @@ def test_extensions_of_an_authority():
 
 
 def test_rsa_authority(tmp_path, fast, monkeypatch):
-    monkeypatch.setattr(keys, "generate", cache(keys.generate))  # three take seconds
-    made = ca_lifecycle.create(
+    monkeypatch.setattr(
+        keys, "generate_private_key", cache(keys.generate_private_key)
+    )  # three take seconds
+    made = ca_lifecycle.create_initial_cas(
         tmp_path, CLUSTER, Passphrase(canary()), NOW, key_type=KeyType.RSA_3072, days=30
     )
-    certificate = made.current(AuthorityName.ZOOKEEPER, NOW).certificate
-    assert keys.type_of(certificate.public_key()) is KeyType.RSA_3072
+    certificate = made.get_host_issuer(CaName.ZOOKEEPER, NOW).certificate
+    assert keys.detect_key_type(certificate.public_key()) is KeyType.RSA_3072
     assert certificate.not_valid_after_utc - NOW == 30 * DAY
 
 
 def test_three_distinct_authorities(real):
-    loaded = authority.load(real[0], CLUSTER)
-    current = [loaded.current(name, NOW).certificate for name in AuthorityName]
+    loaded = authority.load_cluster_cas(real[0], CLUSTER)
+    current = [loaded.get_host_issuer(name, NOW).certificate for name in CaName]
     assert len({item.subject for item in current}) == 3
     assert len({keys.spki_sha256(item) for item in current}) == 3
 
 
 def test_a_cluster_without_zookeeper_has_no_authority_for_it(tmp_path, fast):
-    passphrase, own = Passphrase(canary()), [AuthorityName.CLUSTER, AuthorityName.CLIENTS]
-    ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW, names=own)
-    loaded = authority.load(tmp_path, CLUSTER)
+    passphrase, own = Passphrase(canary()), [CaName.CLUSTER, CaName.CLIENTS]
+    ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW, names=own)
+    loaded = authority.load_cluster_cas(tmp_path, CLUSTER)
     assert [*loaded.generations] == own
-    for needed in (loaded.current, loaded.trusted):
-        with pytest.raises(AuthorityMissing, match=r"no zookeeper CA in .*: restore"):
-            needed(AuthorityName.ZOOKEEPER, NOW)
-    with pytest.raises(AlreadyThere):
-        ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW, names=own)
-    more = ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
-    assert [*more.generations] == [*AuthorityName]
+    for needed in (loaded.get_host_issuer, loaded.trusted_certificates):
+        with pytest.raises(CaMissingError, match=r"no zookeeper CA in .*: restore"):
+            needed(CaName.ZOOKEEPER, NOW)
+    with pytest.raises(CaExistsError):
+        ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW, names=own)
+    more = ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
+    assert [*more.generations] == [*CaName]
 
 
 def test_second_init_changes_nothing(made, passphrase, tmp_path):
     before = {path: path.read_bytes() for path in made.folder.iterdir()}
-    with pytest.raises(AlreadyThere, match="never overwritten"):
-        ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
+    with pytest.raises(CaExistsError, match="never overwritten"):
+        ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
     assert {path: path.read_bytes() for path in made.folder.iterdir()} == before
 
 
@@ -230,24 +234,24 @@ def test_interrupted_init_is_finished(tmp_path, fast, monkeypatch, fails_at):
     with monkeypatch.context() as patch:
         patch.setattr(os, "link", link)
         with pytest.raises(KeyboardInterrupt):
-            ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
+            ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
     before = {path: path.read_bytes() for path in (tmp_path / CLUSTER).iterdir()}
     written = len(before)
     before = {path: data for path, data in before.items() if path.suffix != ".json"}
     assert len(before) == fails_at - 1
     assert set(before) <= {tmp_path / CLUSTER / name for name in EVERYTHING}
     if before:
-        with pytest.raises(WrongPassphrase):
-            ca_lifecycle.create(tmp_path, CLUSTER, Passphrase(canary()), NOW)
+        with pytest.raises(WrongPassphraseError):
+            ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, Passphrase(canary()), NOW)
         assert len(names(tmp_path)) == written
-        with pytest.raises(AuthorityMissing):
-            authority.load(tmp_path, CLUSTER)
-    made = ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
+        with pytest.raises(CaMissingError):
+            authority.load_cluster_cas(tmp_path, CLUSTER)
+    made = ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
     assert names(tmp_path) == EVERYTHING
     assert all(path.read_bytes() == data for path, data in before.items())
-    ring = Keyring(lambda: passphrase)
-    for name in AuthorityName:
-        ring.key(made.current(name, NOW))
+    ring = CaKeyring(lambda: passphrase)
+    for name in CaName:
+        ring.get_private_key(made.get_host_issuer(name, NOW))
 
 
 def test_full_disk_leaves_no_half_file(tmp_path, fast, monkeypatch):
@@ -255,8 +259,8 @@ def test_full_disk_leaves_no_half_file(tmp_path, fast, monkeypatch):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     monkeypatch.setattr(os, "fsync", full)
-    with pytest.raises(AuthorityError, match=r"No space left on device: .* run the same command"):
-        ca_lifecycle.create(tmp_path, CLUSTER, Passphrase(canary()), NOW)
+    with pytest.raises(CaError, match=r"No space left on device: .* run the same command"):
+        ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, Passphrase(canary()), NOW)
     assert names(tmp_path) == set()
 
 
@@ -266,38 +270,36 @@ def test_init_race_overwrites_nothing(tmp_path, fast, monkeypatch):
 
     def encrypt(data, passphrase, armored=False):
         monkeypatch.setattr(FastAge, "encrypt", staticmethod(real_encrypt))
-        ca_lifecycle.create(tmp_path, CLUSTER, other, NOW)
+        ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, other, NOW)
         return real_encrypt(data, passphrase)
 
     monkeypatch.setattr(FastAge, "encrypt", staticmethod(encrypt))
-    with pytest.raises(AuthorityError, match="another command is creating CAs"):
-        ca_lifecycle.create(tmp_path, CLUSTER, Passphrase(canary()), NOW)
-    loaded = authority.load(tmp_path, CLUSTER)
-    Keyring(lambda: other).key(loaded.current(AuthorityName.CLUSTER, NOW))
+    with pytest.raises(CaError, match="another command is creating CAs"):
+        ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, Passphrase(canary()), NOW)
+    loaded = authority.load_cluster_cas(tmp_path, CLUSTER)
+    CaKeyring(lambda: other).get_private_key(loaded.get_host_issuer(CaName.CLUSTER, NOW))
 
 
 def test_short_passphrase_makes_nothing(tmp_path, fast):
     with pytest.raises(PassphraseError):
-        ca_lifecycle.create(tmp_path, CLUSTER, Passphrase("short"), NOW)
+        ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, Passphrase("short"), NOW)
     assert list(tmp_path.iterdir()) == []
 
 
 def test_lost_key_is_not_replaced(made, passphrase, tmp_path):
     (made.folder / "zookeeper-g1.key.age").unlink()
-    with pytest.raises(AuthorityMissing, match="restore it from a backup"):
-        ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
-    with pytest.raises(AuthorityMissing, match="restore it from a backup"):
-        authority.load(tmp_path, CLUSTER)
+    with pytest.raises(CaMissingError, match="restore it from a backup"):
+        ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
+    with pytest.raises(CaMissingError, match="restore it from a backup"):
+        authority.load_cluster_cas(tmp_path, CLUSTER)
 
 
 @pytest.mark.parametrize("made", [False, True])
 def test_missing_authorities_name_the_remedy(tmp_path, made):
     if made:
         (tmp_path / CLUSTER).mkdir()
-    with pytest.raises(
-        AuthorityMissing, match=r"no CAs in .*: restore .* new cluster only, create"
-    ):
-        authority.load(tmp_path, CLUSTER)
+    with pytest.raises(CaMissingError, match=r"no CAs in .*: restore .* new cluster only, create"):
+        authority.load_cluster_cas(tmp_path, CLUSTER)
 
 
 def test_files_are_read_however_they_were_saved(made, passphrase, tmp_path):
@@ -311,13 +313,16 @@ def test_files_are_read_however_they_were_saved(made, passphrase, tmp_path):
                 b"-----END AGE ENCRYPTED FILE-----",
             ])  # fmt: skip
         path.write_text(data.decode(), "utf-16")
-    found = authority.load(tmp_path, CLUSTER)
-    assert found.known() == made.known()
-    Keyring(lambda: passphrase).key(first(found))
+    found = authority.load_cluster_cas(tmp_path, CLUSTER)
+    assert found.all_certificates() == made.known()
+    CaKeyring(lambda: passphrase).get_private_key(first(found))
 
 
 def without_authority(_):
-    name, key = authority_subject(CLUSTER, AuthorityName.CLUSTER, 1), keys.generate(KeyType.EC_P256)
+    name, key = (
+        build_ca_subject(CLUSTER, CaName.CLUSTER, 1),
+        keys.generate_private_key(KeyType.EC_P256),
+    )
     builder = x509.CertificateBuilder(name, name, key.public_key(), 1, NOW, NOW + DAY)
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     builder = builder.add_extension(identifier, False)
@@ -349,89 +354,96 @@ def signed_by_another(path):
 def test_a_certificate_that_is_not_that_of_the_authority(made, tmp_path, change, reason):
     path = made.folder / "cluster-g1.crt"
     path.write_bytes(change(path))
-    with pytest.raises(AuthorityError, match=reason):
-        authority.load(tmp_path, CLUSTER)
+    with pytest.raises(CaError, match=reason):
+        authority.load_cluster_cas(tmp_path, CLUSTER)
 
 
 def test_expired_and_not_yet_valid():
-    item, _ = make_authority(AuthorityName.CLUSTER, days=10)
-    authorities = Authorities(CLUSTER, Path("ca"), {AuthorityName.CLUSTER: (item,)})
-    assert authorities.current(AuthorityName.CLUSTER, NOW + 10 * DAY) is item
-    with pytest.raises(AuthorityError, match="cluster g1 expired on 2030-05-11"):
-        authorities.current(AuthorityName.CLUSTER, NOW + 11 * DAY)
-    with pytest.raises(AuthorityError, match="this machine's clock"):
-        authorities.current(AuthorityName.CLUSTER, NOW - DAY)
+    item, _ = make_authority(CaName.CLUSTER, days=10)
+    authorities = ClusterCas(CLUSTER, Path("ca"), {CaName.CLUSTER: (item,)})
+    assert authorities.get_host_issuer(CaName.CLUSTER, NOW + 10 * DAY) is item
+    with pytest.raises(CaError, match="cluster g1 expired on 2030-05-11"):
+        authorities.get_host_issuer(CaName.CLUSTER, NOW + 11 * DAY)
+    with pytest.raises(CaError, match="this machine's clock"):
+        authorities.get_host_issuer(CaName.CLUSTER, NOW - DAY)
 
 
 def succeed(folder, passphrase, days, stage):
     """A new generation of `cluster`, at that stage."""
-    loaded = authority.load(folder, CLUSTER)
-    made = ca_lifecycle.announce(loaded, AuthorityName.CLUSTER, passphrase, NOW, days=days)
-    ca_lifecycle.advance(made, stage)
-    return authority.load(folder, CLUSTER)
+    loaded = authority.load_cluster_cas(folder, CLUSTER)
+    made = ca_lifecycle.create_next_generation(loaded, CaName.CLUSTER, passphrase, NOW, days=days)
+    ca_lifecycle.set_rotation_stage(made, stage)
+    return authority.load_cluster_cas(folder, CLUSTER)
 
 
 def test_a_successor_goes_through_its_stages(made, passphrase, tmp_path):
-    name = AuthorityName.CLUSTER
+    name = CaName.CLUSTER
 
     def seen(loaded):
         trusted = [it.subject.rfc4514_string().split()[3][:2] for it in loaded.trusted(name, NOW)]
-        issuers = loaded.current(name, NOW), loaded.for_clients(name, NOW)
+        issuers = loaded.current(name, NOW), loaded.get_client_issuer(name, NOW)
         return *(issuer.generation for issuer in issuers), trusted
 
-    assert seen(succeed(tmp_path, passphrase, 100, Stage.ANNOUNCED)) == (1, 1, ["g2", "g1"])
-    again = ca_lifecycle.announce(authority.load(tmp_path, CLUSTER), name, passphrase, NOW)
+    assert seen(succeed(tmp_path, passphrase, 100, RotationStage.ANNOUNCED)) == (1, 1, ["g2", "g1"])
+    again = ca_lifecycle.create_next_generation(
+        authority.load_cluster_cas(tmp_path, CLUSTER), name, passphrase, NOW
+    )
     assert again.generation == 2, "one successor at a time"
-    assert seen(succeed(tmp_path, passphrase, 100, Stage.OFFERED)) == (1, 2, ["g2", "g1"])
-    loaded = succeed(tmp_path, passphrase, 100, Stage.ISSUING)
+    assert seen(succeed(tmp_path, passphrase, 100, RotationStage.OFFERED)) == (1, 2, ["g2", "g1"])
+    loaded = succeed(tmp_path, passphrase, 100, RotationStage.ISSUING)
     assert seen(loaded) == (2, 2, ["g2", "g1"])
     assert [item.generation for item in loaded.replaced(name)] == [1]
-    ca_lifecycle.advance(loaded.generation(name, 1), Stage.RETIRED)
-    loaded = authority.load(tmp_path, CLUSTER)
+    ca_lifecycle.set_rotation_stage(loaded.generation(name, 1), RotationStage.RETIRED)
+    loaded = authority.load_cluster_cas(tmp_path, CLUSTER)
     assert seen(loaded) == (2, 2, ["g2"])
-    assert not loaded.replaced(name)
-    assert len(loaded.known()) == 4, "what it issued is still recognised"
-    with pytest.raises(AlreadyThere):
-        ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW)
+    assert not loaded.list_superseded(name)
+    assert len(loaded.all_certificates()) == 4, "what it issued is still recognised"
+    with pytest.raises(CaExistsError):
+        ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
 
 
 def test_expired_generations_are_not_trusted(tmp_path, fast, passphrase):
-    ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW, days=10)
-    loaded = succeed(tmp_path, passphrase, 100, Stage.ISSUING)
-    assert len(loaded.trusted(AuthorityName.CLUSTER, NOW)) == 2
-    (left,) = loaded.trusted(AuthorityName.CLUSTER, NOW + 50 * DAY)
+    ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW, days=10)
+    loaded = succeed(tmp_path, passphrase, 100, RotationStage.ISSUING)
+    assert len(loaded.trusted(CaName.CLUSTER, NOW)) == 2
+    (left,) = loaded.trusted(CaName.CLUSTER, NOW + 50 * DAY)
     assert left.subject.rfc4514_string() == "CN=payments cluster CA g2,O=payments"
 
 
 def test_a_superseded_key_may_be_gone(made, passphrase, tmp_path):
-    succeed(tmp_path, passphrase, 100, Stage.ISSUING)
+    succeed(tmp_path, passphrase, 100, RotationStage.ISSUING)
     (made.folder / "cluster-g1.key.age").unlink()
-    assert len(authority.load(tmp_path, CLUSTER).trusted(AuthorityName.CLUSTER, NOW)) == 2
+    assert (
+        len(authority.load_cluster_cas(tmp_path, CLUSTER).trusted_certificates(CaName.CLUSTER, NOW))
+        == 2
+    )
 
 
 def test_a_successor_needs_the_passphrase_of_the_others(made, tmp_path):
-    with pytest.raises(WrongPassphrase):
-        ca_lifecycle.announce(made, AuthorityName.CLUSTER, Passphrase(canary()), NOW)
+    with pytest.raises(WrongPassphraseError):
+        ca_lifecycle.create_next_generation(made, CaName.CLUSTER, Passphrase(canary()), NOW)
     assert names(tmp_path) == EVERYTHING
 
 
 def test_one_generation_at_two_stages_is_refused(made, tmp_path):
     """As when a copy from before was put beside the present files."""
     shutil.copy(first(made).path, made.folder / "cluster-g1.retired.crt")
-    with pytest.raises(AuthorityError, match="are the same CA"):
-        authority.load(tmp_path, CLUSTER)
+    with pytest.raises(CaError, match="are the same CA"):
+        authority.load_cluster_cas(tmp_path, CLUSTER)
 
 
 def test_keyring_opens_each_key_once_for_many_threads(made, passphrase, monkeypatch):
-    opened, read, open_key = [], [], authority.open_labelled
-    monkeypatch.setattr(authority, "open_labelled", lambda *of: opened.append(of) or open_key(*of))
-    ring = Keyring(lambda: read.append(1) or passphrase)
+    opened, read, open_key = [], [], authority.decrypt_ca_key_with_label
+    monkeypatch.setattr(
+        authority, "decrypt_ca_key_with_label", lambda *of: opened.append(of) or open_key(*of)
+    )
+    ring = CaKeyring(lambda: read.append(1) or passphrase)
     start = threading.Barrier(8)
 
     def work(_):
         start.wait()
-        for name in AuthorityName:
-            ring.key(made.current(name, NOW))
+        for name in CaName:
+            ring.get_private_key(made.current(name, NOW))
 
     with ThreadPoolExecutor(8) as threads:
         list(threads.map(work, range(8)))
@@ -443,44 +455,54 @@ def test_loading_reads_no_passphrase(real):
     def never():
         raise AssertionError("the passphrase was read")
 
-    loaded = authority.load(real[0], CLUSTER)
-    Keyring(never)
-    loaded.trusted(AuthorityName.CLUSTER, NOW)
-    loaded.current(AuthorityName.CLUSTER, NOW)
+    loaded = authority.load_cluster_cas(real[0], CLUSTER)
+    CaKeyring(never)
+    loaded.trusted_certificates(CaName.CLUSTER, NOW)
+    loaded.get_host_issuer(CaName.CLUSTER, NOW)
 
 
 def test_issuing_from_the_wrong_or_an_expired_authority():
-    item, key = make_authority(AuthorityName.CLUSTER, days=30)
-    ring = Keyring(lambda: Passphrase(""))
+    item, key = make_authority(CaName.CLUSTER, days=30)
+    ring = CaKeyring(lambda: Passphrase(""))
     ring._keys[item.key_path] = key
-    with pytest.raises(LeafError, match="clients was requested from the CA cluster"):
-        ring.issue(client(CLUSTER, "orders"), item, YEAR, NOW)
-    other, _ = make_authority(AuthorityName.CLIENTS, days=30)
-    with pytest.raises(AuthorityError, match="expired on"):
-        ring.issue(client(CLUSTER, "orders"), other, YEAR, NOW + 31 * DAY)
+    with pytest.raises(CertificateIssueError, match="clients was requested from the CA cluster"):
+        ring.issue_certificate(client(CLUSTER, "orders"), item, YEAR, NOW)
+    other, _ = make_authority(CaName.CLIENTS, days=30)
+    with pytest.raises(CaError, match="expired on"):
+        ring.issue_certificate(client(CLUSTER, "orders"), other, YEAR, NOW + 31 * DAY)
 
 
 def test_no_error_or_trace_shows_passphrase_or_key(made, passphrase, tmp_path):
     wrong, current = Passphrase(canary()), first(made)
-    key = Keyring(lambda: passphrase).key(current)
-    secret_lines = [line for line in keys.to_pem(key).decode().splitlines() if len(line) > 40]
-    texts = [repr(made), repr(current), repr(Keyring(lambda: passphrase)), repr(passphrase)]
+    key = CaKeyring(lambda: passphrase).get_private_key(current)
+    secret_lines = [
+        line for line in keys.private_key_to_pem(key).decode().splitlines() if len(line) > 40
+    ]
+    texts = [repr(made), repr(current), repr(CaKeyring(lambda: passphrase)), repr(passphrase)]
 
     def fail(attempt):
-        with pytest.raises((AuthorityError, LeafError, PassphraseError)):
+        with pytest.raises((CaError, CertificateIssueError, PassphraseError)):
             try:
                 attempt()
             except Exception:
                 texts.append(traceback.format_exc())
                 raise
 
-    fail(lambda: ca_lifecycle.create(tmp_path, CLUSTER, passphrase, NOW))
-    fail(lambda: Keyring(lambda: wrong).key(current))
-    fail(lambda: Keyring(lambda: passphrase).issue(client(CLUSTER, "a"), current, YEAR, NOW))
+    fail(lambda: ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW))
+    fail(lambda: CaKeyring(lambda: wrong).get_private_key(current))
+    fail(
+        lambda: CaKeyring(lambda: passphrase).issue_certificate(
+            client(CLUSTER, "a"), current, YEAR, NOW
+        )
+    )
     whole = current.key_path.read_bytes()
-    for data in (b"", whole[:50], FastAge.encrypt(keys.to_pem(key)[:-30], passphrase.reveal())):
+    for data in (
+        b"",
+        whole[:50],
+        FastAge.encrypt(keys.private_key_to_pem(key)[:-30], passphrase.reveal()),
+    ):
         current.key_path.write_bytes(data)
-        fail(lambda: Keyring(lambda: passphrase).key(current))
+        fail(lambda: CaKeyring(lambda: passphrase).get_private_key(current))
     assert len(texts) == 10
     for secret in [passphrase.reveal(), wrong.reveal(), *secret_lines]:
         assert not any(secret in text for text in texts)

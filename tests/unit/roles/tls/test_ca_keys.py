@@ -10,11 +10,11 @@ import pytest
 from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.tls.key_services import reference
-from strongbox.roles.tls.key_services.service import remote_key
+from strongbox.roles.tls.key_services.service import make_remote_key
 from strongbox.roles.tls.pki import authority, ca_lifecycle, keys, manifest, profiles
-from strongbox.roles.tls.pki.authority import Stage
+from strongbox.roles.tls.pki.authority import RotationStage
 from strongbox.roles.tls.pki.keys import KeyType
-from strongbox.roles.tls.pki.profiles import AuthorityName
+from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.roles.tls.settings import TlsSettings
 from tests import softhsm, vault
 
@@ -68,10 +68,10 @@ def test_a_ca_moves_through_all_services_and_back(tmp_path, hsm, transit, aws):
 @EVERYWHERE
 def test_the_signature_of_another_key_is_refused(tmp_path, service):
     ca = Ca(tmp_path, service).init()
-    other = load(ca.folder).current(AuthorityName.CLIENTS, NOW).reference.name
-    key = remote_key(ca.service, other, ca.current.certificate.public_key())
+    other = load(ca.folder).current(CaName.CLIENTS, NOW).reference.name
+    key = make_remote_key(ca.service, other, ca.current.certificate.public_key())
     with refused("does not match the CA certificate"):
-        profiles.issue(SPEC, ca.current.certificate, key, YEAR, NOW)
+        profiles.issue_leaf_certificate(SPEC, ca.current.certificate, key, YEAR, NOW)
 
 
 @pytest.mark.parametrize(
@@ -147,11 +147,11 @@ def test_an_unreachable_service_changes_nothing(tmp_path, service, away, monkeyp
 def test_a_killed_command_is_finished(tmp_path, service, monkeypatch, caplog):
     ca = Ca(tmp_path, service)
     killed(monkeypatch, ca_lifecycle, "self_signed", ca.init)
-    left = reference.read(ca.folder / "cluster-g1.key.json", CLUSTER)
+    left = reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER)
     assert ca.init().current.reference == left
     # A rotation takes no key that someone may have signed with beforehand.
     killed(monkeypatch, ca_lifecycle, "self_signed", ca.announce)
-    left = reference.read(ca.folder / "cluster-g2.key.json", CLUSTER)
+    left = reference.read_key_reference(ca.folder / "cluster-g2.key.json", CLUSTER)
     assert ca.announce().reference != left
     assert ca.service.destroy_command(left.name, unfinished=True) in caplog.text
 
@@ -169,7 +169,8 @@ def test_an_unsuitable_key_of_that_name_is_refused(
     ca = Ca(tmp_path, transit)
     killed(monkeypatch, ca.service, "create", ca.init)
     bao.call(
-        f"transit/keys/{reference.read(ca.folder / 'cluster-g1.key.json', CLUSTER).name}", **key
+        f"transit/keys/{reference.read_key_reference(ca.folder / 'cluster-g1.key.json', CLUSTER).name}",
+        **key,
     )
     with refused(reason):
         ca.init()
@@ -195,9 +196,9 @@ def test_a_deleted_key_is_replaced_only_when_declared_lost(tmp_path, transit, ba
         with refused("has no key"):
             ca.announce(**options)
     options = {"lost": [old.id], "anchors": [old.certificate]}
-    record_loss = manifest.record_loss
+    record_loss = manifest.record_lost_ca_keys
     with monkeypatch.context() as patch, pytest.raises(ZeroDivisionError):
-        patch.setattr(manifest, "record_loss", lambda *given: record_loss(*given) or 1 / 0)
+        patch.setattr(manifest, "record_lost_ca_keys", lambda *given: record_loss(*given) or 1 / 0)
         ca.announce(**options)
     new = ca.announce(**options)
     assert ca.announce(**options) == new
@@ -205,7 +206,7 @@ def test_a_deleted_key_is_replaced_only_when_declared_lost(tmp_path, transit, ba
     ca.manifest().prove(ca.keyring(), [old.certificate])
     # The successor is lost too.
     last = ca.announce(lost=[old.id, new.id], anchors=[old.certificate, new.certificate])
-    ca_lifecycle.advance(last, Stage.ISSUING)
+    ca_lifecycle.set_rotation_stage(last, RotationStage.ISSUING)
     ca.issue()
 
 
@@ -219,7 +220,7 @@ def test_a_ca_goes_on_issuing_if_its_lost_successor_cannot_be_replaced(tmp_path,
     killed(monkeypatch, ca_lifecycle, "advance", lambda: ca.announce(**options))
     ca.issue()
     new = ca.announce(**options)
-    assert ca.manifest().prove(ca.keyring(), [old.certificate]).signers == [new]
+    assert ca.manifest().prove(ca.keyring(), [old.certificate]).signing_generations == [new]
 
 
 def test_a_second_loss_before_any_host_trusts_the_successor(tmp_path, hsm):
@@ -234,24 +235,24 @@ def test_a_second_loss_before_any_host_trusts_the_successor(tmp_path, hsm):
         ca.announce(lost=[old.id, new.id], anchors=[old.certificate])
     shutil.rmtree(ca.folder)
     shutil.copytree(tmp_path / "git", ca.folder)
-    ca_lifecycle.advance(ca.announce(**options), Stage.ISSUING)
+    ca_lifecycle.set_rotation_stage(ca.announce(**options), RotationStage.ISSUING)
     ca.issue()
 
 
 def test_a_loss_is_not_recorded_over_another_commands_signature(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     found, key = ca.manifest(), ca.keyring().key(ca.current)
-    with atomic_write.locked(ca.folder), refused("another command is signing"):
-        manifest.record_loss(found, [ca.current], {}, key)
-    manifest.add(load(ca.folder), NAME, ca.keyring(), NOW, {"output a b": ""})
+    with atomic_write.lock_folder(ca.folder), refused("another command is signing"):
+        manifest.record_lost_ca_keys(found, [ca.current], {}, key)
+    manifest.add_manifest_entries(load(ca.folder), NAME, ca.keyring(), NOW, {"output a b": ""})
     with refused("another command is signing"):
-        manifest.record_loss(found, [ca.current], {}, key)
+        manifest.record_lost_ca_keys(found, [ca.current], {}, key)
 
 
 def test_a_previous_manifest_hides_no_damage(tmp_path):
     ca = Ca(tmp_path, None).init()
-    path = manifest.path_of(ca.folder, NAME)
-    shutil.copy(path, manifest.previous_path_of(ca.folder, NAME))
+    path = manifest.manifest_path(ca.folder, NAME)
+    shutil.copy(path, manifest.previous_manifest_path(ca.folder, NAME))
     path.write_text("junk")
     with refused("is damaged"):
         ca.manifest()
@@ -260,21 +261,23 @@ def test_a_previous_manifest_hides_no_damage(tmp_path):
 def test_a_key_that_was_imported_into_the_hsm_proves_no_ca(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     found, old = ca.manifest(), ca.current
-    key = plant(ca.folder, NAME, 2, Stage.ANNOUNCED)
+    key = plant(ca.folder, NAME, 2, RotationStage.ANNOUNCED)
     (ca.folder / "cluster-g2.key.age").unlink()
     path = ca.folder / "cluster-g2.key.json"
-    named = reference.new(path, CLUSTER, "pkcs11")
+    named = reference.generate_key_reference(path, CLUSTER, "pkcs11")
     path.write_bytes(named.encode())
     softhsm.import_key(ca.service, named.name, key)
-    entries = manifest.generation_entries(load(ca.folder).successor(NAME))
-    manifest.record_loss(found, [old], entries, key)
+    entries = manifest.make_generation_entries(load(ca.folder).get_pending_successor(NAME))
+    manifest.record_lost_ca_keys(found, [old], entries, key)
     with refused("was imported, so it does not prove cluster-g2.announced.crt"):
         ca.manifest().prove(ca.keyring(), [old.certificate])
 
 
 def test_two_keys_of_one_name_in_the_hsm_are_refused(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
-    softhsm.import_key(ca.service, ca.current.reference.name, keys.generate(KeyType.EC_P256))
+    softhsm.import_key(
+        ca.service, ca.current.reference.name, keys.generate_private_key(KeyType.EC_P256)
+    )
     with refused("has several keys named"):
         ca.issue()
     assert ca.check().seen.count == 1  # the session still works
@@ -296,9 +299,9 @@ def test_a_mistake_in_the_hsm_settings_is_named(tmp_path, hsm, change, reason):
 def test_a_forged_loss_proves_no_successor(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     found, old = ca.manifest(), ca.current
-    key = plant(ca.folder, NAME, 2, Stage.ANNOUNCED)
-    entries = manifest.generation_entries(load(ca.folder).successor(NAME))
-    manifest.record_loss(found, [old], entries, key)
+    key = plant(ca.folder, NAME, 2, RotationStage.ANNOUNCED)
+    entries = manifest.make_generation_entries(load(ca.folder).get_pending_successor(NAME))
+    manifest.record_lost_ca_keys(found, [old], entries, key)
     with refused("cluster-g2.key.age is a key file"):
         ca.manifest().prove(ca.keyring(), [old.certificate])
     ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
@@ -336,11 +339,13 @@ def test_the_vault_policies_as_printed(tmp_path, transit, bao):
 
 
 def test_the_stored_format_opens():
-    found = authority.load(Path(__file__).parents[3] / "data/format-5/ca-key-service", CLUSTER)
+    found = authority.load_cluster_cas(
+        Path(__file__).parents[3] / "data/format-5/ca-key-service", CLUSTER
+    )
     old, new = found.generations[NAME]
     assert new.reference.name.startswith("strongbox_payments_cluster-g2_")
-    own = manifest.load(found, NAME, new.certificate.not_valid_before_utc)
-    assert (own.lost, own.signers) == ([old], [new])
+    own = manifest.load_checked_manifest(found, NAME, new.certificate.not_valid_before_utc)
+    assert (own.lost_key_generations, own.signing_generations) == ([old], [new])
     # What an earlier release looks for, and refuses the directory without.
     assert not list(found.folder.glob("*.key.age"))
 
@@ -380,7 +385,9 @@ def test_commands_need_no_passphrase(site, tmp_path, hsm, monkeypatch):
     shutil.rmtree("ca")
     site.settings |= {"tls_ca_key_service": hsm, "metrics_port": 9100}
     site.declare(orders=ORDERS)
-    monkeypatch.setattr(authority, "read", lambda _: pytest.fail("the passphrase was read"))
+    monkeypatch.setattr(
+        authority, "read_ca_passphrase", lambda _: pytest.fail("the passphrase was read")
+    )
     for command, said in {
         "ca init": "clients-g1: key strongbox_payments_clients-g1_",
         "ca show": "cluster-g1: key strongbox_payments_cluster-g1_",

@@ -28,7 +28,7 @@ NEW_KEY = {"KeyMetadata": {"KeyId": "1", "Arn": f"{ARN}:key/1"}}
 
 @pytest.fixture
 def client(aws):
-    return aws_kms.client("eu-central-1", "")
+    return aws_kms.get_kms_client("eu-central-1", "")
 
 
 @pytest.fixture
@@ -93,7 +93,7 @@ def test_a_new_key_is_waited_for_but_not_for_ever(ca, client, code):
 
 def test_a_key_without_its_alias_is_named_and_not_used(ca, client, monkeypatch, caplog):
     killed(monkeypatch, client, "create_alias", ca.init)
-    left = reference.read(ca.folder / "cluster-g1.key.json", CLUSTER)
+    left = reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER)
     assert ca.init().current.reference != left
     assert f"--tag-filters Key={TAG},Values={left.name} " in caplog.text
     ca.issue()
@@ -120,7 +120,7 @@ def test_keys_that_cannot_sign_are_findings(ca, client):
 )
 def test_an_unsuitable_key_under_the_alias_is_refused(ca, client, monkeypatch, key, reason):
     killed(monkeypatch, ca.service, "create", ca.init)
-    name = reference.read(ca.folder / "cluster-g1.key.json", CLUSTER).name
+    name = reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER).name
     made = client.create_key(**key)["KeyMetadata"]["KeyId"]
     client.create_alias(AliasName=f"alias/{name}", TargetKeyId=made)
     with refused(reason):
@@ -142,7 +142,7 @@ def test_kms_gets_a_digest_of_what_it_does_not_take_whole(tmp_path, aws, monkeyp
     """moto's signatures of a digest do not verify, so only the request is checked."""
     sent, data = {}, secrets.token_bytes(4097)
     stub = SimpleNamespace(sign=lambda **request: sent.update(request) or {"Signature": b""})
-    monkeypatch.setattr(aws_kms, "client", lambda *_: stub)
+    monkeypatch.setattr(aws_kms, "get_kms_client", lambda *_: stub)
     Ca(tmp_path, aws).service.sign("name", data, False)
     assert (sent["MessageType"], sent["Message"]) == ("DIGEST", hashlib.sha256(data).digest())
 

@@ -55,7 +55,7 @@ def test_a_public_key_beside_another_private_key_is_a_finding(tmp_path, hsm):
     path, name = ca.current.key_path, ca.current.reference.name
     kept, outside = path.read_bytes(), plant(ca.folder, NAME, 1)
     path.write_bytes(kept)
-    ca.service._object(pkcs11.ObjectClass.PUBLIC_KEY, name).destroy()
+    ca.service._find_key_object(pkcs11.ObjectClass.PUBLIC_KEY, name).destroy()
     softhsm.import_key(ca.service, name, outside, ["public"])
     (wrong,) = ca.check().wrong
     assert wrong.startswith("cluster-g1") and "does not match the CA certificate" in wrong
@@ -83,7 +83,7 @@ def test_the_inventory_says_where_each_key_is(tmp_path, service, place, protecti
     Ca(tmp_path, None).init()
     ca = Ca(tmp_path, service, tls_ca_old_key_files=True)
     name = ca.announce().reference.name
-    old, new, _ = crypto_assets.of_authorities(load(ca.folder), ca.settings.ca_key_services)
+    old, new, _ = crypto_assets.list_ca_assets(load(ca.folder), ca.settings.ca_key_services)
     assert old.place == "CA directory, cluster-g1.key.age" and "passphrase" in old.protection
     assert new.place == f"key {name} in {place}" and new.protection.startswith(protection)
-    assert "not declared" in list(crypto_assets.of_authorities(load(ca.folder)))[1].protection
+    assert "not declared" in list(crypto_assets.list_ca_assets(load(ca.folder)))[1].protection

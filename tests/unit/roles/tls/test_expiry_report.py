@@ -5,18 +5,18 @@ import pytest
 
 from strongbox.engine.listener import Listener
 from strongbox.roles.tls import expiry_report
-from strongbox.roles.tls.facts import Served
-from strongbox.roles.tls.pki.authority import Authorities, Stage
-from strongbox.roles.tls.pki.issued_certificates import Identity
-from strongbox.roles.tls.pki.profiles import AuthorityName, broker_internal, client
+from strongbox.roles.tls.facts import PortHandshake
+from strongbox.roles.tls.pki.authority import ClusterCas, RotationStage
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
+from strongbox.roles.tls.pki.profiles import CaName, broker_internal, client
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import StoreObservation
+from strongbox.roles.tls.store_diff import ObservedStore
 from tests import signing_ca
 
 from .tls_support import CLUSTER, NOW, YEAR, make_authority, make_cluster
 
 AUTHORITIES, KEYRING = make_cluster()
-ISSUER = AUTHORITIES.generations[AuthorityName.CLUSTER][0]
+ISSUER = AUTHORITIES.generations[CaName.CLUSTER][0]
 BASE = "/srv/tls/internal"
 DAY = datetime.timedelta(days=1)
 
@@ -29,7 +29,7 @@ LEAF = broker()
 
 
 def store(leaf=LEAF):
-    return StoreObservation(
+    return ObservedStore(
         keystore=True,
         chain=(leaf.certificate,),
         truststore=True,
@@ -49,7 +49,7 @@ def store(leaf=LEAF):
     ],
 )
 def test_a_store_over_time(days, problem, remedy):
-    (entry,) = expiry_report.of_stores(
+    (entry,) = expiry_report.report_keystore_certificates(
         "kafka1", {BASE: store()}, 1 / 3, NOW + days * DAY, {BASE: ""}
     )
     assert (entry.name, entry.certificate, entry.problem) == ("internal", LEAF.certificate, problem)
@@ -58,14 +58,18 @@ def test_a_store_over_time(days, problem, remedy):
 
 
 def test_a_store_without_a_certificate():
-    seen = {BASE: StoreObservation(), "/b": StoreObservation(keystore=True)}
-    found = expiry_report.of_stores("kafka1", seen, 0.3, NOW, dict.fromkeys(seen, ""))
+    seen = {BASE: ObservedStore(), "/b": ObservedStore(keystore=True)}
+    found = expiry_report.report_keystore_certificates(
+        "kafka1", seen, 0.3, NOW, dict.fromkeys(seen, "")
+    )
     assert [entry.problem for entry in found] == ["there is none", "cannot be read"]
 
 
 def test_a_store_of_authorities_that_are_not_here():
     strangers = {BASE: "trusts CN=other, which is not in the CA directory"}
-    (entry,) = expiry_report.of_stores("kafka1", {BASE: store()}, 0.3, NOW, strangers)
+    (entry,) = expiry_report.report_keystore_certificates(
+        "kafka1", {BASE: store()}, 0.3, NOW, strangers
+    )
     assert entry.problem == strangers[BASE]
     assert "newest copy" in entry.remedy
 
@@ -73,7 +77,9 @@ def test_a_store_of_authorities_that_are_not_here():
 def test_a_store_whose_authority_was_replaced():
     """As on a host that was left out: others refuse it, though its certificate has not ended."""
     retired = [ISSUER.certificate]
-    (entry,) = expiry_report.of_stores("kafka1", {BASE: store()}, 0.3, NOW, {BASE: ""}, retired)
+    (entry,) = expiry_report.report_keystore_certificates(
+        "kafka1", {BASE: store()}, 0.3, NOW, {BASE: ""}, retired
+    )
     assert entry.problem == "its CA was replaced"
     assert entry.remedy == expiry_report.RENEW
 
@@ -84,42 +90,44 @@ LEADER_S = BASE, Listener(2888, "quorum", "zookeeper", optional=True)
 
 def ports(served, seen=None):
     shown_on = [PORTS[0], LEADER_S]
-    return list(expiry_report.of_ports("kafka1", {BASE: seen or store()}, shown_on, {9093: served}))
+    return list(
+        expiry_report.report_port_certificates(
+            "kafka1", {BASE: seen or store()}, shown_on, {9093: served}
+        )
+    )
 
 
 def test_a_port_that_shows_what_is_on_disk():
     (entry,) = ports(
-        Served(LEAF.certificate, frozenset([ISSUER.certificate.subject.rfc4514_string()]))
+        PortHandshake(LEAF.certificate, frozenset([ISSUER.certificate.subject.rfc4514_string()]))
     )
     assert (entry.name, entry.problem, entry.remedy) == ("9093 internal", "", "")
 
 
 def test_ports_that_differ_from_the_disk():
-    (other,) = ports(Served(broker().certificate))
+    (other,) = ports(PortHandshake(broker().certificate))
     assert other.problem == "presents a different certificate from the one on disk"
-    (trust,) = ports(Served(LEAF.certificate, frozenset(["CN=other"])))
+    (trust,) = ports(PortHandshake(LEAF.certificate, frozenset(["CN=other"])))
     assert trust.problem == "trusts different CAs from those on disk"
-    (gone,) = ports(Served(LEAF.certificate), StoreObservation())
+    (gone,) = ports(PortHandshake(LEAF.certificate), ObservedStore())
     assert gone.problem == "presents a certificate whose files cannot be read"
 
 
 def test_silent_ports_are_those_that_should_answer():
-    answers = {9093: Served(LEAF.certificate), 9094: Served(None)}
-    assert expiry_report.silent([*PORTS, LEADER_S], answers) == [9094, 9095]
+    answers = {9093: PortHandshake(LEAF.certificate), 9094: PortHandshake(None)}
+    assert expiry_report.find_unresponsive_ports([*PORTS, LEADER_S], answers) == [9094, 9095]
 
 
 def with_generations(*stages):
     """The clients' authority with these generations, the first of which has issued so far."""
-    made = [AUTHORITIES.generations[AuthorityName.CLIENTS][0]]
-    made += [
-        make_authority(AuthorityName.CLIENTS, number)[0] for number in range(2, len(stages) + 1)
-    ]
-    return Authorities(
+    made = [AUTHORITIES.generations[CaName.CLIENTS][0]]
+    made += [make_authority(CaName.CLIENTS, number)[0] for number in range(2, len(stages) + 1)]
+    return ClusterCas(
         CLUSTER,
         AUTHORITIES.folder,
         {
             **AUTHORITIES.generations,
-            AuthorityName.CLIENTS: tuple(
+            CaName.CLIENTS: tuple(
                 dataclasses.replace(item, stage=stage)
                 for item, stage in zip(made, stages, strict=True)
             ),
@@ -129,10 +137,10 @@ def with_generations(*stages):
 
 def test_an_authority_is_due_when_it_would_shorten_what_it_issues():
     settings = TlsSettings(leaf_days=100)
-    authorities = with_generations(Stage.RETIRED, Stage.ISSUING)
+    authorities = with_generations(RotationStage.RETIRED, RotationStage.ISSUING)
 
     def due(days):
-        found = expiry_report.of_authorities(authorities, settings, NOW + days * DAY)
+        found = expiry_report.report_ca_certificates(authorities, settings, NOW + days * DAY)
         return [entry.name for entry in found if entry.problem == "renewal is due"]
 
     assert due(3549) == []
@@ -143,10 +151,13 @@ def test_an_authority_outside_is_to_be_followed_by_another():
     company = signing_ca.root("Bank root", NOW, days=1000)
 
     def told(days, *others):
-        entry, *_ = expiry_report.of_issuers(
+        entry, *_ = expiry_report.report_external_client_cas(
             "company.pem", [company.certificate, *others], TlsSettings(), NOW + days * DAY
         )
-        assert (entry.kind, entry.name) == (expiry_report.Kind.AUTHORITY, "Bank root")
+        assert (entry.kind, entry.name) == (
+            expiry_report.CertificateLocation.AUTHORITY,
+            "Bank root",
+        )
         return entry.problem, entry.remedy
 
     assert told(600) == ("", "")
@@ -162,28 +173,34 @@ def test_an_authority_outside_is_to_be_followed_by_another():
 @pytest.mark.parametrize(
     ("stages", "well"),
     [
-        ([Stage.ISSUING], True),
-        ([Stage.ISSUING, Stage.ANNOUNCED], True),
-        ([Stage.ISSUING, Stage.OFFERED], False),
-        ([Stage.ISSUING, Stage.ISSUING], False),
-        ([Stage.RETIRED, Stage.ISSUING], False),
+        ([RotationStage.ISSUING], True),
+        ([RotationStage.ISSUING, RotationStage.ANNOUNCED], True),
+        ([RotationStage.ISSUING, RotationStage.OFFERED], False),
+        ([RotationStage.ISSUING, RotationStage.ISSUING], False),
+        ([RotationStage.RETIRED, RotationStage.ISSUING], False),
     ],
 )
 def test_an_identity_is_renewed_with_its_authority(stages, well):
-    issuer = AUTHORITIES.generations[AuthorityName.CLIENTS][0]
+    issuer = AUTHORITIES.generations[CaName.CLIENTS][0]
     leaf = KEYRING.issue(client(CLUSTER, "orders"), issuer, YEAR, NOW)
-    identity = Identity("orders", False, leaf.certificate, (issuer.certificate,))
-    (entry,) = expiry_report.of_identities([identity], with_generations(*stages), 1 / 3, NOW)
+    identity = ClientIdentity("orders", False, leaf.certificate, (issuer.certificate,))
+    (entry,) = expiry_report.report_client_certificates(
+        [identity], with_generations(*stages), 1 / 3, NOW
+    )
     assert entry.name == "orders"
     assert (entry.problem == "") is well
     assert well or entry.remedy.startswith("strongbox client -i INVENTORY --renew orders")
 
 
-@pytest.mark.parametrize("stages", [[Stage.ISSUING], [Stage.ISSUING, Stage.ISSUING]])
+@pytest.mark.parametrize(
+    "stages", [[RotationStage.ISSUING], [RotationStage.ISSUING, RotationStage.ISSUING]]
+)
 def test_a_password_is_renewed_only_with_its_authority(stages):
     """As it has no end, a renewal would change nothing."""
-    issuer = AUTHORITIES.generations[AuthorityName.CLIENTS][0].certificate
-    identity = Identity("billing", False, issuer, (issuer,), "PARTNERS")
+    issuer = AUTHORITIES.generations[CaName.CLIENTS][0].certificate
+    identity = ClientIdentity("billing", False, issuer, (issuer,), "PARTNERS")
     late = issuer.not_valid_after_utc - DAY
-    (entry,) = expiry_report.of_identities([identity], with_generations(*stages), 1 / 3, late)
+    (entry,) = expiry_report.report_client_certificates(
+        [identity], with_generations(*stages), 1 / 3, late
+    )
     assert (entry.problem == "") is (len(stages) == 1)

@@ -17,17 +17,17 @@ from hypothesis import strategies as st
 
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.tls import store_state
-from strongbox.roles.tls.certificates import HostCertificates, Store
+from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
 from strongbox.roles.tls.pki import external_ca, issued_certificates, keys, keystores, profiles
-from strongbox.roles.tls.pki.external_ca import External, ExternalError
-from strongbox.roles.tls.pki.issued_certificates import Identity
+from strongbox.roles.tls.pki.external_ca import ExternalCaError, ExternalCaExchange
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
 from strongbox.roles.tls.pki.keys import KeyType, PrivateKey
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.plan import decide
-from strongbox.roles.tls.rotation.participants import successions
-from strongbox.roles.tls.rotation.plan import Step, foresee
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.plan import decide_store_action
+from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
+from strongbox.roles.tls.rotation.plan import RotationStep, simulate_ca_rotation
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import Reason, StoreObservation, StoreWanted
+from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore, StoreChangeReason
 from tests import signing_ca
 from tests.examples import examples
 from tests.signing_ca import DAY, pem
@@ -38,7 +38,7 @@ LONG_AGO = NOW - 100 * DAY
 ROOT = signing_ca.root("Bank root", LONG_AGO)
 ISSUING = ROOT.subordinate("Bank issuing", LONG_AGO)
 OTHER_ROOT = signing_ca.root("Bank root 2", LONG_AGO)
-OWN, OWN_KEY = make_authority(AuthorityName.CLIENTS)
+OWN, OWN_KEY = make_authority(CaName.CLIENTS)
 OWN_ONLY = (OWN.certificate,)
 SPEC = profiles.broker_client_listener(CLUSTER, "kafka1", ["10.0.0.1"], ["lb.bank.test"])
 FOLDER = Path("ca/payments/external")
@@ -52,22 +52,25 @@ def request(key, spec=SPEC):
 
 
 def wanted(answer=b"", asked=b"", **changes):
-    outside = External(FOLDER, "kafka1", (ROOT.root,), request=asked, answer=answer)
-    return StoreWanted(
+    outside = ExternalCaExchange(FOLDER, "kafka1", (ROOT.root,), request=asked, answer=answer)
+    return DesiredStore(
         SPEC, OWN.certificate, OWN_ONLY, OWN_ONLY, YEAR, 1 / 3,
         external=replace(outside, **changes),
     )  # fmt: skip
 
 
 def store(key, chain, new=None):
-    return StoreObservation(
-        True, keystores.read_pem(chain), keys.spki_sha256(key), True,
+    return ObservedStore(
+        True, keystores.parse_pem_certificates(chain), keys.spki_sha256(key), True,
         (OWN.certificate,),
         new_spki_sha256=keys.spki_sha256(new) if new else "",
     )  # fmt: skip
 
 
-KEY, NEW_KEY = keys.generate(KeyType.EC_P256), keys.generate(KeyType.EC_P256)
+KEY, NEW_KEY = (
+    keys.generate_private_key(KeyType.EC_P256),
+    keys.generate_private_key(KeyType.EC_P256),
+)
 ASKED = request(NEW_KEY)
 GOOD = ISSUING.sign(ASKED, NOW)
 INTERMEDIATE = ISSUING.certificate
@@ -77,13 +80,13 @@ IN_USE = store(KEY, pem(PRESENT, INTERMEDIATE), NEW_KEY)
 
 
 def test_a_new_host_asks_and_waits():
-    decision = decide(StoreObservation(), wanted(), NOW)
-    assert decision.request and decision.writes and not decision.issue
-    assert not decision.usable and not decision.refused
+    decision = decide_store_action(ObservedStore(), wanted(), NOW)
+    assert decision.request and decision.writes_truststore and not decision.issue
+    assert not decision.is_usable and not decision.refused
     assert "kafka1.csr waits for its signature" in decision.waits
-    asked = StoreObservation(new_spki_sha256=keys.spki_sha256(NEW_KEY))
+    asked = ObservedStore(new_spki_sha256=keys.spki_sha256(NEW_KEY))
     for saved in (ASKED, ASKED.decode().encode("utf-16")):
-        again = decide(asked, wanted(asked=saved), NOW)
+        again = decide_store_action(asked, wanted(asked=saved), NOW)
         assert again.waits == decision.waits
         assert not again.request
 
@@ -97,11 +100,11 @@ def test_a_new_host_asks_and_waits():
     ],
 )
 def test_what_was_signed_is_taken_in_the_right_order(answer):
-    for seen in (IN_USE, replace(StoreObservation(), new_spki_sha256=keys.spki_sha256(NEW_KEY))):
-        decision = decide(seen, wanted(pem(*answer), ASKED), NOW)
+    for seen in (IN_USE, replace(ObservedStore(), new_spki_sha256=keys.spki_sha256(NEW_KEY))):
+        decision = decide_store_action(seen, wanted(pem(*answer), ASKED), NOW)
         assert decision.issue and not decision.waits
         assert decision.signed == (GOOD, INTERMEDIATE)
-        assert Reason.SIGNED in decision.reasons
+        assert StoreChangeReason.SIGNED in decision.reasons
 
 
 def test_a_host_may_be_known_by_its_address():
@@ -109,12 +112,12 @@ def test_a_host_may_be_known_by_its_address():
     asked = request(NEW_KEY, spec)
     answer = pem(ISSUING.sign(asked, NOW), INTERMEDIATE)
     of_address = replace(wanted(answer, asked, hostname="10.0.0.1"), spec=spec)
-    assert decide(IN_USE, of_address, NOW).issue
+    assert decide_store_action(IN_USE, of_address, NOW).issue
 
 
 def test_a_root_may_sign_by_itself():
     made = ROOT.sign(ASKED, NOW)
-    assert decide(IN_USE, wanted(pem(made), ASKED), NOW).signed == (made,)
+    assert decide_store_action(IN_USE, wanted(pem(made), ASKED), NOW).signed == (made,)
 
 
 def _weak(asked):
@@ -163,7 +166,7 @@ FAULTS = {
     ),
     "damaged": (lambda asked: pem(GOOD).replace(b"M", b"*", 3), "holds a damaged certificate"),
     "another key": (
-        lambda asked: pem(ISSUING.sign(request(keys.generate(KeyType.EC_P256)), NOW)),
+        lambda asked: pem(ISSUING.sign(request(keys.generate_private_key(KeyType.EC_P256)), NOW)),
         "it is for another key",
     ),
     "only the chain": (lambda asked: pem(INTERMEDIATE), "it is for another key"),
@@ -240,12 +243,12 @@ REST = json.dumps({
     ],
 )
 def test_an_answer_is_taken_as_authorities_deliver_it(answer):
-    decision = decide(IN_USE, wanted(answer, ASKED), NOW)
+    decision = decide_store_action(IN_USE, wanted(answer, ASKED), NOW)
     assert decision.issue and decision.signed == (GOOD, INTERMEDIATE)
 
 
 def test_one_certificate_in_der_lacks_its_issuer():
-    decision = decide(IN_USE, wanted(GOOD.public_bytes(Encoding.DER), ASKED), NOW)
+    decision = decide_store_action(IN_USE, wanted(GOOD.public_bytes(Encoding.DER), ASKED), NOW)
     assert "the certificate of CN=Bank issuing,O=Bank AG,C=DE is neither in" in decision.waits
 
 
@@ -253,7 +256,7 @@ def _plain(issuer, *more):
     """An authority without key usages, as `openssl req -x509` makes them."""
     name, key = (
         signing_ca._name("Plain" if issuer else "Plain root"),
-        keys.generate(KeyType.EC_P256),
+        keys.generate_private_key(KeyType.EC_P256),
     )
     builder = signing_ca._builder(name, key.public_key(), issuer, LONG_AGO, 900)
     for item in (x509.BasicConstraints(True, None), *more):
@@ -270,43 +273,45 @@ def test_authorities_are_judged_as_by_applications(organization, accepted, host)
     only = x509.Name([x509.NameAttribute(NameOID.COUNTRY_NAME, "DE"),
                       x509.NameAttribute(NameOID.ORGANIZATION_NAME, organization)])  # fmt: skip
     issuing = _plain(root, x509.NameConstraints([x509.DirectoryName(only)], None))
-    outside = External(FOLDER, host, (root.certificate,))
+    outside = ExternalCaExchange(FOLDER, host, (root.certificate,))
     chain = (issuing.sign(ASKED, NOW), issuing.certificate)
     if accepted:
-        assert outside.verified(chain, NOW) == (*chain, root.certificate)
+        assert outside.verify_chain(chain, NOW) == (*chain, root.certificate)
     else:
-        with pytest.raises(ExternalError, match="directoryName"):
-            outside.verified(chain, NOW)
+        with pytest.raises(ExternalCaError, match="directoryName"):
+            outside.verify_chain(chain, NOW)
 
 
 @pytest.mark.parametrize(
     "purpose",
     [
         x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CODE_SIGNING]),
-        profiles.key_usage(KeyType.EC_P256),
+        profiles.build_key_usage(KeyType.EC_P256),
     ],
 )
 def test_an_issuer_for_other_purposes_is_refused(purpose):
     root = _plain(None)
     issuing = _plain(root, purpose)
-    outside = External(FOLDER, "kafka1", (root.certificate,))
-    with pytest.raises(ExternalError, match=r"a CA in its chain, (lacks|may not issue)"):
-        outside.verified((issuing.sign(ASKED, NOW), issuing.certificate), NOW)
+    outside = ExternalCaExchange(FOLDER, "kafka1", (root.certificate,))
+    with pytest.raises(ExternalCaError, match=r"a CA in its chain, (lacks|may not issue)"):
+        outside.verify_chain((issuing.sign(ASKED, NOW), issuing.certificate), NOW)
 
 
 @pytest.mark.parametrize("lacks", ["10.0.0.1", "8.8.8.8"])
 def test_an_answer_may_lack_private_addresses(lacks):
     spec = replace(SPEC, addresses=(lacks,))
     answer = pem(ISSUING.sign(ASKED, NOW, names=[*map(x509.DNSName, SPEC.dns_names)]), INTERMEDIATE)
-    decision = decide(IN_USE, replace(wanted(answer, request(NEW_KEY, spec)), spec=spec), NOW)
+    decision = decide_store_action(
+        IN_USE, replace(wanted(answer, request(NEW_KEY, spec)), spec=spec), NOW
+    )
     assert decision.issue is (lacks == "10.0.0.1")
 
 
 @pytest.mark.parametrize("fault", FAULTS)
 def test_what_cannot_be_used_is_refused_and_the_store_stays(fault):
     make, reason = FAULTS[fault]
-    decision = decide(IN_USE, wanted(make(ASKED), ASKED), NOW)
-    assert decision.refused and not decision.writes and not decision.request
+    decision = decide_store_action(IN_USE, wanted(make(ASKED), ASKED), NOW)
+    assert decision.refused and not decision.writes_truststore and not decision.request
     assert reason in decision.waits
     assert "kafka1.crt is not used" in decision.waits and "matches ca/payments" in decision.waits
     assert "\n" not in decision.waits
@@ -316,80 +321,89 @@ def test_a_certificate_in_use_is_left_alone_until_it_is_due():
     seen = store(NEW_KEY, pem(GOOD, INTERMEDIATE), NEW_KEY)
     # The answer, and the key that a killed run has left, are those in use.
     full = wanted(pem(GOOD, INTERMEDIATE), ASKED)
-    assert decide(seen, full, NOW).nothing_to_do
-    later = decide(seen, full, NOW + 300 * DAY)
-    assert later.reasons == {Reason.DUE}
-    assert later.request and later.waits and later.usable and not later.refused
+    assert decide_store_action(seen, full, NOW).is_up_to_date
+    later = decide_store_action(seen, full, NOW + 300 * DAY)
+    assert later.reasons == {StoreChangeReason.DUE}
+    assert later.request and later.waits and later.is_usable and not later.refused
 
 
 def test_a_change_of_names_asks_anew_with_the_same_key():
     more = replace(SPEC, dns_names=(*SPEC.dns_names, "new.bank.test"))
-    decision = decide(IN_USE, replace(wanted(pem(GOOD, INTERMEDIATE), ASKED), spec=more), NOW)
+    decision = decide_store_action(
+        IN_USE, replace(wanted(pem(GOOD, INTERMEDIATE), ASKED), spec=more), NOW
+    )
     assert decision.request and not decision.refused
-    assert Reason.NAMES_CHANGED in decision.reasons
+    assert StoreChangeReason.NAMES_CHANGED in decision.reasons
 
 
 def test_applications_trust_the_root_before_it_is_used():
-    known = Identity("orders", False, PRESENT, OWN_ONLY)
+    known = ClientIdentity("orders", False, PRESENT, OWN_ONLY)
     aware = replace(known, name="billing", trusts=(*OWN_ONLY, ROOT.root))
     answer = pem(GOOD, INTERMEDIATE)
     from_own = store(
         KEY, pem(signing_ca.Signer(OWN_KEY, OWN_ONLY).sign(request(KEY), NOW)), NEW_KEY
     )
-    held = decide(from_own, wanted(answer, ASKED, identities=(known, aware)), NOW)
+    held = decide_store_action(from_own, wanted(answer, ASKED, identities=(known, aware)), NOW)
     assert not held.issue and not held.refused
     assert "strongbox client -i INVENTORY --renew orders;" in held.waits
     assert "billing" not in held.waits
-    assert decide(from_own, wanted(answer, ASKED, identities=(aware,)), NOW).issue
+    assert decide_store_action(from_own, wanted(answer, ASKED, identities=(aware,)), NOW).issue
     # They cope with the present certificate of that root, or cannot connect anyway.
-    assert decide(IN_USE, wanted(answer, ASKED, identities=(known,)), NOW).issue
-    new = StoreObservation(new_spki_sha256=keys.spki_sha256(NEW_KEY))
-    assert decide(new, wanted(answer, ASKED, identities=(known,)), NOW).issue
+    assert decide_store_action(IN_USE, wanted(answer, ASKED, identities=(known,)), NOW).issue
+    new = ObservedStore(new_spki_sha256=keys.spki_sha256(NEW_KEY))
+    assert decide_store_action(new, wanted(answer, ASKED, identities=(known,)), NOW).issue
 
 
 def test_a_signer_is_asked_for_what_applications_will_accept():
-    known = Identity("orders", False, PRESENT, OWN_ONLY)
+    known = ClientIdentity("orders", False, PRESENT, OWN_ONLY)
     aware = replace(known, name="billing", trusts=(*OWN_ONLY, ROOT.root))
     from_own = store(KEY, pem(signing_ca.Signer(OWN_KEY, OWN_ONLY).sign(request(KEY), NOW)))
-    held = decide(from_own, wanted(at_once=True, identities=(known, aware)), NOW)
-    assert "--renew orders;" in held.waits and not (held.to_sign or held.request or held.refused)
-    for seen, known_to in ((from_own, [aware]), (IN_USE, [known]), (StoreObservation(), [known])):
-        due = decide(seen, wanted(at_once=True, identities=known_to), NOW)
-        assert due.to_sign and due.request and due.writes and not due.waits
+    held = decide_store_action(from_own, wanted(at_once=True, identities=(known, aware)), NOW)
+    assert "--renew orders;" in held.waits and not (
+        held.needs_external_signer or held.request or held.refused
+    )
+    for seen, known_to in ((from_own, [aware]), (IN_USE, [known]), (ObservedStore(), [known])):
+        due = decide_store_action(seen, wanted(at_once=True, identities=known_to), NOW)
+        assert due.needs_external_signer and due.request and due.writes_truststore and not due.waits
     # What has come already needs nobody; what does not fit is asked for again.
     answered = wanted(pem(GOOD, INTERMEDIATE), ASKED, at_once=True)
-    assert decide(IN_USE, answered, NOW).signed and not decide(IN_USE, answered, NOW).to_sign
-    unfit = decide(IN_USE, wanted(b"<html>", ASKED, at_once=True), NOW)
-    assert unfit.to_sign and not (unfit.request or unfit.refused)
+    assert (
+        decide_store_action(IN_USE, answered, NOW).signed
+        and not decide_store_action(IN_USE, answered, NOW).needs_external_signer
+    )
+    unfit = decide_store_action(IN_USE, wanted(b"<html>", ASKED, at_once=True), NOW)
+    assert unfit.needs_external_signer and not (unfit.request or unfit.refused)
 
 
 def test_an_answer_that_cannot_be_kept(tmp_path):
-    outside = External(tmp_path, "kafka1.test", ())
-    outside.answer_path.mkdir()
-    with pytest.raises(ExternalError, match=r"kafka1\.test\.crt: Is a directory"):
-        external_ca.write_answer(outside, ())
+    outside = ExternalCaExchange(tmp_path, "kafka1.test", ())
+    outside.signed_chain_path.mkdir()
+    with pytest.raises(ExternalCaError, match=r"kafka1\.test\.crt: Is a directory"):
+        external_ca.save_signed_chain(outside, ())
 
 
 @pytest.mark.parametrize("chain", [(GOOD, INTERMEDIATE), (ROOT.sign(ASKED, NOW),)])
 def test_our_own_authority_takes_over_again(tmp_path, chain):
     own = replace(wanted(), external=None, known=(*OWN_ONLY, ROOT.root))
-    decision = decide(store(NEW_KEY, pem(*chain)), own, NOW)
-    assert decision.issue and Reason.FOREIGN not in decision.reasons and not decision.signed
-    assert Reason.WRONG_ISSUER in decision.reasons
+    decision = decide_store_action(store(NEW_KEY, pem(*chain)), own, NOW)
+    assert (
+        decision.issue and StoreChangeReason.FOREIGN not in decision.reasons and not decision.signed
+    )
+    assert StoreChangeReason.WRONG_ISSUER in decision.reasons
     (tmp_path / "external").mkdir()
     (tmp_path / "external" / "trusted.pem").write_bytes(pem(ROOT.root))
     host = HostCertificates(
-        "kafka1", CLUSTER, "kafka1", "java", TlsSettings(), "kafka", {"client": Store(SPEC)}
+        "kafka1", CLUSTER, "kafka1", "java", TlsSettings(), "kafka", {"client": StoreSpec(SPEC)}
     )
     authorities = replace(make_cluster()[0], folder=tmp_path)
     reissued = signing_ca.root("Bank root", LONG_AGO).root
     seen = {"client": replace(store(NEW_KEY, pem(*chain)), trusted=(reissued,))}
-    assert store_state.strangers(host, seen, authorities, NOW) == {"client": ""}
+    assert store_state.find_ca_mismatches(host, seen, authorities, NOW) == {"client": ""}
 
 
 def test_only_roots_are_trusted(tmp_path):
-    with pytest.raises(ExternalError, match=r"trusted\.pem has no valid root: put"):
-        external_ca.load(tmp_path, "kafka1", [], NOW)
+    with pytest.raises(ExternalCaError, match=r"trusted\.pem has no valid root: put"):
+        external_ca.load_external_ca_exchange(tmp_path, "kafka1", [], NOW)
     (tmp_path / "external").mkdir()
     trusted = tmp_path / "external" / "trusted.pem"
     for content, reason in (
@@ -398,12 +412,15 @@ def test_only_roots_are_trusted(tmp_path):
         (pem(GOOD), "is not a root CA"),
     ):
         trusted.write_bytes(content)
-        with pytest.raises(ExternalError, match=reason):
-            external_ca.load(tmp_path, "kafka1", [], NOW)
+        with pytest.raises(ExternalCaError, match=reason):
+            external_ca.load_external_ca_exchange(tmp_path, "kafka1", [], NOW)
     trusted.write_bytes(pem(ROOT.root, OTHER_ROOT.root))
-    assert external_ca.load(tmp_path, "kafka1", [], NOW).roots == (ROOT.root, OTHER_ROOT.root)
-    with pytest.raises(ExternalError, match="no valid root"):
-        external_ca.load(tmp_path, "kafka1", [], NOW + 4000 * DAY)
+    assert external_ca.load_external_ca_exchange(tmp_path, "kafka1", [], NOW).roots == (
+        ROOT.root,
+        OTHER_ROOT.root,
+    )
+    with pytest.raises(ExternalCaError, match="no valid root"):
+        external_ca.load_external_ca_exchange(tmp_path, "kafka1", [], NOW + 4000 * DAY)
 
 
 @dataclass
@@ -417,11 +434,13 @@ class Site:
 
     def plan(self):
         new = keys.spki_sha256(self.new_key) if self.new_key else ""
-        seen = StoreObservation(new_spki_sha256=new)
+        seen = ObservedStore(new_spki_sha256=new)
         if self.keystore:
             seen = store(*self.keystore, self.new_key)
         asked = wanted(self.files.get("crt", b""), self.files.get("csr", b""))
-        return decide(seen, replace(asked, renew_before=NOW + DAY if self.forced else None), NOW)
+        return decide_store_action(
+            seen, replace(asked, renew_before=NOW + DAY if self.forced else None), NOW
+        )
 
     def run(self, commands):
         """Does the first so many of the commands that the plan comes to."""
@@ -429,7 +448,7 @@ class Site:
         if decision.request:
             fresh = not self.new_key or (self.keystore and self.keystore[0] is self.new_key)
             if fresh and commands > 0:
-                self.new_key = keys.generate(KeyType.EC_P256)
+                self.new_key = keys.generate_private_key(KeyType.EC_P256)
             if self.new_key and commands > 1:
                 self.files = {"csr": request(self.new_key)}
         elif decision.issue:
@@ -451,7 +470,7 @@ class Site:
             return False
         key, chain = self.keystore
         outside = wanted().external
-        certificates = keystores.read_pem(chain)
+        certificates = keystores.parse_pem_certificates(chain)
         return outside.verified(certificates, NOW)[-1] == ROOT.root and keys.spki_sha256(
             certificates[0]
         ) == keys.spki_sha256(key)
@@ -484,7 +503,7 @@ def test_no_store_is_replaced_by_one_that_does_not_work(what):
     site.run(2)
     assert site.serves()
     site.forced = False
-    assert site.plan().nothing_to_do
+    assert site.plan().is_up_to_date
 
 
 def test_applications_are_told_of_the_root_and_operators_are_not(tmp_path):
@@ -493,21 +512,23 @@ def test_applications_are_told_of_the_root_and_operators_are_not(tmp_path):
     (tmp_path / "external").mkdir()
     (tmp_path / "external" / "trusted.pem").write_bytes(pem(ROOT.root))
     for operator in (False, True):
-        made = client_bundle.create(
+        made = client_bundle.create_bundle(
             tmp_path / "clients",
-            client_bundle.Client(f"a{operator}", operator),
-            client_bundle.Issuer(authorities, keyring, YEAR, NOW),
+            client_bundle.BundleClient(f"a{operator}", operator),
+            client_bundle.ClientCertIssuer(authorities, keyring, YEAR, NOW),
         )
-        trusted = keystores.read_pem((made.folder / "truststore.pem").read_bytes())
+        trusted = keystores.parse_pem_certificates((made.folder / "truststore.pem").read_bytes())
         assert (ROOT.root in trusted) is not operator
-    on_record = {item.name: item.trusts for item in issued_certificates.load(tmp_path)}
+    on_record = {
+        item.name: item.trusts for item in issued_certificates.load_identity_records(tmp_path)
+    }
     assert ROOT.root in on_record["aFalse"]
 
 
 @pytest.mark.parametrize("issuers", [{}, {"client": "company.pem"}])
 def test_the_replacement_of_our_own_authority_leaves_such_stores_alone(issuers):
     authorities, _ = make_cluster()
-    own = authorities.current(AuthorityName.CLIENTS, NOW).certificate
+    own = authorities.current(CaName.CLIENTS, NOW).certificate
     tls = TlsSettings(client_issuer="external")
     host = HostCertificates(
         "kafka1",
@@ -516,16 +537,16 @@ def test_the_replacement_of_our_own_authority_leaves_such_stores_alone(issuers):
         "java",
         tls,
         "kafka",
-        {"client": Store(SPEC, issuers=issuers)},
+        {"client": StoreSpec(SPEC, issuers=issuers)},
     )
     seen = {"kafka1": {"client": replace(store(NEW_KEY, pem(GOOD)), trusted=(own,))}}
-    found = successions(authorities, {"kafka1": host}, seen, [], NOW)[AuthorityName.CLIENTS]
-    forecast = foresee(found, renew=(), announce=True)
+    found = build_ca_rotation_states(authorities, {"kafka1": host}, seen, [], NOW)[CaName.CLIENTS]
+    forecast = simulate_ca_rotation(found, renew=(), announce=True)
     assert forecast.issuer == 2
-    assert not forecast.steps[Step.ISSUE]
+    assert not forecast.steps[RotationStep.ISSUE]
     # It learns whom applications get their identities of from now on, if it goes by those.
     learns = set() if issuers else {("kafka1", "client")}
-    assert forecast.steps[Step.TRUST] == forecast.steps[Step.DROP] == learns
+    assert forecast.steps[RotationStep.TRUST] == forecast.steps[RotationStep.DROP] == learns
 
 
 def trusted_by_a_listener(folder, content, now=NOW):
@@ -533,9 +554,9 @@ def trusted_by_a_listener(folder, content, now=NOW):
     file = folder / "company.pem"
     file.write_bytes(content)
     authorities, _ = make_cluster()
-    known = {AuthorityName.CLIENTS: (OWN,)}
+    known = {CaName.CLIENTS: (OWN,)}
     authorities = replace(authorities, generations={**authorities.generations, **known})
-    return {*store_state._trusted(Store(SPEC, issuers=str(file)), authorities, now)}
+    return {*store_state._desired_trusted_cas(StoreSpec(SPEC, issuers=str(file)), authorities, now)}
 
 
 COMPANY = [ROOT.root, ISSUING.certificate]
@@ -579,5 +600,5 @@ def test_an_authority_that_has_expired_is_trusted_no_more_beside_its_successor(t
     ],
 )
 def test_what_is_no_company_s_authority(tmp_path, content, reason):
-    with pytest.raises(ExternalError, match=reason):
+    with pytest.raises(ExternalCaError, match=reason):
         trusted_by_a_listener(tmp_path, content)

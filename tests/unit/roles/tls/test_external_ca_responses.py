@@ -10,12 +10,15 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.clients.standalone.check_connection import Problem, pem_in
+from strongbox.roles.clients.standalone.check_connection import (
+    ClientSetupError,
+    load_configured_pem,
+)
 from strongbox.roles.custody import backend
 from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.external_ca import External, ExternalError
-from strongbox.roles.tls.plan import decide
-from strongbox.roles.tls.store_diff import Reason
+from strongbox.roles.tls.pki.external_ca import ExternalCaError, ExternalCaExchange
+from strongbox.roles.tls.plan import decide_store_action
+from strongbox.roles.tls.store_diff import StoreChangeReason
 from tests.signing_ca import DAY, pem
 from tests.unit.roles.tls.test_external_ca import (
     ASKED,
@@ -45,13 +48,14 @@ def signed(folder, key=P256, extensions="basicConstraints=CA:FALSE", digest=""):
     ):
         subprocess.run(["openssl", *command.split()], cwd=folder, check=True, capture_output=True)
     root, host = (
-        keystores.read_pem((folder / name).read_bytes())[0] for name in ("ca.pem", "host.pem")
+        keystores.parse_pem_certificates((folder / name).read_bytes())[0]
+        for name in ("ca.pem", "host.pem")
     )
     return root, host, datetime.datetime.now(datetime.UTC) + DAY
 
 
 def decided(root, host, now):
-    return decide(IN_USE, wanted(pem(host, root), ASKED, roots=(root,)), now)
+    return decide_store_action(IN_USE, wanted(pem(host, root), ASKED, roots=(root,)), now)
 
 
 @pytest.mark.parametrize(
@@ -68,10 +72,16 @@ def test_a_ca_certificate_is_refused_and_replaced(tmp_path, extensions, power):
     decision = decided(root, host, now)
     assert decision.refused and not decision.issue
     assert f"it is a CA certificate ({power}; have the CA revoke it" in decision.waits
-    with pytest.raises(ExternalError, match="TLS server profile"):
-        External(FOLDER, "kafka1", (root,)).verified((host,), now)
-    installed = decide(store(NEW_KEY, pem(host)), wanted(roots=(root,), at_once=True), now)
-    assert installed.reasons == {Reason.IS_CA} and installed.to_sign and installed.usable
+    with pytest.raises(ExternalCaError, match="TLS server profile"):
+        ExternalCaExchange(FOLDER, "kafka1", (root,)).verify_chain((host,), now)
+    installed = decide_store_action(
+        store(NEW_KEY, pem(host)), wanted(roots=(root,), at_once=True), now
+    )
+    assert (
+        installed.reasons == {StoreChangeReason.IS_CA}
+        and installed.needs_external_signer
+        and installed.is_usable
+    )
 
 
 def test_a_server_certificate_from_openssl_is_taken(tmp_path):
@@ -116,31 +126,33 @@ FORMS = {
 
 @pytest.mark.parametrize("form", FORMS)
 def test_certificates_are_read_in_each_form(form):
-    assert keystores.read_delivered(FORMS[form]()) == (GOOD, INTERMEDIATE)
+    assert keystores.parse_certificates_any_format(FORMS[form]()) == (GOOD, INTERMEDIATE)
 
 
 @pytest.mark.parametrize("blanks", range(3))
 def test_encoded_pem_is_read_with_any_padding(blanks):
     text = b"crt: %b\nkind: Secret\n" % b64encode(pem(GOOD).strip() + b" " * blanks)
-    assert keystores.read_delivered(text) == (GOOD,)
+    assert keystores.parse_certificates_any_format(text) == (GOOD,)
 
 
 @pytest.mark.parametrize("content", [lambda: GOOD.public_bytes(Encoding.DER), trustout])
 def test_the_ca_file_of_vault_or_kmip_is_read_in_each_form(tmp_path, content):
     (tmp_path / "ca").write_bytes(content())
-    found = backend.certificates(str(tmp_path / "ca"), "custody_vault_ca_file")
+    found = backend.read_pem_setting(str(tmp_path / "ca"), "custody_vault_ca_file")
     assert x509.load_pem_x509_certificates(found.encode()) == [GOOD]
 
 
 def test_check_says_how_to_convert_der(tmp_path):
     (tmp_path / "ca").write_bytes(GOOD.public_bytes(Encoding.DER))
-    with pytest.raises(Problem, match="openssl x509 -inform DER"):
-        pem_in({"ssl.ca.location": str(tmp_path / "ca")}, "ca")
+    with pytest.raises(ClientSetupError, match="openssl x509 -inform DER"):
+        load_configured_pem({"ssl.ca.location": str(tmp_path / "ca")}, "ca")
 
 
 def test_a_forced_renewal_takes_a_certificate_of_this_minute():
     """OpenBao backdates by 30 seconds, the cluster's own CAs by five minutes."""
     seen, now = store(NEW_KEY, CHAIN), NOW + datetime.timedelta(seconds=31)
-    assert decide(seen, replace(wanted(), renew_before=now), now).reasons == {Reason.FORCED}
+    assert decide_store_action(seen, replace(wanted(), renew_before=now), now).reasons == {
+        StoreChangeReason.FORCED
+    }
     an_hour_ago = now - datetime.timedelta(hours=1)
-    assert decide(seen, replace(wanted(), renew_before=an_hour_ago), now).nothing_to_do
+    assert decide_store_action(seen, replace(wanted(), renew_before=an_hour_ago), now).is_up_to_date

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.tls.pki import external_signer, keys, keystores, profiles
-from strongbox.roles.tls.pki.external_ca import External
+from strongbox.roles.tls.pki.external_ca import ExternalCaExchange
 from strongbox.roles.tls.pki.external_signer import SignerError
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.settings import TlsSettings
@@ -32,7 +32,9 @@ SPEC = profiles.broker_client_listener("payments", "kafka1.bank.test", ["10.0.0.
 def request(spec):
     names = x509.SubjectAlternativeName(spec.general_names)
     asked = x509.CertificateSigningRequestBuilder().subject_name(spec.subject)
-    asked = asked.add_extension(names, False).sign(keys.generate(KeyType.EC_P256), hashes.SHA256())
+    asked = asked.add_extension(names, False).sign(
+        keys.generate_private_key(KeyType.EC_P256), hashes.SHA256()
+    )
     return asked.public_bytes(Encoding.PEM)
 
 
@@ -45,7 +47,7 @@ def bao(tmp_path_factory):
 
 def by_vault(bao, days=None, **settings):
     given = {"vault": "pki/sign/kafka", "address": bao.address, "ca_file": str(bao.ca), **settings}
-    return external_signer.of(
+    return external_signer.make_external_signer(
         TlsSettings.load({"tls_external_signer": given}).external_signer, days
     )
 
@@ -58,10 +60,10 @@ def secret_file(folder, text):
 
 
 def test_vault_signs(bao, tmp_path):
-    outside = External(Path("external"), "kafka1.bank.test", (), at_once=True)
+    outside = ExternalCaExchange(Path("external"), "kafka1.bank.test", (), at_once=True)
     spec = replace(SPEC, addresses=("10.0.0.1",))
     # The role refuses addresses, so what is no application's way in is left out.
-    asked = request(outside.asked_for(spec))
+    asked = request(outside.make_csr_spec(spec))
     with pytest.raises(SignerError, match="IP"):
         by_vault(bao, token_file=secret_file(tmp_path, bao.token("-policy=kafka")))(
             request(spec), {}
@@ -70,9 +72,9 @@ def test_vault_signs(bao, tmp_path):
     role = bao.call("auth/approle/role/strongbox/role-id", "GET")["data"]["role_id"]
     secret = bao.call("auth/approle/role/strongbox/secret-id")["data"]["secret_id"]
     login = {"role_id": role, "secret_id_file": secret_file(tmp_path, secret)}
-    answer = keystores.read_delivered(by_vault(bao, **login)(asked, {}))
+    answer = keystores.parse_certificates_any_format(by_vault(bao, **login)(asked, {}))
     assert keys.spki_sha256(answer[0]) == keys.spki_sha256(x509.load_pem_x509_csr(asked))
-    assert [profiles.common_name(item.subject) for item in answer[1:]] == [
+    assert [profiles.get_common_name(item.subject) for item in answer[1:]] == [
         "Bank servers",
         "Bank root",
     ]
@@ -108,7 +110,7 @@ def test_the_role_in_the_manual_signs(bao, tmp_path):
     token = secret_file(tmp_path, bao.token("-policy=manual"))
     asked = request(profiles.broker_client_listener("payments", "kafka1.example.com"))
     answer = by_vault(bao, vault="pki/sign/manual", token_file=token)(asked, {})
-    made = keystores.read_delivered(answer)[0]
+    made = keystores.parse_certificates_any_format(answer)[0]
     assert (made.not_valid_after_utc - made.not_valid_before_utc).days == 90
 
 
@@ -135,19 +137,21 @@ def test_a_missing_issuer_is_no_passing_fault(bao, tmp_path, mount):
 )
 def test_vault_is_asked_for_the_lifetime(bao, tmp_path, days, limit, signed):
     settings = role(bao, tmp_path, "days", key_type="any", ttl="72h", max_ttl=limit)
-    made = keystores.read_delivered(by_vault(bao, days, **settings)(request(SPEC), {}))[0]
+    made = keystores.parse_certificates_any_format(
+        by_vault(bao, days, **settings)(request(SPEC), {})
+    )[0]
     assert (made.not_valid_after_utc - made.not_valid_before_utc).days == signed
 
 
 def test_a_lifetime_is_requested_only_if_it_is_set():
-    assert TlsSettings.load({}).external_days is None
-    assert TlsSettings.load({"tls_leaf_days": 365}).external_days == 365
+    assert TlsSettings.load({}).external_lifetime_days is None
+    assert TlsSettings.load({"tls_leaf_days": 365}).external_lifetime_days == 365
 
 
 def test_a_command_that_is_not_there():
     settings = TlsSettings.load({"tls_external_signer": {"command": "/absent its-token"}})
     with pytest.raises(SignerError) as refused:
-        external_signer.of(settings.external_signer)(b"", {})
+        external_signer.make_external_signer(settings.external_signer)(b"", {})
     assert str(refused.value) == (
         "'/absent': No such file or directory: set tls_external_signer.command to an executable "
         "on this machine"
@@ -165,7 +169,7 @@ def test_a_command_that_nobody_here_may_end_holds_nobody_up(monkeypatch):
     monkeypatch.setattr(os, "killpg", refuse)
     settings = TlsSettings.load({"tls_external_signer": {"command": "sleep 60", "timeout_s": 1}})
     with pytest.raises(SignerError, match="'sleep' timed out after 1 s"):
-        external_signer.of(settings.external_signer)(b"", {})
+        external_signer.make_external_signer(settings.external_signer)(b"", {})
     end(*left, signal.SIGKILL)  # it still runs
 
 
@@ -173,7 +177,7 @@ def test_a_folder_for_temporary_files_that_is_full(monkeypatch):
     monkeypatch.setattr(external_signer, "TemporaryFile", partial(open, "/dev/full", "r+b", 0))
     settings = TlsSettings.load({"tls_external_signer": {"command": "true"}})
     with pytest.raises(SignerError, match="'true': No space left on device"):
-        external_signer.of(settings.external_signer)(b"request", {})
+        external_signer.make_external_signer(settings.external_signer)(b"request", {})
 
 
 def test_the_example_for_a_service_of_the_company(tmp_path):
@@ -199,9 +203,11 @@ def test_the_example_for_a_service_of_the_company(tmp_path):
         )
         script.chmod(0o755)
         settings = TlsSettings.load({"tls_external_signer": {"command": str(script)}})
-        sign = external_signer.of(settings.external_signer)
+        sign = external_signer.make_external_signer(settings.external_signer)
         asked = request(SPEC)
-        signed = keystores.read_delivered(sign(asked, {"STRONGBOX_HOST": "kafka1.bank.test"}))
+        signed = keystores.parse_certificates_any_format(
+            sign(asked, {"STRONGBOX_HOST": "kafka1.bank.test"})
+        )
         assert keys.spki_sha256(signed[0]) == keys.spki_sha256(x509.load_pem_x509_csr(asked))
         secret_file(tmp_path, f'{known_by}other"')
         with pytest.raises(SignerError, match=r"exit code 22: curl: .*403"):

@@ -2,43 +2,44 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import main
-from strongbox.cli.client import _forget, _recorded
-from strongbox.cli.common import OneLine
+from strongbox.cli.client import _find_client_to_renew, _forget_client
+from strongbox.cli.common import CliError
 from strongbox.roles.tls.pki import issued_certificates
-from strongbox.roles.tls.pki.issued_certificates import Identity, IdentityError
-from strongbox.roles.tls.pki.profiles import AuthorityName, client
+from strongbox.roles.tls.pki.issued_certificates import ClientIdentity, IssuedRecordError
+from strongbox.roles.tls.pki.profiles import CaName, client
 
 from .tls_support import CLUSTER, NOW, YEAR, make_cluster
 
 AUTHORITIES, KEYRING = make_cluster()
-ISSUER = AUTHORITIES.generations[AuthorityName.CLIENTS][0]
+ISSUER = AUTHORITIES.generations[CaName.CLIENTS][0]
 
 
 def give(folder, name, operator=False):
     leaf = KEYRING.issue(client(CLUSTER, name), ISSUER, YEAR, NOW)
-    identity = Identity(name, operator, leaf.certificate, (ISSUER.certificate,))
-    issued_certificates.record(folder, identity)
+    identity = ClientIdentity(name, operator, leaf.certificate, (ISSUER.certificate,))
+    issued_certificates.save_identity_record(folder, identity)
     return identity
 
 
 def test_what_was_recorded_is_found(tmp_path):
     given = [give(tmp_path, "admin"), give(tmp_path, "admin", operator=True)]
-    found = issued_certificates.load(tmp_path)
+    found = issued_certificates.load_identity_records(tmp_path)
     assert list(found) == given
-    assert issued_certificates.named(found, "admin") == given[0]
-    assert issued_certificates.named(found, "admin@operators") == given[1]
+    assert issued_certificates.get_identity_by_principal(found, "admin") == given[0]
+    assert issued_certificates.get_identity_by_principal(found, "admin@operators") == given[1]
     with pytest.raises(
-        IdentityError, match="amdin is not in the list of issued certificates: did you mean admin"
+        IssuedRecordError,
+        match="amdin is not in the list of issued certificates: did you mean admin",
     ):
-        issued_certificates.named(found, "amdin")
-    with pytest.raises(IdentityError, match="strongbox certs"):
-        issued_certificates.named([], "admin")
+        issued_certificates.get_identity_by_principal(found, "amdin")
+    with pytest.raises(IssuedRecordError, match="strongbox certs"):
+        issued_certificates.get_identity_by_principal([], "admin")
 
 
 def test_the_newest_of_a_name_counts(tmp_path):
     before, now = give(tmp_path, "orders"), give(tmp_path, "orders")
     assert before != now
-    assert list(issued_certificates.load(tmp_path)) == [now]
+    assert list(issued_certificates.load_identity_records(tmp_path)) == [now]
     assert not now.ended(NOW)
     assert now.ended(NOW + 2 * YEAR)
 
@@ -46,32 +47,32 @@ def test_the_newest_of_a_name_counts(tmp_path):
 def test_a_record_is_read_however_it_was_saved(tmp_path):
     given, path = give(tmp_path, "orders"), tmp_path / "issued/client-orders.pem"
     path.write_text(path.read_text(), "utf-16")
-    assert list(issued_certificates.load(tmp_path)) == [given]
+    assert list(issued_certificates.load_identity_records(tmp_path)) == [given]
 
 
 def test_a_damaged_record_is_told(tmp_path):
     give(tmp_path, "orders")
     (tmp_path / "issued/client-orders.pem").write_text("garbage")
     with pytest.raises(
-        IdentityError, match=r"client-orders\.pem: holds no certificate: .*or remove it"
+        IssuedRecordError, match=r"client-orders\.pem: holds no certificate: .*or remove it"
     ):
-        issued_certificates.load(tmp_path)
+        issued_certificates.load_identity_records(tmp_path)
 
 
 def test_forget_takes_one_off_the_record(tmp_path):
     give(tmp_path, "orders")
     kept = give(tmp_path, "orders", operator=True)
-    _forget(tmp_path, "orders", operator=False)
-    assert list(issued_certificates.load(tmp_path)) == [kept]
-    with pytest.raises(IdentityError, match="did you mean orders@operators"):
-        _forget(tmp_path, "orders", operator=False)
+    _forget_client(tmp_path, "orders", operator=False)
+    assert list(issued_certificates.load_identity_records(tmp_path)) == [kept]
+    with pytest.raises(IssuedRecordError, match="did you mean orders@operators"):
+        _forget_client(tmp_path, "orders", operator=False)
 
 
 def test_only_what_is_on_record_is_renewed(tmp_path):
     give(tmp_path, "admin", operator=True)
-    _recorded(tmp_path, "admin", operator=True)
-    with pytest.raises(OneLine, match=r"did you mean admin@operators.* leave out --renew"):
-        _recorded(tmp_path, "admin", operator=False)
+    _find_client_to_renew(tmp_path, "admin", operator=True)
+    with pytest.raises(CliError, match=r"did you mean admin@operators.* leave out --renew"):
+        _find_client_to_renew(tmp_path, "admin", operator=False)
 
 
 def test_forget_and_renew_exclude_each_other():

@@ -15,14 +15,14 @@ import pytest
 from cryptography.hazmat.primitives.serialization import pkcs12
 
 from strongbox.engine.facts import END
-from strongbox.engine.host.probe_dispatcher import plain
-from strongbox.roles.tls.facts import ClockAhead, read_stores, stores_question
+from strongbox.engine.host.probe_dispatcher import to_json_value
+from strongbox.roles.tls.facts import ClockOffset, make_stores_probe, parse_stores_report
 from strongbox.roles.tls.host import stores as on_host
 from strongbox.roles.tls.pki import keys, keystores, profiles
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.keystores import StoreError, StoreType
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.store_diff import StoreObservation
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.store_diff import ObservedStore
 from tests.examples import takes_long
 from tests.speed import JAVA
 
@@ -30,8 +30,8 @@ from .tls_support import CLUSTER, YEAR, build, canary, make_authority
 
 # Python, OpenSSL and Java look at the real clock.
 NOW = datetime.datetime.now(datetime.UTC)
-ISSUERS = {name: make_authority(name, now=NOW) for name in AuthorityName}
-SECOND_CLUSTER, _ = make_authority(AuthorityName.CLUSTER, 2, now=NOW)
+ISSUERS = {name: make_authority(name, now=NOW) for name in CaName}
+SECOND_CLUSTER, _ = make_authority(CaName.CLUSTER, 2, now=NOW)
 DATA = Path(__file__).parents[3] / "data"
 
 needs_keytool = pytest.mark.skipif(not shutil.which("keytool"), reason="no keytool (JRE)")
@@ -41,15 +41,18 @@ needs_openssl = pytest.mark.skipif(not shutil.which("openssl"), reason="no opens
 @pytest.fixture(scope="module", autouse=True)
 def one_rsa_key():
     """Each takes a second."""
-    made = {KeyType.EC_P256: keys.generate, KeyType.RSA_3072: cache(keys.generate)}
+    made = {
+        KeyType.EC_P256: keys.generate_private_key,
+        KeyType.RSA_3072: cache(keys.generate_private_key),
+    }
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(profiles, "generate", lambda key_type: made[key_type](key_type))
+        patch.setattr(profiles, "generate_private_key", lambda key_type: made[key_type](key_type))
         yield
 
 
 def issue(spec):
     item, key = ISSUERS[spec.authority]
-    return profiles.issue(spec, item.certificate, key, YEAR, NOW)
+    return profiles.issue_leaf_certificate(spec, item.certificate, key, YEAR, NOW)
 
 
 class Files:
@@ -59,7 +62,7 @@ class Files:
         folder.mkdir(mode=0o700)
         self.leaf = issue(spec)
         self.stores = build(store_type, self.leaf, [ISSUERS[spec.authority][0].certificate])
-        self.paths = keystores.paths(str(folder / "store"), store_type)
+        self.paths = keystores.build_store_paths(str(folder / "store"), store_type)
         Path(self.paths.keystore).write_bytes(self.stores.keystore)
         Path(self.paths.truststore).write_bytes(self.stores.truststore)
         if self.paths.password:
@@ -68,8 +71,11 @@ class Files:
 
 def test_paths():
     base = "/srv/strongbox/kafka/tls/internal"
-    assert keystores.paths(base, StoreType.PEM).all() == [f"{base}.pem", f"{base}-trust.pem"]
-    assert keystores.paths(base, StoreType.PKCS12).all() == [
+    assert keystores.build_store_paths(base, StoreType.PEM).all_paths() == [
+        f"{base}.pem",
+        f"{base}-trust.pem",
+    ]
+    assert keystores.build_store_paths(base, StoreType.PKCS12).all_paths() == [
         f"{base}.p12",
         f"{base}-trust.p12",
         f"{base}.password",
@@ -79,23 +85,27 @@ def test_paths():
 @pytest.mark.parametrize("key_type", KeyType)
 def test_keystores_read_back(key_type):
     made = issue(replace(profiles.client(CLUSTER, "orders"), key_type=key_type))
-    data = keystores.pem_keystore(made)
+    data = keystores.encode_pem_keystore(made)
     assert data.startswith(b"-----BEGIN PRIVATE KEY-----"), "the key comes first"
-    assert keystores.read_pem(data) == (made.certificate,)
+    assert keystores.parse_pem_certificates(data) == (made.certificate,)
     built = build(StoreType.PKCS12, made, [SECOND_CLUSTER.certificate])
-    assert keystores.read_pkcs12(built.keystore, built.password) == (made.certificate,)
+    assert keystores.parse_pkcs12_certificates(built.keystore, built.password) == (
+        made.certificate,
+    )
 
 
 def test_truststores_read_back_in_both_kinds():
-    trusted = (SECOND_CLUSTER.certificate, ISSUERS[AuthorityName.CLUSTER][0].certificate)
+    trusted = (SECOND_CLUSTER.certificate, ISSUERS[CaName.CLUSTER][0].certificate)
     password = canary()
-    assert keystores.read_pem(keystores.pem_truststore(trusted)) == trusted
-    read = keystores.read_pkcs12(keystores.pkcs12_truststore(trusted, password), password)
-    assert keystores.fingerprints(read) == keystores.fingerprints(trusted)
+    assert keystores.parse_pem_certificates(keystores.encode_pem_certificates(trusted)) == trusted
+    read = keystores.parse_pkcs12_certificates(
+        keystores.encode_pkcs12_truststore(trusted, password), password
+    )
+    assert keystores.certificate_fingerprints(read) == keystores.certificate_fingerprints(trusted)
 
 
 def test_passwords_are_long_distinct_and_plain():
-    passwords = {keystores.new_password() for _ in range(100)}
+    passwords = {keystores.generate_store_password() for _ in range(100)}
     assert len(passwords) == 100
     for password in passwords:
         assert len(password) >= 24
@@ -108,13 +118,13 @@ def test_passwords_are_long_distinct_and_plain():
 )
 def test_unreadable_pem(data):
     with pytest.raises(StoreError):
-        keystores.read_pem(data)
+        keystores.parse_pem_certificates(data)
 
 
 def test_authorities_of_one_name_have_aliases_of_their_own():
     """Java keeps one entry for each alias, so a shared one would drop an authority."""
-    twins = [make_authority(AuthorityName.CLUSTER, now=NOW)[0].certificate for _ in range(2)]
-    data = keystores.pkcs12_truststore(twins, "a password of some length")
+    twins = [make_authority(CaName.CLUSTER, now=NOW)[0].certificate for _ in range(2)]
+    data = keystores.encode_pkcs12_truststore(twins, "a password of some length")
     read = pkcs12.load_pkcs12(data, b"a password of some length").additional_certs
     aliases = [(entry.friendly_name or b"").decode() for entry in read]
     assert len(set(aliases)) == 2
@@ -123,10 +133,10 @@ def test_authorities_of_one_name_have_aliases_of_their_own():
 
 def test_unreadable_pkcs12_shows_no_password():
     password, wrong = canary(), canary()
-    data = keystores.pkcs12_truststore([SECOND_CLUSTER.certificate], password)
+    data = keystores.encode_pkcs12_truststore([SECOND_CLUSTER.certificate], password)
     for broken, word in ((data, wrong), (data[:-40], password), (b"", password), (data, "\0")):
         with pytest.raises(StoreError) as error:
-            keystores.read_pkcs12(broken, word)
+            keystores.parse_pkcs12_certificates(broken, word)
         assert password not in str(error.value) and wrong not in str(error.value)
         assert error.value.__cause__ is None
 
@@ -137,15 +147,15 @@ def test_a_host_gives_stores_the_password_that_it_has(tmp_path):
     """Their password is on the host only, so the host makes them of what comes without it."""
     made, password = issue(profiles.broker_internal(CLUSTER, "kafka1")), tmp_path / "password"
     password.write_text(canary())
-    trusted = (SECOND_CLUSTER.certificate, ISSUERS[AuthorityName.CLUSTER][0].certificate)
+    trusted = (SECOND_CLUSTER.certificate, ISSUERS[CaName.CLUSTER][0].certificate)
     came = {
-        "key": keystores.pem_keystore(made),
-        "trust": keystores.truststore(StoreType.PKCS12, trusted),
+        "key": keystores.encode_pem_keystore(made),
+        "trust": keystores.encode_truststore_for_upload(StoreType.PKCS12, trusted),
     }
     java = shutil.which("java") or ""
     for name, command in (
-        ("key", partial(keystores.key_command, str(password))),
-        ("trust", partial(keystores.trust_command, java, str(password))),
+        ("key", partial(keystores.pem_to_pkcs12_command, str(password))),
+        ("trust", partial(keystores.truststore_import_command, java, str(password))),
     ):
         source, target = tmp_path / name, tmp_path / f"{name}.p12"
         source.write_bytes(came[name])
@@ -155,7 +165,9 @@ def test_a_host_gives_stores_the_password_that_it_has(tmp_path):
     listed = keytool(str(tmp_path / "key.p12"), str(password))
     assert "PrivateKeyEntry" in listed and keystores.ALIAS in listed
     read = {
-        name: keystores.read_pkcs12((tmp_path / f"{name}.p12").read_bytes(), password.read_text())
+        name: keystores.parse_pkcs12_certificates(
+            (tmp_path / f"{name}.p12").read_bytes(), password.read_text()
+        )
         for name in came
     }
     assert read["key"] == (made.certificate,)
@@ -178,16 +190,16 @@ def keytool(path, password_file):
 
 def asked(*bases, store_type):
     def paths(base):
-        return keystores.paths(base, store_type)
+        return keystores.build_store_paths(base, store_type)
 
     of = SimpleNamespace(stores=bases, type_of=lambda _: store_type, paths=paths)
-    return stores_question(of).arguments["asked"].arguments
+    return make_stores_probe(of).arguments["asked"].arguments
 
 
 def observed(*bases, store_type):
     """What a host tells, read and as it travels."""
-    there = on_host.stores(*asked(*bases, store_type=store_type))
-    return read_stores(there), json.dumps(there, default=plain)
+    there = on_host.probe_stores(*asked(*bases, store_type=store_type))
+    return parse_stores_report(there), json.dumps(there, default=to_json_value)
 
 
 @needs_openssl
@@ -195,19 +207,19 @@ def observed(*bases, store_type):
 def test_a_host_says_what_its_stores_hold_and_no_secret(tmp_path, store_type):
     files = Files(tmp_path / "two words", profiles.zookeeper_server(CLUSTER, "zk1"), store_type)
     base, absent = str(tmp_path / "two words/store"), str(tmp_path / "absent")
-    new = keys.generate(KeyType.EC_P256)
-    Path(keystores.new_key(base)).write_bytes(keys.to_pem(new))
+    new = keys.generate_private_key(KeyType.EC_P256)
+    Path(keystores.pending_key_path(base)).write_bytes(keys.private_key_to_pem(new))
     seen, said = observed(base, absent, store_type=store_type)
     store = seen.stores[base]
-    trusted = ISSUERS[AuthorityName.ZOOKEEPER][0].certificate
+    trusted = ISSUERS[CaName.ZOOKEEPER][0].certificate
     assert store.keystore and store.truststore
     assert store.chain == (files.leaf.certificate,)
     assert store.trusted == (trusted,)
     assert store.key_spki_sha256 == keys.spki_sha256(files.leaf.key)
     assert store.asked == keys.spki_sha256(new)
     assert not store.left_over
-    assert seen.stores[absent] == StoreObservation()
-    assert set(seen.files) == set(files.paths.all())
+    assert seen.stores[absent] == ObservedStore()
+    assert set(seen.files) == set(files.paths.all_paths())
     assert "PRIVATE KEY" not in said
     assert not files.stores.password or files.stores.password not in said
     other = next(item for item in StoreType if item is not store_type)
@@ -232,13 +244,13 @@ def test_stores_behind_one_that_cannot_be_read_do_not_look_empty(tmp_path):
 @needs_openssl
 def test_no_key_is_printed_when_a_certificate_before_it_has_no_end(tmp_path):
     files = Files(tmp_path / "s", profiles.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM)
-    certificate = keystores.pem_truststore([files.leaf.certificate])
+    certificate = keystores.encode_pem_certificates([files.leaf.certificate])
     half = certificate[: len(certificate) // 2] + b"\n"
     Path(files.paths.keystore).write_bytes(half + files.stores.keystore)
     Path(files.paths.truststore).write_bytes(half)
     seen, said = observed(str(tmp_path / "s/store"), store_type=StoreType.PEM)
     assert "PRIVATE KEY" not in said
-    assert keys.to_pem(files.leaf.key).decode().splitlines()[1] not in said
+    assert keys.private_key_to_pem(files.leaf.key).decode().splitlines()[1] not in said
     (store,) = seen.stores.values()
     assert store.keystore and store.truststore
     assert (store.chain, store.trusted) == ((), ())
@@ -300,7 +312,7 @@ def test_brokers_accept_each_other(tmp_path, key_type):
     [
         (profiles.broker_internal(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
         (profiles.broker_client_listener(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
-        (profiles.zookeeper_server(CLUSTER, "host"), profiles.broker_zookeeper_client(CLUSTER)),
+        (profiles.zookeeper_server(CLUSTER, "host"), profiles.zookeeper_client_cert_spec(CLUSTER)),
         (profiles.zookeeper_server(CLUSTER, "host"), profiles.zookeeper_server(CLUSTER, "other")),
     ],
 )
@@ -313,7 +325,7 @@ def test_who_may_connect_where(tmp_path, server, client):
     ("server", "client"),
     [
         (profiles.broker_internal(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
-        (profiles.broker_internal(CLUSTER, "host"), profiles.broker_zookeeper_client(CLUSTER)),
+        (profiles.broker_internal(CLUSTER, "host"), profiles.zookeeper_client_cert_spec(CLUSTER)),
         (profiles.broker_client_listener(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
         (profiles.zookeeper_server(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
         (profiles.zookeeper_server(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
@@ -343,7 +355,7 @@ UNSUITABLE = "unsuitable certificate purpose"
         (KAFKA1, profiles.operator(CLUSTER, "admin"), "10.0.0.2", r"mismatch|not valid for"),
         (profiles.client(CLUSTER, "host"), profiles.client(CLUSTER, "peer"), "host", UNSUITABLE),
         (
-            profiles.broker_zookeeper_client(CLUSTER),
+            profiles.zookeeper_client_cert_spec(CLUSTER),
             profiles.zookeeper_server(CLUSTER, "peer"),
             "host",
             UNSUITABLE,
@@ -378,12 +390,17 @@ def test_java_handshake_between_pkcs12_stores(tmp_path, accepted):
     if not accepted:
         # Trusts the server, so that it is the server who refuses.
         Path(client.paths.truststore).write_bytes(
-            keystores.pkcs12_truststore(
-                [ISSUERS[AuthorityName.CLUSTER][0].certificate], client.stores.password
+            keystores.encode_pkcs12_truststore(
+                [ISSUERS[CaName.CLUSTER][0].certificate], client.stores.password
             )
         )
     result = subprocess.run(
-        [*JAVA, str(DATA / "TlsHandshake.java"), *server.paths.all(), *client.paths.all()],
+        [
+            *JAVA,
+            str(DATA / "TlsHandshake.java"),
+            *server.paths.all_paths(),
+            *client.paths.all_paths(),
+        ],
         stdout=subprocess.PIPE,
         text=True,
         check=False,
@@ -398,7 +415,7 @@ def test_java_handshake_between_pkcs12_stores(tmp_path, accepted):
 
 
 def test_how_far_a_clock_is_ahead_is_told_for_certain():
-    fact = ClockAhead()
+    fact = ClockOffset()
     said = subprocess.check_output(["sh", "-c", fact.command().get_raw_value()], text=True)
     assert fact.process(said.splitlines()) == 0
     hour = [f"{time.time() + 3600}", END], [f"{time.time() - 3600}", END]

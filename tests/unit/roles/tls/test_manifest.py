@@ -13,7 +13,7 @@ import pytest
 from strongbox.operator_io import atomic_write
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls import role, trust_anchors
-from strongbox.roles.tls.certificates import HostCertificates, Store
+from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
 from strongbox.roles.tls.pki import (
     authority,
     ca_lifecycle,
@@ -23,38 +23,38 @@ from strongbox.roles.tls.pki import (
     profiles,
     signed_statement,
 )
-from strongbox.roles.tls.pki.authority import AuthorityError, Keyring, Stage
+from strongbox.roles.tls.pki.authority import CaError, CaKeyring, RotationStage
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.manifest import ManifestError
 from strongbox.roles.tls.pki.passphrase import Passphrase
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.pki.signed_statement import Statement
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki.signed_statement import SignedStatement
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import StoreObservation
+from strongbox.roles.tls.store_diff import ObservedStore
 
 from .ca_directory import NOW, PASSPHRASE, as_released, load, plant, remove_manifests, rotate
 from .tls_support import CLUSTER, YEAR, FastAge, make_authority, pem
 
-NAME = AuthorityName.CLUSTER
+NAME = CaName.CLUSTER
 SPECS = {
-    AuthorityName.CLUSTER: profiles.broker_internal(CLUSTER, "kafka1"),
-    AuthorityName.CLIENTS: profiles.broker_client_listener(CLUSTER, "kafka1"),
-    AuthorityName.ZOOKEEPER: profiles.broker_zookeeper_client(CLUSTER),
+    CaName.CLUSTER: profiles.broker_internal(CLUSTER, "kafka1"),
+    CaName.CLIENTS: profiles.broker_client_listener(CLUSTER, "kafka1"),
+    CaName.ZOOKEEPER: profiles.zookeeper_client_cert_spec(CLUSTER),
 }
-LIVE = [Stage.ANNOUNCED, Stage.OFFERED, Stage.ISSUING]
-NO_PASSPHRASE = Keyring(lambda: pytest.fail("the passphrase was read"))
+LIVE = [RotationStage.ANNOUNCED, RotationStage.OFFERED, RotationStage.ISSUING]
+NO_PASSPHRASE = CaKeyring(lambda: pytest.fail("the passphrase was read"))
 
 
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda _: None)
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
-    monkeypatch.setattr(role, "now", lambda: NOW)
-    return ca_lifecycle.create(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder
+    monkeypatch.setattr(role, "get_run_time", lambda: NOW)
+    return ca_lifecycle.create_initial_cas(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder
 
 
 def keyring():
-    return Keyring(lambda: PASSPHRASE)
+    return CaKeyring(lambda: PASSPHRASE)
 
 
 class Host:
@@ -63,65 +63,73 @@ class Host:
     def __init__(self, folder, new=False, ca_signed=False):
         self.folder = folder
         settings = TlsSettings.load({"tls_ca_dir": str(folder.parent)})
-        stores = {str(name): Store(spec) for name, spec in SPECS.items()}
+        stores = {str(name): StoreSpec(spec) for name, spec in SPECS.items()}
         self.certificates = HostCertificates("a", CLUSTER, "a", "java", settings, "kafka", stores)
         self.seen = {
-            str(name): StoreObservation(
+            str(name): ObservedStore(
                 trusted=() if new else load(folder).trusted(name, NOW), ca_signed=ca_signed
             )
             for name in SPECS
         }
 
     def prove(self, keys=None):
-        trust_anchors.prove(self.certificates, self.seen, load(self.folder), NOW, keys or keyring())
+        trust_anchors.authenticate_host_cas(
+            self.certificates, self.seen, load(self.folder), NOW, keys or keyring()
+        )
 
     def verify(self):
-        return role.authentication_failures(self.certificates, self.seen)
+        return role.find_ca_directory_problems(self.certificates, self.seen)
 
     def refuses(self, reason):
-        with pytest.raises(AuthorityError, match=reason):
+        with pytest.raises(CaError, match=reason):
             self.prove()
         assert self.verify()
 
 
 def forge(folder, name, *signers):
     """Write a manifest that covers the directory, signed with these keys."""
-    found = manifest.Manifest(load(folder), name, NOW, None)
-    found.write(found.contents, signers)
+    found = manifest.CaManifest(load(folder), name, NOW, None)
+    found.sign_and_write(found.required_entries, signers)
 
 
 def retire_first(folder):
     """Finish a rotation. Return the manifest from before g1 was retired."""
-    rotate(folder, NAME, Stage.ISSUING)
-    before = manifest.path_of(folder, NAME).read_bytes()
-    ca_lifecycle.advance(load(folder).generation(NAME, 1), Stage.RETIRED)
-    assert manifest.load(load(folder), NAME, NOW).lists_retired_as_trusted
-    manifest.update(load(folder), NAME, keyring(), NOW)
-    assert not manifest.load(load(folder), NAME, NOW).lists_retired_as_trusted
+    rotate(folder, NAME, RotationStage.ISSUING)
+    before = manifest.manifest_path(folder, NAME).read_bytes()
+    ca_lifecycle.set_rotation_stage(load(folder).generation(NAME, 1), RotationStage.RETIRED)
+    assert manifest.load_checked_manifest(load(folder), NAME, NOW).lists_retired_as_trusted
+    manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
+    assert not manifest.load_checked_manifest(load(folder), NAME, NOW).lists_retired_as_trusted
     return before
 
 
 @pytest.mark.parametrize("key_type", KeyType)
 def test_a_signature_covers_the_type_and_every_entry(key_type):
     item, key = make_authority(NAME, key_type=key_type)
-    data = Statement("a", frozenset({"b", "c"})).signed_with([key]).encode()
-    assert signed_statement.parse(data.decode().encode("utf-16")).is_signed_by(item.certificate)
-    assert not signed_statement.parse(data).is_signed_by(make_authority(NAME)[0].certificate)
+    data = SignedStatement("a", frozenset({"b", "c"})).signed_with([key]).encode()
+    assert signed_statement.parse_signed_statement(data.decode().encode("utf-16")).is_signed_by(
+        item.certificate
+    )
+    assert not signed_statement.parse_signed_statement(data).is_signed_by(
+        make_authority(NAME)[0].certificate
+    )
     for change in ({"type": "b"}, {"entries": ["b"]}, {"entries": ["b", "c", "d"]}):
         changed = json.dumps(json.loads(data) | change).encode()
-        assert not signed_statement.parse(changed).is_signed_by(item.certificate)
+        assert not signed_statement.parse_signed_statement(changed).is_signed_by(item.certificate)
 
 
 @pytest.mark.parametrize(
     "data", ["", "[]", "{}", '{"type": "", "entries": [1], "signatures": []}', "<<<<<<< HEAD"]
 )
 def test_a_damaged_manifest_is_refused(folder, data):
-    manifest.path_of(folder, NAME).write_text(data)
+    manifest.manifest_path(folder, NAME).write_text(data)
     Host(folder).refuses("is damaged: find out who changed")
 
 
 def test_the_manifest_of_another_ca_is_refused(folder):
-    shutil.copy(manifest.path_of(folder, AuthorityName.CLIENTS), manifest.path_of(folder, NAME))
+    shutil.copy(
+        manifest.manifest_path(folder, CaName.CLIENTS), manifest.manifest_path(folder, NAME)
+    )
     Host(folder).refuses("not this CA's manifest")
 
 
@@ -134,8 +142,8 @@ def test_a_host_accepts_a_signed_successor_without_the_passphrase(folder, stage)
 
 
 @pytest.mark.parametrize("directory", ["signed", "released", "forged"])
-@pytest.mark.parametrize("stage", Stage)
-@pytest.mark.parametrize("name", AuthorityName)
+@pytest.mark.parametrize("stage", RotationStage)
+@pytest.mark.parametrize("name", CaName)
 def test_a_planted_generation_is_refused(folder, name, stage, directory):
     hosts = Host(folder), Host(folder, new=True)
     if directory == "released":
@@ -170,7 +178,9 @@ def test_a_replaced_g1_that_signs_the_real_g2_is_refused(folder):
 
 def test_a_new_host_refuses_a_replaced_directory(folder):
     shutil.rmtree(folder)
-    ca_lifecycle.create(folder.parent, CLUSTER, Passphrase("somebody else's words"), NOW)
+    ca_lifecycle.create_initial_cas(
+        folder.parent, CLUSTER, Passphrase("somebody else's words"), NOW
+    )
     Host(folder, new=True).refuses("the passphrase does not decrypt .* is not trusted")
 
 
@@ -180,7 +190,7 @@ def test_a_retired_generation_is_not_trusted_again(folder):
     (folder / "cluster-g1.retired.crt").rename(folder / "cluster-g1.crt")
     for each in (host, new):
         each.refuses("has no signature for cluster-g1.crt")
-    manifest.path_of(folder, NAME).write_bytes(before)
+    manifest.manifest_path(folder, NAME).write_bytes(before)
     host.refuses("the host has replaced it with the newer CA generation g2")
     (folder / "cluster-g2.crt").rename(folder / "cluster-g2.retired.crt")
     new.refuses("which no CA rotation produces")
@@ -190,7 +200,7 @@ def test_a_leaked_retired_key_signs_no_new_generation(folder):
     leaked = keyring().key(load(folder).generation(NAME, 1))
     retire_first(folder)
     host = Host(folder)
-    certificate = ca_lifecycle.self_signed(CLUSTER, NAME, 3, leaked, 9, NOW)
+    certificate = ca_lifecycle.build_ca_certificate(CLUSTER, NAME, 3, leaked, 9, NOW)
     (folder / "cluster-g3.crt").write_bytes(pem(certificate))
     shutil.copy(folder / "cluster-g1.key.age", folder / "cluster-g3.key.age")
     forge(folder, NAME, leaked)
@@ -202,7 +212,7 @@ def test_a_leaked_retired_key_signs_no_new_generation(folder):
 def test_a_rotation_does_not_reuse_a_planted_copy_of_a_retired_key(folder):
     retire_first(folder)
     shutil.copy(folder / "cluster-g1.key.age", folder / "cluster-g3.key.age")
-    rotate(folder, NAME, Stage.ANNOUNCED)
+    rotate(folder, NAME, RotationStage.ANNOUNCED)
     assert len({keys.spki_sha256(it.certificate) for it in load(folder).generations[NAME]}) == 3
 
 
@@ -211,7 +221,7 @@ def test_removed_manifests_are_detected_by_hosts_and_by_the_keys(folder):
     remove_manifests(folder)
     new.refuses("is missing, though this CA directory was signed")
     with pytest.raises(ManifestError, match="is missing"):
-        rotate(folder, NAME, Stage.ANNOUNCED)
+        rotate(folder, NAME, RotationStage.ANNOUNCED)
     as_released(folder)
     host.refuses("is missing, though this CA directory was signed")
 
@@ -224,14 +234,14 @@ def test_a_released_directory_in_the_middle_of_a_rotation_works(folder, stage):
     Host(folder).prove(NO_PASSPHRASE)
     assert Host(folder).verify() == []
     behind.prove()
-    manifest.update(load(folder), NAME, keyring(), NOW)
-    behind.prove(keyring() if stage is Stage.ISSUING else NO_PASSPHRASE)
+    manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
+    behind.prove(keyring() if stage is RotationStage.ISSUING else NO_PASSPHRASE)
 
 
 def test_the_issuer_of_a_host_s_certificate_replaces_a_lost_truststore(folder):
     host = Host(folder)
     issued = keyring().issue(SPECS[NAME], load(folder).current(NAME, NOW), YEAR, NOW)
-    host.seen[NAME] = StoreObservation(True, (issued.certificate,))
+    host.seen[NAME] = ObservedStore(True, (issued.certificate,))
     host.prove(NO_PASSPHRASE)
 
 
@@ -239,13 +249,13 @@ def test_the_issuer_of_a_host_s_certificate_replaces_a_lost_truststore(folder):
 def test_an_expired_generation_signs_its_successor(folder, released):
     shutil.rmtree(folder)
     then = NOW - datetime.timedelta(days=9)
-    expired = ca_lifecycle.create(folder.parent, CLUSTER, PASSPHRASE, then, days=1)
+    expired = ca_lifecycle.create_initial_cas(folder.parent, CLUSTER, PASSPHRASE, then, days=1)
     if released:
         as_released(folder)
-    rotate(folder, NAME, Stage.ISSUING)
-    ca_lifecycle.advance(load(folder).generation(NAME, 1), Stage.RETIRED)
-    anchor = [expired.generation(NAME, 1).certificate]
-    manifest.load(load(folder), NAME, NOW).prove(NO_PASSPHRASE, anchor)
+    rotate(folder, NAME, RotationStage.ISSUING)
+    ca_lifecycle.set_rotation_stage(load(folder).generation(NAME, 1), RotationStage.RETIRED)
+    anchor = [expired.get_generation(NAME, 1).certificate]
+    manifest.load_checked_manifest(load(folder), NAME, NOW).authenticate(NO_PASSPHRASE, anchor)
 
 
 @pytest.mark.parametrize("released", [False, True])
@@ -263,11 +273,13 @@ def test_a_killed_rotation_leaves_a_valid_directory(folder, monkeypatch, killed_
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
         patch.setattr(atomic_write, "sync_folder", sync_folder)
-        ca_lifecycle.announce(load(folder), NAME, PASSPHRASE, NOW)
+        ca_lifecycle.create_next_generation(load(folder), NAME, PASSPHRASE, NOW)
     host.prove(NO_PASSPHRASE)
     key = (folder / "cluster-g2.key.age").read_bytes()
     has_certificate = killed_at == 3
-    assert (rotate(folder, NAME, Stage.ANNOUNCED).key_path.read_bytes() == key) == has_certificate
+    assert (
+        rotate(folder, NAME, RotationStage.ANNOUNCED).key_path.read_bytes() == key
+    ) == has_certificate
     host.prove(NO_PASSPHRASE)
 
 
@@ -276,7 +288,7 @@ def test_two_commands_do_not_sign_at_once(folder):
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         with pytest.raises(ManifestError, match="another command is signing"):
-            manifest.update(load(folder), NAME, keyring(), NOW)
+            manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
     finally:
         os.close(descriptor)
 
@@ -284,21 +296,21 @@ def test_two_commands_do_not_sign_at_once(folder):
 def test_the_directory_of_data_format_5_opens():
     """The fixture is in the middle of a rotation, with an external root and a writer's key."""
     data = Path(__file__).parents[3] / "data/format-5"
-    found = authority.load(data / "ca", CLUSTER)
-    then = found.generation(AuthorityName.CLIENTS, 2).certificate.not_valid_before_utc
-    secret = Keyring(lambda: Passphrase((data / "ca-passphrase").read_text().strip()))
-    clients = manifest.load(found, AuthorityName.CLIENTS, then)
-    assert clients.signed.entries == {*clients.contents, *clients.outputs()}
+    found = authority.load_cluster_cas(data / "ca", CLUSTER)
+    then = found.get_generation(CaName.CLIENTS, 2).certificate.not_valid_before_utc
+    secret = CaKeyring(lambda: Passphrase((data / "ca-passphrase").read_text().strip()))
+    clients = manifest.load_checked_manifest(found, CaName.CLIENTS, then)
+    assert clients.signed.entries == {*clients.required_entries, *clients.load_output_entries()}
     kinds = sorted(entry.split()[0] for entry in clients.signed.entries)
     assert kinds == ["generation", "generation", "output", "root", "trusted", "trusted", "writer"]
-    clients.prove(NO_PASSPHRASE, [clients.generations[0].certificate])
+    clients.authenticate(NO_PASSPHRASE, [clients.generations[0].certificate])
     for name in found.generations:
-        assert manifest.load(found, name, then).prove(secret).signed
-    assert secret.label(clients.generations[1]).endswith(": payments clients g2")
+        assert manifest.load_checked_manifest(found, name, then).authenticate(secret).signed
+    assert secret.get_key_label(clients.generations[1]).endswith(": payments clients g2")
 
 
 def proven(folder):
-    return manifest.load(load(folder), NAME, NOW).prove(keyring())
+    return manifest.load_checked_manifest(load(folder), NAME, NOW).authenticate(keyring())
 
 
 def plant_expired(folder):
@@ -306,7 +318,9 @@ def plant_expired(folder):
     key = plant(folder, NAME, 1)
 
     def certify(days):
-        made = ca_lifecycle.self_signed(CLUSTER, NAME, 1, key, days, NOW - datetime.timedelta(9))
+        made = ca_lifecycle.build_ca_certificate(
+            CLUSTER, NAME, 1, key, days, NOW - datetime.timedelta(9)
+        )
         (folder / "cluster-g1.crt").write_bytes(pem(made))
 
     certify(1)
@@ -319,7 +333,7 @@ def test_a_real_generation_proves_no_manifest_that_it_has_not_signed(folder, new
     (folder / "cluster-g2.crt").rename(folder / "cluster-g2.offered.crt")
     planted = [plant(folder, NAME, 1)]
     if not newest:
-        planted.append(plant(folder, NAME, 3, Stage.ANNOUNCED))
+        planted.append(plant(folder, NAME, 3, RotationStage.ANNOUNCED))
     forge(folder, NAME, *planted)
     with pytest.raises(
         ManifestError, match="do not match" if newest else "no CA rotation produces"
@@ -331,7 +345,7 @@ def test_an_expired_generation_is_not_adopted_as_trusted(folder):
     retire_first(folder)
     as_released(folder)
     renew = plant_expired(folder)
-    manifest.update(load(folder), NAME, keyring(), NOW)
+    manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
     renew()
     with pytest.raises(ManifestError, match=r"has no signature for cluster-g1\.crt"):
         proven(folder)
@@ -340,24 +354,26 @@ def test_an_expired_generation_is_not_adopted_as_trusted(folder):
 def test_an_expired_generation_alone_proves_nothing(folder):
     plant_expired(folder)
     remove_manifests(folder)
-    with pytest.raises(AuthorityError, match=r"cluster-g1\.crt is not trusted"):
+    with pytest.raises(CaError, match=r"cluster-g1\.crt is not trusted"):
         proven(folder)
 
 
 def test_verification_reports_writer_keys_that_were_never_signed(folder):
     as_released(folder)
     assert Host(folder).verify() == []
-    signing_keys.record(folder / "issued", "orders", signing_keys.new())
+    signing_keys.add_accepted_key(folder / "issued", "orders", signing_keys.generate_signing_key())
     assert ["writer-orders.pem is not signed" in line for line in Host(folder).verify()] == [True]
 
 
 def test_a_later_ca_gets_the_passphrase_of_the_rotated_ones(folder):
-    for name in (NAME, AuthorityName.CLIENTS):
-        rotate(folder, name, Stage.ISSUING)
+    for name in (NAME, CaName.CLIENTS):
+        rotate(folder, name, RotationStage.ISSUING)
     for path in folder.glob("zookeeper*"):
         path.unlink()
-    with pytest.raises(authority.WrongPassphrase):
-        ca_lifecycle.create(folder.parent, CLUSTER, Passphrase("a mistyped passphrase"), NOW)
+    with pytest.raises(authority.WrongPassphraseError):
+        ca_lifecycle.create_initial_cas(
+            folder.parent, CLUSTER, Passphrase("a mistyped passphrase"), NOW
+        )
 
 
 @pytest.mark.parametrize("line", ["compression: lz4\\", "location: /a\vssl.truststore.location=/b"])
@@ -365,23 +381,26 @@ def test_a_record_cannot_add_lines_to_a_bundle(folder, line):
     (folder / "issued").mkdir()
     certificate = pem(load(folder).generation(NAME, 1).certificate)
     (folder / "issued/client-app.pem").write_bytes(f"{line}\n".encode() + certificate * 2)
-    with pytest.raises(issued_certificates.IdentityError, match="records an invalid 'out'"):
-        issued_certificates.load(folder)
+    with pytest.raises(issued_certificates.IssuedRecordError, match="records an invalid 'out'"):
+        issued_certificates.load_identity_records(folder)
 
 
 def test_a_key_left_by_someone_with_the_passphrase_is_reported_and_not_used(folder):
-    key, path = keys.generate(KeyType.EC_P256), folder / "cluster-g2.key.age"
-    labelled = f"{authority.key_label(CLUSTER, NAME, 2)}\n".encode() + keys.to_pem(key)
+    key, path = keys.generate_private_key(KeyType.EC_P256), folder / "cluster-g2.key.age"
+    labelled = (
+        f"{authority.format_ca_key_label(CLUSTER, NAME, 2)}\n".encode()
+        + keys.private_key_to_pem(key)
+    )
     path.write_bytes(FastAge.encrypt(labelled, PASSPHRASE.reveal()))
     assert [f"{path} has no certificate" in line for line in Host(folder).verify()] == [True]
-    made = rotate(folder, NAME, Stage.ANNOUNCED)
+    made = rotate(folder, NAME, RotationStage.ANNOUNCED)
     assert keys.spki_sha256(made.certificate) != keys.spki_sha256(key)
     assert Host(folder).verify() == []
 
 
 def test_a_successor_cannot_have_the_key_that_it_replaces(folder):
     host, key = Host(folder), keyring().key(load(folder).generation(NAME, 1))
-    made = ca_lifecycle.self_signed(CLUSTER, NAME, 2, key, 99, NOW)
+    made = ca_lifecycle.build_ca_certificate(CLUSTER, NAME, 2, key, 99, NOW)
     (folder / "cluster-g2.announced.crt").write_bytes(pem(made))
     shutil.copy(folder / "cluster-g1.key.age", folder / "cluster-g2.key.age")
     forge(folder, NAME, key)
@@ -390,7 +409,7 @@ def test_a_successor_cannot_have_the_key_that_it_replaces(folder):
 
 def test_a_rotation_drops_an_output_folder_that_no_record_names(folder):
     hidden = "output admin@operators /mnt/share"
-    manifest.update(load(folder), NAME, keyring(), NOW, [hidden])
+    manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW, [hidden])
     assert hidden in proven(folder).signed.entries
-    rotate(folder, NAME, Stage.ANNOUNCED)
+    rotate(folder, NAME, RotationStage.ANNOUNCED)
     assert hidden not in proven(folder).signed.entries

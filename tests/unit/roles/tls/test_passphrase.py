@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.tls.pki import passphrase
-from strongbox.roles.tls.pki.authority import _decrypt
+from strongbox.roles.tls.pki.authority import _decrypt_with_any_variant
 from strongbox.roles.tls.pki.passphrase import (
     Passphrase,
     PassphraseError,
     PassphraseSource,
-    read,
-    take,
+    capture_passphrase_variable,
+    read_ca_passphrase,
 )
 
 from .tls_support import FastAge, canary
@@ -27,7 +27,7 @@ def write(path, data, mode=0o600):
 @pytest.mark.parametrize("ending", [b"", b"\n", b"\r\n"])
 def test_file(tmp_path, ending):
     secret = canary()
-    assert read(write(tmp_path / "p", secret.encode() + ending)).reveal() == secret
+    assert read_ca_passphrase(write(tmp_path / "p", secret.encode() + ending)).reveal() == secret
 
 
 @pytest.mark.parametrize(
@@ -35,16 +35,21 @@ def test_file(tmp_path, ending):
     ["\ufeffsix words", " six words \r\n", "\xa0six words\u200b\n\n"],
 )
 def test_what_an_editor_leaves_around_it_does_not_count(tmp_path, data):
-    found = read(write(tmp_path / "p", data.encode()))
+    found = read_ca_passphrase(write(tmp_path / "p", data.encode()))
     assert found.reveal() == "six words"
     assert found.readings == ("six words", data.removesuffix("\n").removesuffix("\r"))
-    assert read(write(tmp_path / "p", "six words".encode("utf-16"))).reveal() == "six words"
+    assert (
+        read_ca_passphrase(write(tmp_path / "p", "six words".encode("utf-16"))).reveal()
+        == "six words"
+    )
 
 
 def test_keys_made_when_it_counted_still_open(tmp_path):
     data = b"\xef\xbb\xbfsix words that nobody knows\n"
     key = FastAge.encrypt(b"a key", data.decode().strip("\n"))
-    assert _decrypt(key, read(write(tmp_path / "p", data))) == b"a key"
+    assert (
+        _decrypt_with_any_variant(key, read_ca_passphrase(write(tmp_path / "p", data))) == b"a key"
+    )
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604, 0o666, 0o620])
@@ -52,7 +57,7 @@ def test_file_of_others_is_refused_with_the_remedy(tmp_path, mode):
     path = tmp_path / "the file"
     secret = canary()
     with pytest.raises(PassphraseError) as error:
-        read(write(path, secret.encode(), mode))
+        read_ca_passphrase(write(path, secret.encode(), mode))
     assert f"chmod 600 '{path}'" in str(error.value)
     assert secret not in str(error.value)
 
@@ -72,19 +77,19 @@ def test_file_of_others_is_refused_with_the_remedy(tmp_path, mode):
 def test_unusable_content(tmp_path, data, reason):
     secret = canary()
     with pytest.raises(PassphraseError, match=reason) as error:
-        read(write(tmp_path / "p", data.replace(b"{canary}", secret.encode())))
+        read_ca_passphrase(write(tmp_path / "p", data.replace(b"{canary}", secret.encode())))
     assert secret not in str(error.value)
     assert error.value.__cause__ is None
 
 
 def test_missing_file(tmp_path):
     with pytest.raises(PassphraseError, match="No such file"):
-        read(PassphraseSource(file=str(tmp_path / "absent")))
+        read_ca_passphrase(PassphraseSource(file=str(tmp_path / "absent")))
 
 
 def test_command_runs_without_a_shell():
     source = PassphraseSource(command=("printf", "%s\n", "a b;$HOME"))
-    assert read(source).reveal() == "a b;$HOME"
+    assert read_ca_passphrase(source).reveal() == "a b;$HOME"
 
 
 @pytest.mark.parametrize(
@@ -101,7 +106,7 @@ def test_failing_command_shows_neither_arguments_nor_output(command, reason):
     secret = canary()
     source = PassphraseSource(command=tuple(word.replace("{canary}", secret) for word in command))
     with pytest.raises(PassphraseError, match=reason) as error:
-        read(source)
+        read_ca_passphrase(source)
     assert secret not in str(error.value)
     assert secret not in repr(source)
     assert error.value.__cause__ is None
@@ -112,24 +117,24 @@ def test_variable_is_gone_once_read_and_still_known():
     name = f"TEST_{secret[-8:].upper()}"
     environment = {name: secret}
     source = PassphraseSource(variable=name)
-    assert read(source, environment).reveal() == secret
+    assert read_ca_passphrase(source, environment).reveal() == secret
     assert environment == {}
-    assert read(source, environment).reveal() == secret
+    assert read_ca_passphrase(source, environment).reveal() == secret
 
 
 def test_what_was_taken_before_is_read_later():
     secret = canary()
     name = f"TEST_{secret[-8:].upper()}"
     environment = {name: secret}
-    take(name, environment)
+    capture_passphrase_variable(name, environment)
     assert environment == {}
-    take(name, environment)
-    assert read(PassphraseSource(variable=name), environment).reveal() == secret
+    capture_passphrase_variable(name, environment)
+    assert read_ca_passphrase(PassphraseSource(variable=name), environment).reveal() == secret
 
 
 def test_missing_variable_names_the_choices():
     with pytest.raises(PassphraseError, match="set NOT_SET, or tls_passphrase_file or"):
-        read(PassphraseSource(variable="NOT_SET"), {})
+        read_ca_passphrase(PassphraseSource(variable="NOT_SET"), {})
 
 
 def test_variable_is_not_inherited_nor_shown_by_the_kernel():
@@ -158,9 +163,9 @@ def test_variable_is_not_inherited_nor_shown_by_the_kernel():
 
 @pytest.mark.parametrize("value", ["", "eleven char"])
 def test_too_short_for_new_keys(value):
-    passphrase.require_strong(Passphrase("twelve chars"))
+    passphrase.require_strong_passphrase(Passphrase("twelve chars"))
     with pytest.raises(PassphraseError, match="shorter than 12") as error:
-        passphrase.require_strong(Passphrase(value))
+        passphrase.require_strong_passphrase(Passphrase(value))
     assert not value or value not in str(error.value)
 
 

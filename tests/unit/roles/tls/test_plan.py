@@ -12,28 +12,28 @@ from hypothesis import strategies as st
 from strongbox.roles.tls.pki import keys, keystores, profiles
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.keystores import StoreError, StoreType
-from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf
-from strongbox.roles.tls.plan import decide, stranger_of
+from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf
+from strongbox.roles.tls.plan import decide_store_action, describe_ca_mismatch
 from strongbox.roles.tls.store_diff import (
-    Reason,
-    StoreObservation,
-    StoreWanted,
-    summary,
-    trust_summary,
-    wanted_summary,
+    DesiredStore,
+    ObservedStore,
+    StoreChangeReason,
+    summarize_certificate,
+    summarize_desired_certificate,
+    summarize_truststore,
 )
 from tests.examples import examples
 
 from .tls_support import CLUSTER, NOW, YEAR, build, make_authority
 
 DAY = datetime.timedelta(days=1)
-FIRST, FIRST_KEY = make_authority(AuthorityName.CLUSTER, 1)
-SECOND, SECOND_KEY = make_authority(AuthorityName.CLUSTER, 2)
+FIRST, FIRST_KEY = make_authority(CaName.CLUSTER, 1)
+SECOND, SECOND_KEY = make_authority(CaName.CLUSTER, 2)
 # The same subject as the first, made a second time: only the signature tells.
-AGAIN, AGAIN_KEY = make_authority(AuthorityName.CLUSTER, 1)
-ENDING, ENDING_KEY = make_authority(AuthorityName.CLUSTER, 1, days=40)
+AGAIN, AGAIN_KEY = make_authority(CaName.CLUSTER, 1)
+ENDING, ENDING_KEY = make_authority(CaName.CLUSTER, 1, days=40)
 SPEC = profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"])
-WANTED = StoreWanted(
+WANTED = DesiredStore(
     SPEC,
     FIRST.certificate,
     (FIRST.certificate,),
@@ -44,11 +44,11 @@ WANTED = StoreWanted(
 
 
 def issue(spec=SPEC, issuer=FIRST.certificate, key=FIRST_KEY, now=NOW, lifetime=YEAR):
-    return profiles.issue(spec, issuer, key, lifetime, now)
+    return profiles.issue_leaf_certificate(spec, issuer, key, lifetime, now)
 
 
 def observe(made, *trusted):
-    return StoreObservation(
+    return ObservedStore(
         True, (made.certificate,), keys.spki_sha256(made.key), True, trusted or (FIRST.certificate,)
     )
 
@@ -57,17 +57,17 @@ GOOD = issue()
 
 
 def reasons(seen, wanted=WANTED, now=NOW):
-    return set(decide(seen, wanted, now).reasons)
+    return set(decide_store_action(seen, wanted, now).reasons)
 
 
 def test_a_good_store_is_left_alone():
-    decision = decide(observe(GOOD), WANTED, NOW)
-    assert decision.nothing_to_do
-    assert not decision.writes and not decision.remove_left_over
+    decision = decide_store_action(observe(GOOD), WANTED, NOW)
+    assert decision.is_up_to_date
+    assert not decision.writes_truststore and not decision.has_other_type_files
     assert str(decision) == "nothing to do"
-    decision = decide(replace(observe(GOOD), left_over=True), WANTED, NOW)
-    assert decision.reasons == {Reason.LEFT_OVER}
-    assert decision.remove_left_over and not decision.writes
+    decision = decide_store_action(replace(observe(GOOD), left_over=True), WANTED, NOW)
+    assert decision.reasons == {StoreChangeReason.LEFT_OVER}
+    assert decision.has_other_type_files and not decision.writes_truststore
 
 
 def issued(**change):
@@ -81,55 +81,64 @@ SECOND_ISSUES = {"issuer": SECOND.certificate, "known": (FIRST.certificate, SECO
 @pytest.mark.parametrize(
     ("seen", "wanted", "reasons", "shown"),
     [
-        (StoreObservation(), {}, {Reason.MISSING, Reason.TRUST_MISSING}, ""),
+        (ObservedStore(), {}, {StoreChangeReason.MISSING, StoreChangeReason.TRUST_MISSING}, ""),
         (
-            StoreObservation(left_over=True),
+            ObservedStore(left_over=True),
             {},
-            {Reason.MISSING, Reason.TRUST_MISSING, Reason.LEFT_OVER},
+            {
+                StoreChangeReason.MISSING,
+                StoreChangeReason.TRUST_MISSING,
+                StoreChangeReason.LEFT_OVER,
+            },
             "files of the other store type remain",
         ),
-        (replace(observe(GOOD), chain=()), {}, {Reason.UNREADABLE}, ""),
+        (replace(observe(GOOD), chain=()), {}, {StoreChangeReason.UNREADABLE}, ""),
         (
             replace(observe(GOOD), key_spki_sha256=keys.spki_sha256(issue().key)),
             {},
-            {Reason.KEY_MISMATCH},
+            {StoreChangeReason.KEY_MISMATCH},
             "",
         ),
         (
             replace(observe(GOOD), key_spki_sha256=""),
             {},
-            {Reason.KEY_MISMATCH},
+            {StoreChangeReason.KEY_MISMATCH},
             "the key cannot be read",
         ),
         (
             observe(GOOD),
             SECOND_ISSUES,
-            {Reason.WRONG_ISSUER},
+            {StoreChangeReason.WRONG_ISSUER},
             "CA g1,O=payments -> CN=payments cluster CA g2",
         ),
         (
             replace(observe(GOOD), chain=(GOOD.certificate, FIRST.certificate)),
             {},
-            {Reason.CHAIN_CHANGED},
+            {StoreChangeReason.CHAIN_CHANGED},
             "",
         ),
-        (issued(common_name="kafka2"), {}, {Reason.SUBJECT_CHANGED}, ""),
-        (issued(unit="operators"), {}, {Reason.SUBJECT_CHANGED}, ""),
-        (issued(addresses=()), {}, {Reason.NAMES_CHANGED}, ""),
-        (issued(addresses=("10.0.0.9",)), {}, {Reason.NAMES_CHANGED}, "+IP:10.0.0.1 -IP:10.0.0.9"),
-        (issued(addresses=("10.0.0.1", "10.0.0.2")), {}, {Reason.NAMES_CHANGED}, ""),
-        (issued(dns_names=("kafka1", "lb")), {}, {Reason.NAMES_CHANGED}, ""),
-        (issued(dns_names=(), addresses=()), {}, {Reason.NAMES_CHANGED}, ""),
-        (issued(usages=(profiles.SERVER_AUTH,)), {}, {Reason.USAGE_CHANGED}, ""),
-        (issued(usages=(profiles.CLIENT_AUTH,)), {}, {Reason.USAGE_CHANGED}, ""),
-        (issued(key_type=KeyType.RSA_3072), {}, {Reason.KEY_TYPE_CHANGED}, ""),
+        (issued(common_name="kafka2"), {}, {StoreChangeReason.SUBJECT_CHANGED}, ""),
+        (issued(unit="operators"), {}, {StoreChangeReason.SUBJECT_CHANGED}, ""),
+        (issued(addresses=()), {}, {StoreChangeReason.NAMES_CHANGED}, ""),
+        (
+            issued(addresses=("10.0.0.9",)),
+            {},
+            {StoreChangeReason.NAMES_CHANGED},
+            "+IP:10.0.0.1 -IP:10.0.0.9",
+        ),
+        (issued(addresses=("10.0.0.1", "10.0.0.2")), {}, {StoreChangeReason.NAMES_CHANGED}, ""),
+        (issued(dns_names=("kafka1", "lb")), {}, {StoreChangeReason.NAMES_CHANGED}, ""),
+        (issued(dns_names=(), addresses=()), {}, {StoreChangeReason.NAMES_CHANGED}, ""),
+        (issued(usages=(profiles.SERVER_AUTH,)), {}, {StoreChangeReason.USAGE_CHANGED}, ""),
+        (issued(usages=(profiles.CLIENT_AUTH,)), {}, {StoreChangeReason.USAGE_CHANGED}, ""),
+        (issued(key_type=KeyType.RSA_3072), {}, {StoreChangeReason.KEY_TYPE_CHANGED}, ""),
     ],
 )
 def test_each_fault_leads_to_a_new_certificate(seen, wanted, reasons, shown):
-    decision = decide(seen, replace(WANTED, **wanted), NOW)
+    decision = decide_store_action(seen, replace(WANTED, **wanted), NOW)
     assert decision.reasons == reasons
     assert decision.issue
-    assert decision.remove_left_over == seen.left_over
+    assert decision.has_other_type_files == seen.left_over
     assert shown in str(decision)
 
 
@@ -142,34 +151,36 @@ def test_a_certificate_with_unparsable_names_is_unreadable():
     )
     broken = builder.sign(made.key, hashes.SHA256())
     seen = replace(observe(made), chain=(broken,))
-    decision = decide(seen, WANTED, NOW)
-    assert decision.reasons == {Reason.UNREADABLE}
+    decision = decide_store_action(seen, WANTED, NOW)
+    assert decision.reasons == {StoreChangeReason.UNREADABLE}
     # Nobody tries to show what it says.
-    assert decision.old is None and decision.issue
+    assert decision.current_certificate is None and decision.issue
 
 
 def test_who_has_missed_that_an_authority_was_dropped_is_shut_out():
     known = (FIRST.certificate, SECOND.certificate)
     wanted = replace(WANTED, issuer=SECOND.certificate, known=known, trusted=known)
-    assert not decide(observe(GOOD), wanted, NOW).shut_out
-    assert decide(observe(GOOD), replace(wanted, trusted=known[1:]), NOW).shut_out
-    assert decide(observe(GOOD), wanted, NOW + 366 * DAY).shut_out
+    assert not decide_store_action(observe(GOOD), wanted, NOW).needs_immediate_reissue
+    assert decide_store_action(
+        observe(GOOD), replace(wanted, trusted=known[1:]), NOW
+    ).needs_immediate_reissue
+    assert decide_store_action(observe(GOOD), wanted, NOW + 366 * DAY).needs_immediate_reissue
 
 
 def test_an_authority_that_is_not_here():
     """Its name may be the same: authorities made anew for a cluster that has some."""
     for known in ((FIRST.certificate,), (FIRST.certificate, SECOND.certificate)):
         made = issue(issuer=AGAIN.certificate, key=AGAIN_KEY)
-        decision = decide(observe(made), replace(WANTED, known=known), NOW)
-        assert decision.reasons == {Reason.FOREIGN}
+        decision = decide_store_action(observe(made), replace(WANTED, known=known), NOW)
+        assert decision.reasons == {StoreChangeReason.FOREIGN}
     only = replace(WANTED, issuer=SECOND.certificate, known=(SECOND.certificate,))
-    assert decide(observe(GOOD), only, NOW).reasons >= {Reason.FOREIGN}
+    assert decide_store_action(observe(GOOD), only, NOW).reasons >= {StoreChangeReason.FOREIGN}
 
 
 def stranger(seen, *known, outside=False, retired=0):
     """:param known: oldest first, of which so many are retired."""
     certificates = [item.certificate for item in known]
-    return stranger_of(seen, certificates, certificates[retired:][::-1], outside)
+    return describe_ca_mismatch(seen, certificates, certificates[retired:][::-1], outside)
 
 
 def test_authorities_of_this_cluster_that_are_not_here_are_strangers():
@@ -182,10 +193,10 @@ def test_authorities_of_this_cluster_that_are_not_here_are_strangers():
     assert "was issued by CN=payments cluster CA g2" in stranger(observe(successor), FIRST)
     assert "trusts CN=payments cluster CA g1" in stranger(observe(GOOD, AGAIN.certificate), FIRST)
     # Somebody else's is no sign of that, and is taken out of the truststore.
-    other, _ = make_authority(AuthorityName.CLIENTS)
+    other, _ = make_authority(CaName.CLIENTS)
     assert stranger(observe(GOOD, other.certificate), FIRST) == ""
     assert stranger(observe(successor), FIRST, outside=True) == ""
-    assert stranger(StoreObservation(), FIRST) == ""
+    assert stranger(ObservedStore(), FIRST) == ""
 
 
 def test_a_folder_in_which_a_dropped_authority_is_in_use_is_refused():
@@ -213,18 +224,18 @@ def test_an_authority_is_not_a_leaf():
     for extension in GOOD.certificate.extensions:
         if not isinstance(extension.value, x509.BasicConstraints):
             builder = builder.add_extension(extension.value, extension.critical)
-    made = Leaf(GOOD.key, builder.sign(FIRST_KEY, hashes.SHA256()))
-    assert reasons(observe(made)) == {Reason.USAGE_CHANGED}
+    made = IssuedLeaf(GOOD.key, builder.sign(FIRST_KEY, hashes.SHA256()))
+    assert reasons(observe(made)) == {StoreChangeReason.USAGE_CHANGED}
 
 
 def test_times():
     seen = observe(GOOD)
     # A third of 365 days and 5 minutes is left after 243 days and 8 hours.
     assert reasons(seen, now=NOW + 243 * DAY) == set()
-    assert reasons(seen, now=NOW + 244 * DAY) == {Reason.DUE}
-    assert reasons(seen, now=NOW + 365 * DAY) == {Reason.DUE}
-    assert reasons(seen, now=NOW + 366 * DAY) == {Reason.EXPIRED}
-    assert reasons(seen, now=NOW - DAY) == {Reason.NOT_YET_VALID}
+    assert reasons(seen, now=NOW + 244 * DAY) == {StoreChangeReason.DUE}
+    assert reasons(seen, now=NOW + 365 * DAY) == {StoreChangeReason.DUE}
+    assert reasons(seen, now=NOW + 366 * DAY) == {StoreChangeReason.EXPIRED}
+    assert reasons(seen, now=NOW - DAY) == {StoreChangeReason.NOT_YET_VALID}
 
 
 def test_renewal_is_not_due_when_a_new_one_would_end_no_later():
@@ -239,10 +250,10 @@ def test_renewal_is_not_due_when_a_new_one_would_end_no_later():
 def test_what_was_issued_before_a_moment_is_renewed():
     later = NOW + DAY
     asked = replace(WANTED, renew_before=later)
-    decision = decide(observe(GOOD), asked, later)
-    assert decision.reasons == {Reason.FORCED}
+    decision = decide_store_action(observe(GOOD), asked, later)
+    assert decision.reasons == {StoreChangeReason.FORCED}
     assert decision.issue
-    assert decide(observe(issue(now=later)), asked, later).nothing_to_do
+    assert decide_store_action(observe(issue(now=later)), asked, later).is_up_to_date
 
 
 def test_a_certificate_of_a_newer_authority_is_left_alone():
@@ -250,25 +261,25 @@ def test_a_certificate_of_a_newer_authority_is_left_alone():
     made = issue(issuer=SECOND.certificate, key=SECOND_KEY)
     known = (FIRST.certificate, SECOND.certificate)
     behind = replace(WANTED, known=known, successors=(SECOND.certificate,))
-    assert decide(observe(made), behind, NOW).nothing_to_do
-    assert decide(observe(made), replace(behind, successors=()), NOW).issue
+    assert decide_store_action(observe(made), behind, NOW).is_up_to_date
+    assert decide_store_action(observe(made), replace(behind, successors=()), NOW).issue
 
 
 @pytest.mark.parametrize(
     ("trusted", "seen", "reason"),
     [
-        ((FIRST, SECOND), (FIRST,), Reason.TRUST_CHANGED),
-        ((SECOND,), (FIRST, SECOND), Reason.TRUST_CHANGED),
-        ((FIRST,), (AGAIN,), Reason.TRUST_CHANGED),
-        ((FIRST,), (), Reason.TRUST_MISSING),
+        ((FIRST, SECOND), (FIRST,), StoreChangeReason.TRUST_CHANGED),
+        ((SECOND,), (FIRST, SECOND), StoreChangeReason.TRUST_CHANGED),
+        ((FIRST,), (AGAIN,), StoreChangeReason.TRUST_CHANGED),
+        ((FIRST,), (), StoreChangeReason.TRUST_MISSING),
     ],
 )
 def test_trust_changes_keep_the_key(trusted, seen, reason):
     wanted = replace(WANTED, trusted=tuple(it.certificate for it in trusted))
     there = replace(observe(GOOD), trusted=tuple(it.certificate for it in seen))
-    decision = decide(there, wanted, NOW)
+    decision = decide_store_action(there, wanted, NOW)
     assert decision.reasons == {reason}
-    assert decision.writes and not decision.issue
+    assert decision.writes_truststore and not decision.issue
 
 
 def test_trust_order_does_not_matter():
@@ -277,7 +288,10 @@ def test_trust_order_does_not_matter():
 
 
 def test_summaries_have_the_same_lines():
-    now_lines, then_lines = summary(GOOD.certificate), wanted_summary(WANTED, NOW)
+    now_lines, then_lines = (
+        summarize_certificate(GOOD.certificate),
+        summarize_desired_certificate(WANTED, NOW),
+    )
     assert [line.split()[0] for line in now_lines] == [line.split()[0] for line in then_lines]
     differing = [one for one, two in zip(now_lines, then_lines, strict=True) if one != two]
     assert [line.split()[0] for line in differing] == ["serial", "sha256"]
@@ -288,7 +302,7 @@ def test_summaries_have_the_same_lines():
 
 
 def test_trust_summary_is_sorted():
-    lines = trust_summary([SECOND.certificate, FIRST.certificate])
+    lines = summarize_truststore([SECOND.certificate, FIRST.certificate])
     assert lines == sorted(lines)
     assert lines[0].startswith("trusts CN=payments cluster CA g1,O=payments until 2040-")
 
@@ -312,22 +326,22 @@ class HostStore:
     files: dict[str, bytes] = field(default_factory=dict)
 
     def write(self, built):
-        paths = keystores.paths("s", built.store_type)
+        paths = keystores.build_store_paths("s", built.store_type)
         self.files[paths.keystore] = built.keystore
         self.files[paths.truststore] = built.truststore
         if paths.password:
             self.files[paths.password] = built.password.encode()
 
     def remove(self, store_type):
-        for path in keystores.paths("s", store_type).all():
+        for path in keystores.build_store_paths("s", store_type).all_paths():
             self.files.pop(path, None)
 
     def certificates(self, path):
         data = self.files[path]
         try:
             if path.endswith(".pem"):
-                return keystores.read_pem(data)
-            return keystores.read_pkcs12(data, self.files["s.password"].decode())
+                return keystores.parse_pem_certificates(data)
+            return keystores.parse_pkcs12_certificates(data, self.files["s.password"].decode())
         except (StoreError, KeyError, UnicodeDecodeError):
             return ()
 
@@ -338,7 +352,7 @@ class HostStore:
             chain = self.certificates(path)
             return keys.spki_sha256(chain[0]) if chain else ""
         try:
-            return keys.spki_sha256(keys.from_pem(data))
+            return keys.spki_sha256(keys.private_key_from_pem(data))
         except ValueError:
             return ""
 
@@ -347,28 +361,35 @@ class HostStore:
         return StoreType.PKCS12 if self.wanted is StoreType.PEM else StoreType.PEM
 
     def observe(self):
-        paths = keystores.paths("s", self.wanted)
+        paths = keystores.build_store_paths("s", self.wanted)
         there, trusts = paths.keystore in self.files, paths.truststore in self.files
-        return StoreObservation(
+        return ObservedStore(
             there,
             self.certificates(paths.keystore) if there else (),
             self.key(paths.keystore) if there else "",
             trusts,
             self.certificates(paths.truststore) if trusts else (),
-            any(path in self.files for path in keystores.paths("s", self.other).all()),
+            any(
+                path in self.files
+                for path in keystores.build_store_paths("s", self.other).all_paths()
+            ),
         )
 
     def apply(self, decision, wanted, now):
         key = {item.certificate: secret for item, secret in AUTHORITIES}[wanted.issuer]
         if decision.issue:
-            made = profiles.issue(wanted.spec, wanted.issuer, key, wanted.lifetime, now)
+            made = profiles.issue_leaf_certificate(
+                wanted.spec, wanted.issuer, key, wanted.lifetime, now
+            )
             self.write(build(self.wanted, made, wanted.trusted))
         elif decision.writes:
-            paths = keystores.paths("s", self.wanted)
+            paths = keystores.build_store_paths("s", self.wanted)
             self.files[paths.truststore] = (
-                keystores.pkcs12_truststore(wanted.trusted, self.files[paths.password].decode())
+                keystores.encode_pkcs12_truststore(
+                    wanted.trusted, self.files[paths.password].decode()
+                )
                 if paths.password
-                else keystores.pem_truststore(wanted.trusted)
+                else keystores.encode_pem_certificates(wanted.trusted)
             )
         if decision.remove_left_over:
             self.remove(self.other)
@@ -386,7 +407,7 @@ specs = st.builds(
     st.sampled_from(["kafka1", "kafka2"]),
     st.sets(st.sampled_from(["10.0.0.1", "10.0.0.2", "fd00::1"])),
     st.sets(st.sampled_from(["lb", "other"])),
-).map(lambda spec: replace(spec, authority=AuthorityName.CLUSTER)) | st.sampled_from(
+).map(lambda spec: replace(spec, authority=CaName.CLUSTER)) | st.sampled_from(
     [SPEC, profiles.operator(CLUSTER, "admin")]
 )
 chosen = st.sampled_from(AUTHORITIES)
@@ -394,7 +415,7 @@ certificates = st.lists(chosen, min_size=1, max_size=3, unique_by=id).map(
     lambda items: tuple(item.certificate for item, _ in items)
 )
 wanteds = st.builds(
-    StoreWanted,
+    DesiredStore,
     spec=specs,
     issuer=chosen.map(lambda item: item[0].certificate),
     known=st.just(tuple(item.certificate for item, _ in AUTHORITIES)),
@@ -412,7 +433,7 @@ def hosts(draw):
     host = HostStore(draw(kinds))
     for store_type in draw(st.lists(st.sampled_from(StoreType), max_size=2)):
         authority, key = draw(chosen)
-        made = profiles.issue(
+        made = profiles.issue_leaf_certificate(
             draw(specs),
             authority.certificate,
             key,
@@ -430,7 +451,7 @@ def hosts(draw):
         elif fault == "cut":
             host.files[path] = host.files[path][: draw(st.integers(0, 300))]
         elif fault == "key" and path == "s.pem":
-            other = keys.to_pem(keys.generate(KeyType.EC_P256))
+            other = keys.private_key_to_pem(keys.generate_private_key(KeyType.EC_P256))
             host.files[path] = other + host.files[path][len(other) :]
     return host
 
@@ -439,35 +460,37 @@ def hosts(draw):
 @given(host=hosts(), wanted=wanteds, day=st.integers(0, 38))
 def test_any_store_converges_in_one_step(host, wanted, day):
     now = NOW + day * DAY
-    decision = decide(host.observe(), wanted, now)
-    assert decision.nothing_to_do == (not (decision.writes or decision.remove_left_over))
+    decision = decide_store_action(host.observe(), wanted, now)
+    assert decision.is_up_to_date == (
+        not (decision.writes_truststore or decision.has_other_type_files)
+    )
     host.apply(decision, wanted, now)
-    after = decide(host.observe(), wanted, now)
-    assert after.nothing_to_do, str(after)
-    assert set(host.files) == set(keystores.paths("s", host.wanted).all())
+    after = decide_store_action(host.observe(), wanted, now)
+    assert after.is_up_to_date, str(after)
+    assert set(host.files) == set(keystores.build_store_paths("s", host.wanted).all_paths())
 
 
 @examples(50)
 @given(kind=kinds, wanted=wanteds, issued=st.integers(0, 38), share=st.floats(0, 1))
 def test_a_valid_matching_store_is_never_issued_again(kind, wanted, issued, share):
     host, begin = HostStore(kind), NOW + issued * DAY
-    host.apply(decide(host.observe(), wanted, begin), wanted, begin)
+    host.apply(decide_store_action(host.observe(), wanted, begin), wanted, begin)
     certificate = host.observe().chain[0]
     end, start = certificate.not_valid_after_utc, certificate.not_valid_before_utc
     due = end - (end - start) * wanted.renew_fraction
     now = begin + (due - begin) * share
-    decision = decide(host.observe(), wanted, now)
-    assert decision.nothing_to_do, str(decision)
+    decision = decide_store_action(host.observe(), wanted, now)
+    assert decision.is_up_to_date, str(decision)
 
 
 @examples(30)
 @given(kind=kinds, wanted=wanteds, share=st.floats(0, 0.999))
 def test_a_store_is_renewed_before_it_expires(kind, wanted, share):
     host = HostStore(kind)
-    host.apply(decide(host.observe(), wanted, NOW), wanted, NOW)
+    host.apply(decide_store_action(host.observe(), wanted, NOW), wanted, NOW)
     certificate = host.observe().chain[0]
     end, start = certificate.not_valid_after_utc, certificate.not_valid_before_utc
     left = (end - start) * wanted.renew_fraction * (1 - share)
-    decision = decide(host.observe(), wanted, end - left + DAY / 86400)
+    decision = decide_store_action(host.observe(), wanted, end - left + DAY / 86400)
     if end < wanted.issuer.not_valid_after_utc and left > DAY / 86400:
-        assert Reason.DUE in decision.reasons
+        assert StoreChangeReason.DUE in decision.reasons

@@ -12,18 +12,18 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from strongbox.engine.listener import Listener
-from strongbox.roles.tls.facts import ServedState, differences
+from strongbox.roles.tls.facts import PortHandshakes, describe_port_mismatch
 from strongbox.roles.tls.pki import keys, keystores, profiles
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.profiles import AuthorityName, Leaf
-from strongbox.roles.tls.store_diff import StoreObservation
+from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf
+from strongbox.roles.tls.store_diff import ObservedStore
 from tests import signing_ca
 
 from .tls_support import CLUSTER, YEAR, make_authority, pem
 
 NOW = datetime.datetime.now(datetime.UTC)
-FIRST, KEY = make_authority(AuthorityName.CLUSTER, 1, now=NOW)
-SECOND, _ = make_authority(AuthorityName.CLUSTER, 2, now=NOW)
+FIRST, KEY = make_authority(CaName.CLUSTER, 1, now=NOW)
+SECOND, _ = make_authority(CaName.CLUSTER, 2, now=NOW)
 # As no authority of ours is called, but a company's may be.
 _PARTS = (
     [(NameOID.COUNTRY_NAME, "DE")],
@@ -40,7 +40,7 @@ pytestmark = pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl"
 
 def issue():
     spec = profiles.broker_internal(CLUSTER, "localhost")
-    return profiles.issue(spec, FIRST.certificate, KEY, YEAR, NOW)
+    return profiles.issue_leaf_certificate(spec, FIRST.certificate, KEY, YEAR, NOW)
 
 
 @dataclass
@@ -48,11 +48,11 @@ class Server:
     """A TLS server that trusts all authorities, and the store that it has loaded."""
 
     port: int
-    made: Leaf
+    made: IssuedLeaf
     store: keystores.StorePaths
 
     def disk(self):
-        return StoreObservation(
+        return ObservedStore(
             True,
             (self.made.certificate,),
             keys.spki_sha256(self.made.key),
@@ -63,8 +63,8 @@ class Server:
 
 @pytest.fixture
 def server(tmp_path):
-    made, paths = issue(), keystores.paths(str(tmp_path / "internal"), StoreType.PEM)
-    Path(paths.keystore).write_bytes(keystores.pem_keystore(made))
+    made, paths = issue(), keystores.build_store_paths(str(tmp_path / "internal"), StoreType.PEM)
+    Path(paths.keystore).write_bytes(keystores.encode_pem_keystore(made))
     Path(paths.truststore).write_bytes(pem(*TRUSTED))
     running = subprocess.Popen(
         ["openssl", "s_server", "-accept", "127.0.0.1:0", "-cert", paths.keystore,
@@ -81,14 +81,14 @@ def server(tmp_path):
 
 def ask(server, port, optional=False):
     """What the fact finds there that is not on disk."""
-    fact = ServedState()
+    fact = PortHandshakes()
     command = fact.command("localhost", [(port, server.store)])
     said = subprocess.run(
         ["sh", "-c", command.get_raw_value()], capture_output=True, text=True, check=True
     )
     found = fact.process(said.stdout.splitlines())
     at = Listener(port, "kafka", "cluster", optional=optional)
-    return differences(found, at, server.disk())
+    return describe_port_mismatch(found, at, server.disk())
 
 
 def test_a_port_that_shows_what_is_on_disk(server):
@@ -113,4 +113,4 @@ def test_other_authorities_than_on_disk(server, monkeypatch):
 
 
 def test_an_answer_without_its_end_is_none():
-    assert ServedState().process(["leaf 9093 "]) is None
+    assert PortHandshakes().process(["leaf 9093 "]) is None

@@ -9,18 +9,18 @@ from hypothesis import strategies as st
 
 from strongbox.roles.tls.pki import keys, profiles
 from strongbox.roles.tls.pki.keys import KeyType
-from strongbox.roles.tls.pki.profiles import CLIENT_AUTH, SERVER_AUTH, AuthorityName, LeafError
+from strongbox.roles.tls.pki.profiles import CLIENT_AUTH, SERVER_AUTH, CaName, CertificateIssueError
 from tests.examples import examples
 
 from .tls_support import CLUSTER, NOW, YEAR, make_authority
 
-ISSUERS = {name: make_authority(name) for name in AuthorityName}
+ISSUERS = {name: make_authority(name) for name in CaName}
 MINUTE = datetime.timedelta(minutes=1)
 
 
 def issue(spec, now=NOW, lifetime=YEAR):
     item, key = ISSUERS[spec.authority]
-    return profiles.issue(spec, item.certificate, key, lifetime, now)
+    return profiles.issue_leaf_certificate(spec, item.certificate, key, lifetime, now)
 
 
 # The contract with ZooKeeper, Kafka and their principals: who issues, subject, usages, names.
@@ -44,7 +44,7 @@ SPECS = [
         (["kafka1", "lb.example"], ["10.0.0.2"]),
     ),
     (
-        profiles.broker_zookeeper_client(CLUSTER),
+        profiles.zookeeper_client_cert_spec(CLUSTER),
         ("zookeeper", "CN=brokers,OU=brokers,O=payments"),
         {CLIENT_AUTH},
         ([], []),
@@ -87,7 +87,7 @@ def test_each_certificate_says_exactly_what_was_agreed(spec, identity, usages, n
 def test_extensions(key_type):
     made = issue(replace(profiles.broker_internal(CLUSTER, "kafka1"), key_type=key_type))
     certificate = made.certificate
-    assert keys.type_of(certificate.public_key()) is key_type
+    assert keys.detect_key_type(certificate.public_key()) is key_type
     assert keys.spki_sha256(made.key) == keys.spki_sha256(certificate)
     extensions = certificate.extensions
     basic = extensions.get_extension_for_class(x509.BasicConstraints)
@@ -96,7 +96,7 @@ def test_extensions(key_type):
     assert usage.critical and usage.value.digital_signature
     assert usage.value.key_encipherment is (key_type is KeyType.RSA_3072)
     assert not usage.value.key_cert_sign
-    issuer = ISSUERS[AuthorityName.CLUSTER][0].certificate
+    issuer = ISSUERS[CaName.CLUSTER][0].certificate
     identifier = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     authority = extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value
     assert authority.key_identifier == identifier.digest
@@ -107,9 +107,9 @@ def test_extensions(key_type):
 
 def test_key_pem_is_plain_pkcs8():
     made = issue(profiles.client(CLUSTER, "orders"))
-    key = keys.to_pem(made.key)
+    key = keys.private_key_to_pem(made.key)
     assert key.startswith(b"-----BEGIN PRIVATE KEY-----\n")
-    assert keys.spki_sha256(keys.from_pem(key)) == keys.spki_sha256(made.certificate)
+    assert keys.spki_sha256(keys.private_key_from_pem(key)) == keys.spki_sha256(made.certificate)
 
 
 def test_two_certificates_share_neither_key_nor_serial():
@@ -126,7 +126,7 @@ def test_two_certificates_share_neither_key_nor_serial():
 )
 def test_a_leaf_lies_within_its_authority(age, days):
     now = NOW + age * MINUTE
-    issuer = ISSUERS[AuthorityName.CLIENTS][0].certificate
+    issuer = ISSUERS[CaName.CLIENTS][0].certificate
     lifetime = datetime.timedelta(days=days)
     made = issue(profiles.client(CLUSTER, "orders"), now, lifetime).certificate
     assert issuer.not_valid_before_utc <= made.not_valid_before_utc <= now
@@ -136,16 +136,18 @@ def test_a_leaf_lies_within_its_authority(age, days):
 
 
 def test_an_authority_about_to_end_issues_nothing():
-    end = ISSUERS[AuthorityName.CLIENTS][0].certificate.not_valid_after_utc
+    end = ISSUERS[CaName.CLIENTS][0].certificate.not_valid_after_utc
     spec = profiles.client(CLUSTER, "orders")
     issue(spec, end - datetime.timedelta(hours=25))
-    with pytest.raises(LeafError, match=r"CN=payments clients CA g1.*rotate the CA first"):
+    with pytest.raises(
+        CertificateIssueError, match=r"CN=payments clients CA g1.*rotate the CA first"
+    ):
         issue(spec, end - datetime.timedelta(hours=23))
 
 
 def test_a_name_longer_than_a_subject_holds():
     issue(profiles.broker_internal(CLUSTER, "a" * 64))
-    with pytest.raises(LeafError, match="longer than 64"):
+    with pytest.raises(CertificateIssueError, match="longer than 64"):
         issue(profiles.broker_internal(CLUSTER, "a" * 65))
 
 

@@ -8,14 +8,20 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls.pki.authority import Stage
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.rotation.plan import Member, Place, Step, Succession, foresee
+from strongbox.roles.tls.pki.authority import RotationStage
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.rotation.plan import (
+    CaRotationState,
+    RotationParticipant,
+    RotationStep,
+    StoreRef,
+    simulate_ca_rotation,
+)
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.services.systemd import STORES, Service
+from strongbox.services.systemd import STORES, ServiceState
 from tests.examples import examples
 
-FIRST = Member(1, frozenset({1}))
+FIRST = RotationParticipant(1, frozenset({1}))
 PLACES = [(host, "internal") for host in ("kafka1", "kafka2", "kafka3")]
 
 
@@ -37,18 +43,18 @@ class World:
     others can do without one of them.
     """
 
-    stages: dict[int, Stage]
-    disk: dict[Place, Member]
-    memory: dict[Place, Member]
-    identities: dict[str, Member]
+    stages: dict[int, RotationStage]
+    disk: dict[StoreRef, RotationParticipant]
+    memory: dict[StoreRef, RotationParticipant]
+    identities: dict[str, RotationParticipant]
     ticks: int = 10**6
-    behind: Collection[Place] = ()
-    frozen: set[Place] = field(default_factory=set)
-    weather: dict[int, Place] = field(default_factory=dict)
+    behind: Collection[StoreRef] = ()
+    frozen: set[StoreRef] = field(default_factory=set)
+    weather: dict[int, StoreRef] = field(default_factory=dict)
     spares: bool = True
 
     def succession(self):
-        return Succession(self.stages, self.disk, self.identities)
+        return CaRotationState(self.stages, self.disk, self.identities)
 
     def tick(self):
         self.everybody_is_trusted()
@@ -85,26 +91,26 @@ class World:
     def run(self, announce=False, renew=()):
         """Stores that each step has changed."""
         newest = max(self.stages)
-        if announce and self.stages[newest] is Stage.ISSUING and not self.replaced():
-            self.stages[newest + 1] = Stage.ANNOUNCED
+        if announce and self.stages[newest] is RotationStage.ISSUING and not self.replaced():
+            self.stages[newest + 1] = RotationStage.ANNOUNCED
             self.tick()
-        changed = {Step.TRUST: self.write_trust()}
+        changed = {RotationStep.TRUST: self.write_trust()}
         self.advance()
-        changed[Step.ISSUE] = set()
+        changed[RotationStep.ISSUE] = set()
         for place, member in self.disk.items():
             now = self.succession()
             if place in renew or member.issued_by < now.issuer:
-                self.disk[place] = Member(now.issuer, now.trusted)
-                changed[Step.ISSUE].add(place)
+                self.disk[place] = RotationParticipant(now.issuer, now.trusted)
+                changed[RotationStep.ISSUE].add(place)
                 self.tick()
             self.use(place)
         self.advance()
-        changed[Step.DROP] = self.write_trust()
+        changed[RotationStep.DROP] = self.write_trust()
         self.advance()
         return changed
 
     def replaced(self):
-        return sum(stage is Stage.ISSUING for stage in self.stages.values()) > 1
+        return sum(stage is RotationStage.ISSUING for stage in self.stages.values()) > 1
 
     def write_trust(self):
         changed = set()
@@ -120,13 +126,13 @@ class World:
 
     def service(self, place):
         has, lies = str(self.memory[place]), str(self.disk[place])
-        return Service(
+        return ServiceState(
             running=True, enabled=True, started_with={STORES: has}, stores=lies,
             silent=place in self.frozen,
         )  # fmt: skip
 
     def use(self, place):
-        """As `take_over_stores` does it: by a restart where nothing else helps."""
+        """As `ensure_stores_loaded` does it: by a restart where nothing else helps."""
         seen = self.service(place)
         due = not seen.uses_stores
         if seen.silent and not (due and self.spares):
@@ -149,8 +155,10 @@ class World:
     def hand_over(self, name):
         """`strongbox client --renew`."""
         now = self.succession()
-        issuer = max(n for n, s in self.stages.items() if s in (Stage.ISSUING, Stage.OFFERED))
-        self.identities[name] = Member(issuer, now.trusted)
+        issuer = max(
+            n for n, s in self.stages.items() if s in (RotationStage.ISSUING, RotationStage.OFFERED)
+        )
+        self.identities[name] = RotationParticipant(issuer, now.trusted)
         self.everybody_is_trusted()
 
     def goes(self, place):
@@ -164,31 +172,37 @@ class World:
 
 def new_world(*identities):
     stores = dict.fromkeys(PLACES, FIRST)
-    return World({1: Stage.ISSUING}, dict(stores), stores, dict.fromkeys(identities, FIRST))
+    return World({1: RotationStage.ISSUING}, dict(stores), stores, dict.fromkeys(identities, FIRST))
 
 
 def test_an_authority_without_identities_is_replaced_in_one_run():
     world = new_world()
-    assert world.run(announce=True) == {step: set(PLACES) for step in Step}
-    assert world.stages == {1: Stage.RETIRED, 2: Stage.ISSUING}
-    assert set(world.memory.values()) == {Member(2, frozenset({2}))}
-    assert world.run() == {step: set() for step in Step}
+    assert world.run(announce=True) == {step: set(PLACES) for step in RotationStep}
+    assert world.stages == {1: RotationStage.RETIRED, 2: RotationStage.ISSUING}
+    assert set(world.memory.values()) == {RotationParticipant(2, frozenset({2}))}
+    assert world.run() == {step: set() for step in RotationStep}
 
 
 def test_a_store_that_trusts_authorities_outside_is_not_waited_for():
     outside, _, other = PLACES
-    stores = {outside: Member(1, frozenset(), elsewhere=True), other: FIRST}
-    now = Succession({1: Stage.ISSUING}, stores, {})
-    found = foresee(now, renew=(), announce=True)
-    assert found.steps == {Step.TRUST: {other}, Step.ISSUE: {outside, other}, Step.DROP: {other}}
+    stores = {outside: RotationParticipant(1, frozenset(), elsewhere=True), other: FIRST}
+    now = CaRotationState({1: RotationStage.ISSUING}, stores, {})
+    found = simulate_ca_rotation(now, renew=(), announce=True)
+    assert found.steps == {
+        RotationStep.TRUST: {other},
+        RotationStep.ISSUE: {outside, other},
+        RotationStep.DROP: {other},
+    }
     # But it learns of a new one outside.
-    assert foresee(now, (), False, teach={outside}).steps[Step.TRUST] == {outside}
+    assert simulate_ca_rotation(now, (), False, teach={outside}).steps[RotationStep.TRUST] == {
+        outside
+    }
 
 
 def test_hosts_wait_for_identities_and_identities_for_hosts():
     world = new_world("orders", "admin")
     world.run(announce=True)
-    assert world.stages == {1: Stage.ISSUING, 2: Stage.OFFERED}
+    assert world.stages == {1: RotationStage.ISSUING, 2: RotationStage.OFFERED}
     assert world.succession().waits_for() == ["admin", "orders"]
     world.hand_over("orders")
     world.run()
@@ -196,7 +210,7 @@ def test_hosts_wait_for_identities_and_identities_for_hosts():
     assert {member.issued_by for member in world.disk.values()} == {1}
     world.hand_over("admin")
     world.run()
-    assert world.stages == {1: Stage.RETIRED, 2: Stage.ISSUING}
+    assert world.stages == {1: RotationStage.RETIRED, 2: RotationStage.ISSUING}
     assert world.succession().waits_for() == []
 
 
@@ -204,15 +218,15 @@ def test_a_host_that_was_down_while_an_authority_was_replaced_is_caught_up():
     world = new_world()
     world.goes(PLACES[2])
     world.run(announce=True)
-    assert world.stages == {1: Stage.RETIRED, 2: Stage.ISSUING}
+    assert world.stages == {1: RotationStage.RETIRED, 2: RotationStage.ISSUING}
     world.behind = PLACES[2:]
     world.comes(PLACES[2], FIRST)
     assert world.run() == {
-        Step.TRUST: {PLACES[2]}, Step.ISSUE: {PLACES[2]}, Step.DROP: set()
+        RotationStep.TRUST: {PLACES[2]}, RotationStep.ISSUE: {PLACES[2]}, RotationStep.DROP: set()
     }  # fmt: skip
     world.behind = ()
     world.everybody_is_trusted()
-    assert set(world.memory.values()) == {Member(2, frozenset({2}))}
+    assert set(world.memory.values()) == {RotationParticipant(2, frozenset({2}))}
 
 
 def test_a_host_that_was_down_refuses_only_identities_of_the_new_authority():
@@ -227,7 +241,7 @@ def test_a_host_that_was_down_refuses_only_identities_of_the_new_authority():
     world.run()
     world.behind = ()
     world.run()
-    assert set(world.memory.values()) == {Member(2, frozenset({2}))}
+    assert set(world.memory.values()) == {RotationParticipant(2, frozenset({2}))}
 
 
 @pytest.mark.parametrize("identities", [(), ("orders",)])
@@ -241,12 +255,12 @@ def test_a_host_is_built_anew_while_an_authority_is_replaced(moment, identities)
     world.ticks = 10**6
     now = world.succession()
     world.goes(PLACES[0])
-    world.comes(PLACES[0], Member(now.issuer, now.trusted))
+    world.comes(PLACES[0], RotationParticipant(now.issuer, now.trusted))
     world.run()
     for name in identities:
         world.hand_over(name)
     world.run()
-    assert set(world.memory.values()) == {Member(2, frozenset({2}))}
+    assert set(world.memory.values()) == {RotationParticipant(2, frozenset({2}))}
 
 
 def events():
@@ -279,7 +293,7 @@ def test_nobody_is_ever_distrusted_and_a_last_run_finishes(happened, outside):
     world.run()
     newest = max(world.stages)
     assert world.succession().waits_for() == []
-    assert set(world.memory.values()) == {Member(newest, frozenset({newest}))}
+    assert set(world.memory.values()) == {RotationParticipant(newest, frozenset({newest}))}
 
 
 def frozen_at_times():
@@ -328,7 +342,7 @@ def test_what_is_foreseen_is_what_happens(happened, announce, renew):
             world.hand_over(what)
     world.ticks = 10**6
     announce = announce and not world.replaced() and max(world.stages) == world.succession().issuer
-    expected = foresee(world.succession(), renew, announce)
+    expected = simulate_ca_rotation(world.succession(), renew, announce)
     assert world.run(announce, renew) == expected.steps
     assert world.succession().waits_for() == list(expected.waits_for)
 
@@ -339,19 +353,19 @@ def test_what_is_foreseen_is_what_happens(happened, announce, renew):
 )
 def test_the_test_notices_a_missing_step(left_out, monkeypatch):
     """Each rule is needed: without it somebody is distrusted."""
-    real = Succession.advance
+    real = CaRotationState.next_stage_change
 
     def hasty(self):
         newest = max(self.stages)
-        if left_out == "trust first" and self.stages[newest] is Stage.ANNOUNCED:
-            return newest, Stage.ISSUING
-        if left_out == "identities before hosts" and self.stages[newest] is Stage.OFFERED:
-            return newest, Stage.ISSUING
-        if left_out.startswith("old one") and self._replaced():
-            return self._replaced()[0], Stage.RETIRED
+        if left_out == "trust first" and self.stages[newest] is RotationStage.ANNOUNCED:
+            return newest, RotationStage.ISSUING
+        if left_out == "identities before hosts" and self.stages[newest] is RotationStage.OFFERED:
+            return newest, RotationStage.ISSUING
+        if left_out.startswith("old one") and self._superseded_generations():
+            return self._superseded_generations()[0], RotationStage.RETIRED
         return real(self)
 
-    monkeypatch.setattr(Succession, "advance", hasty)
+    monkeypatch.setattr(CaRotationState, "next_stage_change", hasty)
     world = new_world("orders")
     if left_out == "trust first":
         monkeypatch.setattr(World, "write_trust", lambda *_, **_more: set())
@@ -374,6 +388,6 @@ def test_the_test_notices_a_missing_step(left_out, monkeypatch):
 def test_one_authority_may_be_replaced_by_itself():
     for what in ("ca", "leaf"):
         settings = RotateSettings.load({"rotate": what, "rotate_authority": "clients"})
-        assert settings.authority == (AuthorityName.CLIENTS,)
-        assert "left alone" in settings.left_alone
-    assert RotateSettings.load({}).left_alone == ""
+        assert settings.authority == (CaName.CLIENTS,)
+        assert "left alone" in settings.skipped_recent_note
+    assert RotateSettings.load({}).skipped_recent_note == ""

@@ -8,16 +8,16 @@ from pyinfra import logger
 
 from strongbox.engine.session import RunOptions
 from strongbox.roles.tls import deploy, operations, store_state
-from strongbox.roles.tls.certificates import HostCertificates, Store
-from strongbox.roles.tls.facts import CLOCK, HostStores
-from strongbox.roles.tls.host.stores import StoresThere
+from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
+from strongbox.roles.tls.facts import CLOCK, ObservedHostStores
+from strongbox.roles.tls.host.stores import HostStoresReport
 from strongbox.roles.tls.pki import authority, keystores, profiles
 from strongbox.roles.tls.pki.keys import spki_sha256
-from strongbox.roles.tls.pki.profiles import AuthorityName
-from strongbox.roles.tls.plan import decide
+from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.plan import decide_store_action
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import StoreObservation, StoreWanted
-from strongbox.roles.tls.store_state import CertificateError, Reading, spread
+from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore
+from strongbox.roles.tls.store_state import CertificateError, HostStorePlan, jitter_renew_fraction
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 from tests.unit.tls_support import NOW, YEAR, make_authority, make_cluster
 
@@ -26,9 +26,9 @@ HOST = HostCertificates("kafka1", "payments", "kafka1", "java", TlsSettings(), "
 
 def clock_is(monkeypatch, ahead_s):
     """Of a host without stores."""
-    nothing = StoresThere({}, {}, [])
+    nothing = HostStoresReport({}, {}, [])
     monkeypatch.setattr(
-        store_state, "recall", lambda asked, _name: ahead_s if asked == CLOCK else nothing
+        store_state, "get_cached", lambda asked, _name: ahead_s if asked == CLOCK else nothing
     )
 
 
@@ -45,7 +45,7 @@ def test_a_clock_that_is_a_little_off_is_told(monkeypatch, ahead_s, said):
     warnings = []
     monkeypatch.setattr(logger, "warning", warnings.append)
     clock_is(monkeypatch, ahead_s)
-    assert store_state._found(HOST) == HostStores({}, {}, [])
+    assert store_state._read_stores_and_check_clock(HOST) == ObservedHostStores({}, {}, [])
     assert [line.partition(":")[0] for line in warnings] == (["kafka1"] if said else [])
     assert said in "".join(warnings)
 
@@ -54,14 +54,16 @@ def test_a_clock_that_is_a_little_off_is_told(monkeypatch, ahead_s, said):
 def test_a_clock_for_which_new_certificates_would_be_invalid_is_refused(monkeypatch, ahead_s):
     clock_is(monkeypatch, ahead_s)
     with pytest.raises(CertificateError, match=r"kafka1: its clock is 2:00:00 .*timedatectl"):
-        store_state._found(HOST)
+        store_state._read_stores_and_check_clock(HOST)
 
 
 def test_stores_are_due_of_their_own(monkeypatch):
     writes = {"/tls/internal": False, "/tls/client": True}
     decisions = {base: SimpleNamespace(writes=due) for base, due in writes.items()}
-    monkeypatch.setattr(store_state, "reading", lambda *_: SimpleNamespace(decisions=decisions))
-    assert store_state.stores_due(HOST)
+    monkeypatch.setattr(
+        store_state, "get_host_store_plan", lambda *_: SimpleNamespace(decisions=decisions)
+    )
+    assert store_state.has_store_updates(HOST)
 
 
 @pytest.mark.parametrize(("age", "written"), [(0, ["-trust.pem"]), (2, ["-trust.pem", ".pem"])])
@@ -72,61 +74,70 @@ def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age,
     made = keyring.issue(spec, issuer, day, NOW)
     successor, key = make_authority(spec.authority, 2)
     keyring._keys[successor.key_path] = key
-    generations = {spec.authority: (issuer, replace(successor, stage=authority.Stage.ANNOUNCED))}
+    generations = {
+        spec.authority: (issuer, replace(successor, stage=authority.RotationStage.ANNOUNCED))
+    }
     authorities = replace(authorities, generations=generations)
     own, other = issuer.certificate, successor.certificate
-    wanted = StoreWanted(spec, own, (own,), (other, own), YEAR, 0)
-    seen = StoreObservation(True, (made.certificate,), spki_sha256(made.key), True, (own,))
-    found = Reading(HostStores({base: seen}, {}), {base: decide(seen, wanted, NOW + age * day)})
+    wanted = DesiredStore(spec, own, (own,), (other, own), YEAR, 0)
+    seen = ObservedStore(True, (made.certificate,), spki_sha256(made.key), True, (own,))
+    found = HostStorePlan(
+        ObservedHostStores({base: seen}, {}),
+        {base: decide_store_action(seen, wanted, NOW + age * day)},
+    )
     for name, value in (("now", lambda: NOW), ("keyring", lambda _settings: keyring)):
         monkeypatch.setattr(operations, name, value)
-    monkeypatch.setattr(authority, "load", lambda *_: authorities)
+    monkeypatch.setattr(authority, "load_cluster_cas", lambda *_: authorities)
     with Run({}) as run:
         commands = run.commands(
             NAMES[0], operations.key_and_trust_stores, read=lambda: found,
-            only_trust=True, certificates=replace(HOST, stores={base: Store(spec)}),
+            only_trust=True, certificates=replace(HOST, stores={base: StoreSpec(spec)}),
         )  # fmt: skip
     assert all(f"{base}{end} " in text for end, text in zip(written, commands, strict=True))
 
 
 def test_hosts_are_renewed_up_to_a_tenth_later_and_not_on_one_day():
-    shares = {spread(0.5, f"kafka{number}.example.test") for number in range(100)}
+    shares = {jitter_renew_fraction(0.5, f"kafka{number}.example.test") for number in range(100)}
     assert len(shares) == 100
     assert 0.45 < min(shares) < 0.46 and 0.49 < max(shares) <= 0.5
-    assert spread(0.5, "kafka1") == spread(0.5, "kafka1")
+    assert jitter_renew_fraction(0.5, "kafka1") == jitter_renew_fraction(0.5, "kafka1")
 
 
 @pytest.mark.parametrize("given", [(HOST,), (HOST.settings, "payments")])
 def test_keys_are_opened_for_a_host_as_for_its_settings(monkeypatch, given):
     authorities, opened = make_cluster()[0], []
     keys = SimpleNamespace(key=lambda issuer: opened.append(issuer.name))
-    monkeypatch.setattr(deploy, "options", RunOptions)
-    monkeypatch.setattr(deploy, "now", lambda: NOW)
-    monkeypatch.setattr(deploy, "keyring", lambda settings: settings == HOST.settings and keys)
+    monkeypatch.setattr(deploy, "get_run_options", RunOptions)
+    monkeypatch.setattr(deploy, "get_run_time", lambda: NOW)
+    monkeypatch.setattr(
+        deploy, "get_run_keyring", lambda settings: settings == HOST.settings and keys
+    )
     of_folder = {(HOST.settings.authority_dir, "payments"): authorities}
-    monkeypatch.setattr(authority, "load", lambda *of: of_folder[of])
-    deploy.open_keys(*given, [AuthorityName.CLIENTS])
-    assert opened == [AuthorityName.CLIENTS]
+    monkeypatch.setattr(authority, "load_cluster_cas", lambda *of: of_folder[of])
+    deploy.open_ca_keys(*given, [CaName.CLIENTS])
+    assert opened == [CaName.CLIENTS]
 
 
 @pytest.mark.parametrize("of", [HOST, "kafka1"])
 def test_an_answer_that_cannot_be_used_is_refused_by_the_name_of_its_host(of):
     due = {"/tls/client": SimpleNamespace(refused=True, waits="it is of another key")}
     with pytest.raises(CertificateError, match=r"^kafka1: /tls/client: it is of another key"):
-        deploy.refuse_answers(of, due)
+        deploy.reject_unusable_external_certs(of, due)
 
 
 def test_files_of_another_kind_are_removed_and_stores_that_nobody_uses():
     host = replace(
-        HOST, stores={"/tls/client": Store(profiles.broker_internal("payments", "kafka1"))}
+        HOST, stores={"/tls/client": StoreSpec(profiles.broker_internal("payments", "kafka1"))}
     )
     left = SimpleNamespace(remove_left_over=True)
-    before = Reading(HostStores({}, {}, ["/tls/old"]), {"/tls/client": left})
-    kind = host.type_of("/tls/client")
+    before = HostStorePlan(ObservedHostStores({}, {}, ["/tls/old"]), {"/tls/client": left})
+    kind = host.get_store_type("/tls/client")
     named = {"bases": ["/tls/client"], "store_type": kind, "unused": ["/tls/old"]}
     with Run({}) as run:
-        told = run.commands(NAMES[0], deploy.other_stores_absent, certificates=host, before=before)
-        assert told == run.commands(NAMES[0], operations.other_stores_absent, **named)
-    wanted = keystores.paths("/tls/client", kind)
+        told = run.commands(
+            NAMES[0], deploy.obsolete_stores_absent, certificates=host, before=before
+        )
+        assert told == run.commands(NAMES[0], operations.wrong_type_stores_absent, **named)
+    wanted = keystores.build_store_paths("/tls/client", kind)
     assert len(told) == 2 and "/tls/old" in told[1]
     assert wanted.keystore not in told[0] and wanted.truststore not in told[0]

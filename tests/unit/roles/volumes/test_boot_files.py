@@ -15,41 +15,41 @@ import pytest
 from botocore.endpoint_provider import EndpointProvider
 from botocore.loaders import Loader
 
-from strongbox.engine.plan import Kind, ManagedFile, PathState
+from strongbox.engine.plan import ManagedFile, PathKind, PathState
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.custody.aws_regions import REGION, kms_endpoint
+from strongbox.roles.custody.aws_regions import REGION, regional_kms_endpoint
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.boot import files, key_service, operations
-from strongbox.roles.volumes.boot.files import KeyService
+from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.settings import VolumesSettings
 from tests.aws import KEY, OTHER_KEY
 
 DEVICES = {"main": "/dev/disk/by-id/nvme-A", "data1": "/dev/disk/by-id/nvme-B"}
 
 
-def of_kms(imds: str = "", **more: Any) -> KeyService:
+def of_kms(imds: str = "", **more: Any) -> BootUnlockConfig:
     settings = {"custody_kind": "aws-kms", "custody_kms_key": KEY} | more
     custody = CustodySettings.load(settings).at_boot("payments", "kafka1.example.test", imds)
     assert custody is not None
-    return KeyService("payments", "kafka1.example.test", DEVICES, custody)
+    return BootUnlockConfig("payments", "kafka1.example.test", DEVICES, custody)
 
 
 SERVICE = of_kms()
 LISTENING = {
-    **dict.fromkeys(files.OWN_PATHS, PathState(Kind.FILE)),
-    files.ENABLED: PathState(Kind.LINK),
-    files.TARGET_ENABLED: PathState(Kind.LINK),
-    files.SOCKET: PathState(Kind.OTHER),
+    **dict.fromkeys(files.OWN_PATHS, PathState(PathKind.FILE)),
+    files.ENABLED: PathState(PathKind.LINK),
+    files.TARGET_ENABLED: PathState(PathKind.LINK),
+    files.SOCKET: PathState(PathKind.OTHER),
 }
 
 
-def file(path: str, of: KeyService = SERVICE) -> ManagedFile:
-    (found,) = [item for item in files.wanted(of) if item.path == path]
+def file(path: str, of: BootUnlockConfig = SERVICE) -> ManagedFile:
+    (found,) = [item for item in files.render_boot_unlock_files(of) if item.path == path]
     assert isinstance(found, ManagedFile)
     return found
 
 
-def load(of: KeyService, folder: Path) -> key_service.Config:
+def load(of: BootUnlockConfig, folder: Path) -> key_service.KeyServiceConfig:
     path = folder / "key-service.json"
     path.write_bytes(file(files.CONFIG, of).content)
     path.chmod(int(file(files.CONFIG, of).mode, 8))
@@ -60,7 +60,8 @@ def test_the_program_takes_the_configuration(tmp_path: Path) -> None:
     config = load(SERVICE, tmp_path)
     assert (config.cluster, config.host) == ("payments", SERVICE.host)
     assert config.volumes == {
-        f"strongbox-{name}": key_service.Volume(name, device) for name, device in DEVICES.items()
+        f"strongbox-{name}": key_service.BootVolume(name, device)
+        for name, device in DEVICES.items()
     }
     assert config.custody["settings"] == {
         "kms_keys": [KEY],
@@ -108,12 +109,15 @@ def test_every_region_has_the_endpoint_that_boto3_takes() -> None:
         assert REGION.fullmatch(region)
         for dual in (False, True):
             asked = {"Region": region, "UseDualStack": dual, "UseFIPS": False}
-            assert kms_endpoint(region, dual_stack=dual) == provider.resolve_endpoint(**asked).url
+            assert (
+                regional_kms_endpoint(region, dual_stack=dual)
+                == provider.resolve_endpoint(**asked).url
+            )
 
 
 def test_only_root_reads_the_configuration_and_nobody_else_writes_anything() -> None:
     assert file(files.CONFIG).mode == "600"
-    for item in files.wanted(SERVICE):
+    for item in files.render_boot_unlock_files(SERVICE):
         assert (item.owner, item.group) == ("root", "root")
         assert not int(item.mode, 8) & 0o022
 
@@ -182,14 +186,17 @@ def test_only_root_reaches_the_socket_and_it_is_there_before_it_is_asked() -> No
 
 @pytest.mark.parametrize("path", [files.ENABLED, files.TARGET_ENABLED, files.SOCKET])
 def test_it_listens_when_it_does_now_and_after_a_reboot(path: str) -> None:
-    assert files.is_listening(LISTENING)
-    assert not files.is_listening(LISTENING | {path: PathState(Kind.ABSENT)})
+    assert files.is_unlock_socket_listening(LISTENING)
+    assert not files.is_unlock_socket_listening(LISTENING | {path: PathState(PathKind.ABSENT)})
 
 
 def test_what_remains_is_only_what_is_the_services_own() -> None:
-    assert files.remains(LISTENING) == list(files.OWN_PATHS)
-    gone = dict.fromkeys(files.STATE_PATHS, PathState(Kind.ABSENT))
-    assert files.remains(gone | {files.TARGET_ENABLED: PathState(Kind.LINK)}) == []
+    assert files.find_installed_unlock_paths(LISTENING) == list(files.OWN_PATHS)
+    gone = dict.fromkeys(files.STATE_PATHS, PathState(PathKind.ABSENT))
+    assert (
+        files.find_installed_unlock_paths(gone | {files.TARGET_ENABLED: PathState(PathKind.LINK)})
+        == []
+    )
 
 
 class Machine:
@@ -257,10 +264,10 @@ def test_it_goes_when_nothing_counts_on_it(tmp_path: Path, crypttab: str | None)
 
 def test_an_identity_that_did_not_arrive_whole_replaces_none(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
-    creds, sealed = tmp_path / "bin/systemd-creds", machine.path(SERVICE.sealed)
+    creds, sealed = tmp_path / "bin/systemd-creds", machine.path(SERVICE.sealed_credential_path)
     creds.write_text('#!/bin/sh\nfor file; do :; done\ncat >"$file"\n')
     creds.chmod(0o755)
-    command = operations.sealing(SERVICE, b"a secret")
+    command = operations.build_seal_command(SERVICE, b"a secret")
     script, given = command.get_raw_value(), command.connector_arguments["_stdin"]
     assert machine.run(script, given).returncode == 0
     for arrived in ("", given[:4]):

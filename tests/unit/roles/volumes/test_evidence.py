@@ -8,10 +8,10 @@ from pyinfra.api import Config, Inventory, State
 from pyinfra.context import ctx_config, ctx_inventory, ctx_state
 
 from strongbox.roles.custody import drill_log
-from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes import evidence
 from strongbox.roles.volumes.keys import plan
-from strongbox.roles.volumes.keys.recovery_drill import untried
+from strongbox.roles.volumes.keys.recovery_drill import find_overdue_drills
 from tests.unit.simulated_volume import SimulatedVolume
 
 KEY, OTHER = (f"arn:aws:kms:eu-central-1:111122223333:key/{name}" for name in ("new", "old"))
@@ -19,11 +19,13 @@ KEY, OTHER = (f"arn:aws:kms:eu-central-1:111122223333:key/{name}" for name in ("
 
 def test_keys_that_a_removed_recipient_can_unwrap_are_found(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path)
-    list(volume.life().reach(plan.goal(volume.life().look()[1])))
+    list(volume.life().reach(plan.compute_key_goal(volume.life().look()[1])))
 
     def outdated():
-        host = Mock(records=Records(tmp_path, volume.custody), custody=lambda: volume.custody)
-        found = evidence.outdated(volume.keys, volume.header(), host)
+        host = Mock(
+            records=KeyBackupStore(tmp_path, volume.custody), custody=lambda: volume.custody
+        )
+        found = evidence.find_outdated_wrapping(volume.keys, volume.header(), host)
         return [line.partition(" not wrapped")[0] for line in found]
 
     assert outdated() == []
@@ -43,8 +45,8 @@ def test_keys_that_a_removed_recipient_can_unwrap_are_found(tmp_path):
 )
 def test_an_ebs_volume_has_the_declared_kms_key(tmp_path, monkeypatch, record, declared, wrong):
     (tmp_path / "verified").write_text(record)
-    monkeypatch.setattr(evidence, "VERIFIED", tmp_path / "verified")
-    monkeypatch.setattr(evidence, "recall", lambda question, _: on_this_machine(question))
+    monkeypatch.setattr(evidence, "EBS_VERIFIED_FILE", tmp_path / "verified")
+    monkeypatch.setattr(evidence, "get_cached", lambda question, _: on_this_machine(question))
     host = Mock(settings=Mock(layout={"main": Mock(encryption="ebs", ebs_volume="vol-1")}))
     found = evidence.check_ebs_keys("kafka1", host, declared)
     assert [line.partition(": run")[0] for line in found.wrong] == [wrong] * bool(wrong)
@@ -63,5 +65,5 @@ def test_a_key_test_in_the_future_does_not_count(tmp_path, ahead, is_wrong):
     volume.name = "kafka1/main"
     host = Mock(records_dir=tmp_path, volumes=[volume], custody=lambda: Mock(holders=lambda: ["a"]))
     day = datetime.datetime.now(datetime.UTC).date() + datetime.timedelta(ahead)
-    drill_log.note(tmp_path, ["a"], volume.name, day)
-    assert ["in the future" in line for line in untried(host, 30)] == [True] * is_wrong
+    drill_log.record_drill_date(tmp_path, ["a"], volume.name, day)
+    assert ["in the future" in line for line in find_overdue_drills(host, 30)] == [True] * is_wrong

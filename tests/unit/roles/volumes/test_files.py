@@ -43,21 +43,21 @@ UUID = luks_uuid("payments", "kafka1.example", "main")
 def test_what_the_operator_opens_is_in_no_table(word: str) -> None:
     """``controller`` is the setting's former word."""
     assert host(word).settings == host().settings
-    assert files.fstab(host(word)) == []
-    assert files.crypttab(host(word), {"main": False}) == []
+    assert files.render_fstab_lines(host(word)) == []
+    assert files.render_crypttab_lines(host(word), {"main": False}) == []
 
 
 def test_what_opens_at_boot() -> None:
     boot = host("boot", data0=DATA)
     rotational = {"main": False, "data0": True}
-    assert files.crypttab(boot, rotational) == [
+    assert files.render_crypttab_lines(boot, rotational) == [
         "strongbox-main /dev/disk/by-id/main /run/strongbox/key.sock "
         "luks,_netdev,nofail,headless=true,x-initrd.attach,discard,no-read-workqueue,no-write-workqueue",
         "strongbox-data0 /dev/disk/by-id/data0 /run/strongbox/key.sock "
         "luks,_netdev,nofail,headless=true,x-initrd.attach",
     ]
     options = "noatime,nodev,noexec,nosuid,_netdev,nofail,x-systemd.device-timeout=infinity 0 0"
-    assert files.fstab(boot) == [
+    assert files.render_fstab_lines(boot) == [
         f"/dev/mapper/strongbox-main /srv/strongbox xfs {options}",
         f"/dev/mapper/strongbox-data0 /srv/strongbox-data0 ext4 {options}",
     ]
@@ -66,13 +66,13 @@ def test_what_opens_at_boot() -> None:
 def test_ebs_is_mounted_at_boot_by_its_uuid() -> None:
     ebs = host(data0=ON_EBS)
     uuid = luks_uuid("payments", "kafka1.example", "data0")
-    assert [line.split()[:3] for line in files.fstab(ebs)] == [
+    assert [line.split()[:3] for line in files.render_fstab_lines(ebs)] == [
         [f"UUID={uuid}", "/srv/strongbox-data0", "xfs"]
     ]
 
 
 def test_the_guard_knows_every_volume() -> None:
-    wanted = files.wanted(host(data0=ON_EBS))
+    wanted = files.render_start_guard_files(host(data0=ON_EBS))
     texts = {item.path: item.content for item in wanted if isinstance(item, ManagedFile)}
     assert texts[files.DECLARED].decode().splitlines()[1:] == [
         "luks /srv/strongbox strongbox-main",
@@ -85,22 +85,22 @@ def test_the_guard_knows_every_volume() -> None:
 def test_a_unit_waits_for_the_volumes_it_writes_to() -> None:
     node = host(data0=DATA, data1=DATA.model_copy(update={"device": "/dev/loop7"}))
     folders = ["/srv/strongbox/kafka/tls", "/srv/strongbox-data0/kafka"]
-    mounts, command = files.guard(node, folders)
+    mounts, command = files.get_guard_mounts_and_command(node, folders)
     assert mounts == ("/srv/strongbox", "/srv/strongbox-data0")
     assert command == f"{files.GUARD} {' '.join(folders)}"
     plain = VolumesHost(
         "c", "h", "/srv", VolumesSettings(unencrypted=True), no_custody, {}, "kafka", ""
     )
-    assert files.guard(plain, folders) == ((), "")
+    assert files.get_guard_mounts_and_command(plain, folders) == ((), "")
 
 
 def test_packages() -> None:
-    assert files.packages(host().settings) == ("cryptsetup-bin", "dmsetup", "xfsprogs")
-    assert files.packages(VolumesSettings(unencrypted=True)) == ()
+    assert files.list_volume_packages(host().settings) == ("cryptsetup-bin", "dmsetup", "xfsprogs")
+    assert files.list_volume_packages(VolumesSettings(unencrypted=True)) == ()
 
 
 def test_known_volumes_are_named() -> None:
-    known = files.known_volumes("payments", {"kafka1.example": host().settings})
+    known = files.describe_volumes_by_uuid("payments", {"kafka1.example": host().settings})
     assert known == {UUID: "volume 'main' of kafka1.example"}
 
 
@@ -108,7 +108,9 @@ def test_known_volumes_are_named() -> None:
 
 
 def put(path: Path, *lines: str, lost: int = 0) -> subprocess.CompletedProcess[str]:
-    text = scripts.text("block").replace('"systemctl", "daemon-reload"', '"echo", "reloaded"')
+    text = scripts.get_step_program_source("block").replace(
+        '"systemctl", "daemon-reload"', '"echo", "reloaded"'
+    )
     given = "\n".join(lines) + "\n"
     return subprocess.run(
         ["python3", "-I", "-c", text, "block", str(path), str(len(lines))],

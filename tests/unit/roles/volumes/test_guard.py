@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.inventory.cluster import Declared, load
+from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.volumes import scripts
 from strongbox.roles.zookeeper import files as zookeeper_files
-from strongbox.wiring import site
+from strongbox.wiring import get_host_context
 
 EBS = "vol-0123456789abcdef0"
 RECIPIENT = "age1zxra6wa6x2nncsg6kl9drcfhyucw75uz8v9e2xwh5npqps9avu2qln0hjr"
@@ -66,7 +66,7 @@ class Host:
         (self.root / f"table-{number or self.number}").write_text(text)
 
     def guard(self, *folders: Path) -> subprocess.CompletedProcess[str]:
-        text = scripts.guard().decode()
+        text = scripts.read_start_guard_script().decode()
         for path in ("/etc/strongbox", "/sys/", "/proc/self"):
             text = text.replace(path, f"{self.root}{path}")
         text = text.replace('stat -c %U "$verified"', "echo root")
@@ -189,7 +189,7 @@ def unit_folders(role: str, tmp_path: Path) -> list[str]:
         "volumes_layout": {"main": {"device": "/dev/loop0", "min_gib": 1, "max_gib": 2}},
     }
     declared = {
-        f"{kind}{number}": Declared(
+        f"{kind}{number}": RawInventoryHost(
             (group,),
             data
             | {
@@ -206,11 +206,11 @@ def unit_folders(role: str, tmp_path: Path) -> list[str]:
         )
         for number in (1, 2, 3)
     }
-    found = site(load(declared), f"{role}1")
+    found = get_host_context(build_cluster(declared), f"{role}1")
     wanted = (
-        kafka_files.wanted(found.broker)
+        kafka_files.render_broker_files(found.broker)
         if found.broker
-        else zookeeper_files.wanted(found.zookeeper)  # type: ignore[arg-type]
+        else zookeeper_files.render_zookeeper_files(found.zookeeper)  # type: ignore[arg-type]
     )
     (unit,) = [item for item in wanted if item.path.endswith(".service")]
     (line,) = [

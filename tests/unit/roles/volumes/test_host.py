@@ -9,14 +9,14 @@ import pytest
 from strongbox.roles.volumes import scripts
 from strongbox.roles.volumes.host import disk, volumes
 from strongbox.roles.volumes.host.disk import (
-    BLOCK,
+    BLOCK_DELIMITERS,
     WRONG_KEY,
     Disk,
-    Looked,
+    ObservedVolumes,
     OpenMapping,
-    mount_point,
+    inspect_mount_point,
 )
-from strongbox.roles.volumes.host.keys import prove
+from strongbox.roles.volumes.host.keys import check_key_opens_keyslot
 from strongbox.roles.volumes.pin import pin_of
 from tests.unit.volumes_support import METADATA
 
@@ -25,7 +25,7 @@ from tests.unit.volumes_support import METADATA
 def test_no_name_means_two_things_in_a_program(step):
     names = Counter(
         node.name
-        for node in ast.parse(scripts.text(step)).body
+        for node in ast.parse(scripts.get_step_program_source(step)).body
         if isinstance(node, ast.FunctionDef | ast.ClassDef)
     )
     assert set(names.values()) == {1}
@@ -37,10 +37,10 @@ def test_a_mount_point(tmp_path):
     (tmp_path / "file").touch()
     (tmp_path / "link").symlink_to("empty")
     for name in ("absent", "empty", "full", "file", "link"):
-        assert mount_point(str(tmp_path / name)).state == name
-    assert mount_point(str(tmp_path / "link/below")).state == "link"
-    assert mount_point(f"{tmp_path}//empty").state == "link"
-    proc = mount_point("/proc")
+        assert inspect_mount_point(str(tmp_path / name)).state == name
+    assert inspect_mount_point(str(tmp_path / "link/below")).state == "link"
+    assert inspect_mount_point(f"{tmp_path}//empty").state == "link"
+    proc = inspect_mount_point("/proc")
     assert proc.state == "mounted" and "rw" in proc.options
 
 
@@ -49,29 +49,31 @@ def test_tables_name_a_disk_and_a_mount_point(tmp_path, monkeypatch):
     monkeypatch.setattr(disk, "FSTAB", str(fstab))
     monkeypatch.setattr(disk, "CRYPTTAB", str(crypttab))
     named = Disk("/dev/null")
-    ours = f"{BLOCK[0]}\n/dev/null /srv/a xfs\nopen /dev/null none\n{BLOCK[1]}\n"
+    ours = (
+        f"{BLOCK_DELIMITERS[0]}\n/dev/null /srv/a xfs\nopen /dev/null none\n{BLOCK_DELIMITERS[1]}\n"
+    )
     for table in (fstab, crypttab):
         table.write_text(f"# /dev/null /dev/null /srv/a\n\n{ours}")
-    assert list(named.tables()) == []
-    assert mount_point("/srv/a", "open").conflict == ()
+    assert list(named.find_referencing_files()) == []
+    assert inspect_mount_point("/srv/a", "open").conflict == ()
     with fstab.open("a") as table:
         table.write("/dev/null /srv/a xfs defaults 0 0\n")
     with crypttab.open("a") as table:
         table.write("open /dev/null none luks\n")
-    assert list(named.tables()) == [str(fstab), str(crypttab)]
-    assert mount_point("/srv/a", "open").conflict == (str(crypttab), str(fstab))
+    assert list(named.find_referencing_files()) == [str(fstab), str(crypttab)]
+    assert inspect_mount_point("/srv/a", "open").conflict == (str(crypttab), str(fstab))
 
 
 def test_what_was_not_looked_at_is_unknown():
-    assert Looked({}).of("main").unknown != ()
+    assert ObservedVolumes({}).get_disk("main").unknown != ()
 
 
 def test_a_disk_that_ends_early_is_not_taken_for_an_empty_one(tmp_path):
     cut = tmp_path / "disk"
     cut.write_bytes(bytes(100))
-    assert Disk(str(cut)).whole(0, 100) == bytes(100)
+    assert Disk(str(cut)).read_exactly(0, 100) == bytes(100)
     with pytest.raises(OSError, match=r"disk cannot be read: .*dmesg"):
-        Disk(str(cut)).whole(50, 100)
+        Disk(str(cut)).read_exactly(50, 100)
 
 
 @pytest.fixture
@@ -95,7 +97,7 @@ def failing(tmp_path, monkeypatch):
 )
 def test_a_key_is_wrong_only_when_cryptsetup_says_so(failing, capsys, says, ends, said):
     with pytest.raises(SystemExit) as ended:
-        prove(failing(says), b"k" * 64, "1")
+        check_key_opens_keyslot(failing(says), b"k" * 64, "1")
     assert ended.value.code == ends
     assert said in capsys.readouterr().err
 
@@ -103,9 +105,9 @@ def test_a_key_is_wrong_only_when_cryptsetup_says_so(failing, capsys, says, ends
 def test_systemd_opens_the_volume_at_the_same_time(failing, monkeypatch):
     there = failing(5)
     found = iter([None, *[OpenMapping("dm-0", "CRYPT-LUKS2-0a-x")] * 2])
-    monkeypatch.setattr(volumes, "given_key", lambda: b"k" * 64)
-    monkeypatch.setattr(volumes, "volume_on", lambda *_: there)
-    monkeypatch.setattr(volumes, "opened", lambda _: next(found))
-    monkeypatch.setattr(Disk, "metadata", lambda _: METADATA)
+    monkeypatch.setattr(volumes, "read_key_from_stdin", lambda: b"k" * 64)
+    monkeypatch.setattr(volumes, "lock_volume_disk", lambda *_: there)
+    monkeypatch.setattr(volumes, "find_open_mapping", lambda _: next(found))
+    monkeypatch.setattr(Disk, "dump_luks_metadata", lambda _: METADATA)
     monkeypatch.setattr(volumes, "read_pins", lambda: {"0-a": pin_of(METADATA).to_json()})
     volumes.open_volume("disk", "0-a", "x")

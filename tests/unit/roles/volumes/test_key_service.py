@@ -28,15 +28,15 @@ from botocore.credentials import Credentials as BotoCredentials
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.engine.plan import Kind, ManagedFile, PathState
+from strongbox.engine.plan import ManagedFile, PathKind, PathState
 from strongbox.roles.custody import https, kms_host
-from strongbox.roles.custody.backend import AtBoot
+from strongbox.roles.custody.backend import BootUnwrapConfig
 from strongbox.roles.custody.protocol import KEY_BYTES, CustodyAway, KeyContext, WrappedKey
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.custody.vault import policy
 from strongbox.roles.volumes import names
 from strongbox.roles.volumes.boot import files, key_service, operations
-from strongbox.roles.volumes.boot.files import KeyService
+from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.pin import pin_of
 from strongbox.roles.volumes.token import Token
 from tests.aws import KEY, OTHER_KEY, REGION, FakeAws
@@ -121,12 +121,12 @@ class Host:
         text = Token(keyslot, epoch, wrapped).to_json()
         cryptsetup("token", "import", "--token-id", str(epoch), str(self.disk), stdin=text.encode())
 
-    def unwraps(self, custody: AtBoot) -> None:
+    def unwraps(self, custody: BootUnwrapConfig) -> None:
         """The service has its modules alone, as on a host."""
-        service = KeyService(CLUSTER, HOST, {VOLUME: str(self.disk)}, custody)
+        service = BootUnlockConfig(CLUSTER, HOST, {VOLUME: str(self.disk)}, custody)
         content = {
             item.path: item.content
-            for item in files.wanted(service)
+            for item in files.render_boot_unlock_files(service)
             if isinstance(item, ManagedFile)
         }
         modules = self.folder / "modules.zip"
@@ -321,7 +321,7 @@ def of_vault(server: OpenBao, **more: Any) -> Settings:
 def role(server: OpenBao) -> str:
     """A new secret id of this host's, with the rights that the operator is told to give."""
     settings = CustodySettings.load(of_vault(server))
-    name = policy.role(CLUSTER, HOST)
+    name = policy.vault_role_name(CLUSTER, HOST)
     printed = settings.permissions(CLUSTER, [HOST]).partition(f"vault policy write {name} ")[2]
     server.call(f"sys/policies/acl/{name}", policy=printed.split("END")[1].strip("\n'"))
     path = f"auth/approle/role/{name}"
@@ -330,10 +330,10 @@ def role(server: OpenBao) -> str:
     return str(server.call(f"{path}/secret-id", "POST")["data"]["secret_id"])
 
 
-def service_of(host: Host, settings: Settings, identity: str) -> KeyService:
+def service_of(host: Host, settings: Settings, identity: str) -> BootUnlockConfig:
     custody = CustodySettings.load(settings).at_boot(CLUSTER, HOST)
     assert custody is not None
-    return KeyService(CLUSTER, HOST, {VOLUME: str(host.disk)}, custody, identity)
+    return BootUnlockConfig(CLUSTER, HOST, {VOLUME: str(host.disk)}, custody, identity)
 
 
 def installed(host: Host, monkeypatch: pytest.MonkeyPatch, settings: Settings) -> Path:
@@ -362,7 +362,7 @@ def test_vault_unwraps_for_the_role_of_the_host(
     host: Host, bao: OpenBao, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     identity, secret = installed(host, monkeypatch, of_vault(bao)), role(bao)
-    rights = f"sys/policies/acl/{policy.role(CLUSTER, HOST)}"
+    rights = f"sys/policies/acl/{policy.vault_role_name(CLUSTER, HOST)}"
     given = bao.call(rights, "GET")["data"]["policy"]
     bao.call(rights, policy='path "none" { capabilities = ["deny"] }')
     identity.write_text(secret)
@@ -433,10 +433,10 @@ def known_by(settings: Settings) -> str:
 
 def seen(monkeypatch: pytest.MonkeyPatch, there: dict[str, PathState]) -> None:
     """What deploys/site.py finds on the host."""
-    found = dict.fromkeys(files.STATE_PATHS, PathState(Kind.ABSENT)) | there
-    monkeypatch.setattr(operations, "observed", lambda _: found)
-    monkeypatch.setattr(operations, "changing", lambda _: None)
-    monkeypatch.setattr(operations, "refuse", RuntimeError)
+    found = dict.fromkeys(files.STATE_PATHS, PathState(PathKind.ABSENT)) | there
+    monkeypatch.setattr(operations, "observe_paths", lambda _: found)
+    monkeypatch.setattr(operations, "report_change", lambda _: None)
+    monkeypatch.setattr(operations, "host_error", RuntimeError)
 
 
 def handed_over(
@@ -449,7 +449,7 @@ def handed_over(
     seen(monkeypatch, {})
     service = service_of(host, settings, identity=str(file))
     try:
-        trial, seal, *_ = operations.known_to_custody._inner(service)
+        trial, seal, *_ = operations.install_host_credential._inner(service)
     except RuntimeError as error:
         return str(error)
     assert "systemd-creds encrypt" in seal.get_raw_value()
@@ -510,13 +510,17 @@ def test_an_empty_identity_of_an_earlier_release(
         "custody_vault_key": "transit/kafka",
     }
     service = service_of(host, settings, identity=str(host.folder / "deleted"))
-    digest = files.identity_digest(service, b"").sha256
-    sealed = PathState(Kind.FILE)
+    digest = files.render_credential_digest(service, b"").sha256
+    sealed = PathState(PathKind.FILE)
     seen(
-        monkeypatch, {service.sealed: sealed, files.IDENTITY_DIGEST: replace(sealed, sha256=digest)}
+        monkeypatch,
+        {
+            service.sealed_credential_path: sealed,
+            files.IDENTITY_DIGEST: replace(sealed, sha256=digest),
+        },
     )
     with pytest.raises(RuntimeError, match=r"No such file.*; the host has an empty credential"):
-        list(operations.known_to_custody._inner(service))
+        list(operations.install_host_credential._inner(service))
 
 
 def test_it_waits_while_nothing_listens(host: Host, aws: FakeAws) -> None:
@@ -713,7 +717,7 @@ def test_kms_without_an_answer_is_given_up_after_a_while(
     monkeypatch.setattr(https, "_STEP_S", 0.2)
     wrapped = wrap(aws)
     aws.next("silent")
-    custody = kms_host.HostKms([KEY], {KEY: [aws.kms_url]}, aws.imds_url)
+    custody = kms_host.HostKmsCustody([KEY], {KEY: [aws.kms_url]}, aws.imds_url)
     with pytest.raises(CustodyAway, match="KMS does not answer"):
         custody.unwrap(wrapped, CONTEXT)
 
@@ -783,7 +787,7 @@ def test_an_ipv6_address_without_a_port(monkeypatch: pytest.MonkeyPatch) -> None
 
     monkeypatch.setattr(socket, "create_connection", connect)
     with pytest.raises(CustodyAway):
-        https.exchange("it", "", "GET", "http://[fd00:ec2::254]/latest", {})
+        https.send_http_request("it", "", "GET", "http://[fd00:ec2::254]/latest", {})
     assert asked == [("fd00:ec2::254", 80)]
 
 
@@ -812,8 +816,8 @@ def test_signatures_are_those_of_botocore(
 ) -> None:
     headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": "TrentService.Decrypt"}
     headers |= more
-    ours = kms_host.signature_headers(
-        kms_host.Credentials(access, secret, token),
+    ours = kms_host.sign_kms_request(
+        kms_host.AwsCredentials(access, secret, token),
         REGION, url, headers, body, now.replace(tzinfo=datetime.UTC),
     )  # fmt: skip
     request = AWSRequest("POST", url, dict(headers), body)

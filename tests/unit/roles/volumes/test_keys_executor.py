@@ -14,15 +14,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.key_backups import Records
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.keys import plan
-from strongbox.roles.volumes.keys.executor import Life, formatted
-from strongbox.roles.volumes.keys.pinning import pin_steps
+from strongbox.roles.volumes.keys.executor import KeyExecutor, predict_keys_after_format
+from strongbox.roles.volumes.keys.pinning import describe_pin_update
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
 from strongbox.roles.volumes.pin import Pin
-from strongbox.roles.volumes.scripts import Result, Script, ScriptError
-from strongbox.roles.volumes.token import TokenError, parse
+from strongbox.roles.volumes.scripts import HostScript, ScriptError, ScriptResult
+from strongbox.roles.volumes.token import TokenError, parse_luks_token
 from tests.examples import examples
 from tests.unit.simulated_volume import Killed, SimulatedVolume
 
@@ -48,8 +48,8 @@ def run(
 ) -> list[str]:
     """A whole run: its steps are those that were listed before."""
     _, seen = volume.life().look()
-    goal = plan.goal(seen, rotate, kill)
-    listed = [str(step) for step in plan.steps(seen, goal)]
+    goal = plan.compute_key_goal(seen, rotate, kill)
+    listed = [str(step) for step in plan.plan_all_key_steps(seen, goal)]
     done = [str(step) for step in volume.life().reach(goal)]
     assert done == listed
     return done
@@ -58,12 +58,13 @@ def run(
 def known_keys(volume: SimulatedVolume) -> dict[int, bytes]:
     """Keyslots that a key opens which custody unwraps from the volume or the records."""
     recoveries = {
-        item.epoch: item.wrapped for item in volume.records.recoveries(volume.keys.context(""))
+        item.epoch: item.wrapped
+        for item in volume.records.list_recovery_keys(volume.keys.make_key_context(""))
     }
     found = {}
     for data in volume.tokens.values():
         try:
-            token = parse(data)
+            token = parse_luks_token(data)
         except TokenError:
             continue
         if token is None or token.staged or token.slot is None:
@@ -71,7 +72,7 @@ def known_keys(volume: SimulatedVolume) -> dict[int, bytes]:
         wrapped = token.wrapped or recoveries.get(token.epoch)
         if wrapped is None:
             continue
-        key = volume.custody.unwrap(wrapped, volume.keys.context(token.purpose))
+        key = volume.custody.unwrap(wrapped, volume.keys.make_key_context(token.purpose))
         if volume.slots[token.slot] == key:
             found[token.slot] = key
     return found
@@ -91,10 +92,10 @@ def assert_complete(volume: SimulatedVolume, others: int = 0) -> None:
         "strongbox", "strongbox-recovery",
     ]  # fmt: skip
     assert len(known_keys(volume)) == 2
-    context = volume.keys.context("header")
-    assert len(volume.records.recoveries(context)) == 1
-    (backup,) = volume.records.headers(context)
-    assert volume.records.open_header(context, backup.path) == volume.image()
+    context = volume.keys.make_key_context("header")
+    assert len(volume.records.list_recovery_keys(context)) == 1
+    (backup,) = volume.records.list_header_backups(context)
+    assert volume.records.decrypt_header(context, backup.path) == volume.image()
 
 
 def test_new_volume_gets_recovery_key_escrow_and_backup(volume: SimulatedVolume) -> None:
@@ -134,7 +135,7 @@ def test_unknown_keyslot_is_left_alone_and_reported(volume: SimulatedVolume) -> 
         run(volume, rotate)
         assert volume.slots[7] == b"the admin's own key, which nobody told us of"
     _, seen = volume.life().look()
-    (note,) = plan.notes(seen, plan.goal(seen))
+    (note,) = plan.describe_unknown_keyslots(seen, plan.compute_key_goal(seen))
     assert note.startswith("keyslot 7 ")
     assert_complete(volume, others=1)
 
@@ -191,7 +192,7 @@ def test_recovery_key_that_is_in_no_record_is_refused_with_both_ways_out(
     volume: SimulatedVolume,
 ) -> None:
     run(volume)
-    volume.records.forget(volume.keys.context("recovery"))
+    volume.records.delete_volume_backups(volume.keys.make_key_context("recovery"))
     before = volume.image()
     for rotate in (frozenset(), MACHINE):
         with pytest.raises(OperatorError, match="volumes_rotate=recovery"):
@@ -207,7 +208,7 @@ def test_token_of_another_keyslot_is_refused_and_changes_nothing(volume: Simulat
     before = volume.image()
     _, seen = volume.life().look()
     with pytest.raises(OperatorError, match="token remove --token-id 0 "):
-        list(volume.life().reach(plan.goal(seen, MACHINE)))
+        list(volume.life().reach(plan.compute_key_goal(seen, MACHINE)))
     assert volume.image() == before
 
 
@@ -238,14 +239,14 @@ def test_header_that_changes_between_looking_and_doing_is_left_alone(
     _, seen = volume.life().look()
     before = dict(volume.slots), dict(volume.tokens)
 
-    def interfering(script: Script) -> Result:
+    def interfering(script: HostScript) -> ScriptResult:
         if script.name == "keys-token":
             volume.sequence += 1
         return volume.run(script)
 
-    life = Life(volume.keys, interfering, volume.custody, volume.records)
+    life = KeyExecutor(volume.keys, interfering, volume.custody, volume.records)
     with pytest.raises(ScriptError, match="the header changed"):
-        list(life.reach(plan.goal(seen, MACHINE)))
+        list(life.run_steps_to_goal(plan.compute_key_goal(seen, MACHINE)))
     assert (volume.slots, volume.tokens) == before
 
 
@@ -261,7 +262,7 @@ def test_header_that_is_not_as_the_step_had_to_leave_it_stops_the_run(
 
     volume.at = interfering
     with pytest.raises(OperatorError, match="another program may be changing it"):
-        list(volume.life().reach(plan.goal(seen, MACHINE)))
+        list(volume.life().reach(plan.compute_key_goal(seen, MACHINE)))
     assert known_keys(volume)
 
 
@@ -361,7 +362,7 @@ def test_a_rotation_killed_at_any_step_is_finished_by_the_same_command():
             run(volume, BOTH)
             assert_complete(volume)
             assert not old & set(volume.slots.values())
-            assert pin_steps(volume.keys, volume.header(), volume.records) == []
+            assert describe_pin_update(volume.keys, volume.header(), volume.records) == []
     assert chance > 40
 
 
@@ -376,14 +377,14 @@ def test_an_interrupted_adoption_of_an_interrupted_rotation_is_finished(rotation
         run(volume, BOTH)
         assert_complete(volume)
         assert not old & set(volume.slots.values())
-        assert pin_steps(volume.keys, volume.header(), volume.records) == []
+        assert describe_pin_update(volume.keys, volume.header(), volume.records) == []
 
 
 def test_the_key_of_an_abandoned_rotation_does_not_come_back_after_the_next(volume):
     run(volume)
     for _ in range(2):
         life = volume.life()
-        next(life.reach(plan.goal(life.look()[1], MACHINE)))
+        next(life.reach(plan.compute_key_goal(life.look()[1], MACHINE)))
     staged = [n for n, token in volume.tokens.items() if token["type"] == "strongbox-next"]
     *_, hidden = [volume.tokens.pop(number) for number in staged]
     run(volume, MACHINE)
@@ -397,7 +398,7 @@ def test_a_rotation_says_so_when_the_old_key_cannot_be_tested(volume):
     volume.records.forget(volume.keys.context("recovery"))
     warnings = []
     life = replace(volume.life(), warn=warnings.append)
-    list(life.reach(plan.goal(life.look()[1], RECOVERY)))
+    list(life.reach(plan.compute_key_goal(life.look()[1], RECOVERY)))
     assert [line.partition(":")[0] for line in warnings] == [
         "the old recovery key was not tested against the keyslots"
     ]
@@ -444,9 +445,11 @@ def test_replaced_disk_gets_none_of_the_old_disks_keys(volume: SimulatedVolume) 
     with in_memory() as folder:
         replaced = SimulatedVolume.formatted(Path(folder))
         replaced.custody.kept |= volume.custody.kept
-        replaced.records = Records(volume.records._folder, replaced.custody)
-        expected = formatted(replaced.keys, replaced.records)
-        listed = [str(step) for step in plan.steps(expected, plan.goal(expected))]
+        replaced.records = KeyBackupStore(volume.records._folder, replaced.custody)
+        expected = predict_keys_after_format(replaced.keys, replaced.records)
+        listed = [
+            str(step) for step in plan.plan_all_key_steps(expected, plan.compute_key_goal(expected))
+        ]
         # What is planned before the disk is formatted is what is done after.
         assert run(replaced) == listed
         assert listed[0] == "create and back up a new recovery key, epoch 4"
@@ -467,6 +470,6 @@ def test_reencrypted_volume_gets_its_recovery_key_again(volume: SimulatedVolume)
         pin, volume_key="the former one", next_volume_key=pin.volume_key
     ).to_json()
     # A run that lost its host begins no other one.
-    assert list(Reencryption(volume.life(), offline=True).reach())[-1] == FINISH
+    assert list(Reencryption(volume.life(), offline=True).run_to_completion())[-1] == FINISH
     assert set(volume.slots.values()) == set(before.values())
     assert_complete(volume)

@@ -10,12 +10,12 @@ import pytest
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.host.disk import Seen
-from strongbox.roles.volumes.keys.executor import look
-from strongbox.roles.volumes.keys.operations import planned
-from strongbox.roles.volumes.luks2 import Header
-from strongbox.roles.volumes.operations import being_set_up
-from strongbox.roles.volumes.plan import Action
+from strongbox.roles.volumes.host.disk import ObservedDisk
+from strongbox.roles.volumes.keys.executor import fetch_luks_header
+from strongbox.roles.volumes.keys.operations import plan_volume_keys
+from strongbox.roles.volumes.luks2 import LuksHeader
+from strongbox.roles.volumes.operations import find_pending_header_writes
+from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.settings import VolumesSettings
 from tests.unit.roles.volumes.test_keys_executor import in_memory, run
 from tests.unit.roles.volumes.test_operations import SETTINGS, Run
@@ -38,21 +38,21 @@ FRESH = [
 @pytest.mark.parametrize(
     ("seen", "settings", "expected"),
     [
-        (EMPTY, SETTINGS, {"main": Action.FORMAT}),
-        (XFS, CONFIRMED, {"main": Action.FORMAT}),
-        (LVM, CONFIRMED, {"main": Action.FORMAT}),
-        (with_luks(uuid=FOREIGN_UUID, label=""), CONFIRMED, {"main": Action.FORMAT}),
-        (with_luks(label="strongbox-new-main"), SETTINGS, {"main": Action.FORMAT}),
-        (TORN, SETTINGS, {"main": Action.REPAIR}),
+        (EMPTY, SETTINGS, {"main": VolumeAction.FORMAT}),
+        (XFS, CONFIRMED, {"main": VolumeAction.FORMAT}),
+        (LVM, CONFIRMED, {"main": VolumeAction.FORMAT}),
+        (with_luks(uuid=FOREIGN_UUID, label=""), CONFIRMED, {"main": VolumeAction.FORMAT}),
+        (with_luks(label="strongbox-new-main"), SETTINGS, {"main": VolumeAction.FORMAT}),
+        (TORN, SETTINGS, {"main": VolumeAction.REPAIR}),
         (MOUNTED, SETTINGS, {}),
         (CLOSED, SETTINGS, {}),
     ],
 )
 def test_what_is_done_to_a_header_comes_from_the_plan_of_the_volumes(
-    seen: Seen, settings: VolumesSettings, expected: dict[str, Action]
+    seen: ObservedDisk, settings: VolumesSettings, expected: dict[str, VolumeAction]
 ) -> None:
     with Run(seen, executing=False) as run:
-        assert being_set_up(run.volumes(settings)) == expected
+        assert find_pending_header_writes(run.volumes(settings)) == expected
         assert run.keys.asked == []
 
 
@@ -62,7 +62,9 @@ def volume() -> Iterator[SimulatedVolume]:
         yield SimulatedVolume.formatted(Path(folder))
 
 
-def steps(volume: SimulatedVolume, found: Header, before: Action | None = None) -> list[str]:
+def steps(
+    volume: SimulatedVolume, found: LuksHeader, before: VolumeAction | None = None
+) -> list[str]:
     keys = VolumesHost(
         volume.keys.cluster,
         volume.keys.host,
@@ -73,7 +75,9 @@ def steps(volume: SimulatedVolume, found: Header, before: Action | None = None) 
         "kafka",
         str(volume.records._folder),
     )
-    return [str(step) for step in planned(volume.keys, found, keys, frozenset(), before)[2]]
+    return [
+        str(step) for step in plan_volume_keys(volume.keys, found, keys, frozenset(), before)[2]
+    ]
 
 
 def test_wipe_is_planned_whatever_is_on_the_disk(volume: SimulatedVolume) -> None:
@@ -83,7 +87,7 @@ def test_wipe_is_planned_whatever_is_on_the_disk(volume: SimulatedVolume) -> Non
         (replace(lost, signature="LVM2_member"), "damaged or missing"),
         (replace(volume.header(), claimed=frozenset({FOREIGN_UUID})), "it is another disk"),
     ):
-        assert steps(volume, found, Action.FORMAT) == FRESH
+        assert steps(volume, found, VolumeAction.FORMAT) == FRESH
         # At its turn the header itself counts.
         with pytest.raises(OperatorError, match=said):
             steps(volume, found)
@@ -91,8 +95,8 @@ def test_wipe_is_planned_whatever_is_on_the_disk(volume: SimulatedVolume) -> Non
 
 def test_formatting_that_was_killed_before_its_token_is_planned(volume: SimulatedVolume) -> None:
     volume.tokens.clear()
-    found = look(volume.run, volume.keys)
-    assert steps(volume, found, Action.FORMAT) == FRESH
+    found = fetch_luks_header(volume.run, volume.keys)
+    assert steps(volume, found, VolumeAction.FORMAT) == FRESH
     with pytest.raises(OperatorError, match="no key for the volume is available"):
         steps(volume, found)
 
@@ -100,12 +104,12 @@ def test_formatting_that_was_killed_before_its_token_is_planned(volume: Simulate
 @pytest.mark.parametrize("torn", ["first", "second"])
 def test_header_that_will_be_repaired_keeps_its_keys(volume: SimulatedVolume, torn: str) -> None:
     run(volume)
-    intact = look(volume.run, volume.keys)
+    intact = fetch_luks_header(volume.run, volume.keys)
     assert steps(volume, intact) == []
     found = replace(intact, **{torn: None})  # type: ignore[arg-type]
-    assert found.newest and not found.whole
+    assert found.newest and not found.is_intact
     # The copy that cryptsetup writes has a salt of its own, so the backup is another.
-    assert steps(volume, found, Action.REPAIR) == [
+    assert steps(volume, found, VolumeAction.REPAIR) == [
         "back up the LUKS header",
         "delete older backups of the header and the recovery key",
     ]
@@ -114,6 +118,6 @@ def test_header_that_will_be_repaired_keeps_its_keys(volume: SimulatedVolume, to
 
 
 def test_no_repair_is_planned_of_what_has_no_whole_copy(volume: SimulatedVolume) -> None:
-    found = replace(look(volume.run, volume.keys), first=None, second=None)
+    found = replace(fetch_luks_header(volume.run, volume.keys), first=None, second=None)
     with pytest.raises(OperatorError, match="damaged or missing"):
-        steps(volume, found, Action.REPAIR)
+        steps(volume, found, VolumeAction.REPAIR)

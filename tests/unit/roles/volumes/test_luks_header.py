@@ -12,10 +12,10 @@ from hypothesis import strategies as st
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.keys import erase, plan, reencrypt, restore
-from strongbox.roles.volumes.keys.executor import check, look
-from strongbox.roles.volumes.keys.restore import Remedy
-from strongbox.roles.volumes.luks2 import Header, copy_of, read_backup
-from strongbox.roles.volumes.scripts import Result
+from strongbox.roles.volumes.keys.executor import check_header_changeable, fetch_luks_header
+from strongbox.roles.volumes.keys.restore import HeaderRemedy
+from strongbox.roles.volumes.luks2 import LuksHeader, parse_header_backup, parse_header_copy
+from strongbox.roles.volumes.scripts import ScriptResult
 from tests.examples import examples
 from tests.unit.roles.volumes.test_keys_executor import in_memory
 from tests.unit.simulated_volume import SimulatedVolume
@@ -26,31 +26,31 @@ def volume() -> Iterator[SimulatedVolume]:
     with in_memory() as folder:
         made = SimulatedVolume.formatted(Path(folder))
         _, seen = made.life().look()
-        list(made.life().reach(plan.goal(seen)))
+        list(made.life().reach(plan.compute_key_goal(seen)))
         yield made
 
 
 @pytest.fixture
-def header(volume: SimulatedVolume) -> Header:
-    return look(volume.run, volume.keys)
+def header(volume: SimulatedVolume) -> LuksHeader:
+    return fetch_luks_header(volume.run, volume.keys)
 
 
-def test_header_is_read(volume: SimulatedVolume, header: Header) -> None:
-    assert header.whole
+def test_header_is_read(volume: SimulatedVolume, header: LuksHeader) -> None:
+    assert header.is_intact
     assert header.keys.keyslots == {0, 1}
     assert header.claimed == {volume.keys.uuid}
-    check(volume.keys, header)
+    check_header_changeable(volume.keys, header)
 
 
 def test_absent_device_is_not_an_empty_one(volume: SimulatedVolume) -> None:
     with pytest.raises(OperatorError, match="does not exist"):
-        check(volume.keys, Header())
+        check_header_changeable(volume.keys, LuksHeader())
 
 
 @pytest.mark.parametrize("said", ["", "{", '{"/dev/x": {"there": "perhaps"}}', '{"/dev/x": 1}'])
 def test_answer_that_is_not_whole_is_refused(volume: SimulatedVolume, said: str) -> None:
     with pytest.raises(OperatorError, match="cannot be parsed"):
-        look(lambda _: Result(0, [said], ()), volume.keys)
+        fetch_luks_header(lambda _: ScriptResult(0, [said], ()), volume.keys)
 
 
 @given(at=st.integers(min_value=0, max_value=32767), value=st.integers(1, 255))
@@ -61,26 +61,26 @@ def test_changed_byte_damages_its_copy_only(at: int, value: int) -> None:
         image = bytearray(SimulatedVolume.formatted(Path(folder)).image())
         image[at] ^= value
         # A byte behind the text of the metadata counts too, as the checksum covers it.
-        assert (copy_of(bytes(image[:16384]), 0) is None) == (at < 16384)
-        assert (copy_of(bytes(image[16384:32768]), 1) is None) == (at >= 16384)
+        assert (parse_header_copy(bytes(image[:16384]), 0) is None) == (at < 16384)
+        assert (parse_header_copy(bytes(image[16384:32768]), 1) is None) == (at >= 16384)
 
 
 def test_backup_without_key_material_is_none(volume: SimulatedVolume) -> None:
     image = bytearray(volume.image())
-    assert read_backup(bytes(image)) is not None
+    assert parse_header_backup(bytes(image)) is not None
     image[32768 : 32768 + 64] = bytes(64)
-    assert read_backup(bytes(image)) is None
-    assert read_backup(bytes(image[:32768])) is None
-    assert read_backup(b"") is None
+    assert parse_header_backup(bytes(image)) is None
+    assert parse_header_backup(bytes(image[:32768])) is None
+    assert parse_header_backup(b"") is None
 
 
-def test_what_a_damaged_header_needs(volume: SimulatedVolume, header: Header) -> None:
-    decide = restore.decide
-    assert decide(volume.keys, replace(header, first=None), volume.records) is Remedy.REPAIR
-    assert decide(volume.keys, replace(header, second=None), volume.records) is Remedy.REPAIR
+def test_what_a_damaged_header_needs(volume: SimulatedVolume, header: LuksHeader) -> None:
+    decide = restore.choose_header_remedy
+    assert decide(volume.keys, replace(header, first=None), volume.records) is HeaderRemedy.REPAIR
+    assert decide(volume.keys, replace(header, second=None), volume.records) is HeaderRemedy.REPAIR
     lost = replace(header, first=None, second=None, claimed=frozenset(), signature="")
-    assert decide(volume.keys, lost, volume.records) is Remedy.RESTORE
-    assert decide(volume.keys, header, volume.records) is Remedy.RESTORE
+    assert decide(volume.keys, lost, volume.records) is HeaderRemedy.RESTORE
+    assert decide(volume.keys, header, volume.records) is HeaderRemedy.RESTORE
     for bad, said in (
         (replace(lost, signature="xfs"), "holds xfs now"),
         (replace(header, claimed=frozenset({"0000"})), "it is another disk"),
@@ -88,31 +88,31 @@ def test_what_a_damaged_header_needs(volume: SimulatedVolume, header: Header) ->
     ):
         with pytest.raises(OperatorError, match=said):
             decide(volume.keys, bad, volume.records)
-    volume.records.forget(volume.keys.context("header"))
+    volume.records.delete_volume_backups(volume.keys.make_key_context("header"))
     with pytest.raises(OperatorError, match="no header backup"):
         decide(volume.keys, lost, volume.records)
 
 
 def test_intact_header_is_not_restored(volume: SimulatedVolume) -> None:
     with pytest.raises(OperatorError, match="is intact"):
-        restore.restore(volume.life())
+        restore.recover_luks_header(volume.life())
     assert "keys-restore" not in volume.scripts
 
 
-def test_one_disk_is_named_to_be_erased(volume: SimulatedVolume, header: Header) -> None:
+def test_one_disk_is_named_to_be_erased(volume: SimulatedVolume, header: LuksHeader) -> None:
     other = replace(volume.keys, host="zk2")
     theirs = replace(header, serial="sim2", claimed=frozenset({other.uuid}))
     found = {volume.keys: header, other: theirs}
-    assert erase.named("sim", found) == volume.keys
-    assert erase.named("sim2", found) == other
-    assert erase.named(other.uuid, found) == other
+    assert erase.find_volume_to_erase("sim", found) == volume.keys
+    assert erase.find_volume_to_erase("sim2", found) == other
+    assert erase.find_volume_to_erase(other.uuid, found) == other
     for confirm, said in (
         ("", "nothing is erased"),
         ("x", "not the disk of"),
         ("main", "not the disk of"),
     ):
         with pytest.raises(OperatorError, match=said):
-            erase.named(confirm, found)
+            erase.find_volume_to_erase(confirm, found)
     # What is declared to be on the disk is not, or not for sure.
     for doubtful in (
         replace(theirs, claimed=frozenset()),
@@ -121,26 +121,28 @@ def test_one_disk_is_named_to_be_erased(volume: SimulatedVolume, header: Header)
         replace(theirs, second=None),
     ):
         with pytest.raises(OperatorError, match="erased disk by its serial"):
-            erase.named(other.uuid, {other: doubtful})
-        assert erase.named("sim2", {other: doubtful}) == other
+            erase.find_volume_to_erase(other.uuid, {other: doubtful})
+        assert erase.find_volume_to_erase("sim2", {other: doubtful}) == other
     with pytest.raises(OperatorError, match="several disks"):
-        erase.named("sim", {volume.keys: header, other: header})
+        erase.find_volume_to_erase("sim", {volume.keys: header, other: header})
 
 
-def test_disk_in_use_or_of_another_is_not_erased(volume: SimulatedVolume, header: Header) -> None:
+def test_disk_in_use_or_of_another_is_not_erased(
+    volume: SimulatedVolume, header: LuksHeader
+) -> None:
     for bad, said in (
         (replace(header, holders=("dm-0",)), "is open"),
         (replace(header, signature="ext4"), "holds ext4"),
         (replace(header, claimed=frozenset({"0000"})), "it is another disk"),
     ):
         with pytest.raises(OperatorError, match=said):
-            erase.check(volume.keys, bad)
-    erase.check(volume.keys, header)
-    assert not erase.done(volume.keys, header, volume.records)
+            erase.check_safe_to_erase(volume.keys, bad)
+    erase.check_safe_to_erase(volume.keys, header)
+    assert not erase.is_volume_erased(volume.keys, header, volume.records)
 
 
-def test_closed_volume_is_not_reencrypted(volume: SimulatedVolume, header: Header) -> None:
+def test_closed_volume_is_not_reencrypted(volume: SimulatedVolume, header: LuksHeader) -> None:
     with pytest.raises(OperatorError, match="is not open"):
-        reencrypt.steps(volume.keys, header)
-    opened = reencrypt.steps(volume.keys, replace(header, holders=("dm-0",)))
+        reencrypt.describe_reencryption_steps(volume.keys, header)
+    opened = reencrypt.describe_reencryption_steps(volume.keys, replace(header, holders=("dm-0",)))
     assert opened[0] == reencrypt.BACKUP

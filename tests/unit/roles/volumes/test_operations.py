@@ -21,19 +21,19 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.state import StateStage
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
-from strongbox.engine.fact_cache import forget
+from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.roles.custody.protocol import CustodyAway, KeyContext, WrappedKey
 from strongbox.roles.volumes import files
-from strongbox.roles.volumes.files import VolumesHost, known_volumes
-from strongbox.roles.volumes.host.disk import CRYPTTAB, FSTAB, Looked, Seen
-from strongbox.roles.volumes.luks2 import AREA, HEADER, read
+from strongbox.roles.volumes.files import VolumesHost, describe_volumes_by_uuid
+from strongbox.roles.volumes.host.disk import CRYPTTAB, FSTAB, ObservedDisk, ObservedVolumes
+from strongbox.roles.volumes.luks2 import AREA, HEADER, parse_luks_summary
 from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.operations import (
-    being_set_up,
-    mounted_volumes,
-    refuse_while_locked,
+    check_all_volumes_unlocked,
+    ensure_volumes_mounted,
+    find_pending_header_writes,
 )
-from strongbox.roles.volumes.plan import Action
+from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
 from strongbox.roles.volumes.token import Token
 from tests.answers import answer
@@ -87,9 +87,9 @@ def luks_header(label: str, *, uuid: str = UUID, damage: int | None = None) -> b
     return b"".join(copies)
 
 
-def told(seen: Seen, blocks: Mapping[str, list[str]] | None = None) -> Looked:
+def told(seen: ObservedDisk, blocks: Mapping[str, list[str]] | None = None) -> ObservedVolumes:
     """What a host says that has this disk."""
-    return Looked({"main": seen}, blocks=blocks or {})
+    return ObservedVolumes({"main": seen}, blocks=blocks or {})
 
 
 EXT4 = replace(EMPTY, blkid=0, type="ext4", signatures=("0x438 ext4",))
@@ -99,10 +99,10 @@ class Run:
     """One recorded host, which says *seen* when its volumes are looked at."""
 
     def __init__(
-        self, seen: Seen | Looked, executing: bool = True, keys: Keys | None = None
+        self, seen: ObservedDisk | ObservedVolumes, executing: bool = True, keys: Keys | None = None
     ) -> None:
         self.keys = keys or Keys()
-        self.seen = told(seen) if isinstance(seen, Seen) else seen
+        self.seen = told(seen) if isinstance(seen, ObservedDisk) else seen
         self.executing = executing
 
     def __enter__(self) -> Run:
@@ -121,7 +121,7 @@ class Run:
         connect_all(state)
         state.is_executing = self.executing
         self.stack.enter_context(ctx_host.use(inventory.get_host(NAME)))
-        forget()
+        clear_fact_cache()
         # What `once` keeps is kept with the proxy, which outlives the state that it stands for.
         pyinfra.state.__dict__.pop("_strongbox_shared", None)
         return self
@@ -136,14 +136,14 @@ class Run:
             base_dir="/srv/strongbox",
             settings=settings,
             custody=lambda: self.keys,  # type: ignore[arg-type, return-value]
-            ours=known_volumes("payments", {"kafka1.example": settings}),
+            ours=describe_volumes_by_uuid("payments", {"kafka1.example": settings}),
             unit="kafka",
             records_dir="",
         )
 
     def commands(self, **arguments: Any) -> list[Any]:
         arguments = {"volumes": self.volumes()} | arguments
-        return list(mounted_volumes._inner(**arguments))
+        return list(ensure_volumes_mounted._inner(**arguments))
 
 
 def script(command: Any) -> list[str]:
@@ -190,7 +190,7 @@ def test_while_it_is_planned_custody_is_not_asked() -> None:
 def test_what_is_mounted_is_left_alone_and_custody_is_not_asked() -> None:
     with Run(MOUNTED) as run:
         assert run.commands() == []
-        refuse_while_locked({NAME: run.volumes()})
+        check_all_volumes_unlocked({NAME: run.volumes()})
     assert run.keys.asked == []
 
 
@@ -200,7 +200,7 @@ def test_a_closed_volume_is_opened_with_its_own_key() -> None:
         assert scripts(commands) == ["open", "mount"]
         assert "--allow-discards --perf-no_read_workqueue" in commands[0].get_raw_value()
         with pytest.raises(OperationError, match=r"deploys/unlock\.py"):
-            refuse_while_locked({NAME: run.volumes()})
+            check_all_volumes_unlocked({NAME: run.volumes()})
     assert run.keys.asked == [("unwrap", CONTEXT)]
 
 
@@ -218,7 +218,7 @@ def test_unlocking_sets_nothing_up() -> None:
 
 def test_a_refusal_of_any_host_stops_the_run_by_its_name() -> None:
     with Run(EXT4) as run, pytest.raises(OperationError) as error:
-        refuse_while_locked({NAME: run.volumes()})
+        check_all_volumes_unlocked({NAME: run.volumes()})
     assert str(error.value).startswith(f"{NAME}: volume 'main': /dev/disk/by-id/main holds a file")
 
 
@@ -235,14 +235,14 @@ def test_a_refusal_names_host_volume_and_device(executing: bool) -> None:
 
 def test_a_host_that_could_not_be_looked_at_stops() -> None:
     refused = pytest.raises(OperationError, match="was not inspected")
-    with Run(Looked({})) as run, refused:
+    with Run(ObservedVolumes({})) as run, refused:
         run.commands()
 
 
 def test_before_a_host_can_look_nothing_is_told_and_nothing_taken_for_new() -> None:
-    with Run(Looked({}, blind=True), executing=False) as run:
-        refuse_while_locked({NAME: run.volumes()})
-        assert being_set_up(run.volumes()) == {"main": Action.LOOK}
+    with Run(ObservedVolumes({}, blind=True), executing=False) as run:
+        check_all_volumes_unlocked({NAME: run.volumes()})
+        assert find_pending_header_writes(run.volumes()) == {"main": VolumeAction.LOOK}
         (command,) = run.commands()
     assert command.get_raw_value() == "true"
     # What it could not tell before.
@@ -265,7 +265,7 @@ def test_lines_of_a_replaced_disk_go_before_the_new_one_is_formatted() -> None:
     other = "/dev/mapper/strongbox-data0 /srv/strongbox-data0 xfs noatime,nofail 0 0"
     with Run(EMPTY) as run:
         boot = run.volumes(SETTINGS.model_copy(update={"unlock": "boot"}))
-        lines = files.fstab(boot), files.crypttab(boot, {"main": False})
+        lines = files.render_fstab_lines(boot), files.render_crypttab_lines(boot, {"main": False})
     blocks = {FSTAB: [lines[0][0], other], CRYPTTAB: [lines[1][0]]}
     with Run(told(EMPTY, blocks)) as run:
         _disable, *commands = run.commands(volumes=boot)
@@ -291,28 +291,28 @@ def test_lines_of_a_replaced_disk_go_before_the_new_one_is_formatted() -> None:
 
 
 def test_a_whole_header() -> None:
-    found = read(luks_header("strongbox-main"))
+    found = parse_luks_summary(luks_header("strongbox-main"))
     assert (found.uuid, found.label, found.keys.keyslots) == (UUID, "strongbox-main", {0})
-    assert (found.torn, found.damaged) == ("", "") and found.keys.machine == TOKEN
+    assert (found.torn, found.damaged) == ("", "") and found.keys.machine_key_token == TOKEN
 
 
 @pytest.mark.parametrize(("copy", "torn"), [(0, "first"), (1, "second")])
 def test_one_copy_is_damaged(copy: int, torn: str) -> None:
-    found = read(luks_header("strongbox-main", damage=copy))
-    assert (found.torn, found.damaged, found.keys.machine) == (torn, "", TOKEN)
+    found = parse_luks_summary(luks_header("strongbox-main", damage=copy))
+    assert (found.torn, found.damaged, found.keys.machine_key_token) == (torn, "", TOKEN)
 
 
 def test_no_copy_is_whole() -> None:
     for head in (b"", bytes(32768), luks_header("x")[:100], luks_header("x", damage=0)[:AREA]):
-        assert read(head).damaged != ""
+        assert parse_luks_summary(head).damaged != ""
 
 
 def test_copies_of_two_volumes() -> None:
     mixed = luks_header("x")[:AREA] + luks_header("x", uuid="other")[AREA:]
-    assert "different volumes" in read(mixed).damaged
+    assert "different volumes" in parse_luks_summary(mixed).damaged
 
 
 def test_luks1_has_a_uuid_only() -> None:
     head = b"LUKS\xba\xbe\x00\x01".ljust(168, b"\0") + UUID.encode()
-    found = read(head)
-    assert (found.uuid, found.keys.machine) == (UUID, None)
+    found = parse_luks_summary(head)
+    assert (found.uuid, found.keys.machine_key_token) == (UUID, None)

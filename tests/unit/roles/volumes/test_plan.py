@@ -10,27 +10,27 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.roles.custody.protocol import WrappedKey
-from strongbox.roles.volumes.host.disk import MountPoint, Seen
-from strongbox.roles.volumes.luks2 import Luks
+from strongbox.roles.volumes.host.disk import MountPoint, ObservedDisk
+from strongbox.roles.volumes.luks2 import LuksSummary
 from strongbox.roles.volumes.plan import (
     CONFIRMABLE,
     MOUNT_OPTIONS,
-    Action,
-    Reason,
-    Step,
+    DesiredVolume,
+    VolumeAction,
     VolumeRefusal,
-    Wanted,
-    Why,
-    flags,
+    VolumeRefusalReason,
+    VolumeStep,
+    VolumeStepReason,
+    choose_dm_crypt_flags,
     is_first_setup,
+    list_desired_volumes,
+    make_unfinished_label,
     needs_unlocking,
-    new_label,
-    plan,
-    plan_host,
-    wanted,
+    plan_host_volumes,
+    plan_volume,
 )
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
-from strongbox.roles.volumes.token import KeysSeen, Purpose, Token
+from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token
 from tests.examples import examples
 from tests.unit.volumes_support import (
     CLOSED,
@@ -57,33 +57,39 @@ from tests.unit.volumes_support import (
 
 VERIFIED = frozenset({EBS})
 SETUP = [
-    Action.FORMAT, Action.OPEN, Action.MAKE_FILESYSTEM, Action.FINISH, Action.MOUNT,
+    VolumeAction.FORMAT, VolumeAction.OPEN, VolumeAction.MAKE_FILESYSTEM, VolumeAction.FINISH, VolumeAction.MOUNT,
 ]  # fmt: skip
 SLOT = frozenset({0})
-GONE = KeysSeen(frozenset({5}), (TOKEN,))
+GONE = ObservedVolumeKeys(frozenset({5}), (TOKEN,))
 RECOVERY = Token(0, 1, purpose=Purpose.RECOVERY)
-NEW = with_luks(label=new_label("main"))
+NEW = with_luks(label=make_unfinished_label("main"))
 
 
-def steps(seen: Seen, confirmed: str = "", volume: Wanted = VOLUME) -> list[Step]:
-    found = plan(volume, seen, OURS, VERIFIED, confirmed)
+def steps(
+    seen: ObservedDisk, confirmed: str = "", volume: DesiredVolume = VOLUME
+) -> list[VolumeStep]:
+    found = plan_volume(volume, seen, OURS, VERIFIED, confirmed)
     assert not isinstance(found, VolumeRefusal), str(found)
     return found
 
 
-def refusal(seen: Seen, confirmed: str = "", volume: Wanted = VOLUME) -> VolumeRefusal:
-    found = plan(volume, seen, OURS, VERIFIED, confirmed)
+def refusal(
+    seen: ObservedDisk, confirmed: str = "", volume: DesiredVolume = VOLUME
+) -> VolumeRefusal:
+    found = plan_volume(volume, seen, OURS, VERIFIED, confirmed)
     assert isinstance(found, VolumeRefusal), found
     return found
 
 
-def actions(seen: Seen, confirmed: str = "", volume: Wanted = VOLUME) -> list[Action]:
+def actions(
+    seen: ObservedDisk, confirmed: str = "", volume: DesiredVolume = VOLUME
+) -> list[VolumeAction]:
     return [step.action for step in steps(seen, confirmed, volume)]
 
 
 def test_an_empty_declared_disk_is_set_up() -> None:
     assert actions(EMPTY) == SETUP
-    assert steps(EMPTY)[0].why is Why.EMPTY
+    assert steps(EMPTY)[0].why is VolumeStepReason.EMPTY
 
 
 def test_a_mounted_volume_is_left_alone() -> None:
@@ -92,20 +98,20 @@ def test_a_mounted_volume_is_left_alone() -> None:
 
 def test_a_closed_volume_is_opened_with_its_token() -> None:
     assert steps(CLOSED) == [
-        Step(Action.OPEN, Why.CLOSED, TOKEN),
-        Step(Action.MOUNT, Why.CLOSED),
+        VolumeStep(VolumeAction.OPEN, VolumeStepReason.CLOSED, TOKEN),
+        VolumeStep(VolumeAction.MOUNT, VolumeStepReason.CLOSED),
     ]
     assert needs_unlocking(steps(CLOSED)) and not needs_unlocking(steps(EMPTY))
     assert is_first_setup(steps(EMPTY)) and not is_first_setup(steps(CLOSED))
 
 
 def test_an_open_volume_is_mounted() -> None:
-    assert actions(OPEN) == [Action.MOUNT]
+    assert actions(OPEN) == [VolumeAction.MOUNT]
 
 
 def test_mount_options_are_put_right() -> None:
     point = replace(MOUNTED.mount_point, options=MOUNT_OPTIONS - {"noexec"})
-    assert actions(replace(MOUNTED, mount_point=point)) == [Action.REMOUNT]
+    assert actions(replace(MOUNTED, mount_point=point)) == [VolumeAction.REMOUNT]
 
 
 def test_a_device_that_the_kernel_renamed_changes_nothing() -> None:
@@ -115,30 +121,32 @@ def test_a_device_that_the_kernel_renamed_changes_nothing() -> None:
     assert actions(replace(CLOSED, kernel="vdq")) == actions(CLOSED)
 
 
-@pytest.mark.parametrize("seen", [NEW, with_luks(label=new_label("main"), keys=KeysSeen())])
-def test_a_volume_that_was_never_mounted_starts_over(seen: Seen) -> None:
+@pytest.mark.parametrize(
+    "seen", [NEW, with_luks(label=make_unfinished_label("main"), keys=ObservedVolumeKeys())]
+)
+def test_a_volume_that_was_never_mounted_starts_over(seen: ObservedDisk) -> None:
     assert actions(seen) == SETUP
-    assert steps(seen)[0].why is Why.INTERRUPTED
+    assert steps(seen)[0].why is VolumeStepReason.INTERRUPTED
 
 
 def test_what_an_interrupted_run_left_open_is_closed_first() -> None:
     seen = replace(NEW, mapping=OPENED, holders=("dm-0",), exclusive=False)
-    assert actions(seen) == [Action.CLOSE, *SETUP]
+    assert actions(seen) == [VolumeAction.CLOSE, *SETUP]
 
 
 def test_a_volume_mounted_before_it_was_noted_is_only_noted() -> None:
     assert MOUNTED.luks is not None
-    luks = replace(MOUNTED.luks, label=new_label("main"))
-    assert actions(replace(MOUNTED, luks=luks)) == [Action.FINISH]
+    luks = replace(MOUNTED.luks, label=make_unfinished_label("main"))
+    assert actions(replace(MOUNTED, luks=luks)) == [VolumeAction.FINISH]
     point = replace(MOUNTED.mount_point, options=frozenset())
     without = replace(MOUNTED, luks=luks, mount_point=point)
-    assert actions(without) == [Action.FINISH, Action.REMOUNT]
+    assert actions(without) == [VolumeAction.FINISH, VolumeAction.REMOUNT]
 
 
 def test_the_mark_of_a_formatting_that_began_lets_it_go_on() -> None:
     seen = replace(EMPTY, head_zero=False, mark=UUID)
     assert actions(seen) == SETUP
-    assert steps(seen)[0].why is Why.INTERRUPTED
+    assert steps(seen)[0].why is VolumeStepReason.INTERRUPTED
 
 
 @pytest.mark.parametrize(
@@ -149,133 +157,142 @@ def test_the_mark_of_a_formatting_that_began_lets_it_go_on() -> None:
         replace(EMPTY, head_zero=False, tail_zero=False, mark=UUID),
     ],
 )
-def test_a_mark_that_proves_nothing(seen: Seen) -> None:
-    assert refusal(seen).reason is Reason.DATA_WITHOUT_SIGNATURE
+def test_a_mark_that_proves_nothing(seen: ObservedDisk) -> None:
+    assert refusal(seen).reason is VolumeRefusalReason.DATA_WITHOUT_SIGNATURE
 
 
 def test_the_newest_token_with_a_keyslot_opens() -> None:
     newer = Token(3, 2, WrappedKey("age", "recipients", "bmV3ZXI="))
     newest = Token(4, 3, WrappedKey("age", "recipients", "bmV3ZXN0"))
-    seen = with_luks(keys=KeysSeen(frozenset({0, 3}), (newest, newer, TOKEN)))
+    seen = with_luks(keys=ObservedVolumeKeys(frozenset({0, 3}), (newest, newer, TOKEN)))
     assert steps(seen)[0].token == newer
 
 
 def test_a_torn_copy_of_the_header_is_named_and_repaired() -> None:
-    assert actions(with_luks(torn="first")) == [Action.REPAIR, Action.OPEN, Action.MOUNT]
+    assert actions(with_luks(torn="first")) == [
+        VolumeAction.REPAIR,
+        VolumeAction.OPEN,
+        VolumeAction.MOUNT,
+    ]
     assert MOUNTED.luks is not None
     torn = replace(MOUNTED, luks=replace(MOUNTED.luks, torn="second"))
-    assert actions(torn) == [Action.REPAIR]
+    assert actions(torn) == [VolumeAction.REPAIR]
 
 
 def test_a_formatting_cut_between_the_two_copies_of_the_header_starts_over() -> None:
-    assert actions(with_luks(label=new_label("main"), torn="second", keys=KeysSeen())) == SETUP
+    assert (
+        actions(
+            with_luks(label=make_unfinished_label("main"), torn="second", keys=ObservedVolumeKeys())
+        )
+        == SETUP
+    )
 
 
-FOREIGN = with_luks(uuid=FOREIGN_UUID, label="backup", keys=KeysSeen())
+FOREIGN = with_luks(uuid=FOREIGN_UUID, label="backup", keys=ObservedVolumeKeys())
 GPT = replace(EMPTY, blkid=0, partition_table="gpt", signatures=("0x200 gpt",))
 
 
-def holding(type_: str) -> Seen:
+def holding(type_: str) -> ObservedDisk:
     return replace(EMPTY, blkid=0, type=type_, signatures=(f"0x0 {type_}",), head_zero=None)
 
 
 REFUSED = {
-    "absent": (Seen(), Reason.ABSENT),
-    "unreadable": (replace(EMPTY, unknown=("blkid of /dev/vdb exits with 4",)), Reason.UNREADABLE),
-    "wrong kind": (replace(EMPTY, kind="device-mapper"), Reason.WRONG_KIND),
-    "too large": (replace(EMPTY, size=12 << 30), Reason.WRONG_SIZE),
-    "too small": (replace(EMPTY, size=8 << 30), Reason.WRONG_SIZE),
-    "read-only": (replace(EMPTY, read_only=True), Reason.READ_ONLY),
+    "absent": (ObservedDisk(), VolumeRefusalReason.ABSENT),
+    "unreadable": (replace(EMPTY, unknown=("blkid of /dev/vdb exits with 4",)), VolumeRefusalReason.UNREADABLE),
+    "wrong kind": (replace(EMPTY, kind="device-mapper"), VolumeRefusalReason.WRONG_KIND),
+    "too large": (replace(EMPTY, size=12 << 30), VolumeRefusalReason.WRONG_SIZE),
+    "too small": (replace(EMPTY, size=8 << 30), VolumeRefusalReason.WRONG_SIZE),
+    "read-only": (replace(EMPTY, read_only=True), VolumeRefusalReason.READ_ONLY),
     "mapping on another disk": (
         replace(EMPTY, mapping=replace(OPENED, on=("vdc",))),
-        Reason.MAPPING_ELSEWHERE,
+        VolumeRefusalReason.MAPPING_ELSEWHERE,
     ),
     "mapping of another volume": (
         replace(MOUNTED, mapping=replace(OPENED, uuid="CRYPT-LUKS2-0-strongbox-main")),
-        Reason.MAPPING_ELSEWHERE,
+        VolumeRefusalReason.MAPPING_ELSEWHERE,
     ),
     "mapping without a disk": (
         replace(CLOSED, mapping=replace(OPENED, on=())),
-        Reason.MAPPING_ELSEWHERE,
+        VolumeRefusalReason.MAPPING_ELSEWHERE,
     ),
     "header wiped while it is open": (
         replace(EMPTY, mapping=OPENED, holders=("dm-0",), exclusive=False),
-        Reason.HEADER_GONE,
+        VolumeRefusalReason.HEADER_GONE,
     ),
     "mount point taken": (
         replace(EMPTY, mount_point=MountPoint("mounted", "vdc")),
-        Reason.MOUNT_TAKEN,
+        VolumeRefusalReason.MOUNT_TAKEN,
     ),
     "files in the mount point": (
         replace(CLOSED, mount_point=MountPoint("full")),
-        Reason.MOUNT_NOT_EMPTY,
+        VolumeRefusalReason.MOUNT_NOT_EMPTY,
     ),
     "mount point behind a link": (
         replace(EMPTY, mount_point=MountPoint("link")),
-        Reason.MOUNT_NOT_A_FOLDER,
+        VolumeRefusalReason.MOUNT_NOT_A_FOLDER,
     ),
-    "mount point unknown": (replace(EMPTY, mount_point=MountPoint("?")), Reason.UNREADABLE),
+    "mount point unknown": (replace(EMPTY, mount_point=MountPoint("?")), VolumeRefusalReason.UNREADABLE),
     "foreign fstab entry": (
         replace(EMPTY, mount_point=MountPoint(conflict=("/etc/fstab",))),
-        Reason.CONFLICT,
+        VolumeRefusalReason.CONFLICT,
     ),
-    "mounted": (replace(EMPTY, mounted=("/home",)), Reason.MOUNTED),
-    "swap in use": (replace(EMPTY, swap=True), Reason.SWAP_IN_USE),
-    "held": (replace(EMPTY, holders=("dm-3",)), Reason.HELD),
-    "listed": (replace(EMPTY, listed=("/etc/fstab",)), Reason.LISTED),
-    "open elsewhere": (replace(EMPTY, exclusive=False), Reason.BUSY),
-    "foreign LUKS": (FOREIGN, Reason.FOREIGN_LUKS),
-    "LUKS 1": (replace(FOREIGN, luks=Luks(FOREIGN_UUID)), Reason.FOREIGN_LUKS),
-    "disk of another host": (with_luks(uuid=OTHER_UUID), Reason.OTHER_VOLUME),
-    "disk of another cluster": (with_luks(uuid=FOREIGN_UUID), Reason.OTHER_CLUSTER),
-    "partition table": (GPT, Reason.PARTITION_TABLE),
-    "partitions": (replace(EMPTY, children=("vdb1",)), Reason.PARTITION_TABLE),
-    "backup GPT": (replace(EMPTY, signatures=("0x27ffffe00 gpt",)), Reason.BACKUP_GPT),
-    "file system": (holding("ext4"), Reason.FILESYSTEM),
-    "LVM": (holding("LVM2_member"), Reason.LVM),
-    "RAID member": (holding("linux_raid_member"), Reason.MD_MEMBER),
-    "ZFS member": (holding("zfs_member"), Reason.SIGNATURE),
-    "swap": (holding("swap"), Reason.SWAP),
+    "mounted": (replace(EMPTY, mounted=("/home",)), VolumeRefusalReason.MOUNTED),
+    "swap in use": (replace(EMPTY, swap=True), VolumeRefusalReason.SWAP_IN_USE),
+    "held": (replace(EMPTY, holders=("dm-3",)), VolumeRefusalReason.HELD),
+    "listed": (replace(EMPTY, listed=("/etc/fstab",)), VolumeRefusalReason.LISTED),
+    "open elsewhere": (replace(EMPTY, exclusive=False), VolumeRefusalReason.BUSY),
+    "foreign LUKS": (FOREIGN, VolumeRefusalReason.FOREIGN_LUKS),
+    "LUKS 1": (replace(FOREIGN, luks=LuksSummary(FOREIGN_UUID)), VolumeRefusalReason.FOREIGN_LUKS),
+    "disk of another host": (with_luks(uuid=OTHER_UUID), VolumeRefusalReason.OTHER_VOLUME),
+    "disk of another cluster": (with_luks(uuid=FOREIGN_UUID), VolumeRefusalReason.OTHER_CLUSTER),
+    "partition table": (GPT, VolumeRefusalReason.PARTITION_TABLE),
+    "partitions": (replace(EMPTY, children=("vdb1",)), VolumeRefusalReason.PARTITION_TABLE),
+    "backup GPT": (replace(EMPTY, signatures=("0x27ffffe00 gpt",)), VolumeRefusalReason.BACKUP_GPT),
+    "file system": (holding("ext4"), VolumeRefusalReason.FILESYSTEM),
+    "LVM": (holding("LVM2_member"), VolumeRefusalReason.LVM),
+    "RAID member": (holding("linux_raid_member"), VolumeRefusalReason.MD_MEMBER),
+    "ZFS member": (holding("zfs_member"), VolumeRefusalReason.SIGNATURE),
+    "swap": (holding("swap"), VolumeRefusalReason.SWAP),
     "signature blkid does not know": (
         replace(EMPTY, signatures=("0x8 minix",)),
-        Reason.SIGNATURE,
+        VolumeRefusalReason.SIGNATURE,
     ),
-    "ambivalent": (replace(EMPTY, blkid=8), Reason.AMBIVALENT),
-    "blkid without an answer": (replace(EMPTY, blkid=None), Reason.UNREADABLE),
-    "blkid fails": (replace(EMPTY, blkid=4), Reason.UNREADABLE),
-    "content not looked at": (replace(EMPTY, tail_zero=None), Reason.UNREADABLE),
-    "data at the beginning": (replace(EMPTY, head_zero=False), Reason.DATA_WITHOUT_SIGNATURE),
-    "data further on": (replace(EMPTY, tail_zero=False), Reason.DATA_WITHOUT_SIGNATURE),
-    "header lost": (with_luks(uuid="", damaged="no copy is whole"), Reason.DAMAGED_HEADER),
-    "header copies of two volumes": (with_luks(damaged="differ"), Reason.DAMAGED_HEADER),
-    "our header under a file system": (replace(CLOSED, type="ext4"), Reason.DAMAGED_HEADER),
+    "ambivalent": (replace(EMPTY, blkid=8), VolumeRefusalReason.AMBIVALENT),
+    "blkid without an answer": (replace(EMPTY, blkid=None), VolumeRefusalReason.UNREADABLE),
+    "blkid fails": (replace(EMPTY, blkid=4), VolumeRefusalReason.UNREADABLE),
+    "content not looked at": (replace(EMPTY, tail_zero=None), VolumeRefusalReason.UNREADABLE),
+    "data at the beginning": (replace(EMPTY, head_zero=False), VolumeRefusalReason.DATA_WITHOUT_SIGNATURE),
+    "data further on": (replace(EMPTY, tail_zero=False), VolumeRefusalReason.DATA_WITHOUT_SIGNATURE),
+    "header lost": (with_luks(uuid="", damaged="no copy is whole"), VolumeRefusalReason.DAMAGED_HEADER),
+    "header copies of two volumes": (with_luks(damaged="differ"), VolumeRefusalReason.DAMAGED_HEADER),
+    "our header under a file system": (replace(CLOSED, type="ext4"), VolumeRefusalReason.DAMAGED_HEADER),
     "first copy torn while new": (
-        with_luks(label=new_label("main"), torn="first"),
-        Reason.DAMAGED_HEADER,
+        with_luks(label=make_unfinished_label("main"), torn="first"),
+        VolumeRefusalReason.DAMAGED_HEADER,
     ),
-    "no token": (with_luks(keys=KeysSeen()), Reason.KEY_UNKNOWN),
-    "token without its keyslot": (with_luks(keys=GONE), Reason.KEY_UNKNOWN),
-    "damaged token": (with_luks(keys=KeysSeen(SLOT, damaged={0: "damaged"})), Reason.KEY_UNKNOWN),
-    "only a recovery token": (with_luks(keys=KeysSeen(SLOT, (RECOVERY,))), Reason.KEY_UNKNOWN),
-    "held by a stranger": (replace(CLOSED, holders=("dm-7",)), Reason.HELD),
-    "new, held by a stranger": (replace(NEW, holders=("dm-7",)), Reason.HELD),
-    "new, named in crypttab": (replace(NEW, listed=("/etc/crypttab",)), Reason.LISTED),
+    "no token": (with_luks(keys=ObservedVolumeKeys()), VolumeRefusalReason.KEY_UNKNOWN),
+    "token without its keyslot": (with_luks(keys=GONE), VolumeRefusalReason.KEY_UNKNOWN),
+    "damaged token": (with_luks(keys=ObservedVolumeKeys(SLOT, damaged={0: "damaged"})), VolumeRefusalReason.KEY_UNKNOWN),
+    "only a recovery token": (with_luks(keys=ObservedVolumeKeys(SLOT, (RECOVERY,))), VolumeRefusalReason.KEY_UNKNOWN),
+    "held by a stranger": (replace(CLOSED, holders=("dm-7",)), VolumeRefusalReason.HELD),
+    "new, held by a stranger": (replace(NEW, holders=("dm-7",)), VolumeRefusalReason.HELD),
+    "new, named in crypttab": (replace(NEW, listed=("/etc/crypttab",)), VolumeRefusalReason.LISTED),
     "LVM on the open volume": (
         replace(OPEN, mapping=replace(OPENED, holders=("dm-8",))),
-        Reason.HELD,
+        VolumeRefusalReason.HELD,
     ),
     "mounted elsewhere": (
         replace(OPEN, mapping=replace(OPENED, filesystem="xfs", mounted=("/mnt",))),
-        Reason.MOUNTED_ELSEWHERE,
+        VolumeRefusalReason.MOUNTED_ELSEWHERE,
     ),
     "new, mounted elsewhere": (
         replace(NEW, mapping=replace(OPENED, mounted=("/mnt",)), holders=("dm-0",)),
-        Reason.MOUNTED_ELSEWHERE,
+        VolumeRefusalReason.MOUNTED_ELSEWHERE,
     ),
-    "no file system any more": (replace(OPEN, mapping=OPENED), Reason.NO_FILESYSTEM),
+    "no file system any more": (replace(OPEN, mapping=OPENED), VolumeRefusalReason.NO_FILESYSTEM),
     "another file system": (
         replace(OPEN, mapping=replace(OPENED, filesystem="ext4")),
-        Reason.OTHER_FILESYSTEM,
+        VolumeRefusalReason.OTHER_FILESYSTEM,
     ),
 }  # fmt: skip
 
@@ -293,9 +310,11 @@ def test_refused_by_name_with_the_remedy(case: str) -> None:
 @pytest.mark.parametrize("case", REFUSED)
 def test_only_what_nothing_uses_can_be_confirmed(case: str) -> None:
     seen, reason = REFUSED[case]
-    found = plan(VOLUME, seen, OURS, confirmed=CONFIRMED)
+    found = plan_volume(VOLUME, seen, OURS, confirmed=CONFIRMED)
     if reason in CONFIRMABLE:
-        assert isinstance(found, list) and found[0] == Step(Action.FORMAT, Why.WIPE_CONFIRMED)
+        assert isinstance(found, list) and found[0] == VolumeStep(
+            VolumeAction.FORMAT, VolumeStepReason.WIPE_CONFIRMED
+        )
         for other in ("another serial", SERIAL, f"{HOST}:", f"kafka2.example:{SERIAL}"):
             assert refusal(seen, other).reason is reason
         assert refusal(replace(seen, serial=""), f"{HOST}:").reason is reason
@@ -305,7 +324,7 @@ def test_only_what_nothing_uses_can_be_confirmed(case: str) -> None:
         for use in ({"mounted": ("/x",)}, {"holders": ("dm-1",)}, {"swap": True},
                     {"exclusive": False}, {"read_only": True}):  # fmt: skip
             assert isinstance(
-                plan(VOLUME, replace(seen, **use), OURS, confirmed=CONFIRMED), VolumeRefusal
+                plan_volume(VOLUME, replace(seen, **use), OURS, confirmed=CONFIRMED), VolumeRefusal
             )
     else:
         assert isinstance(found, VolumeRefusal) and found.reason is reason
@@ -313,38 +332,38 @@ def test_only_what_nothing_uses_can_be_confirmed(case: str) -> None:
 
 def test_a_volume_of_ours_is_never_wiped() -> None:
     for seen in (MOUNTED, OPEN, CLOSED):
-        assert Action.FORMAT not in actions(seen, CONFIRMED)
-    assert refusal(with_luks(uuid=OTHER_UUID), CONFIRMED).reason is Reason.OTHER_VOLUME
+        assert VolumeAction.FORMAT not in actions(seen, CONFIRMED)
+    assert refusal(with_luks(uuid=OTHER_UUID), CONFIRMED).reason is VolumeRefusalReason.OTHER_VOLUME
 
 
 def test_too_small_for_the_file_system() -> None:
     small = replace(VOLUME, settings=Volume(device=DEVICE, min_gib=0, max_gib=1))
     seen = replace(EMPTY, size=300 << 20)
-    assert refusal(seen, volume=small).reason is Reason.TOO_SMALL
+    assert refusal(seen, volume=small).reason is VolumeRefusalReason.TOO_SMALL
 
 
 def test_two_volumes_on_one_disk() -> None:
     other = replace(VOLUME, name="data0", mount="/srv/strongbox-data0")
     volumes = [VOLUME, other]
-    both = plan_host(volumes, {"main": EMPTY, "data0": EMPTY}, OURS)
+    both = plan_host_volumes(volumes, {"main": EMPTY, "data0": EMPTY}, OURS)
     assert {item.reason for item in both.values() if isinstance(item, VolumeRefusal)} == {
-        Reason.SAME_DISK
+        VolumeRefusalReason.SAME_DISK
     }
     part = replace(EMPTY, kernel="vdb1", kind="part")
     whole = replace(EMPTY, children=("vdb1",))
-    both = plan_host(volumes, {"main": whole, "data0": part}, OURS)
+    both = plan_host_volumes(volumes, {"main": whole, "data0": part}, OURS)
     assert all(isinstance(item, VolumeRefusal) for item in both.values())
 
 
 def test_a_volume_that_was_not_looked_at() -> None:
-    found = plan_host([VOLUME], {}, OURS)["main"]
-    assert isinstance(found, VolumeRefusal) and found.reason is Reason.UNREADABLE
+    found = plan_host_volumes([VOLUME], {}, OURS)["main"]
+    assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.UNREADABLE
 
 
 def test_a_serial_that_two_disks_have_confirms_nothing() -> None:
     other = replace(VOLUME, name="data0", mount="/srv/strongbox-data0")
     seen = {"main": FOREIGN, "data0": replace(FOREIGN, kernel="vdc")}
-    found = plan_host([VOLUME, other], seen, OURS, confirmed=CONFIRMED)
+    found = plan_host_volumes([VOLUME, other], seen, OURS, confirmed=CONFIRMED)
     for item in found.values():
         assert isinstance(item, VolumeRefusal) and "wipe_confirm" not in str(item)
 
@@ -357,33 +376,36 @@ EBS_READY = replace(
 
 
 def test_a_verified_ebs_volume() -> None:
-    assert actions(EBS_EMPTY, volume=EBS_VOLUME) == [Action.MAKE_FILESYSTEM, Action.MOUNT]
+    assert actions(EBS_EMPTY, volume=EBS_VOLUME) == [
+        VolumeAction.MAKE_FILESYSTEM,
+        VolumeAction.MOUNT,
+    ]
     assert steps(EBS_READY, volume=EBS_VOLUME) == []
     unmounted = replace(EBS_READY, mounted=(), mount_point=MountPoint("empty"))
-    assert actions(unmounted, volume=EBS_VOLUME) == [Action.MOUNT]
+    assert actions(unmounted, volume=EBS_VOLUME) == [VolumeAction.MOUNT]
 
 
 def test_an_ebs_volume_that_was_not_verified() -> None:
-    found = plan(EBS_VOLUME, EBS_READY, OURS)
-    assert isinstance(found, VolumeRefusal) and found.reason is Reason.EBS_UNVERIFIED
+    found = plan_volume(EBS_VOLUME, EBS_READY, OURS)
+    assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.EBS_UNVERIFIED
 
 
 @pytest.mark.parametrize(
     ("seen", "reason"),
     [
-        (EMPTY, Reason.EBS_OTHER_DISK),
+        (EMPTY, VolumeRefusalReason.EBS_OTHER_DISK),
         (replace(EBS_READY, uuid=FOREIGN_UUID, mounted=(), exclusive=True,
-                 mount_point=MountPoint()), Reason.FILESYSTEM),
-        (replace(EBS_READY, type="ext4"), Reason.OTHER_FILESYSTEM),
-        (replace(EBS_EMPTY, head_zero=False), Reason.DATA_WITHOUT_SIGNATURE),
-        (replace(EBS_EMPTY, mark=UUID), Reason.DATA_WITHOUT_SIGNATURE),
-        (replace(FOREIGN, serial=EBS_EMPTY.serial), Reason.FOREIGN_LUKS),
+                 mount_point=MountPoint()), VolumeRefusalReason.FILESYSTEM),
+        (replace(EBS_READY, type="ext4"), VolumeRefusalReason.OTHER_FILESYSTEM),
+        (replace(EBS_EMPTY, head_zero=False), VolumeRefusalReason.DATA_WITHOUT_SIGNATURE),
+        (replace(EBS_EMPTY, mark=UUID), VolumeRefusalReason.DATA_WITHOUT_SIGNATURE),
+        (replace(FOREIGN, serial=EBS_EMPTY.serial), VolumeRefusalReason.FOREIGN_LUKS),
         (replace(EBS_READY, mount_point=MountPoint(), mounted=("/mnt",)),
-         Reason.MOUNTED_ELSEWHERE),
-        (replace(EBS_READY, mount_point=MountPoint(), mounted=(), holders=("dm-1",)), Reason.HELD),
+         VolumeRefusalReason.MOUNTED_ELSEWHERE),
+        (replace(EBS_READY, mount_point=MountPoint(), mounted=(), holders=("dm-1",)), VolumeRefusalReason.HELD),
     ],
 )  # fmt: skip
-def test_ebs_refusals(seen: Seen, reason: Reason) -> None:
+def test_ebs_refusals(seen: ObservedDisk, reason: VolumeRefusalReason) -> None:
     found = refusal(seen, volume=EBS_VOLUME)
     assert found.reason is reason
     # The script that makes the file system wipes nothing, so no confirmation is offered or counts.
@@ -395,8 +417,8 @@ def test_ebs_refusals(seen: Seen, reason: Reason) -> None:
 
 def test_our_luks_volume_is_not_wiped_to_become_an_ebs_one() -> None:
     seen = replace(CLOSED, serial=EBS_EMPTY.serial)
-    found = plan(EBS_VOLUME, seen, OURS, VERIFIED, f"{HOST}:{EBS_EMPTY.serial}")
-    assert isinstance(found, VolumeRefusal) and found.reason is Reason.OTHER_VOLUME
+    found = plan_volume(EBS_VOLUME, seen, OURS, VERIFIED, f"{HOST}:{EBS_EMPTY.serial}")
+    assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.OTHER_VOLUME
 
 
 @pytest.mark.parametrize("given", ["DISK-0001", "Kafka1:DISK", "kafka1:", ":DISK", 12345, None])
@@ -411,12 +433,19 @@ def test_a_confirmation_without_its_host_is_refused(given: object) -> None:
 
 def test_flags_follow_the_disk_and_the_settings() -> None:
     volume = VOLUME.settings
-    assert flags(volume, rotational=False) == ("discard", "no-read-workqueue", "no-write-workqueue")
-    assert flags(volume, rotational=True) == ()
+    assert choose_dm_crypt_flags(volume, rotational=False) == (
+        "discard",
+        "no-read-workqueue",
+        "no-write-workqueue",
+    )
+    assert choose_dm_crypt_flags(volume, rotational=True) == ()
     forced = volume.model_copy(update={"rotational": False, "discard": False})
-    assert flags(forced, rotational=True) == ("no-read-workqueue", "no-write-workqueue")
+    assert choose_dm_crypt_flags(forced, rotational=True) == (
+        "no-read-workqueue",
+        "no-write-workqueue",
+    )
     kept = volume.model_copy(update={"workqueues": True})
-    assert flags(kept, rotational=False) == ("discard",)
+    assert choose_dm_crypt_flags(kept, rotational=False) == ("discard",)
 
 
 def test_volumes_are_wanted_outer_mount_points_first() -> None:
@@ -426,7 +455,7 @@ def test_volumes_are_wanted_outer_mount_points_first() -> None:
             "main": Volume(device="/dev/loop0", min_gib=1, max_gib=2),
         }
     )
-    found = wanted(settings, "payments", "kafka1.example", MOUNT)
+    found = list_desired_volumes(settings, "payments", "kafka1.example", MOUNT)
     assert [(item.name, item.mount) for item in found] == [
         ("main", MOUNT),
         ("data0", f"{MOUNT}-data0"),
@@ -440,7 +469,7 @@ def test_mount_points_that_would_hide_one_another() -> None:
             name: Volume(device=f"/dev/loop{number}", min_gib=1, max_gib=2, mount=mount)
             for number, (name, mount) in enumerate(mounts.items())
         }
-        return VolumesSettings(layout=layout).mount_problems(MOUNT)
+        return VolumesSettings(layout=layout).find_nested_mount_points(MOUNT)
 
     assert problems(main=None, data0=None, data1="/data") == []
     for mount in (MOUNT, f"{MOUNT}/data", "/srv"):
@@ -459,11 +488,11 @@ TOKENS = st.sampled_from(
     ]
 )
 LUKS = st.none() | st.builds(
-    Luks,
+    LuksSummary,
     uuid=st.sampled_from([UUID, OTHER_UUID, FOREIGN_UUID, ""]),
     label=st.sampled_from(["", "strongbox-main", "strongbox-new-main", "backup"]),
     keys=st.builds(
-        KeysSeen,
+        ObservedVolumeKeys,
         keyslots=st.sampled_from([frozenset(), SLOT, frozenset({0, 3})]),
         tokens=TOKENS,
         damaged=st.sampled_from([{}, {5: "a token is damaged"}]),
@@ -496,7 +525,7 @@ def mostly(usual: object, *others: object) -> st.SearchStrategy[object]:
 
 
 SEEN = st.builds(
-    Seen,
+    ObservedDisk,
     kernel=mostly("vdb", ""),
     kind=mostly("disk", "part", "lvm", "multipath", "loop", "md", "device-mapper", ""),
     size=mostly(10 << 30, 0, 1 << 30, 100 << 30),
@@ -527,12 +556,12 @@ VOLUMES = st.sampled_from([VOLUME, EBS_VOLUME])
 HEADS = st.sampled_from([EMPTY, NEW, CLOSED, OPEN, MOUNTED, EBS_EMPTY, EBS_READY, FOREIGN, GPT])
 CHANGES = {
     name: [getattr(seen, name) for seen, _ in REFUSED.values()]
-    for name in Seen.__dataclass_fields__
+    for name in ObservedDisk.__dataclass_fields__
 }
 
 
 @st.composite
-def deviations(draw: st.DrawFn) -> Seen:
+def deviations(draw: st.DrawFn) -> ObservedDisk:
     """A state that can be, with up to three things changed."""
     seen = draw(HEADS)
     for _ in range(draw(st.integers(0, 3))):
@@ -544,7 +573,7 @@ def deviations(draw: st.DrawFn) -> Seen:
 ANY = SEEN | deviations()
 
 
-def unused(seen: Seen) -> bool:
+def unused(seen: ObservedDisk) -> bool:
     """Said again here, independently of the plan."""
     return (
         seen.unknown == ()
@@ -558,7 +587,7 @@ def unused(seen: Seen) -> bool:
     )
 
 
-def unmistakably_empty(seen: Seen) -> bool:
+def unmistakably_empty(seen: ObservedDisk) -> bool:
     return (
         unused(seen)
         and seen.exclusive
@@ -572,7 +601,7 @@ def unmistakably_empty(seen: Seen) -> bool:
     )
 
 
-def begun_by_us(seen: Seen) -> bool:
+def begun_by_us(seen: ObservedDisk) -> bool:
     """Formatting began and the volume was never mounted: by the header, or by the mark."""
     luks = seen.luks
     if luks is None:
@@ -601,7 +630,7 @@ def begun_by_us(seen: Seen) -> bool:
     )
 
 
-def confirmed_and_unused(seen: Seen, confirmed: str) -> bool:
+def confirmed_and_unused(seen: ObservedDisk, confirmed: str) -> bool:
     return (
         unused(seen)
         and seen.exclusive
@@ -616,52 +645,55 @@ def confirmed_and_unused(seen: Seen, confirmed: str) -> bool:
 @examples(200)
 @given(ANY, st.sampled_from(["", CONFIRMED]), VOLUMES)
 def test_formats_only_what_is_unmistakably_empty(
-    seen: Seen, confirmed: str, volume: Wanted
+    seen: ObservedDisk, confirmed: str, volume: DesiredVolume
 ) -> None:
-    found = plan(volume, seen, OURS, VERIFIED, confirmed)
+    found = plan_volume(volume, seen, OURS, VERIFIED, confirmed)
     if isinstance(found, VolumeRefusal):
         assert "{" not in str(found)
         return
     destroying = [
         step for step in found
-        if step.action is Action.FORMAT
-        or (step.action is Action.MAKE_FILESYSTEM and not volume.is_luks)
+        if step.action is VolumeAction.FORMAT
+        or (step.action is VolumeAction.MAKE_FILESYSTEM and not volume.is_luks)
     ]  # fmt: skip
     if not destroying:
-        assert Action.MAKE_FILESYSTEM not in {step.action for step in found}
-        assert Action.CLOSE not in {step.action for step in found}
+        assert VolumeAction.MAKE_FILESYSTEM not in {step.action for step in found}
+        assert VolumeAction.CLOSE not in {step.action for step in found}
         return
     why = destroying[0].why
     assert len(destroying) == 1
-    if why is Why.EMPTY:
+    if why is VolumeStepReason.EMPTY:
         assert unmistakably_empty(seen)
-    elif why is Why.INTERRUPTED:
+    elif why is VolumeStepReason.INTERRUPTED:
         assert begun_by_us(seen) and volume.is_luks
     else:
-        assert why is Why.WIPE_CONFIRMED and confirmed_and_unused(seen, confirmed)
+        assert why is VolumeStepReason.WIPE_CONFIRMED and confirmed_and_unused(seen, confirmed)
         assert volume.is_luks
 
 
 @examples(100)
 @given(ANY, st.sampled_from(["", CONFIRMED]), VOLUMES, st.data())
 def test_steps_reach_a_fixed_point_and_so_do_those_of_a_run_that_was_cut(
-    seen: Seen, confirmed: str, volume: Wanted, data: st.DataObject
+    seen: ObservedDisk, confirmed: str, volume: DesiredVolume, data: st.DataObject
 ) -> None:
-    found = plan(volume, seen, OURS, VERIFIED, confirmed)
+    found = plan_volume(volume, seen, OURS, VERIFIED, confirmed)
     if isinstance(found, VolumeRefusal):
         return
     for step in found[: data.draw(st.integers(0, len(found)))]:
         seen = after(volume, seen, step)
-    again = plan(volume, seen, OURS, VERIFIED, confirmed)
+    again = plan_volume(volume, seen, OURS, VERIFIED, confirmed)
     if isinstance(again, VolumeRefusal):  # an open volume turned out to be what was not declared
-        assert again.reason in {Reason.OTHER_FILESYSTEM, Reason.NO_FILESYSTEM}
+        assert again.reason in {
+            VolumeRefusalReason.OTHER_FILESYSTEM,
+            VolumeRefusalReason.NO_FILESYSTEM,
+        }
         return
     for step in again:
         seen = after(volume, seen, step)
-    assert plan(volume, seen, OURS, VERIFIED) == []
+    assert plan_volume(volume, seen, OURS, VERIFIED) == []
 
 
-def rebooted(seen: Seen) -> Seen:
+def rebooted(seen: ObservedDisk) -> ObservedDisk:
     """Closed, as the controller opens it."""
     return replace(seen, mapping=None, holders=(), exclusive=True, mount_point=MountPoint("empty"))
 
@@ -676,12 +708,12 @@ def test_what_was_mounted_once_is_never_formatted(runs: list[int | None]) -> Non
             seen = rebooted(seen)
             continue
         for step in steps(seen)[:cut]:
-            destroying = (Action.CLOSE, Action.FORMAT, Action.MAKE_FILESYSTEM)
+            destroying = (VolumeAction.CLOSE, VolumeAction.FORMAT, VolumeAction.MAKE_FILESYSTEM)
             assert not (mounted and step.action in destroying)
             seen = after(VOLUME, seen, step)
             mounted = mounted or seen.mount_point.state == "mounted"
     for step in steps(seen):
-        assert not (mounted and step.action is Action.FORMAT)
+        assert not (mounted and step.action is VolumeAction.FORMAT)
         seen = after(VOLUME, seen, step)
     assert steps(seen) == [] and seen.mount_point.state == "mounted"
     assert seen.luks is not None and seen.luks.label == "strongbox-main"
@@ -689,6 +721,8 @@ def test_what_was_mounted_once_is_never_formatted(runs: list[int | None]) -> Non
 
 @examples(100)
 @given(ANY, VOLUMES)
-def test_unknown_always_stops(seen: Seen, volume: Wanted) -> None:
-    found = plan(volume, replace(seen, unknown=("x",)), OURS, VERIFIED, f"{HOST}:{seen.serial}")
-    assert isinstance(found, VolumeRefusal) and found.reason is Reason.UNREADABLE
+def test_unknown_always_stops(seen: ObservedDisk, volume: DesiredVolume) -> None:
+    found = plan_volume(
+        volume, replace(seen, unknown=("x",)), OURS, VERIFIED, f"{HOST}:{seen.serial}"
+    )
+    assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.UNREADABLE

@@ -3,16 +3,21 @@ import subprocess
 import pytest
 
 from strongbox.engine.settings import CommonSettings
-from strongbox.roles.tls.pki.keystores import StoreType, paths
+from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from strongbox.roles.zookeeper import files
-from strongbox.roles.zookeeper.files import Layout, ZookeeperHost, four_letter_command, wanted
+from strongbox.roles.zookeeper.files import (
+    ZookeeperHost,
+    ZookeeperLayout,
+    four_letter_command,
+    render_zookeeper_files,
+)
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from tests.unit.host_files import LOG, properties, written
 
 COMMON = CommonSettings(cluster="payments", hostname="zk1.example.test", addresses=("10.0.0.1",))
-TLS = Layout(COMMON.base_dir).tls
-PEM = paths(f"{TLS}/{files.STORE}", StoreType.PEM)
-PKCS12 = paths(f"{TLS}/{files.STORE}", StoreType.PKCS12)
+TLS = ZookeeperLayout(COMMON.base_dir).tls
+PEM = build_store_paths(f"{TLS}/{files.STORE}", StoreType.PEM)
+PKCS12 = build_store_paths(f"{TLS}/{files.STORE}", StoreType.PKCS12)
 
 
 def host(store=PEM, **settings):
@@ -28,7 +33,7 @@ def host(store=PEM, **settings):
 
 
 def config(of, name="zoo.cfg"):
-    return properties(written(wanted(of), name).content)
+    return properties(written(render_zookeeper_files(of), name).content)
 
 
 TOLD = b"""
@@ -78,7 +83,9 @@ def test_both_kinds_of_ports_take_mutual_tls_1_3_alone(prefix):
 
 
 def test_the_audit_log_has_a_file_of_its_own():
-    assert "audit" not in written(wanted(host()), "log4j.properties").content.decode()
+    assert (
+        "audit" not in written(render_zookeeper_files(host()), "log4j.properties").content.decode()
+    )
     audited = host(zookeeper_audit=True)
     assert config(audited)["audit.enable"] == "true"
     logging = config(audited, "log4j.properties")
@@ -89,7 +96,7 @@ def test_the_audit_log_has_a_file_of_its_own():
 def test_every_member_is_named():
     named = {key: to for key, to in config(host()).items() if key.startswith("server.")}
     assert named == {f"server.{n}": f"zk{n}.example.test:2888:3888" for n in (1, 2, 3)}
-    assert written(wanted(host()), "myid").content == b"1\n"
+    assert written(render_zookeeper_files(host()), "myid").content == b"1\n"
 
 
 def test_pem_has_no_password_and_pkcs12_only_its_path():

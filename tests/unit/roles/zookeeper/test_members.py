@@ -9,18 +9,18 @@ import pytest
 
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.zookeeper import membership
-from strongbox.roles.zookeeper.facts import Peer, SeenMember
+from strongbox.roles.zookeeper.facts import EnsemblePeer, ObservedZookeeper
 from strongbox.roles.zookeeper.host import member as on_host
-from strongbox.roles.zookeeper.plan import DOWN, Role, ServerState
+from strongbox.roles.zookeeper.plan import DOWN, ServerMode, ServerState
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from tests.speed import HANGS_S
 from tests.unit.roles.kafka import test_partition_state
 
 stores = test_partition_state.stores
-PEERS = {number: Peer(f"zk{number}.test", 2888, 3888) for number in (1, 2, 3)}
-LEADER = ServerState(Role.LEADER, synced=True, synced_followers=2, quorum_size=3)
-FOLLOWER = ServerState(Role.FOLLOWER, synced=True)
-SILENT = ServerState(Role.SILENT)
+PEERS = {number: EnsemblePeer(f"zk{number}.test", 2888, 3888) for number in (1, 2, 3)}
+LEADER = ServerState(ServerMode.LEADER, synced=True, synced_followers=2, quorum_size=3)
+FOLLOWER = ServerState(ServerMode.FOLLOWER, synced=True)
+SILENT = ServerState(ServerMode.SILENT)
 # Every member's declared configuration is another than the one it runs with.
 STATES = {"zk1": FOLLOWER, "zk2": LEADER, "zk3": FOLLOWER}
 ALL_DOWN = dict.fromkeys(STATES, DOWN)
@@ -33,7 +33,7 @@ def declared(number, **settings):
 
 def member(number, **settings):
     """What is declared, and what the host has: its number, and the ports that were always there."""
-    seen = SeenMember(
+    seen = ObservedZookeeper(
         running=True, enabled=True, started_with={}, stores="", has_data=True,
         id=number, client_port=2182, peers=PEERS,
     )  # fmt: skip
@@ -42,7 +42,9 @@ def member(number, **settings):
 
 def new(number):
     """One without anything."""
-    return declared(number), SeenMember(running=False, enabled=False, started_with={}, stores="")
+    return declared(number), ObservedZookeeper(
+        running=False, enabled=False, started_with={}, stores=""
+    )
 
 
 def stopped(of):
@@ -55,14 +57,14 @@ def ensemble(**settings):
 
 def problems(of, states):
     settings, seen = ({name: pair[at] for name, pair in of.items()} for at in (0, 1))
-    return membership.problems(seen, settings, states)
+    return membership.find_unsafe_ensemble_changes(seen, settings, states)
 
 
 @pytest.fixture
 def unit(monkeypatch):
     """What is told of the service; it runs and has the stores."""
     told = {"running": True, "enabled": True}
-    monkeypatch.setattr(on_host, "service", lambda *_: told)
+    monkeypatch.setattr(on_host, "read_service_fields", lambda *_: told)
     return told
 
 
@@ -74,15 +76,17 @@ def test_a_member_is_told_with_its_files(tmp_path, monkeypatch, unit):
     (tmp_path / "myid").write_text("3\n")
     (tmp_path / "version-2").mkdir()
     (tmp_path / "version-2/log.1").touch()
-    monkeypatch.setattr(on_host, "told", lambda *asked: f"Mode: follower, {' '.join(asked)}")
+    monkeypatch.setattr(
+        on_host, "query_zookeeper_status", lambda *asked: f"Mode: follower, {' '.join(asked)}"
+    )
     config, asked = str(tmp_path / "zoo.cfg"), ("zk3", "2182", "")
-    seen = on_host.member("zookeeper", ["key", "trust"], config, str(tmp_path), asked)
+    seen = on_host.probe_zookeeper("zookeeper", ["key", "trust"], config, str(tmp_path), asked)
     assert (seen.id, seen.client_port) == (3, 2182)
-    assert seen.peers == {1: PEERS[1], 12: Peer("[fd00::1]", 2889, 3889)}
+    assert seen.peers == {1: PEERS[1], 12: EnsemblePeer("[fd00::1]", 2889, 3889)}
     assert (seen.running, seen.has_data, seen.silent) == (True, True, False)
     assert seen.answer == "Mode: follower, zk3 2182  key trust"
     unit["running"] = False
-    fresh = on_host.member("zookeeper", ["key", "trust"], "/none", "/none", asked)
+    fresh = on_host.probe_zookeeper("zookeeper", ["key", "trust"], "/none", "/none", asked)
     assert (fresh.id, fresh.client_port, fresh.peers) == (None, None, {})
     assert (fresh.has_data, fresh.silent, fresh.answer) == (False, False, "")
 
@@ -118,10 +122,10 @@ def test_only_the_server_of_that_name_is_believed(stores):
     files = store.password, store.keystore, store.truststore
     with server(stores, heard) as port:
         both = "Mode: srvr\nzk_peer_state\tleading\nMode: mntr\nzk_peer_state\tleading"
-        assert on_host.told("localhost", port, *files) == both
-        assert on_host.told("127.0.0.1", port, *files) == ""
+        assert on_host.query_zookeeper_status("localhost", port, *files) == both
+        assert on_host.query_zookeeper_status("127.0.0.1", port, *files) == ""
     assert heard == [b"srvr\n", b"mntr\n"]
-    assert on_host.told("localhost", port, *files) == ""
+    assert on_host.query_zookeeper_status("localhost", port, *files) == ""
 
 
 def test_settings_that_any_member_may_change():

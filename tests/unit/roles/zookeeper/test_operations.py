@@ -6,13 +6,13 @@ import pytest
 from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.fact_cache import forget
+from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.roles.zookeeper import deploy
-from strongbox.roles.zookeeper.files import started_with
-from strongbox.roles.zookeeper.host.member import SeenMember
+from strongbox.roles.zookeeper.files import expected_start_digests
+from strongbox.roles.zookeeper.host.member import ObservedZookeeper
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.services import lifecycle
-from strongbox.services.lifecycle import take_over_stores
+from strongbox.services.lifecycle import ensure_stores_loaded
 from tests.answers import answer
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 from tests.unit.roles.zookeeper.test_files import COMMON, host
@@ -32,9 +32,9 @@ def said(name, **other):
 
     :param other: what else it was started with.
     """
-    return SeenMember(
+    return ObservedZookeeper(
         running=True, enabled=True, stores="f" * 64,
-        started_with={**started_with(ENSEMBLE[name]), "stores": "0" * 64, **other},
+        started_with={**expected_start_digests(ENSEMBLE[name]), "stores": "0" * 64, **other},
         answer=LEADER_ANSWER if name == NAMES[-1] else FOLLOWER_ANSWER,
     )  # fmt: skip
 
@@ -48,7 +48,7 @@ def taken_over(*differences):
     left = list(differences)
     with Run(of({name: said(name) for name in NAMES})) as run:
         return run.commands(
-            NAMES[0], take_over_stores, service=ZOOKEEPER, hosts=ENSEMBLE, stores_change=False,
+            NAMES[0], ensure_stores_loaded, service=ZOOKEEPER, hosts=ENSEMBLE, stores_change=False,
             differs=lambda _name, _patience_s: left.pop(0),
         )  # fmt: skip
 
@@ -71,8 +71,8 @@ def test_the_leader_restarts_last(monkeypatch):
     first_leads = zip(NAMES, reversed(NAMES), strict=True)
     seen = {name: said(other) for name, other in first_leads}
     with Run(of(seen)) as run, run.on(NAMES[0]):
-        forget()
-        turns = [ZOOKEEPER.next(ENSEMBLE, NAMES, turn) for turn in range(len(NAMES))]
+        clear_fact_cache()
+        turns = [ZOOKEEPER.host_for_turn(ENSEMBLE, NAMES, turn) for turn in range(len(NAMES))]
     assert sorted(turns) == NAMES and turns[-1] == NAMES[0]
 
 
@@ -80,11 +80,11 @@ def test_the_leader_is_the_last_to_take_over_certificates(monkeypatch):
     """Whoever does not is restarted."""
     turns = []
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
-    monkeypatch.setattr(lifecycle, "turn_by_turn", lambda found, _: turns.extend(found) or ())
+    monkeypatch.setattr(lifecycle, "loop_with_barriers", lambda found, _: turns.extend(found) or ())
     first_leads = zip(NAMES, reversed(NAMES), strict=True)
     seen = {name: said(other) for name, other in first_leads}
     with Run(of(seen)) as run, run.on(NAMES[0]):
-        forget()
+        clear_fact_cache()
         deploy.take_over(ENSEMBLE, lambda _: False, lambda *_: "")
     assert len(turns) == len(NAMES) and turns[-1] == [NAMES[0]]
 
@@ -100,7 +100,7 @@ def test_what_no_member_can_spare_is_refused_while_the_run_is_planned(monkeypatc
     def refused(seen, limit=None):
         monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
         with Run(of(seen), executing=False, limit=limit) as run, run.on(NAMES[0]):
-            deploy._refuse_what_it_would_not_survive(*deploy._look(ENSEMBLE), ENSEMBLE)
+            deploy._check_changes_are_safe(*deploy._observe_ensemble(ENSEMBLE), ENSEMBLE)
 
     refused(outdated)
     with pytest.raises(OperationError, match=r"@fake/kafka1: not restarted, .*too few synced"):
