@@ -31,9 +31,9 @@ _NUMBERED = {
 
 # A read-only client: loading the inventory must not change anything.
 _aws = EbsAwsClient(_REGION, dry=True)
-_account, _partition = _aws.identity()
+_account, _partition = _aws.get_caller_account()
 _found = _discover.discover_cluster_hosts(_aws, _CLUSTER)
-_disks = _aws.volumes(_CLUSTER)
+_disks = _aws.list_volumes(_CLUSTER)
 
 
 def _host(item: _discover.DiscoveredHost) -> tuple[str, dict[str, object]]:

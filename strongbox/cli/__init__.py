@@ -12,7 +12,7 @@ import click
 from rich.console import Console
 
 from strongbox import version
-from strongbox.cli import drift as drifting
+from strongbox.cli import drift_check
 from strongbox.cli import search
 from strongbox.cli.access import access
 from strongbox.cli.adopt import adopt
@@ -111,8 +111,8 @@ def drift(inventory: str, deploy: str, quiet: bool) -> None:
       0 6 * * *  cd /etc/kafka && .venv/bin/strongbox drift inventories/prod.py deploys/site.py -q
     """
     try:
-        drifts, dry_run_output = drifting.compare(inventory, deploy)
-    except drifting.DriftUnknown as error:
+        drifts, dry_run_output = drift_check.dry_run_deploy(inventory, deploy)
+    except drift_check.DriftUnknownError as error:
         click.echo(f"strongbox: could not check for drift: {error}", err=True)
         sys.exit(EXIT_UNKNOWN)
     if not drifts:

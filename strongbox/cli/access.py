@@ -72,8 +72,18 @@ def print_acl_usage(inventory: str, plaintext: bool = False) -> None:
     for line in usage.unknown:
         click.echo(line, err=True)
     rows = [
-        (name, *map(_format_short_list, ({use.address for use in uses}, {use.client for use in uses},
-                           {use.library for use in uses})), format_utc_minute(max(uses).last))
+        (
+            name,
+            *map(
+                _format_short_list,
+                (
+                    {use.address for use in uses},
+                    {use.client for use in uses},
+                    {use.library for use in uses},
+                ),
+            ),
+            format_utc_minute(max(uses).last),
+        )
         for name, uses in usage.applications.items()
     ]
     heads = ("application", "from", "client id", "library", "last seen")

@@ -136,9 +136,9 @@ def _find_broker_obstacles(member: ExistingBroker) -> list[str]:
         )
     lines += [
         f"listener {name} uses {member.get_security_protocol(name)}, so its clients could not "
-        "reach partitions on the new brokers: move them to a PLAINTEXT listener, and remove this one. They are "
-        "then unauthenticated until they switch to the new listeners, so User:ANONYMOUS needs "
-        "their ACLs"
+        "reach partitions on the new brokers: move them to a PLAINTEXT listener, and remove this "
+        "one. They are then unauthenticated until they switch to the new listeners, so "
+        "User:ANONYMOUS needs their ACLs"
         for name in listeners
         if member.get_security_protocol(name) != _PLAINTEXT and name != between
     ]

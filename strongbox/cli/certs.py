@@ -115,10 +115,10 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
     Example:
       strongbox revoke -i inventories/prod.py billing
     """
-    from strongbox.cli import revoke
+    from strongbox.cli import revocation
 
     if lift:
-        principal, was_revoked = revoke.lift(inventory, name, operator, dry)
+        principal, was_revoked = revocation.lift_revocation(inventory, name, operator, dry)
         if not was_revoked:
             click.echo(f"{principal} is not revoked; nothing was changed")
             return
@@ -128,7 +128,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
             click.echo(f"commit {FILE}: a deploy from an older copy revokes it again")
         return
     try:
-        done = revoke.revoke(inventory, name, operator, dry)
+        done = revocation.revoke_principal(inventory, name, operator, dry)
     except OSError as error:
         raise CliError(
             f"the revocation of {name} did not finish, so it may still have access: {error}; "
@@ -147,5 +147,5 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
     if not dry:
         click.echo(f"commit the revocation list, {FILE} in the cluster's CA folder")
     click.echo("next, to give its owner new credentials:")
-    for line in revoke.advice(done):
+    for line in revocation.list_replacement_steps(done):
         click.echo(f"  {fill_in_inventory(line)}")

@@ -63,11 +63,15 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
         click.echo(json.dumps(statuses, indent=2))
     else:
         rows = [
-            (escape_unprintable(status["name"]), _format_connector_state(status), str(status["tasks"]),
-             escape_unprintable(", ".join(status["workers"])),
-             "\n".join(map(escape_unprintable, status["why"])))
+            (
+                escape_unprintable(status["name"]),
+                _format_connector_state(status),
+                str(status["tasks"]),
+                escape_unprintable(", ".join(status["workers"])),
+                "\n".join(map(escape_unprintable, status["why"])),
+            )
             for status in statuses
-        ]  # fmt: skip
+        ]
         width = None if sys.stdout.isatty() else 160
         # No markup: a connector's error text can contain any character.
         console = Console(highlight=False, markup=False, emoji=False, width=width)

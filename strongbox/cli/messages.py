@@ -256,8 +256,17 @@ def disable(
             f"{key} is also used by {user}: disabling it would prevent unlocking volumes, so "
             "nothing was disabled. Use separate keys for volumes and messages"
         )
-    _run_topic_scanner("messages_disable_key", inventory, client, cluster.messages, key=key, version=version or 0,
-         token_file=token_file, erase=bool(erase), dry=dry)
+    _run_topic_scanner(
+        "messages_disable_key",
+        inventory,
+        client,
+        cluster.messages,
+        key=key,
+        version=version or 0,
+        token_file=token_file,
+        erase=bool(erase),
+        dry=dry,
+    )
 
 
 def _run_topic_scanner(

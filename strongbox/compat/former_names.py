@@ -25,14 +25,14 @@ MODULES = {
     "declared.inventory": "inventory.loader",
     "declared.python_files": "inventory.file_reader",
     "declared.services": "inventory.services",
-    "drift": "cli.drift",
+    "drift": "cli.drift_check",
     "evidence": "wiring.evidence",
     "former_names": "compat.importer",
     "hosts": "runtime.adhoc_queries",
     "preflight": "runtime.preflight",
     "process": "runtime.process_security",
     "reference": "cli.reference",
-    "revoke": "cli.revoke",
+    "revoke": "cli.revocation",
     "roles.access.change": "roles.access.host.reconcile",
     "roles.access.part": "roles.access.role",
     "roles.access.uses": "roles.access.usage",
@@ -196,7 +196,7 @@ MODULES = {
     "running.certs": "cli.certs_query",
     "running.commits": "cli.evidence_git_history",
     "running.connectors": "cli.connectors_query",
-    "running.drift": "cli.drift",
+    "running.drift": "cli.drift_check",
     "running.hosts": "runtime.adhoc_queries",
     "running.joining": "cli.adopt_compatibility",
     "running.known_hosts": "runtime.ssh.known_hosts",
@@ -205,7 +205,7 @@ MODULES = {
     "running.output": "runtime.output",
     "running.preflight": "runtime.preflight",
     "running.process": "runtime.process_security",
-    "running.revoke": "cli.revoke",
+    "running.revoke": "cli.revocation",
     "running.session": "runtime.session",
     "running.ssh_config": "runtime.ssh.config",
     "running.terminal": "runtime.terminal",
@@ -262,7 +262,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "table": "build_table", "told": "fill_in_inventory",
     },
     "cli.connectors_query": {"ask": "run_connector_action"},
-    "cli.drift": {
+    "cli.drift_check": {
         "DriftUnknown": "DriftUnknownError", "compare": "dry_run_deploy", "detect": "detect_drift",
     },
     "cli.evidence_git_history": {
@@ -292,7 +292,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "refusals": "list_disk_refusals", "refusals_markdown": "render_refusals_page",
         "rows": "list_setting_rows",
     },
-    "cli.revoke": {
+    "cli.revocation": {
         "Revoked": "RevocationResult", "advice": "list_replacement_steps",
         "check": "check_revocable", "revoke": "revoke_principal",
     },

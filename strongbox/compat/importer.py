@@ -104,7 +104,8 @@ def _resolve_target(module: ModuleType, target: Target) -> Any:
     if target is None:
         return None
     if isinstance(target, tuple):
-        return partial(*(_resolve_target(module, part) for part in target))
+        function, argument = (_resolve_target(module, part) for part in target)
+        return partial(function, argument)
     return resolve_name(_PREFIX + target if ":" in target else f"{module.__name__}:{target}")
 
 

@@ -167,9 +167,14 @@ fi
                                text=True, check=False).stdout.partition(":")[0]  # fmt: skip
         marked = re.findall(r"^Inst (\S+) .*\(\S+ .*security", planned, re.M | re.I)
         return {
-            "packages": names, "java": owner in names, "problem": problem[1] if problem else "",
-            "security": [name for name in names if name in {*marked, *_find_security_updates(versions)}]
-            if re.search("security", lists, re.I) else None,
+            "packages": names,
+            "java": owner in names,
+            "problem": problem[1] if problem else "",
+            "security": [
+                name for name in names if name in {*marked, *_find_security_updates(versions)}
+            ]
+            if re.search("security", lists, re.I)
+            else None,
         }
 
 

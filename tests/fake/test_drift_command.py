@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import drift, main
-from strongbox.cli.drift import Drift, detect_drift
+from strongbox.cli.drift_check import Drift, detect_drift
 from tests.fake.conftest import ended
 
 DRIFT = ("-m", "strongbox", "drift")
@@ -30,7 +30,7 @@ def test_in_step(inventory, pyinfra, tmp_path):
 
 
 def test_quiet_says_nothing_when_in_step(monkeypatch):
-    monkeypatch.setattr("strongbox.cli.drift.dry_run_deploy", lambda *_: ([], "--> Loading\n"))
+    monkeypatch.setattr("strongbox.cli.drift_check.dry_run_deploy", lambda *_: ([], "--> Loading\n"))
     result = CliRunner().invoke(main, ["drift", "a", "b", "-q"])
     assert (result.exit_code, result.output) == (0, "")
 
@@ -45,7 +45,7 @@ def test_quiet_tells_drift_and_only_that(inventory, pyinfra, tmp_path):
 def test_drift_is_named_however_pyinfra_prints(monkeypatch):
     """As by a release of pyinfra in which the project's own output cannot be."""
     found = ([Drift("say hello", ("kafka1", "kafka2"))], "--> Loading\n")
-    monkeypatch.setattr("strongbox.cli.drift.dry_run_deploy", lambda *_: found)
+    monkeypatch.setattr("strongbox.cli.drift_check.dry_run_deploy", lambda *_: found)
     result = CliRunner().invoke(main, ["drift", "a", "b"])
     assert result.exit_code == 2
     assert "\nsay hello [kafka1 kafka2]\n" in result.output
@@ -54,7 +54,7 @@ def test_drift_is_named_however_pyinfra_prints(monkeypatch):
 @pytest.mark.parametrize("quiet", [False, True])
 def test_drift_for_programs(quiet, monkeypatch, capsys):
     found = [Drift("say hello", ("kafka1",))]
-    monkeypatch.setattr("strongbox.cli.drift.dry_run_deploy", lambda *_: (found, "said\n"))
+    monkeypatch.setattr("strongbox.cli.drift_check.dry_run_deploy", lambda *_: (found, "said\n"))
     assert detect_drift("a", "b", quiet=quiet) == found
     assert capsys.readouterr().err == ("" if quiet else "said\n")
 

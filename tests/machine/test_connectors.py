@@ -52,8 +52,15 @@ class Declared:
         if "connectors" in sent:
             sent["connectors"] = self.with_stores(sent["connectors"])
         said = subprocess.run(
-            ["sh", "-c", bundler.bundled_program_command(PROGRAM, 300, json.dumps(question._asdict()), step)],
-            input=json.dumps(sent), capture_output=True, text=True, check=False,
+            [
+                "sh",
+                "-c",
+                bundler.bundled_program_command(PROGRAM, 300, json.dumps(question._asdict()), step),
+            ],
+            input=json.dumps(sent),
+            capture_output=True,
+            text=True,
+            check=False,
         )
         assert "Traceback" not in said.stderr, said.stderr
         return json.loads(said.stdout or "null"), said.stderr.strip()

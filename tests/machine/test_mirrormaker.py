@@ -59,6 +59,6 @@ def test_groups_get_no_positions_of_a_cluster_that_is_lost(libs):
         [*former, _encode_offset_sync("orders", PartitionRange(0, 30, 30), 0)], 10, 15, 30
     ) == [0, 0, 0]
     # As many are there as at the source; who has read on finds the rest.
-    assert positions([*former, _encode_offset_sync("orders", PartitionRange(0, 25, 30), 9015)], 10, 25, 30) == [
-        9000, 9015, 9015
-    ]
+    assert positions(
+        [*former, _encode_offset_sync("orders", PartitionRange(0, 25, 30), 9015)], 10, 25, 30
+    ) == [9000, 9015, 9015]

@@ -102,8 +102,13 @@ def installed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathF
     folder = tmp_path_factory.mktemp("host")
     libs = unpack(folder, release, "*4j*.jar")
     subprocess.run(
-        ["sh", "-c", redactor.build_install_command("java", str(libs)).replace("/opt/", f"{folder}/")],
-        input=base64.b64encode(redactor.archive()), check=True,
+        [
+            "sh",
+            "-c",
+            redactor.build_install_command("java", str(libs)).replace("/opt/", f"{folder}/"),
+        ],
+        input=base64.b64encode(redactor.archive()),
+        check=True,
     )
     subprocess.run(
         [*JAVA, "-m", "jdk.compiler/com.sun.tools.javac.Main", "-d", folder,

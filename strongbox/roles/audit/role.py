@@ -107,8 +107,8 @@ class Audit(HostRole):
         ):
             return [
                 f"audit_identity is a valid server certificate for {abbreviate(names)}, so "
-                "applications that trust its CA accept the audit forwarder as a broker: replace it with one "
-                "whose extended key usage is clientAuth alone"
+                "applications that trust its CA accept the audit forwarder as a broker: replace it "
+                "with one whose extended key usage is clientAuth alone"
             ]
         return []
 

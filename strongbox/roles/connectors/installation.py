@@ -65,8 +65,8 @@ def check_plugin(plugin: PluginArchive, kafka: Archive) -> None:
         )
     problem = (
         f"{name} refers to {abbreviate([it.replace('/', '.') for it in lost or missing], 3)}, "
-        f"which {kafka.source} does not have, so its tasks can fail with NoClassDefFoundError: use a "
-        "release of the plugin that supports this Kafka release"
+        f"which {kafka.source} does not have, so its tasks can fail with NoClassDefFoundError: use "
+        "a release of the plugin that supports this Kafka release"
     )
     if lost:
         raise host_error(f"{problem}, or set its 'allow_missing_classes' if you have tested it")

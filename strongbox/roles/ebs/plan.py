@@ -208,8 +208,8 @@ def find_usable_volume(
     if disk is None:
         raise EbsRefusedError(
             f"{place}: {_format_volume_ids(tagged)} is marked as replaced but its replacement no "
-            "longer exists: set its tag strongbox:state to current to use it, or remove its strongbox tags to "
-            "get a new, empty volume"
+            "longer exists: set its tag strongbox:state to current to use it, or remove its "
+            "strongbox tags to get a new, empty volume"
         )
     if reason := ebs_volume_problem(place, settings.volumes[place.volume], key, instance, disk):
         raise EbsRefusedError(reason)
@@ -227,8 +227,8 @@ def find_volume_in_stage(
     if len(matches) > 1:
         raise EbsRefusedError(
             f"{place}: {_format_volume_ids(matches)} all have this volume's tags: remove the tags "
-            "from the wrong ones (every tag that starts with strongbox:), and keep them on the volume with the "
-            "current data"
+            "from the wrong ones (every tag that starts with strongbox:), and keep them on the "
+            "volume with the current data"
         )
     return matches[0] if matches else None
 

@@ -53,79 +53,97 @@ class ComplianceRequirement(NamedTuple):
 
 REQUIREMENTS: dict[str, ComplianceRequirement] = {
     "PCI 1.2.5": ComplianceRequirement(
-        PCI, "Every service, protocol and port that is allowed is known and needed",
+        PCI,
+        "Every service, protocol and port that is allowed is known and needed",
         "approval of each port, and its business need",
     ),
     "PCI 2.2.4": ComplianceRequirement(
-        PCI, "Only necessary services, protocols and functions are enabled",
+        PCI,
+        "Only necessary services, protocols and functions are enabled",
         "programs on the host that open no port",
     ),
     "PCI 2.2.6": ComplianceRequirement(
-        PCI, "System security parameters prevent misuse",
+        PCI,
+        "System security parameters prevent misuse",
         "settings of the host that strongbox does not manage",
     ),
     "PCI 2.2.7": ComplianceRequirement(
-        PCI, "Administrative access over the network is encrypted",
+        PCI,
+        "Administrative access over the network is encrypted",
         "the SSH configuration of the hosts",
     ),
     "PCI 3.5.1.2": ComplianceRequirement(
-        PCI, "Card numbers on fixed disks are protected by more than disk encryption",
+        PCI,
+        "Card numbers on fixed disks are protected by more than disk encryption",
         "which topics hold card numbers. Encrypted volumes alone do not meet this requirement: "
         "such topics need message encryption (messages_topics), or applications must encrypt or "
         "tokenise the numbers",
     ),
     "PCI 3.5.1.3": ComplianceRequirement(
-        PCI, "Disk encryption keys are managed separately from user accounts",
+        PCI,
+        "Disk encryption keys are managed separately from user accounts",
         "who holds the identities or roles that unwrap keys. For card numbers, disk encryption "
         "alone is not enough: see 3.5.1.2",
     ),
     "PCI 3.6.1.2": ComplianceRequirement(
-        PCI, "Stored keys are wrapped by keys at least as strong",
+        PCI,
+        "Stored keys are wrapped by keys at least as strong",
         "how the key service protects its own key",
     ),
     "PCI 3.7.4": ComplianceRequirement(
-        PCI, "Keys are changed at the end of their cryptoperiod",
+        PCI,
+        "Keys are changed at the end of their cryptoperiod",
         "whether the declared cryptoperiods are appropriate, and keys that strongbox does not "
         "manage, such as SSH keys and passwords",
     ),
     "PCI 4.2.1": ComplianceRequirement(
-        PCI, "Strong cryptography with trusted, valid certificates on open networks",
+        PCI,
+        "Strong cryptography with trusted, valid certificates on open networks",
         "connections that do not end at this cluster",
     ),
     "PCI 6.3.3": ComplianceRequirement(
-        PCI, "Known vulnerabilities are fixed by updates",
+        PCI,
+        "Known vulnerabilities are fixed by updates",
         "software that neither strongbox nor the distribution installs",
     ),
     "PCI 7.2.5": ComplianceRequirement(
-        PCI, "System accounts have the least privileges they need",
+        PCI,
+        "System accounts have the least privileges they need",
         "accounts of other software on the host",
     ),
     "PCI 7.3.3": ComplianceRequirement(
-        PCI, "Access is denied unless it was allowed",
+        PCI,
+        "Access is denied unless it was allowed",
         "whether each granted permission is needed, and access to the hosts themselves",
     ),
     "PCI 8.3.2": ComplianceRequirement(
-        PCI, "Passwords and keys for authentication are unreadable in transit and at rest",
+        PCI,
+        "Passwords and keys for authentication are unreadable in transit and at rest",
         "how applications and users store their credentials",
     ),
     "PCI 10.2.1": ComplianceRequirement(
-        PCI, "Audit logs record who accessed what, and who changed it",
+        PCI,
+        "Audit logs record who accessed what, and who changed it",
         "what applications do with the data that they read",
     ),
     "PCI 10.2.1.4": ComplianceRequirement(
-        PCI, "Audit logs record every denied access attempt",
+        PCI,
+        "Audit logs record every denied access attempt",
         "failed logins to the hosts",
     ),
     "PCI 10.3.1": ComplianceRequirement(
-        PCI, "Only those who need to can read logs",
+        PCI,
+        "Only those who need to can read logs",
         "copies of logs on other systems",
     ),
     "PCI 10.3.2": ComplianceRequirement(
-        PCI, "Logs are protected from changes",
+        PCI,
+        "Logs are protected from changes",
         "changes by root, and copies of logs on other systems",
     ),
     "PCI 10.3.3": ComplianceRequirement(
-        PCI, "Logs are sent promptly to a system where they are hard to modify",
+        PCI,
+        "Logs are sent promptly to a system where they are hard to modify",
         "who can modify logs on that system",
     ),
     "PCI 10.5.1": ComplianceRequirement(
@@ -144,53 +162,67 @@ REQUIREMENTS: dict[str, ComplianceRequirement] = {
         "the upstream sources of those servers",
     ),
     "PCI 11.5.2": ComplianceRequirement(
-        PCI, "Changes to critical files are detected",
+        PCI,
+        "Changes to critical files are detected",
         "files that strongbox does not write, and a weekly review of findings",
     ),
     "164.312(a)(1)": ComplianceRequirement(
-        HIPAA, "Access only for persons and programs that were granted it",
+        HIPAA,
+        "Access only for persons and programs that were granted it",
         "whether each granted permission is needed, and access to the hosts themselves",
     ),
     "164.312(a)(2)(iv)": ComplianceRequirement(
-        HIPAA, "Stored health information is encrypted",
+        HIPAA,
+        "Stored health information is encrypted",
         "copies that applications keep elsewhere",
     ),
     "164.312(b)": ComplianceRequirement(
-        HIPAA, "Activity is recorded and can be examined",
+        HIPAA,
+        "Activity is recorded and can be examined",
         "review of the audit log",
     ),
     "164.312(d)": ComplianceRequirement(
-        HIPAA, "The identity of a person or entity that seeks access is verified",
+        HIPAA,
+        "The identity of a person or entity that seeks access is verified",
         "who received each certificate or password",
     ),
     "164.312(e)(1)": ComplianceRequirement(
-        HIPAA, "Data in transit is protected from unauthorised access",
+        HIPAA,
+        "Data in transit is protected from unauthorised access",
         "connections that do not end at this cluster",
     ),
     "164.312(e)(2)(ii)": ComplianceRequirement(
-        HIPAA, "Data in transit is encrypted",
+        HIPAA,
+        "Data in transit is encrypted",
         "connections that do not end at this cluster",
     ),
     "AC-3": ComplianceRequirement(
-        NIST, "Access enforcement",
-            "whether the approved access is appropriate, and access to the hosts"
+        NIST,
+        "Access enforcement",
+        "whether the approved access is appropriate, and access to the hosts",
     ),
     "AC-6": ComplianceRequirement(NIST, "Least privilege", "the privileges of users on the hosts"),
-    "AU-2": ComplianceRequirement(NIST, "Event logging", "whether these are the events that you need"),
+    "AU-2": ComplianceRequirement(
+        NIST, "Event logging", "whether these are the events that you need"
+    ),
     "AU-4(1)": ComplianceRequirement(
         NIST, "Audit records are transferred to another system", "the capacity of that system"
     ),
     "AU-9": ComplianceRequirement(
         NIST, "Protection of audit information", "changes by root, and logs on other systems"
     ),
-    "AU-11": ComplianceRequirement(NIST, "Audit record retention", "copies of logs on other systems"),
+    "AU-11": ComplianceRequirement(
+        NIST, "Audit record retention", "copies of logs on other systems"
+    ),
     "AU-12": ComplianceRequirement(
         NIST, "Audit record generation", "events of the host and of applications"
     ),
     "CM-6": ComplianceRequirement(
         NIST, "Configuration settings", "settings of the host that strongbox does not manage"
     ),
-    "CM-7": ComplianceRequirement(NIST, "Least functionality", "programs on the host that open no port"),
+    "CM-7": ComplianceRequirement(
+        NIST, "Least functionality", "programs on the host that open no port"
+    ),
     "IA-3": ComplianceRequirement(
         NIST, "Device identification and authentication", "devices that do not use this cluster"
     ),
@@ -201,19 +233,23 @@ REQUIREMENTS: dict[str, ComplianceRequirement] = {
         NIST, "Information in shared system resources", "what a hypervisor shares between hosts"
     ),
     "SC-5(2)": ComplianceRequirement(
-        NIST, "Capacity is managed to limit denial of service by flooding",
+        NIST,
+        "Capacity is managed to limit denial of service by flooding",
         "the capacity of the network and of processors",
     ),
     "SC-8": ComplianceRequirement(
-        NIST, "Transmission confidentiality and integrity",
+        NIST,
+        "Transmission confidentiality and integrity",
         "connections that do not end at this cluster",
     ),
     "SC-8(1)": ComplianceRequirement(
-        NIST, "Cryptographic protection of transmissions",
+        NIST,
+        "Cryptographic protection of transmissions",
         "connections that do not end at this cluster",
     ),
     "SC-12": ComplianceRequirement(
-        NIST, "Cryptographic key establishment and management",
+        NIST,
+        "Cryptographic key establishment and management",
         "who holds the identities or roles that unwrap keys",
     ),
     "SC-12(1)": ComplianceRequirement(
@@ -222,7 +258,8 @@ REQUIREMENTS: dict[str, ComplianceRequirement] = {
         "printed recovery keys, in case no one can unwrap the stored ones",
     ),
     "SC-13": ComplianceRequirement(
-        NIST, "Cryptographic protection",
+        NIST,
+        "Cryptographic protection",
         "validation of the cryptographic modules, where it is required",
     ),
     "SC-17": ComplianceRequirement(
@@ -240,55 +277,62 @@ REQUIREMENTS: dict[str, ComplianceRequirement] = {
     "SC-39": ComplianceRequirement(
         NIST, "Process isolation", "processes of other software on the host"
     ),
-    "SC-45": ComplianceRequirement(
-        NIST, "System time synchronization", "clocks of other systems"
-    ),
+    "SC-45": ComplianceRequirement(NIST, "System time synchronization", "clocks of other systems"),
     "SC-45(1)": ComplianceRequirement(
-        NIST, "Synchronization with authoritative time source",
-            "the upstream sources of that time source"
+        NIST,
+        "Synchronization with authoritative time source",
+        "the upstream sources of that time source",
     ),
     "SI-2": ComplianceRequirement(
         NIST, "Flaw remediation", "software that neither strongbox nor the distribution installs"
     ),
     "SI-7": ComplianceRequirement(
-        NIST, "Software, firmware and information integrity",
+        NIST,
+        "Software, firmware and information integrity",
         "firmware, and software that strongbox does not install",
     ),
     "SI-11": ComplianceRequirement(
         NIST, "Error handling that reveals nothing to others", "errors that applications show"
     ),
     "DORA 9(4)(c)": ComplianceRequirement(
-        DORA, "Access is limited to what approved functions need",
+        DORA,
+        "Access is limited to what approved functions need",
         "physical access, and whether the approved access is appropriate",
         ("AC-3", "AC-6"),
     ),
     "DORA 9(4)(d)": ComplianceRequirement(
-        DORA, "Strong authentication, and protected keys for data that is encrypted",
+        DORA,
+        "Strong authentication, and protected keys for data that is encrypted",
         "how people log in to the hosts, and how data was classified",
         ("IA-3", "IA-9", "SC-12", "SC-28(1)"),
     ),
     "DORA 9(4)(f)": ComplianceRequirement(
-        DORA, "Patches and updates follow a documented policy",
+        DORA,
+        "Patches and updates follow a documented policy",
         "the policy itself",
         ("SI-2",),
     ),
     "RTS 6(2)(a)": ComplianceRequirement(
-        RTS, "Data is encrypted at rest and in transit",
+        RTS,
+        "Data is encrypted at rest and in transit",
         "the policy, and the classification of data that it is based on",
         ("SC-8(1)", "SC-28(1)"),
     ),
     "RTS 6(2)(b)": ComplianceRequirement(
-        RTS, "Data in use is encrypted, or processed in a separate, protected environment",
+        RTS,
+        "Data in use is encrypted, or processed in a separate, protected environment",
         "memory that root or the hypervisor's operator can read",
         ("SC-4", "SC-39"),
     ),
     "RTS 6(2)(c)": ComplianceRequirement(
-        RTS, "Internal and external connections are encrypted",
+        RTS,
+        "Internal and external connections are encrypted",
         "connections that do not end at this cluster",
         ("SC-8(1)",),
     ),
     "RTS 7(2)": ComplianceRequirement(
-        RTS, "Keys are protected from loss, disclosure and change throughout their lifecycle",
+        RTS,
+        "Keys are protected from loss, disclosure and change throughout their lifecycle",
         "how the key service and users protect their keys",
         ("SC-12",),
     ),
@@ -299,28 +343,33 @@ REQUIREMENTS: dict[str, ComplianceRequirement] = {
         ("SC-12(1)",),
     ),
     "RTS 7(5)": ComplianceRequirement(
-        RTS, "Certificates are renewed before they expire",
+        RTS,
+        "Certificates are renewed before they expire",
         "certificates of applications and users, which `strongbox certs` lists",
         ("wire.expiry", "stores.certificates"),
     ),
     "RTS 9(1)(c)": ComplianceRequirement(
-        RTS, "Monitoring prevents capacity shortages",
+        RTS,
+        "Monitoring prevents capacity shortages",
         "the capacity of the network and of processors",
         ("SC-5(2)",),
     ),
     "RTS 10(2)(g)": ComplianceRequirement(
-        RTS, "The remediation of vulnerabilities is verified",
+        RTS,
+        "The remediation of vulnerabilities is verified",
         "scans for vulnerabilities, and software that neither strongbox nor the distribution "
         "installs",
         ("SI-2",),
     ),
     "RTS 11(2)(b)": ComplianceRequirement(
-        RTS, "A secure configuration baseline exists, and its implementation is verified",
+        RTS,
+        "A secure configuration baseline exists, and its implementation is verified",
         "settings of the host that strongbox does not manage",
         ("CM-6", "CM-7"),
     ),
     "RTS 11(2)(c)": ComplianceRequirement(
-        RTS, "Only authorised software is installed",
+        RTS,
+        "Only authorised software is installed",
         "software that strongbox does not install",
         ("files.software",),
     ),
@@ -331,12 +380,14 @@ REQUIREMENTS: dict[str, ComplianceRequirement] = {
         ("AU-11",),
     ),
     "RTS 12(2)(c)": ComplianceRequirement(
-        RTS, "Logs record access, changes, operations and network traffic",
+        RTS,
+        "Logs record access, changes, operations and network traffic",
         "events of the host, and network traffic",
         ("AU-12",),
     ),
     "RTS 12(2)(d)": ComplianceRequirement(
-        RTS, "Logs are protected from changes, deletion and unauthorised access",
+        RTS,
+        "Logs are protected from changes, deletion and unauthorised access",
         "changes by root, and logs on other systems",
         ("AU-9",),
     ),
@@ -347,29 +398,33 @@ REQUIREMENTS: dict[str, ComplianceRequirement] = {
         ("SC-45", "SC-45(1)"),
     ),
     "RTS 13(e)": ComplianceRequirement(
-        RTS, "Connections over any network are encrypted",
+        RTS,
+        "Connections over any network are encrypted",
         "connections that do not end at this cluster",
         ("SC-8(1)",),
     ),
     "RTS 14(1)(a)": ComplianceRequirement(
         RTS,
-            "The authenticity, integrity and confidentiality of data in transit are ensured and "
-            "assessed",
+        "The authenticity, integrity and confidentiality of data in transit are ensured and "
+        "assessed",
         "connections that do not end at this cluster",
         ("SC-8", "SC-8(1)", "IA-9"),
     ),
     "RTS 20(1)": ComplianceRequirement(
-        RTS, "Persons and systems are uniquely identified and authenticated",
+        RTS,
+        "Persons and systems are uniquely identified and authenticated",
         "who received each certificate or password, and accounts on the hosts",
         ("IA-3", "IA-9"),
     ),
     "RTS 21(a)": ComplianceRequirement(
-        RTS, "Access rights follow need-to-know, need-to-use and least privilege",
+        RTS,
+        "Access rights follow need-to-know, need-to-use and least privilege",
         "whether each granted permission is needed",
         ("AC-6",),
     ),
     "RTS 21(d)": ComplianceRequirement(
-        RTS, "Controls and tools prevent unauthorised access",
+        RTS,
+        "Controls and tools prevent unauthorised access",
         "access to the hosts themselves",
         ("AC-3",),
     ),
@@ -380,17 +435,20 @@ REQUIREMENTS: dict[str, ComplianceRequirement] = {
         ("SC-12(1)",),
     ),
     "NIS2 21(2)(e)": ComplianceRequirement(
-        NIS2, "Systems are maintained securely, and vulnerabilities handled",
+        NIS2,
+        "Systems are maintained securely, and vulnerabilities handled",
         "how software is bought and developed, and how vulnerabilities are disclosed",
         ("SI-2",),
     ),
     "NIS2 21(2)(h)": ComplianceRequirement(
-        NIS2, "Cryptography and encryption are used by policy",
+        NIS2,
+        "Cryptography and encryption are used by policy",
         "the policy itself",
         ("SC-8(1)", "SC-12", "SC-13", "SC-28(1)"),
     ),
     "NIS2 21(2)(i)": ComplianceRequirement(
-        NIS2, "Access is controlled by policy",
+        NIS2,
+        "Access is controlled by policy",
         "the policy itself, personnel security, and asset management",
         ("AC-3", "AC-6"),
     ),

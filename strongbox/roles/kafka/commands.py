@@ -90,7 +90,8 @@ def listeners_ready_command(host: BrokerHost) -> str:
     port = host.settings.internal_port
     return (
         f"{port_listening_command(port)} && "
-        f"{_handshake_command(host, internal, port, _client_cert_options(internal))} && {_handshake_command(host, client, host.settings.client_port, vouching=(client.keystore,))}"
+        f"{_handshake_command(host, internal, port, _client_cert_options(internal))} && "
+        f"{_handshake_command(host, client, host.settings.client_port, vouching=(client.keystore,))}"
     )
 
 

@@ -173,6 +173,6 @@ def _warn_of_new_racks(running: Mapping[int, str], brokers: Brokers) -> None:
     ]:
         logger.warning(
             f"{abbreviate(lacking)}: running without the declared rack. With ZooKeeper, Kafka "
-            "refuses to create topics and partitions while only some brokers have a rack: finish this rolling "
-            "restart on all brokers"
+            "refuses to create topics and partitions while only some brokers have a rack: finish "
+            "this rolling restart on all brokers"
         )

@@ -190,8 +190,8 @@ def _wait_for_disk_moves(relay: BrokerRelay, found: MoveAssessment) -> Iterator[
         while left:
             ask = relay.transport_to(found.seen.addresses[id_])
             dirs = retry_broker_request(
-                lambda ask=ask: parse_log_dirs(ask(describe_log_dirs_request()))
-            )  # type: ignore[misc]
+                lambda ask=ask: parse_log_dirs(ask(describe_log_dirs_request()))  # type: ignore[misc]
+            )
             current_dirs = {
                 TopicPartition(*key): item.path for item in dirs for key in item.partitions
             }
@@ -203,8 +203,9 @@ def _wait_for_disk_moves(relay: BrokerRelay, found: MoveAssessment) -> Iterator[
             elif left and time.monotonic() > last_progress + _PATIENCE_S:
                 raise ProtocolError(
                     f"{found.wanted.format_broker_names([id_])} stopped copying "
-                    f"{abbreviate(sorted(left))} to {', '.join(sorted({*left.values()}))}: check that broker's server.log, check "
-                    "the target disk for errors and free space, then run again"
+                    f"{abbreviate(sorted(left))} to {', '.join(sorted({*left.values()}))}: check "
+                    "that broker's server.log, check the target disk for errors and free space, "
+                    "then run again"
                 )
             if left and time.monotonic() > last_report + _PROGRESS_INTERVAL_S:
                 last_report = time.monotonic()
@@ -231,8 +232,8 @@ def remove_stopped_brokers(relay: BrokerRelay, wanted: DesiredPlacement) -> Iter
             if time.monotonic() > deadline:
                 raise ProtocolError(
                     f"{wanted.format_broker_names(runs)}: Kafka is still running, and this run "
-                    "could not stop it: stop and disable it there (sudo systemctl disable --now kafka), and run "
-                    "again"
+                    "could not stop it: stop and disable it there (sudo systemctl disable --now "
+                    "kafka), and run again"
                 )
             gevent.sleep(_PAUSE_S)
     if (late := retry_broker_request(partial(_plan_late_partitions, relay, wanted))).goal:

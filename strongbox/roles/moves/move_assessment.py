@@ -291,7 +291,8 @@ def find_reassignment_problems(found: MoveAssessment) -> list[str]:
     if (closed := {*found.left.closed} - off) and not wanted.old:
         lines.append(
             f"{wanted.format_broker_names(closed)}: is cordoned (cordoned.log.dirs) and gets no "
-            "partitions: use --data move_off=HOST to remove it, or --data move_cancel=True to keep it"
+            "partitions: use --data move_off=HOST to remove it, or --data move_cancel=True to keep "
+            "it"
         )
     if leaderless := sorted({*found.added_replicas, *observed.moving} - observed.leaders.keys()):
         lines.append(f"{abbreviate(leaderless)}: {NO_LEADER}")
@@ -327,8 +328,8 @@ def find_reassignment_problems(found: MoveAssessment) -> list[str]:
         ):
             lines.append(
                 f"{wanted.format_broker_names([id_])}: too little disk space: it would receive "
-                f"{_format_size(size)}, and {_format_size(free)} of {_format_size(total)} are free: give it larger "
-                "disks, or add a broker"
+                f"{_format_size(size)}, and {_format_size(free)} of {_format_size(total)} are "
+                "free: give it larger disks, or add a broker"
             )
     lines += [
         f"{topic}: its brokers have different defaults for {name}: declare the right value in "

@@ -410,6 +410,7 @@ def summarize_truststore(certificates: Sequence[x509.Certificate]) -> list[str]:
     """Return one diff line for each trusted CA, sorted."""
     return sorted(
         f"trusts {item.subject.rfc4514_string()} until "
-        f"{format_certificate_time(item.not_valid_after_utc)} sha256 {keystores.certificate_fingerprint(item)}"
+        f"{format_certificate_time(item.not_valid_after_utc)} sha256 "
+        f"{keystores.certificate_fingerprint(item)}"
         for item in certificates
     )

@@ -188,8 +188,8 @@ def find_unknown_server_refusal(
             target,
             EnsembleRefusalReason.LEADER_ELSEWHERE,
             f"{_format_server_roles(states)}; put the leader back into the inventory or, to "
-            "replace it, stop it permanently and give its zookeeper_id to a host with an empty data folder (if the "
-            "leader has only just stopped, run again)",
+            "replace it, stop it permanently and give its zookeeper_id to a host with an empty "
+            "data folder (if the leader has only just stopped, run again)",
             verb,
         )
     return None

@@ -49,40 +49,85 @@ def test_a_port_that_only_old_releases_advertise() -> None:
         (member(level=21, **QUORUM), "drops support for client libraries older than 2.1"),
         (member(level=33, **QUORUM | {"listener.security.protocol.map": UNMAPPED}), None),
         (member(delete_topic_enable="false"), "set delete.topic.enable=true"),
-        (member(level=33, **QUORUM | {
-            "listener.security.protocol.map": "CONTROLLER:SASL_SSL,PLAINTEXT:PLAINTEXT"}),
-         "the controllers use SASL_SSL"),
-        (member(level=33, **QUORUM | {
-            "controller.quorum.voters": "", "controller.listener.names": "QUORUM",
-            "listeners": "PLAINTEXT://:9092,QUORUM://:9093",
-            "listener.security.protocol.map": "QUORUM:PLAINTEXT,PLAINTEXT:PLAINTEXT"}),
-         None),
-        (member(listeners="SASL_PLAINTEXT://:9092",
-                security_inter_broker_protocol="SASL_PLAINTEXT"),
-         "inter-broker traffic uses SASL_PLAINTEXT"),
-        (member(listeners="PLAINTEXT://:9092,OUT://:9094",
-                listener_security_protocol_map="PLAINTEXT:PLAINTEXT,OUT:SASL_SSL"),
-         "listener OUT uses SASL_SSL"),
-        (member(listeners="PLAINTEXT://:9092,OUT://:9094",
-                listener_security_protocol_map="PLAINTEXT:PLAINTEXT,OUT:SASL_SSL"),
-         "so User:ANONYMOUS needs their ACLs"),
+        (
+            member(
+                level=33,
+                **QUORUM
+                | {"listener.security.protocol.map": "CONTROLLER:SASL_SSL,PLAINTEXT:PLAINTEXT"},
+            ),
+            "the controllers use SASL_SSL",
+        ),
+        (
+            member(
+                level=33,
+                **QUORUM
+                | {
+                    "controller.quorum.voters": "",
+                    "controller.listener.names": "QUORUM",
+                    "listeners": "PLAINTEXT://:9092,QUORUM://:9093",
+                    "listener.security.protocol.map": "QUORUM:PLAINTEXT,PLAINTEXT:PLAINTEXT",
+                },
+            ),
+            None,
+        ),
+        (
+            member(
+                listeners="SASL_PLAINTEXT://:9092", security_inter_broker_protocol="SASL_PLAINTEXT"
+            ),
+            "inter-broker traffic uses SASL_PLAINTEXT",
+        ),
+        (
+            member(
+                listeners="PLAINTEXT://:9092,OUT://:9094",
+                listener_security_protocol_map="PLAINTEXT:PLAINTEXT,OUT:SASL_SSL",
+            ),
+            "listener OUT uses SASL_SSL",
+        ),
+        (
+            member(
+                listeners="PLAINTEXT://:9092,OUT://:9094",
+                listener_security_protocol_map="PLAINTEXT:PLAINTEXT,OUT:SASL_SSL",
+            ),
+            "so User:ANONYMOUS needs their ACLs",
+        ),
         (member(remote_log_storage_system_enable="true"), "tiered storage"),
         (member(advertised_listeners="PLAINTEXT://localhost:9092"), "is advertised as localhost"),
-        (member(listeners="PLAINTEXT://10.0.0.1:9092", advertised_host_name="localhost"),
-         "is advertised as localhost"),
-        (member(advertised_host_name="localhost", advertised_listeners="PLAINTEXT://old1:9092"),
-         None),
-        (ExistingBroker("old1:9092", member().settings | {
-            "confluent.balancer.enable": ConfigEntry("confluent.balancer.enable", "true", BY_DEFAULT)}),
-         "Confluent Server"),
-        (member(zookeeper_connect="zk1:2181, localhost:2181"),
-            "zookeeper.connect has a loopback address"),
-        (member(listeners="CLIENT://:9092", listener_security_protocol_map="CLIENT:PLAINTEXT",
-                inter_broker_listener_name="CLIENT"), "a name that the new brokers use"),
+        (
+            member(listeners="PLAINTEXT://10.0.0.1:9092", advertised_host_name="localhost"),
+            "is advertised as localhost",
+        ),
+        (
+            member(advertised_host_name="localhost", advertised_listeners="PLAINTEXT://old1:9092"),
+            None,
+        ),
+        (
+            ExistingBroker(
+                "old1:9092",
+                member().settings
+                | {
+                    "confluent.balancer.enable": ConfigEntry(
+                        "confluent.balancer.enable", "true", BY_DEFAULT
+                    )
+                },
+            ),
+            "Confluent Server",
+        ),
+        (
+            member(zookeeper_connect="zk1:2181, localhost:2181"),
+            "zookeeper.connect has a loopback address",
+        ),
+        (
+            member(
+                listeners="CLIENT://:9092",
+                listener_security_protocol_map="CLIENT:PLAINTEXT",
+                inter_broker_listener_name="CLIENT",
+            ),
+            "a name that the new brokers use",
+        ),
         # Kafka in Confluent's packages keeps what their file has, and does not know it.
         (member(confluent_support_metrics_enable="true"), None),
     ],
-)  # fmt: skip
+)
 def test_what_is_in_the_way(found: ExistingBroker, said: str | None) -> None:
     lines = find_join_obstacles({1: found, 2: found})
     assert lines == [] if said is None else said in lines[0]

@@ -2,7 +2,7 @@ import json
 
 import pytest
 
-from strongbox.cli.drift import Drift, DriftUnknownError, parse_plan
+from strongbox.cli.drift_check import Drift, DriftUnknownError, parse_plan
 
 
 def plan(*operations):

@@ -38,10 +38,14 @@ def cluster(own=None, **settings):
     hosts = {"controller": ("controllers", {"controller_id": 9})}
     hosts |= {f"kafka{number}": ("brokers", {"kafka_broker_id": number}) for number in (1, 2, 3)}
     own = own or {}
-    return build_cluster({
-        name: RawInventoryHost([group], {"common_hostname": name} | shared | data | own.get(name, {}))
-        for name, (group, data) in hosts.items()
-    })  # fmt: skip
+    return build_cluster(
+        {
+            name: RawInventoryHost(
+                [group], {"common_hostname": name} | shared | data | own.get(name, {})
+            )
+            for name, (group, data) in hosts.items()
+        }
+    )
 
 
 def broker(**settings):

@@ -72,12 +72,21 @@ def cluster_answer(of, error=0):
 def min_isr_answer(of):
     """What a broker answers about topics' ``min.insync.replicas``: value and source by topic; of a
     topic without a value it says the error that the source is."""
-    return answered(kafka_api._DESCRIBE_CONFIGS, [
-        (source, "gone", kafka_api.TOPIC, topic, [])
-        if value is None
-        else (0, None, kafka_api.TOPIC, topic, [(kafka_api.MIN_ISR, value, False, source, False, [])])
-        for topic, (value, source) in of.items()
-    ])  # fmt: skip
+    return answered(
+        kafka_api._DESCRIBE_CONFIGS,
+        [
+            (source, "gone", kafka_api.TOPIC, topic, [])
+            if value is None
+            else (
+                0,
+                None,
+                kafka_api.TOPIC,
+                topic,
+                [(kafka_api.MIN_ISR, value, False, source, False, [])],
+            )
+            for topic, (value, source) in of.items()
+        ],
+    )
 
 
 def log_dirs_answer(*topics, old=False):

@@ -32,9 +32,14 @@ def test_a_step_is_one_line(step, said):
 def test_the_same_difference_is_shown_once():
     same, other = ["-a", "+b", " ", " "], ["-a"]
     assert [*output_format.format_grouped_output({"kafka1": same, "kafka2": same}, ALL)] == same
-    assert [*output_format.format_grouped_output({"kafka2": same, "kafka1": same, "zk1": other}, ALL)] == [
-        "[kafka1 kafka2]", *same, "[zk1]", *other,
-    ]  # fmt: skip
+    assert [
+        *output_format.format_grouped_output({"kafka2": same, "kafka1": same, "zk1": other}, ALL)
+    ] == [
+        "[kafka1 kafka2]",
+        *same,
+        "[zk1]",
+        *other,
+    ]
 
 
 def test_a_failure_has_the_last_words_of_the_command():

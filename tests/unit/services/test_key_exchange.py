@@ -96,7 +96,15 @@ def test_a_run_that_locks_a_host_out_is_refused(first, second, said):
 @pytest.mark.parametrize(
     "peers",
     [
-        [broker("internal", process=ProcessKeyExchange(), clients=ClientHybridSupport(), installs=True)] * 2,
+        [
+            broker(
+                "internal",
+                process=ProcessKeyExchange(),
+                clients=ClientHybridSupport(),
+                installs=True,
+            )
+        ]
+        * 2,
         [broker("client", process=CLASSICAL)] * 2,
         [broker("internal", process=requiring("internal")), broker("internal")],
         [broker("internal"), worker(CLASSICAL, OLD_JAVA)],
@@ -106,9 +114,18 @@ def test_a_run_that_locks_a_host_out_is_refused(first, second, said):
         [SERVING, worker(ProcessKeyExchange(), in_run=False)],
         [SERVING, worker(CLASSICAL, in_run=False)],
     ],
-    ids=["new", "no peer uses it", "killed half way", "unaffected worker", "repair by Java",
-         "repair by any", "last step back", "stopped later", "locked out before"],
-)  # fmt: skip
+    ids=[
+        "new",
+        "no peer uses it",
+        "killed half way",
+        "unaffected worker",
+        "repair by Java",
+        "repair by any",
+        "last step back",
+        "stopped later",
+        "locked out before",
+    ],
+)
 def test_other_runs_go_ahead(peers):
     assert find_hybrid_lockouts(dict(zip("ab", peers, strict=True))) == []
 

@@ -65,8 +65,10 @@ def test_every_failure_is_listed_and_nothing_is_left(tool, tmp_path):
     tool("journalctl", 'case "$*" in *--follow*) echo no merge >&2; exit 1 ;; esac; echo step USER')
     self_test._WORK.mkdir()  # as a killed run leaves it
     programs, sandbox, journal = self_test.run_self_tests([
-        host_self_test.required_programs_trial(["sh", "no-such", "nor-this"]), host_self_test.start_guard_trial(),
-        host_self_test.java_sandbox_trial("kafka", "/usr/bin/java"), host_self_test.journal_query_trial("kafka"),
+        host_self_test.required_programs_trial(["sh", "no-such", "nor-this"]),
+        host_self_test.start_guard_trial(),
+        host_self_test.java_sandbox_trial("kafka", "/usr/bin/java"),
+        host_self_test.journal_query_trial("kafka"),
     ])  # fmt: skip
     assert "not installed: no-such nor-this" in programs
     assert sandbox.startswith("Java in the service's sandbox failed: step USER")

@@ -244,14 +244,26 @@ def find_connector_drift(rest: RetryingRestClient, wanted: DesiredConnectors) ->
     differ = [step for step in steps if step.does == "set" and step.name in observed]
     others = [step for step in steps if step not in (*failed, *differ)]
     return [
-        *(f"{line}: not declared" if line.startswith("- connector") else line
-          for line in format_connector_steps(others, observed, strict)),
-        *(line for _, name in differ
-          for line in describe_changed_keys(name, observed[name].config, configs[name])),
-        *(f"{name}: {part} failed: `strongbox connectors -i INVENTORY` says why"
-          for _, name in failed for part in observed[name].failed_parts),
+        *(
+            f"{line}: not declared" if line.startswith("- connector") else line
+            for line in format_connector_steps(others, observed, strict)
+        ),
+        *(
+            line
+            for _, name in differ
+            for line in describe_changed_keys(name, observed[name].config, configs[name])
+        ),
+        *(
+            f"{name}: {part} failed: `strongbox connectors -i INVENTORY` says why"
+            for _, name in failed
+            for part in observed[name].failed_parts
+        ),
         *(f"{name}: the connector or a task is not running" for name in not_running),
-        *(f"{name}: is paused or stopped" for name in configs if _is_paused_or_stopped(observed.get(name))),
+        *(
+            f"{name}: is paused or stopped"
+            for name in configs
+            if _is_paused_or_stopped(observed.get(name))
+        ),
     ]
 
 

@@ -142,7 +142,7 @@ class CertificateAuthority:
         return self
 
 
-class _GenerationsByCa(dict[CaName, tuple["Authority", ...]]):
+class _GenerationsByCa(dict[CaName, tuple["CertificateAuthority", ...]]):
     """Maps a CA's name to its generations, and raises `CaMissingError` for an absent CA.
 
     The error is raised on lookup, because only the caller knows whether the cluster needs that CA.

@@ -185,8 +185,14 @@ def _read_record(path: Path, name: re.Match[str]) -> ClientIdentity:
         )
     days = int(opts["days"]) if opts.get("days", "").isdecimal() else None
     return ClientIdentity(
-        name[2], name[1] == "operator", certificate, tuple(trusts), name[3] or "",
-        RecordedBundleOptions(opts.get("out", ""), opts.get("location", ""), days, opts.get("compression", "")),
+        name[2],
+        name[1] == "operator",
+        certificate,
+        tuple(trusts),
+        name[3] or "",
+        RecordedBundleOptions(
+            opts.get("out", ""), opts.get("location", ""), days, opts.get("compression", "")
+        ),
     )
 
 

@@ -275,11 +275,18 @@ def claim_disk_for_overwrite(disk: Disk, uuid: str = "") -> None:
     """
     state = disk.inspect(16)
     obstacles = [
-        *state.children, *state.mounted, state.partition_table, *["swap"] * state.swap,
+        *state.children,
+        *state.mounted,
+        state.partition_table,
+        *["swap"] * state.swap,
         *(table for table in state.listed if table.startswith("/proc")),
         *(item for item in (state.type, *state.signatures) if not item.endswith("crypto_LUKS")),
         *["signatures of several kinds"] * (state.blkid == BLKID_AMBIVALENT),
-        *(name for name in state.holders if not inspect_mapping(Disk(f"/dev/{name}")).has_luks_uuid(uuid)),
+        *(
+            name
+            for name in state.holders
+            if not inspect_mapping(Disk(f"/dev/{name}")).has_luks_uuid(uuid)
+        ),
     ]
     if any(obstacles):
         details = ", ".join(filter(None, obstacles))
@@ -363,8 +370,11 @@ def erase_luks_header(device: str, digest: str, serial: str, uuid: str = "") -> 
 
 if __name__ == "__main__":
     main({
-        "keys-look": print_luks_headers, "keys-prove": check_key_from_stdin, "keys-header": print_header_backup,
-        "keys-add": with_header_output(add_keyslot), "keys-kill": with_header_output(remove_keyslot), "keys-token": with_header_output(change_luks_token),
+        "keys-look": print_luks_headers, "keys-prove": check_key_from_stdin,
+        "keys-header": print_header_backup,
+        "keys-add": with_header_output(add_keyslot),
+        "keys-kill": with_header_output(remove_keyslot),
+        "keys-token": with_header_output(change_luks_token),
         "keys-reencrypt": run_reencryption_step, "keys-restore": repair_or_restore_header,
         "keys-erase": erase_luks_header,
         "keys-opened": print_keyslots_opened_by_key, "keys-pin": store_pin_from_stdin,

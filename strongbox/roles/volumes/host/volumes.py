@@ -374,7 +374,8 @@ def write_managed_block(table: str, count: str) -> None:
 
 if __name__ == "__main__":
     main({
-        "format": format_disk, "repair": repair_header_copy, "close": close_unfinished_volume, "open": open_volume,
+        "format": format_disk, "repair": repair_header_copy, "close": close_unfinished_volume,
+        "open": open_volume,
         "mkfs": make_filesystem, "finish": set_final_label, "mount": mount_volume,
         "block": write_managed_block,
     })  # fmt: skip

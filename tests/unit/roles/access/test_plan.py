@@ -64,10 +64,12 @@ VALUES = st.dictionaries(st.sampled_from(KEYS), st.sampled_from([1.0, 2.0]), min
 QUOTAS = st.dictionaries(st.sampled_from([*ENTITIES, (("user", SUPER),)]), VALUES)
 IN_FORCE = st.builds(
     ObservedAccess,
-    st.dictionaries(NAMES, st.builds(ExistingTopic, st.lists(st.just([1, 2]), min_size=1, max_size=3),
-                                     SETTINGS)),
-    ACLS, QUOTAS,
-)  # fmt: skip
+    st.dictionaries(
+        NAMES, st.builds(ExistingTopic, st.lists(st.just([1, 2]), min_size=1, max_size=3), SETTINGS)
+    ),
+    ACLS,
+    QUOTAS,
+)
 WANTED = st.builds(
     DesiredAccess,
     st.dictionaries(NAMES, st.builds(Topic, st.integers(0, 3), st.sampled_from([0, 2]), DECLARED)),

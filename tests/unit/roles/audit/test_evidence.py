@@ -78,17 +78,30 @@ def test_a_host_as_declared_has_no_deviation(monkeypatch, settings):
     ("changed", "claim", "said"),
     [
         ({"runs": False}, "audit.written", "host-audit.service is not running as declared"),
-        ({"seen": AuditLogStatus(True, 0, "", None)}, "audit.written", "kafka has written no audit event"),
-        ({"seen": AuditLogStatus(False, 600, "refused", None)}, "audit.sent",
-         "an audit event from 10 minutes ago has not been delivered: refused"),
+        (
+            {"seen": AuditLogStatus(True, 0, "", None)},
+            "audit.written",
+            "kafka has written no audit event",
+        ),
+        (
+            {"seen": AuditLogStatus(False, 600, "refused", None)},
+            "audit.sent",
+            "an audit event from 10 minutes ago has not been delivered: refused",
+        ),
         ({"seen": replace(RIGHT, unlogged="no event")}, "audit.written", "no event"),
-        ({"seen": replace(RIGHT, losses=[EventLoss("a kafka", 47, 1000, 2000, "full")])},
-         "audit.written", "a kafka: 47 events were lost between 1970-01-01 00:00:01 and"),
+        (
+            {"seen": replace(RIGHT, losses=[EventLoss("a kafka", 47, 1000, 2000, "full")])},
+            "audit.written",
+            "a kafka: 47 events were lost between 1970-01-01 00:00:01 and",
+        ),
         ({"arrived": "it waits"}, "audit.arrives", "it waits"),
-        ({"seen": AuditLogStatus(False, 0, "", 86_400 * 90)}, "audit.kept",
-         "the audit log had space for 90 days, not 365"),
+        (
+            {"seen": AuditLogStatus(False, 0, "", 86_400 * 90)},
+            "audit.kept",
+            "the audit log had space for 90 days, not 365",
+        ),
     ],
-)  # fmt: skip
+)
 def test_each_deviation_is_found(monkeypatch, changed, claim, said):
     ((name, (line,)),) = judged(monkeypatch, **changed, **SIEM).items()
     assert name == claim and line.startswith(said)

@@ -300,8 +300,10 @@ def test_prometheus_is_told_how_long_records_wait(tmp_path, monkeypatch):
         "metrics": str(tmp_path / "audit.prom"),
     }  # fmt: skip
     (tmp_path / "config").write_text(json.dumps(config))
-    subprocess.run([sys.executable, "-I", "-c", bundle_program(Path(retention.__file__)), tmp_path / "config"],
-                   check=True)  # fmt: skip
+    subprocess.run(
+        [sys.executable, "-I", "-c", bundle_program(Path(retention.__file__)), tmp_path / "config"],
+        check=True,
+    )
     told = dict(line.split() for line in (tmp_path / "audit.prom").read_text().splitlines())
     assert told.keys() == {
         'strongbox_audit_waiting_seconds{of="kafka"}',

@@ -146,11 +146,15 @@ def declared(**of):
     }
     volumes = {"volumes_unencrypted": True}
     return {
-        name: RawInventoryHost({group}, {**common, **volumes, "common_hostname": f"{name}.test", **own}
-                       | of.get(name, {}) | of.get("all", {}))
+        name: RawInventoryHost(
+            {group},
+            {**common, **volumes, "common_hostname": f"{name}.test", **own}
+            | of.get(name, {})
+            | of.get("all", {}),
+        )
         for name, (group, own) in hosts.items()
         if group not in of.get("without", ())
-    }  # fmt: skip
+    }
 
 
 def test_workers_have_the_rights_that_they_start_with():

@@ -189,16 +189,20 @@ def test_controllers_are_told_what_they_decide_by():
     }
     shared = {"common_cluster": "a", "volumes_unencrypted": True, "kafka_archive": "a"}
     shared["kafka_config"] = theirs | own
-    cluster = build_cluster({
-        "c1": RawInventoryHost(["controllers"], {"controller_id": 1001, "common_hostname": "c1", **shared}),
-        **{
-            f"kafka{id_}": RawInventoryHost(
-                ["brokers"],
-                shared | {"kafka_broker_id": id_, "common_hostname": f"kafka{id_}"},
-            )
-            for id_ in (1, 2, 3)
-        },
-    })  # fmt: skip
+    cluster = build_cluster(
+        {
+            "c1": RawInventoryHost(
+                ["controllers"], {"controller_id": 1001, "common_hostname": "c1", **shared}
+            ),
+            **{
+                f"kafka{id_}": RawInventoryHost(
+                    ["brokers"],
+                    shared | {"kafka_broker_id": id_, "common_hostname": f"kafka{id_}"},
+                )
+                for id_ in (1, 2, 3)
+            },
+        }
+    )
     told = parsed(
         text(replace(host(), **_inherited_broker_settings(cluster)), "controller.properties")
     )

@@ -114,8 +114,15 @@ def test_which_volume_is_in_place():
         discover.find_active_volume_id([old, replace(new, stage=ReencryptionStage.SWAPPED)])
         == new.id
     )
-    assert discover.find_active_volume_id([replace(old, stage=ReencryptionStage.CURRENT), replace(new, stage=ReencryptionStage.COPY)]) \
-        == old.id  # fmt: skip
+    assert (
+        discover.find_active_volume_id(
+            [
+                replace(old, stage=ReencryptionStage.CURRENT),
+                replace(new, stage=ReencryptionStage.COPY),
+            ]
+        )
+        == old.id
+    )
     tagged = {"main": [old, new], "data1": [], "data2": []}
     found = discover.build_volumes_layout(
         {"main": 100, "data1": 1, "data2": 1}, tagged.__getitem__, filesystem="ext4"

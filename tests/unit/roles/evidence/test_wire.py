@@ -148,15 +148,32 @@ def test_everything_holds_for_a_port_as_declared():
         (met(cipher="AES256-SHA"), "wire.cipher"),
         (met(**ANSWERED), "wire.certificate"),
         (said_of(other={"authority": "zookeeper"} | ANSWERED), "wire.authority"),
-        (met(certificate=certificate(profiles.broker_internal(CLUSTER, "kafka2.test"))), "wire.name"),
-        (met(certificate=certificate(profiles.broker_client_listener(CLUSTER, "kafka1.test"))),
-         "wire.issuer"),
-        (met(certificate=certificate(profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 2)),
-         "wire.expiry"),
-        (met(certificate=certificate(
-            profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 0.9)), "wire.expiry"),
+        (
+            met(certificate=certificate(profiles.broker_internal(CLUSTER, "kafka2.test"))),
+            "wire.name",
+        ),
+        (
+            met(certificate=certificate(profiles.broker_client_listener(CLUSTER, "kafka1.test"))),
+            "wire.issuer",
+        ),
+        (
+            met(
+                certificate=certificate(
+                    profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 2
+                )
+            ),
+            "wire.expiry",
+        ),
+        (
+            met(
+                certificate=certificate(
+                    profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 0.9
+                )
+            ),
+            "wire.expiry",
+        ),
     ],
-)  # fmt: skip
+)
 def test_what_one_host_saw_is_a_finding(change, check):
     said = copy.deepcopy(answer())
     change(said)
@@ -233,9 +250,10 @@ def test_without_the_authorities_nothing_is_said_of_issuers():
     declared_hosts["kafka1"] = declared(listeners=[LISTENER])
     looked = {"zk1": HostInspection(wire={"answers": [answer()]})}
     (found,) = [
-        item for item in evaluate.evaluate_all_checks(declared_hosts, looked, NOW) if item.check.id == "wire.issuer"
-        and item.host == "kafka1"
-    ]  # fmt: skip
+        item
+        for item in evaluate.evaluate_all_checks(declared_hosts, looked, NOW)
+        if item.check.id == "wire.issuer" and item.host == "kafka1"
+    ]
     assert found.outcome is CheckOutcome.UNKNOWN
 
 
@@ -277,8 +295,12 @@ def test_hosts_of_each_service_try_what_must_be_refused():
     """A firewall may let only some services reach a port."""
     units = {f"{unit}{number}": unit for unit in ("kafka", "zookeeper") for number in (1, 2, 3)}
     names = {name: declared(name, unit=unit) for name, unit in units.items()}
-    trying = {(asking, item.host) for asking in names for item in evaluate.list_scan_targets(names, asking)
-              if item.refusals}  # fmt: skip
+    trying = {
+        (asking, item.host)
+        for asking in names
+        for item in evaluate.list_scan_targets(names, asking)
+        if item.refusals
+    }
     for name in names:
         found = [units[asking] for asking, host in trying if host == name]
         assert (

@@ -53,28 +53,69 @@ def seen(**other: Any) -> MoveAssessment:
         (FOUND, DesiredPlacement(NAMES), None),
         (seen(addresses=THREE), DesiredPlacement(NAMES), "kafka4: Kafka is not running"),
         (seen(addresses=THREE), DesiredPlacement(NAMES, off=[4]), None),
-        (replace(FOUND, left=LeftoverThrottles((), (), [4])), DesiredPlacement(NAMES), "kafka4: is cordoned"),
-        (replace(FOUND, left=LeftoverThrottles((), (), [4])), DesiredPlacement(NAMES, off=[4]), None),
-        (FOUND, DesiredPlacement(NAMES, off=[3, 4]), "orders: 2 brokers would be left for 3 replicas"),
-        (FOUND, DesiredPlacement(NAMES, copies={"orders": 5}), "4 brokers would be left for 5 replicas"),
+        (
+            replace(FOUND, left=LeftoverThrottles((), (), [4])),
+            DesiredPlacement(NAMES),
+            "kafka4: is cordoned",
+        ),
+        (
+            replace(FOUND, left=LeftoverThrottles((), (), [4])),
+            DesiredPlacement(NAMES, off=[4]),
+            None,
+        ),
+        (
+            FOUND,
+            DesiredPlacement(NAMES, off=[3, 4]),
+            "orders: 2 brokers would be left for 3 replicas",
+        ),
+        (
+            FOUND,
+            DesiredPlacement(NAMES, copies={"orders": 5}),
+            "4 brokers would be left for 5 replicas",
+        ),
         (FOUND, DesiredPlacement(NAMES, copies={"not-made-yet": 5}), None),
-        (seen(leaders={}), DesiredPlacement(NAMES), "orders-0: all brokers with an in-sync replica are down"),
+        (
+            seen(leaders={}),
+            DesiredPlacement(NAMES),
+            "orders-0: all brokers with an in-sync replica are down",
+        ),
         (FOUND, DesiredPlacement(NAMES, rate=2 * MIB), "--data move_throughput_mib=5"),
-        (seen(folders=SEEN.folders | {4: [folder(free=35 * GIB)]}), DesiredPlacement(NAMES),
-         "kafka4: too little disk space: it would receive 30.0 GiB, and 35.0 GiB "
-         "of 100.0 GiB are free"),
+        (
+            seen(folders=SEEN.folders | {4: [folder(free=35 * GIB)]}),
+            DesiredPlacement(NAMES),
+            "kafka4: too little disk space: it would receive 30.0 GiB, and 35.0 GiB "
+            "of 100.0 GiB are free",
+        ),
         # What goes makes room only later.
-        (replace(seen(folders={id_: [folder(free=16 * GIB)] for id_ in NAMES}, partitions=SWAPPED),
-                 goal={ORDERS: (1, 2, 4), BILLS: (1, 2, 3)}),
-         DesiredPlacement(NAMES), "kafka3: too little disk space: it would receive 30.0 GiB, and 16.0 GiB"),
+        (
+            replace(
+                seen(folders={id_: [folder(free=16 * GIB)] for id_ in NAMES}, partitions=SWAPPED),
+                goal={ORDERS: (1, 2, 4), BILLS: (1, 2, 3)},
+            ),
+            DesiredPlacement(NAMES),
+            "kafka3: too little disk space: it would receive 30.0 GiB, and 16.0 GiB",
+        ),
         # An earlier run was killed when most had arrived.
-        (replace(seen(folders=SEEN.folders | {4: [folder(free=35 * GIB, orders=25 * GIB)]},
-                      moving={ORDERS: [4]}), goal={}, written={}), DesiredPlacement(NAMES), None),
+        (
+            replace(
+                seen(
+                    folders=SEEN.folders | {4: [folder(free=35 * GIB, orders=25 * GIB)]},
+                    moving={ORDERS: [4]},
+                ),
+                goal={},
+                written={},
+            ),
+            DesiredPlacement(NAMES),
+            None,
+        ),
         (replace(FOUND, settings={"orders": {"retention.ms": "7"}}), DesiredPlacement(NAMES), None),
-        (replace(FOUND, settings={"orders": {"retention.ms": "7"}}),
-         DesiredPlacement(NAMES, complete=["orders"]), "declare {'retention.ms': '7'}"),
+        (
+            replace(FOUND, settings={"orders": {"retention.ms": "7"}}),
+            DesiredPlacement(NAMES, complete=["orders"]),
+            "declare {'retention.ms': '7'}",
+        ),
     ],
-)  # fmt: skip
+)
 def test_why_nothing_is_moved(
     found: MoveAssessment, wanted: DesiredPlacement, said: str | None
 ) -> None:

@@ -57,7 +57,8 @@ from tests.unit.volumes_support import (
 
 VERIFIED = frozenset({EBS})
 SETUP = [
-    VolumeAction.FORMAT, VolumeAction.OPEN, VolumeAction.MAKE_FILESYSTEM, VolumeAction.FINISH, VolumeAction.MOUNT,
+    VolumeAction.FORMAT, VolumeAction.OPEN, VolumeAction.MAKE_FILESYSTEM, VolumeAction.FINISH,
+    VolumeAction.MOUNT,
 ]  # fmt: skip
 SLOT = frozenset({0})
 GONE = ObservedVolumeKeys(frozenset({5}), (TOKEN,))
@@ -198,7 +199,10 @@ def holding(type_: str) -> ObservedDisk:
 
 REFUSED = {
     "absent": (ObservedDisk(), VolumeRefusalReason.ABSENT),
-    "unreadable": (replace(EMPTY, unknown=("blkid of /dev/vdb exits with 4",)), VolumeRefusalReason.UNREADABLE),
+    "unreadable": (
+        replace(EMPTY, unknown=("blkid of /dev/vdb exits with 4",)),
+        VolumeRefusalReason.UNREADABLE,
+    ),
     "wrong kind": (replace(EMPTY, kind="device-mapper"), VolumeRefusalReason.WRONG_KIND),
     "too large": (replace(EMPTY, size=12 << 30), VolumeRefusalReason.WRONG_SIZE),
     "too small": (replace(EMPTY, size=8 << 30), VolumeRefusalReason.WRONG_SIZE),
@@ -231,7 +235,10 @@ REFUSED = {
         replace(EMPTY, mount_point=MountPoint("link")),
         VolumeRefusalReason.MOUNT_NOT_A_FOLDER,
     ),
-    "mount point unknown": (replace(EMPTY, mount_point=MountPoint("?")), VolumeRefusalReason.UNREADABLE),
+    "mount point unknown": (
+        replace(EMPTY, mount_point=MountPoint("?")),
+        VolumeRefusalReason.UNREADABLE,
+    ),
     "foreign fstab entry": (
         replace(EMPTY, mount_point=MountPoint(conflict=("/etc/fstab",))),
         VolumeRefusalReason.CONFLICT,
@@ -261,19 +268,40 @@ REFUSED = {
     "blkid without an answer": (replace(EMPTY, blkid=None), VolumeRefusalReason.UNREADABLE),
     "blkid fails": (replace(EMPTY, blkid=4), VolumeRefusalReason.UNREADABLE),
     "content not looked at": (replace(EMPTY, tail_zero=None), VolumeRefusalReason.UNREADABLE),
-    "data at the beginning": (replace(EMPTY, head_zero=False), VolumeRefusalReason.DATA_WITHOUT_SIGNATURE),
-    "data further on": (replace(EMPTY, tail_zero=False), VolumeRefusalReason.DATA_WITHOUT_SIGNATURE),
-    "header lost": (with_luks(uuid="", damaged="no copy is whole"), VolumeRefusalReason.DAMAGED_HEADER),
-    "header copies of two volumes": (with_luks(damaged="differ"), VolumeRefusalReason.DAMAGED_HEADER),
-    "our header under a file system": (replace(CLOSED, type="ext4"), VolumeRefusalReason.DAMAGED_HEADER),
+    "data at the beginning": (
+        replace(EMPTY, head_zero=False),
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
+    ),
+    "data further on": (
+        replace(EMPTY, tail_zero=False),
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
+    ),
+    "header lost": (
+        with_luks(uuid="", damaged="no copy is whole"),
+        VolumeRefusalReason.DAMAGED_HEADER,
+    ),
+    "header copies of two volumes": (
+        with_luks(damaged="differ"),
+        VolumeRefusalReason.DAMAGED_HEADER,
+    ),
+    "our header under a file system": (
+        replace(CLOSED, type="ext4"),
+        VolumeRefusalReason.DAMAGED_HEADER,
+    ),
     "first copy torn while new": (
         with_luks(label=make_unfinished_label("main"), torn="first"),
         VolumeRefusalReason.DAMAGED_HEADER,
     ),
     "no token": (with_luks(keys=ObservedVolumeKeys()), VolumeRefusalReason.KEY_UNKNOWN),
     "token without its keyslot": (with_luks(keys=GONE), VolumeRefusalReason.KEY_UNKNOWN),
-    "damaged token": (with_luks(keys=ObservedVolumeKeys(SLOT, damaged={0: "damaged"})), VolumeRefusalReason.KEY_UNKNOWN),
-    "only a recovery token": (with_luks(keys=ObservedVolumeKeys(SLOT, (RECOVERY,))), VolumeRefusalReason.KEY_UNKNOWN),
+    "damaged token": (
+        with_luks(keys=ObservedVolumeKeys(SLOT, damaged={0: "damaged"})),
+        VolumeRefusalReason.KEY_UNKNOWN,
+    ),
+    "only a recovery token": (
+        with_luks(keys=ObservedVolumeKeys(SLOT, (RECOVERY,))),
+        VolumeRefusalReason.KEY_UNKNOWN,
+    ),
     "held by a stranger": (replace(CLOSED, holders=("dm-7",)), VolumeRefusalReason.HELD),
     "new, held by a stranger": (replace(NEW, holders=("dm-7",)), VolumeRefusalReason.HELD),
     "new, named in crypttab": (replace(NEW, listed=("/etc/crypttab",)), VolumeRefusalReason.LISTED),
@@ -294,7 +322,7 @@ REFUSED = {
         replace(OPEN, mapping=replace(OPENED, filesystem="ext4")),
         VolumeRefusalReason.OTHER_FILESYSTEM,
     ),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize("case", REFUSED)
@@ -394,17 +422,26 @@ def test_an_ebs_volume_that_was_not_verified() -> None:
     ("seen", "reason"),
     [
         (EMPTY, VolumeRefusalReason.EBS_OTHER_DISK),
-        (replace(EBS_READY, uuid=FOREIGN_UUID, mounted=(), exclusive=True,
-                 mount_point=MountPoint()), VolumeRefusalReason.FILESYSTEM),
+        (
+            replace(
+                EBS_READY, uuid=FOREIGN_UUID, mounted=(), exclusive=True, mount_point=MountPoint()
+            ),
+            VolumeRefusalReason.FILESYSTEM,
+        ),
         (replace(EBS_READY, type="ext4"), VolumeRefusalReason.OTHER_FILESYSTEM),
         (replace(EBS_EMPTY, head_zero=False), VolumeRefusalReason.DATA_WITHOUT_SIGNATURE),
         (replace(EBS_EMPTY, mark=UUID), VolumeRefusalReason.DATA_WITHOUT_SIGNATURE),
         (replace(FOREIGN, serial=EBS_EMPTY.serial), VolumeRefusalReason.FOREIGN_LUKS),
-        (replace(EBS_READY, mount_point=MountPoint(), mounted=("/mnt",)),
-         VolumeRefusalReason.MOUNTED_ELSEWHERE),
-        (replace(EBS_READY, mount_point=MountPoint(), mounted=(), holders=("dm-1",)), VolumeRefusalReason.HELD),
+        (
+            replace(EBS_READY, mount_point=MountPoint(), mounted=("/mnt",)),
+            VolumeRefusalReason.MOUNTED_ELSEWHERE,
+        ),
+        (
+            replace(EBS_READY, mount_point=MountPoint(), mounted=(), holders=("dm-1",)),
+            VolumeRefusalReason.HELD,
+        ),
     ],
-)  # fmt: skip
+)
 def test_ebs_refusals(seen: ObservedDisk, reason: VolumeRefusalReason) -> None:
     found = refusal(seen, volume=EBS_VOLUME)
     assert found.reason is reason
