@@ -135,10 +135,13 @@ def directives_in_python(source: str) -> set[str]:
 
 def sources(package: Path) -> Iterator[Path]:
     """The files that can have a host run something."""
-    for folder in ("roles", "site", "running", "deploys"):
-        for file in sorted((package / folder).rglob("*")):
-            if file.suffix in (".py", ".sh") or UNITS.fullmatch(file.name):
-                yield file
+    for file in sorted(package.rglob("*")):
+        folder = file.relative_to(package).parts[0]
+        is_query = file.stem.endswith("_query") or file.stem == "revocation"
+        if folder in ("cli", "compat", "inventory", "project", "version.py") and not is_query:
+            continue
+        if file.suffix in (".py", ".sh") or UNITS.fullmatch(file.name):
+            yield file
 
 
 def scan(file: Path, known: Container[str]) -> tuple[set[Use], set[str]]:

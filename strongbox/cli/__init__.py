@@ -12,8 +12,7 @@ import click
 from rich.console import Console
 
 from strongbox import version
-from strongbox.cli import drift_check
-from strongbox.cli import search
+from strongbox.cli import drift_check, search
 from strongbox.cli.access import access
 from strongbox.cli.adopt import adopt
 from strongbox.cli.audit import audit

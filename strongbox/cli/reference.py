@@ -225,7 +225,8 @@ def _render_settings_table(kind: str, found: Sequence[SettingRow]) -> Iterator[s
     yield f"\n| {kind} | Type | Default | Description |\n|---|---|---|---|\n"
     for row in found:
         name = row.key.rpartition(".")[2]
-        yield f"| `{name}` | {row.kind} | {escape_table_cell(row.default)} | {escape_table_cell(row.meaning)} |\n"
+        default, meaning = escape_table_cell(row.default), escape_table_cell(row.meaning)
+        yield f"| `{name}` | {row.kind} | {default} | {meaning} |\n"
     for row in found:
         if row.nested:
             yield f"\n### Keys of `{row.nested[0].key.rpartition('.')[0]}`\n"

@@ -615,8 +615,9 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "roles.clients.standalone.client_properties": {
         "for_java": "is_java_config", "of_jaas": "parse_jaas_options",
-        "of_java": "parse_java_properties", "of_librdkafka": "parse_librdkafka_properties",
-        "settings_in": "parse_client_properties", "words_of_jaas": "tokenize_jaas",
+        "of_java": "protocol.java_properties:parse_java_properties",
+        "of_librdkafka": "parse_librdkafka_properties", "settings_in": "parse_client_properties",
+        "words_of_jaas": "tokenize_jaas",
     },
     "roles.clients.standalone.oauth": {
         "Problem": "ClientSetupError", "Refused": "OAuthProviderError", "TOLD": "TOKEN_NOTE",
@@ -1962,7 +1963,8 @@ NAMES: dict[str, dict[str, Target]] = {
         "claims": "list_all_checks", "command": "parse_unit_java_command",
         "crash_problems": "crash_test_problems", "crashing": "build_crash_test_brokers",
         "evidence": "build_expected_hosts", "levels": "services.log4j:RedactedLogConfig.levels",
-        "properties": "parse_rendered_properties", "weaker": "list_weaker_settings",
+        "properties": "protocol.java_properties:parse_java_properties",
+        "weaker": "list_weaker_settings",
     },
     "wiring.hosts": {
         "HostContext.asks_brokers": "broker_admin_input",

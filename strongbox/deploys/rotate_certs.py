@@ -30,9 +30,10 @@ def rotate_certs() -> None:
     host_site, hosts = get_host_context(cluster, host.name), build_rotation_hosts(cluster)
     if not all(map(is_in_limit, hosts.hosts)):
         raise host_error("a rotation works on all hosts, so --limit and --exclude cannot be used")
-    _recover_from_expiry(host_site, hosts) if hosts.is_recovery else _rotate_without_restart(
-        host_site, hosts
-    )
+    if hosts.is_recovery:
+        _recover_from_expiry(host_site, hosts)
+    else:
+        _rotate_without_restart(host_site, hosts)
 
 
 def _recover_from_expiry(here: HostContext, hosts: RotationHosts) -> None:

@@ -28,7 +28,7 @@ def unlock() -> None:
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
     for role, hosts in ((zookeeper, host_site.ensemble), (controller, host_site.controllers)):
         if hosts:
-            role.start_down(hosts, lambda: _brokers_have_data(host_site), host_site.was_closed)
+            role.start_stopped(hosts, lambda: _brokers_have_data(host_site), host_site.was_closed)
     kafka.start_stopped(host_site.brokers, lambda _: False, lambda _: True, host_site.was_closed)
     if host_site.workers:
         connect.start_stopped(host_site.workers, host_site.was_closed)

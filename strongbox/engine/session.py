@@ -48,7 +48,8 @@ HOLD_LOCK_COMMAND = (
     f'exit {_CONFLICT}; }}; IFS= read -r who; printf "%s\\n" "$who, held here by process $$" '
     f">{LOCK}.by; echo held $$ $({_PRINT_HOST_INFO}); "
     f"while IFS= read -r -t {_BEAT_S} version || [ $? -gt 128 ]; do "
-    f'[ -z "$version" ] || (umask 022; mkdir -p {Path(VERSION_FILE).parent}; echo "$version" >{VERSION_FILE}); '
+    f'[ -z "$version" ] || (umask 022; mkdir -p {Path(VERSION_FILE).parent}; '
+    f'echo "$version" >{VERSION_FILE}); '
     f"echo; done'"
 )
 

@@ -1,6 +1,4 @@
-"""Patches how pyinfra reads inventories and group_data: any Unicode encoding, and nothing silently
-dropped.
-"""
+"""Reads inventories and group_data for pyinfra: in any Unicode encoding, and dropping nothing."""
 
 from __future__ import annotations
 
@@ -11,12 +9,12 @@ from pathlib import Path
 from traceback import walk_tb
 from typing import Any
 
-import pyinfra_cli.inventory as reader
 import pyinfra_cli.util as cli
 from pyinfra import logger
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra_cli.exceptions import UnexpectedExternalError
 
+from strongbox.engine import pyinfra_patches
 from strongbox.inventory.cluster import ROLES
 from strongbox.inventory.services import GROUPS
 from strongbox.operator_io.text import decode_text
@@ -24,9 +22,7 @@ from strongbox.operator_io.text import decode_text
 
 def patch_inventory_reader() -> None:
     """Replace the functions by which pyinfra reads inventories and group_data."""
-    cli.open = reader.open = _open_decoded
-    reader.exec_file = _exec_settings_file
-    reader._get_groups_from_filename = _read_inventory_groups
+    pyinfra_patches.replace_file_readers(_open_decoded, _exec_settings_file, _read_inventory_groups)
 
 
 def _open_decoded(file: str, **_: str) -> io.StringIO:

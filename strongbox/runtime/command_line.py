@@ -11,12 +11,13 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 PACKAGE = "strongbox.deploys"
-#: A copy of a deploy's code uses all of these names, and no other deploy does.
+#: A copy of a deploy's code uses both of these names, and no other deploy does. The second pair
+#: is the same names in earlier releases.
 _IDENTIFYING_NAMES = {
-    "prove": {"crashing", "prove"},
-    "rotate_certs": {"fleet", "outlook"},
-    "unlock": {"start_down", "unlock"},
-    "verify": {"begin_looking", "verify"},
+    "prove": (("build_crash_test_brokers", "crash_test_and_verify"), ("crashing", "prove")),
+    "rotate_certs": (("build_rotation_hosts", "plan_cert_rotation"), ("fleet", "outlook")),
+    "unlock": (("start_stopped", "unlock_volumes"), ("start_down", "unlock")),
+    "verify": (("begin_read_only_run", "verify_cluster"), ("begin_looking", "verify")),
 }
 
 
@@ -66,9 +67,13 @@ def _find_deploys_in_file(path: str) -> list[str]:
     else:
         named = (name.removeprefix(f"{PACKAGE}.") for name in imported if name.startswith(PACKAGE))
         called = {name.partition(".")[0] for name in named}
-    return sorted(
-        called | {name for name, required in _IDENTIFYING_NAMES.items() if required <= identifiers}
-    )
+    # A copy may mix both spellings.
+    copied = {
+        deploy
+        for deploy, (current, former) in _IDENTIFYING_NAMES.items()
+        if all(identifiers & {*spellings} for spellings in zip(current, former, strict=True))
+    }
+    return sorted(called | copied)
 
 
 def _list_imported_names(tree: ast.AST) -> Iterator[str]:

@@ -19,17 +19,17 @@ from traceback import walk_stack, walk_tb
 from typing import Any
 
 import click
-import pyinfra.progress as spinner
 import pyinfra_cli.cli as pyinfra_cli
-from pyinfra import logger, state
+from pyinfra import state
 from pyinfra.api import command
 from pyinfra.api import output as api
 from pyinfra.api.exceptions import ConnectError
 from pyinfra.api.state import BaseStateCallback
 from pyinfra.context import ctx_host
-from pyinfra_cli import exceptions, log, prints
+from pyinfra_cli import prints
 
 from strongbox import version
+from strongbox.engine import pyinfra_patches
 from strongbox.engine.session import hosts_changed_by
 from strongbox.runtime import command_line, confirmation_prompt, output_format, wait_reporter
 from strongbox.runtime.terminal import (
@@ -44,15 +44,6 @@ from strongbox.runtime.terminal import (
 
 # Each of these options selects pyinfra's own output.
 _VERBOSE = ("verbosity", "debug", "debug_all", "debug_facts", "debug_operations")
-_NEEDED = (
-    (pyinfra_cli, "_handle_commands"),
-    (pyinfra_cli, "print_results"),
-    (exceptions, "WrappedError"),
-    (log, "LogHandler"),
-    (prints, "build_plan_json"),
-    (prints, "pretty_op_name"),
-    (spinner, "_print_spinner"),
-)
 # Log records from these directories are pyinfra's routine messages, except those of `Host.log`,
 # which deploys use.
 _PYINFRA_DIRS = tuple(
@@ -70,20 +61,15 @@ def install_run_output() -> RunReporter | None:
     options = context.params if context else {}
     if not command_line.is_deploy(options.get("operations") or ()):
         return None
-    if not all(hasattr(module, name) for module, name in _NEEDED):
+    if not pyinfra_patches.can_replace_output():
         return None
     atexit.register(discard_unwritable_stderr)
     handler = RunReporter(options)
     if not options.get("debug"):
-        exceptions.WrappedError.show = _wrap_error_display(exceptions.WrappedError.show, handler)
+        pyinfra_patches.wrap_error_display(lambda show: _wrap_error_display(show, handler))
     if any(options.get(name) for name in _VERBOSE):
         return None
-    logger.handlers = [
-        handler if isinstance(item, log.LogHandler) else item for item in logger.handlers
-    ]
-    api.set_formatter(lambda text, *_, **__: text)
-    pyinfra_cli.print_results = handler.print_final_summary
-    spinner._print_spinner = handler.count
+    pyinfra_patches.replace_output(handler, handler.print_final_summary, handler.count)
     handler.waits.patch_host_methods()
     erase_previous_line()  # "Loading config", which pyinfra prints before config.py installs this
     return handler

@@ -200,7 +200,8 @@ def format_run_summary(
 
 def format_wait(hosts: Collection[str], condition: str, seconds: float) -> str:
     host_list = " ".join(collapse_host_ranges(hosts))
-    return f"{f'{host_list}: ' if host_list else ''}waiting for {condition} ({format_duration(seconds)})"
+    prefix = f"{host_list}: " if host_list else ""
+    return f"{prefix}waiting for {condition} ({format_duration(seconds)})"
 
 
 def format_position(step: int, steps: int, hosts_left: int) -> str:

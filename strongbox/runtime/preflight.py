@@ -1,32 +1,26 @@
-"""Validates the inventory and options before pyinfra connects, through hooks that config.py
-installs.
+"""Validates the inventory and the options before pyinfra connects. config.py installs it.
 
-pyinfra has no hook for checking the whole inventory, so its `connect_all` is wrapped. Third-party
-deploys on inventories without strongbox's groups are not checked.
+Third-party deploys on inventories without strongbox's groups are not checked.
 """
 
 from __future__ import annotations
 
-import logging
 import os
 import signal
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache, partial
-from inspect import getframeinfo, stack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
-import gevent
-import pyinfra_cli.cli as pyinfra_cli
-from pyinfra.api import arguments, connectors, util
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra.connectors.ssh import SSHConnector
-from pyinfra.connectors.sshuserclient import client as ssh_client
 
+from strongbox.engine import pyinfra_patches
+from strongbox.engine.pyinfra_patches import Function
 from strongbox.engine.session import RunOptions
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory import file_reader
@@ -67,29 +61,17 @@ def install() -> None:
     Also disables core dumps, and makes Ctrl-C exit with 130 instead of 0.
     """
     disable_core_dumps()
-    ssh_client.get_host_keys = known_hosts.load_known_hosts
+    pyinfra_patches.replace_known_hosts_reader(known_hosts.load_known_hosts)
     client.install_ssh_client()
-    # paramiko's errors reach pyinfra too; without a handler they would also print a traceback.
-    logging.getLogger("paramiko").addHandler(logging.NullHandler())
     file_reader.patch_inventory_reader()
-    # Cache two slow lookups: pyinfra scans every package's files for connectors a dozen times, and
-    # resolves its argument types for each operation and fact.
-    connectors.entry_points = cache(connectors.entry_points)
-    arguments.all_global_arguments = cache(arguments.all_global_arguments)
-    # pyinfra orders operations by the lines that call them. It would read the source around each
-    # frame of each call, which took a third of the time of a run without changes.
-    util.stack, util.getframeinfo = partial(stack, 0), partial(getframeinfo, context=0)
-    # pyinfra prints the message of its own errors; gevent would print a traceback before that.
-    hub = gevent.get_hub()
-    if PyinfraError not in hub.NOT_ERROR:
-        hub.NOT_ERROR = (*hub.NOT_ERROR, PyinfraError)
-    if getattr(pyinfra_cli.connect_all, "strongbox", False):
+    pyinfra_patches.speed_up_planning()
+    pyinfra_patches.silence_duplicate_tracebacks()
+    if pyinfra_patches.is_run_wrapped():
         return
-    connect_all, handle_commands = pyinfra_cli.connect_all, pyinfra_cli._handle_commands
     reporter = output.install_run_output()
     signal.signal(signal.SIGINT, partial(_handle_sigint, reporter))
 
-    def check_and_connect(state: Any) -> None:
+    def check_and_connect(connect_all: Function, state: Any) -> None:
         if reporter:
             state.add_callback_handler(reporter)
         context = click.get_current_context()
@@ -109,16 +91,18 @@ def install() -> None:
                 raise
             raise PreflightError(_format_unreachable_error(state, reporter)) from None
 
-    def handle_and_report(state: Any, *arguments: Any, **options: Any) -> Any:
+    def plan_and_report(plan: Function, state: Any, *arguments: Any, **options: Any) -> Any:
         if reporter:
             reporter.start_reporting()
-        can_diff, *rest = handle_commands(state, *arguments, **options)
+        can_diff, *rest = plan(state, *arguments, **options)
         if (verdict := getattr(state, "strongbox_verdict", None)) is not None:
             sys.exit(verdict)
         return reporter.show_plan_and_confirm(can_diff) if reporter else can_diff, *rest
 
-    check_and_connect.strongbox = True  # type: ignore[attr-defined]
-    pyinfra_cli.connect_all, pyinfra_cli._handle_commands = check_and_connect, handle_and_report
+    pyinfra_patches.wrap_run(
+        lambda connect_all: partial(check_and_connect, connect_all),
+        lambda plan: partial(plan_and_report, plan),
+    )
 
 
 def _handle_sigint(told: output.RunReporter | None, _signal: int, _frame: Any) -> None:

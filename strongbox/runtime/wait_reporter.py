@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable
-from functools import wraps
+from functools import partial, wraps
 from typing import Any
 
 from pyinfra.api.host import Host
 from pyinfra.api.state import BaseStateCallback
 from pyinfra_cli import prints
 
+from strongbox.engine import pyinfra_patches
 from strongbox.engine.wait_status import WAITS, ActiveWait
 from strongbox.runtime import output_format
 
@@ -33,14 +34,13 @@ class WaitTracker(BaseStateCallback):
         self.reported: dict[ActiveWait, float] = {}
 
     def patch_host_methods(self) -> None:
-        """Wrap pyinfra's ``Host`` methods to detect slow hosts outside steps, where it has no
-        callback.
-        """
+        """Record the time that hosts take to connect, and to answer outside of steps."""
         for method, condition in (
             ("connect", "the SSH connection"),
             ("run_shell_command", "the host to answer"),
         ):
-            setattr(Host, method, self._wrap_to_record_wait(getattr(Host, method), condition))
+            wrapper = partial(self._wrap_to_record_wait, condition=condition)
+            pyinfra_patches.wrap_host_method(method, wrapper)
 
     def _wrap_to_record_wait(
         self, method: Callable[..., Any], condition: str

@@ -15,6 +15,7 @@ from strongbox.engine.plan import ManagedFile
 from strongbox.engine.probes import ProbeError
 from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.inventory.cluster import FORMER_KEYS, Cluster, DeclaredHost
+from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.evidence import crash_test, evaluate, switched_off_checks
 from strongbox.roles.evidence.crash_test import CrashTestBroker
 from strongbox.roles.evidence.model import (
@@ -276,7 +277,7 @@ def _build_expected_broker(here: HostContext) -> ExpectedBroker | None:
         return None
     config = here.broker.layout.config
     server_properties, log4j_properties = (
-        parse_rendered_properties(item.content.decode())
+        parse_java_properties(item.content.decode())
         for name in ("server.properties", "log4j.properties")
         for item in here.managed
         if item.path == f"{config}/{name}" and isinstance(item, ManagedFile)
@@ -298,12 +299,6 @@ def _build_expected_broker(here: HostContext) -> ExpectedBroker | None:
         properties=server_properties,
         levels=here.broker.log.levels(log4j_properties),
     )
-
-
-def parse_rendered_properties(text: str) -> dict[str, str]:
-    """Parse a properties file rendered by our templates, which has no continuations or escapes."""
-    lines = [line for line in text.splitlines() if line and not line.startswith("#")]
-    return {key.strip(): value.strip() for key, _, value in (line.partition("=") for line in lines)}
 
 
 def _check_acceptance_expiry(node: DeclaredHost, choices: Sequence[str]) -> RoleCheck:

@@ -16,7 +16,8 @@ from strongbox.roles.kafka import deploy as kafka
 from strongbox.runtime.session import begin_deploy
 from strongbox.wiring import get_host_context
 
-kafka.roll_brokers(get_host_context(begin_deploy(), host.name).brokers, lambda _: False, lambda _: True)
+brokers = get_host_context(begin_deploy(), host.name).brokers
+kafka.roll_brokers(brokers, lambda _: False, lambda _: True)
 """
 PATCH = "from strongbox.deploys import patch_hosts\npatch_hosts()\n"
 REBOOT = ("--data", "patch_reboot=True")

@@ -15,7 +15,8 @@ from strongbox.roles.tls.pki import ca_lifecycle
 from strongbox.roles.tls.operations import get_run_keyring
 from strongbox.roles.tls.store_state import get_run_time
 
-ca_lifecycle.create_initial_cas(settings.authority_dir, "payments", get_run_keyring(settings), get_run_time())
+keyring = get_run_keyring(settings)
+ca_lifecycle.create_initial_cas(settings.authority_dir, "payments", keyring, get_run_time())
 """
 CHECK = """
 from strongbox.roles.tls.ca_key_check import check_ca_keys
@@ -37,7 +38,10 @@ fleet = Fleet({"@local": host}, {}, settings, service, lambda _: False)
 plan = deploy.outlook(fleet)
 deploy.announce(fleet, plan)
 for step in (RotationStep.TRUST, RotationStep.ISSUE, RotationStep.DROP):
-    deploy.issue(fleet, plan) if step is RotationStep.ISSUE else deploy.write_trust(fleet, plan, step)
+    if step is RotationStep.ISSUE:
+        deploy.issue(fleet, plan)
+    else:
+        deploy.write_trust(fleet, plan, step)
     deploy.advance(fleet, step)
 """
 )

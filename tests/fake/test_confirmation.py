@@ -37,7 +37,8 @@ if host.name == "@fake/kafka1" or {everywhere}:
 """
 STEPS = {
     "CA stage": "run_on_operator_machine(name='Late', work=advance)",
-    "local file": "run_on_operator_machine(name='Late', work=lambda: atomic_write.write_atomically(folder / 'new', b''))",
+    "local file": "run_on_operator_machine(name='Late', "
+    "work=lambda: atomic_write.write_atomically(folder / 'new', b''))",
     "command": "late(name='Late', command=FunctionCommand((folder / 'x').touch, (), {}))",
 }
 

@@ -30,7 +30,9 @@ def test_in_step(inventory, pyinfra, tmp_path):
 
 
 def test_quiet_says_nothing_when_in_step(monkeypatch):
-    monkeypatch.setattr("strongbox.cli.drift_check.dry_run_deploy", lambda *_: ([], "--> Loading\n"))
+    monkeypatch.setattr(
+        "strongbox.cli.drift_check.dry_run_deploy", lambda *_: ([], "--> Loading\n")
+    )
     result = CliRunner().invoke(main, ["drift", "a", "b", "-q"])
     assert (result.exit_code, result.output) == (0, "")
 

@@ -75,7 +75,10 @@ def test_the_examples_of_the_manual_are_installed(installed, tmp_path):
 
 def test_the_sources_of_the_message_converter_are_installed(installed, tmp_path):
     """The folder's name is their digest."""
-    show = "from strongbox.roles.connectors.plugins import EncryptionConverter as C; print(C('', '').base)"
+    show = (
+        "from strongbox.roles.connectors.plugins import EncryptionConverter as C; "
+        "print(C('', '').base)"
+    )
     assert installed.run(tmp_path, "-c", show).stdout.strip() == EncryptionConverter("", "").base
 
 

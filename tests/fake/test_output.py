@@ -29,7 +29,8 @@ def configure(broken):
     if state.config.DIFF:
         show_diff("/etc/x", ["old"], ["new"])
     if broken and state.is_executing:
-        raise host_error("not restarted, as 3 partitions cannot spare it: pyinfra INVENTORY unlock.py")
+        cause = "not restarted, as 3 partitions cannot spare it: pyinfra INVENTORY unlock.py"
+        raise host_error(cause)
     yield "true"
 
 begin_run()

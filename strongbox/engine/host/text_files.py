@@ -5,6 +5,7 @@ from __future__ import annotations
 from strongbox.engine.host.commands import read_file_lines
 from strongbox.engine.host.paths import open_nofollow
 from strongbox.operator_io.mask_secrets import mask_config_secrets
+from strongbox.protocol.java_properties import parse_java_properties
 
 
 def read_masked_files(paths: list[str]) -> dict[str, list[str]]:
@@ -20,5 +21,8 @@ def probe_properties(file: str, names: list[str]) -> dict[str, str]:
     """Return the values of the named keys in a properties file; empty if the file does
     not exist.
     """
-    found = dict(line.split("=", 1) for line in read_file_lines(file) if "=" in line)
+    try:
+        found = parse_java_properties("\n".join(read_file_lines(file)))
+    except ValueError as error:
+        raise ValueError(f"{file} {error}") from None
     return {name: value for name, value in found.items() if name in names}

@@ -46,7 +46,8 @@ def check_application_proofs(
     applications = {
         (on, name) for on, name, _ in entries if on in proofs and not name.startswith("@")
     }
-    summary = f"{count_with_noun(len(applications), 'application')} in the broker's list for {', '.join(proofs)}"
+    count = count_with_noun(len(applications), "application")
+    summary = f"{count} in the broker's list for {', '.join(proofs)}"
     return CheckResult(findings, PassEvidence(len(applications), summary))
 
 

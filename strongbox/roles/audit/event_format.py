@@ -81,7 +81,8 @@ def format_event_rows(lines: Iterable[str]) -> list[EventRow]:
 
 def format_chain_summary(server: ChainSummary) -> list[str]:
     """Format the result of verifying one hash chain as lines of text."""
-    heading = f"{server.name}: {server.count:,} events, {format_utc_ms(server.first)} to {format_utc_ms(server.last)}"
+    period = f"{format_utc_ms(server.first)} to {format_utc_ms(server.last)}"
+    heading = f"{server.name}: {server.count:,} events, {period}"
     lost = [f"{server.lost:,} lost"] if server.lost else []
     if server.is_intact:
         end = "end not proven"

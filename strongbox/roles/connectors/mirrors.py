@@ -10,6 +10,7 @@ from pathlib import Path
 
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.text import decode_text
+from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.connectors.settings import (
     Connector,
     ConnectorSecretSource,
@@ -129,13 +130,13 @@ def source_cluster_properties(item: Mirror) -> dict[str, str]:
     """
     try:
         client = decode_text((Path(item.bundle) / _CLIENT).read_bytes())
+        properties = parse_java_properties(client)
         trusted = decode_text((Path(item.bundle) / _TRUSTED).read_bytes())
     except (OSError, ValueError) as error:
         raise SettingsError(
             f"connect_mirrors: {item.bundle} is not a client bundle ({error}): create one with "
             "`strongbox mirror`"
         ) from None
-    properties = dict(line.split("=", 1) for line in client.splitlines() if "=" in line)
     if properties.get("security.protocol") != "SSL":
         raise SettingsError(
             f"connect_mirrors: {item.bundle} is not an mTLS client bundle: create one with "

@@ -192,8 +192,8 @@ class Connector(Settings):
     secrets: Annotated[dict[str, ConnectorSecretSource], AfterValidator(_validate_secret_names)] = (
         Field(
             default={},
-            description="Connector properties whose values are secret, each with its source, such as "
-            '`{"database.password": {"command": "pass show shop-db"}}`.',
+            description="Connector properties whose values are secret, each with its source, "
+            'such as `{"database.password": {"command": "pass show shop-db"}}`.',
         )
     )
     encrypted: bool = Field(

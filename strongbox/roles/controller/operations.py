@@ -33,7 +33,8 @@ Controllers = Mapping[str, ControllerHost]
 
 def ready_command(node: ControllerHost) -> str:
     """Return a root shell command that succeeds once the controller is a caught-up voter."""
-    return f"{port_listening_command(node.settings.port)} && {node.quorum.admin_command('in')} 2>/dev/null"
+    listening = port_listening_command(node.settings.port)
+    return f"{listening} && {node.quorum.admin_command('in')} 2>/dev/null"
 
 
 def first_quorum_status(seen: Iterable[ObservedController]) -> ObservedQuorum | None:

@@ -84,7 +84,8 @@ def render_rotation_metrics(assets: Iterable[Asset], periods: Cryptoperiods) -> 
         if isinstance(key, KeyAsset) and (day := periods.rotation_due_date(key)):
             days.setdefault(str(key.kind), []).append(day)
     return "".join(
-        f'strongbox_key_rotation_timestamp_seconds{{kind="{kind}"}} {_utc_midnight_timestamp(min(due))}\n'
+        f'strongbox_key_rotation_timestamp_seconds{{kind="{kind}"}} '
+        f"{_utc_midnight_timestamp(min(due))}\n"
         for kind, due in sorted(days.items())
     )
 

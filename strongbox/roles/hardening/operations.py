@@ -202,12 +202,13 @@ def _build_lock_software_command(folders: Sequence[str]) -> StringCommand:
         f"wanted='{WRITABLE} -exec chmod u-s,g-ws,o-wt {{}} +'; find {SOFTWARE} $wanted; "
         f"for f in {' '.join(folders)}; do [ ! -d $f ] || chmod +t $f; done; {_DIE}",
         *(
-            f'[ ! -d {folder} ] || [ ! -e {checksum_list_path(folder)} ] || {{ [ "$(cd {folder} && {LISTING} '
-            f'| {_CONTENT})" = "$(<{checksum_list_path(folder)} {_CONTENT})" ] && {_build_manifest_command(folder)}; }} || '
+            f'[ ! -d {folder} ] || [ ! -e {checksums} ] || {{ [ "$(cd {folder} && {LISTING} '
+            f'| {_CONTENT})" = "$(<{checksums} {_CONTENT})" ] && '
+            f"{_build_manifest_command(folder)}; }} || "
             f'die "{folder} was writable by other users and has been modified: inspect it, move '
-            f'it and {checksum_list_path(folder)} away, run again, and restart the service"; [ ! -d {folder} '
+            f'it and {checksums} away, run again, and restart the service"; [ ! -d {folder} '
             f"] || chmod -t {folder};"
-            for folder in folders
+            for folder, checksums in zip(folders, map(checksum_list_path, folders), strict=True)
         ),
     )
 

@@ -87,11 +87,11 @@ def listeners_ready_command(host: BrokerHost) -> str:
     internal, client = host.stores.internal, host.stores.client
     # The broker has no client certificate, so it aborts and logs the second handshake. That happens
     # only once, as the listeners open together.
-    port = host.settings.internal_port
+    port, client_port = host.settings.internal_port, host.settings.client_port
     return (
         f"{port_listening_command(port)} && "
         f"{_handshake_command(host, internal, port, _client_cert_options(internal))} && "
-        f"{_handshake_command(host, client, host.settings.client_port, vouching=(client.keystore,))}"
+        f"{_handshake_command(host, client, client_port, vouching=(client.keystore,))}"
     )
 
 

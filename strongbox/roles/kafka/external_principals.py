@@ -95,7 +95,8 @@ def _format_rdn(part: x509.RelativeDistinguishedName) -> str:
     # The attributes of a multi-valued RDN are ordered by their DER encoding.
     items = sorted(part, key=lambda item: x509.Name([item]).public_bytes())
     return "+".join(
-        f"{ATTRIBUTES.get(item.oid, item.rfc4514_attribute_name)}={_escape_dn_value(str(item.value))}"
+        f"{ATTRIBUTES.get(item.oid, item.rfc4514_attribute_name)}="
+        f"{_escape_dn_value(str(item.value))}"
         for item in items
     )
 

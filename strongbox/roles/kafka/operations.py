@@ -54,7 +54,8 @@ _MAX_QUERY_HOSTS = 3  # each of these hosts tries all brokers
 
 def in_sync_command(node: BrokerHost) -> str:
     """Return a shell command that succeeds once the broker is in the ISR of all its partitions."""
-    return f"{{ {listeners_ready_command(node)}; }} && {partition_state_command(node, 'in')} 2>/dev/null"
+    listening = listeners_ready_command(node)
+    return f"{{ {listening}; }} && {partition_state_command(node, 'in')} 2>/dev/null"
 
 
 def find_unsafe_broker_changes(seen: Mapping[str, ObservedBroker], brokers: Brokers) -> list[str]:

@@ -25,10 +25,10 @@ from paramiko import PKey, SSHException
 from paramiko.agent import Agent, AgentKey, AgentSSH
 from pyinfra import logger
 from pyinfra.api.exceptions import PyinfraError
-from pyinfra.connectors import ssh
 from pyinfra.connectors.ssh_util import load_key_with_certificate
 from pyinfra.connectors.sshuserclient import client as ssh_client
 
+from strongbox.engine import pyinfra_patches
 from strongbox.runtime.ssh.config import (
     DEFAULT_IDENTITY_FILES,
     ResolvedSshConfig,
@@ -48,8 +48,7 @@ _UNKNOWN = re.compile(r"No \S+ host key is known for (\S+) and you have requeste
 
 def install_ssh_client() -> None:
     """Replace pyinfra's SSH client and host key policy with those of this module."""
-    ssh.SSHClient = OpenSshClient  # type: ignore[misc]
-    ssh_client.get_missing_host_key_policy = _get_host_key_policy
+    pyinfra_patches.replace_ssh_client(OpenSshClient, _get_host_key_policy)
     # Saved, because pyinfra changes the variable while it connects to a host with its own agent.
     OpenSshClient.usual_agent = os.environ.get("SSH_AUTH_SOCK", "")
 

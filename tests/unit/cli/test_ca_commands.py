@@ -13,10 +13,9 @@ from strongbox.roles.tls.pki import ca_lifecycle, keystores, passphrase
 from strongbox.roles.tls.pki.authority import RotationStage
 from strongbox.roles.tls.pki.profiles import CaName
 from tests import signing_ca
-
-from .ca_directory import NOW, as_released, plant, remove_manifests, snapshot
-from .test_messages_bundles import INVENTORY, ORDERS, site  # noqa: F401
-from .tls_support import CLUSTER
+from tests.unit.ca_directory import NOW, as_released, plant, remove_manifests, snapshot
+from tests.unit.roles.messages.test_bundles import INVENTORY, ORDERS, site  # noqa: F401
+from tests.unit.tls_support import CLUSTER
 
 CA = Path("ca", CLUSTER)
 BILLING = ("client", "billing")

@@ -17,8 +17,7 @@ from strongbox.roles.tls.expiry_report import (
     CertificateReport,
     CertificateStatus,
 )
-
-from .tls_support import NOW, make_cluster
+from tests.unit.tls_support import NOW, make_cluster
 
 PROJECT = Path(__file__).resolve().parents[3]
 CERTIFICATE = next(iter(make_cluster()[0].known()))

@@ -14,10 +14,9 @@ from strongbox.roles.clients.standalone.client_properties import parse_client_pr
 from strongbox.roles.tls.pki import issued_certificates, keystores
 from strongbox.wiring import authentication_problems, evidence, kafka
 from tests import signing_ca
-
-from .test_kafka_settings import staff
-from .test_messages_bundles import INVENTORY, Applications
-from .tls_support import NOW, FastAge, canary, pem
+from tests.unit.roles.kafka.test_settings import staff
+from tests.unit.roles.messages.test_bundles import INVENTORY, Applications
+from tests.unit.tls_support import NOW, FastAge, canary, pem
 
 LISTENERS = {
     "EDGE": {"port": 9095},

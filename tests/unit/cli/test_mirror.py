@@ -5,10 +5,9 @@ import pytest
 from lab.load import read_properties
 from strongbox.cli import common
 from strongbox.cli.mirror import MIRROR_ACLS, _has_mirror_acls
-
-from .test_client_access import as_released
-from .test_client_access import site as site
-from .test_site_connectors import cluster
+from tests.unit.cli.test_client import as_released
+from tests.unit.cli.test_client import site as site
+from tests.unit.wiring.test_connectors import cluster
 
 
 @pytest.fixture

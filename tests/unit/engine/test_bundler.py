@@ -13,11 +13,10 @@ import vermin
 import strongbox
 from strongbox.engine.bundler import bundle_program
 from strongbox.roles.access.host import reconcile
-from strongbox.roles.clients.standalone import check_connection
+from strongbox.roles.clients.standalone import check_connection, oidc_login
 from strongbox.roles.custody.backend import list_boot_modules
 from strongbox.roles.evidence import host
 from strongbox.roles.kafka.host import partition_state, scram_users
-from strongbox.roles.moves.host import relay
 from strongbox.roles.volumes.boot import key_service, try_identity
 from strongbox.roles.volumes.boot.files import PIN_MODULES
 from strongbox.services.host import quorum_admin, zookeeper_admin
@@ -31,15 +30,16 @@ PROGRAMS = [
     Path(scram_users.__file__),
     Path(reconcile.__file__),
 ]
+PACKAGE = Path(strongbox.__file__).parent
+STANDALONE = [
+    Path(module.__file__) for module in (check_connection, oidc_login, try_identity, key_service)
+]
+SENT = [*(path for path in PACKAGE.rglob("host/*.py") if path.name != "__init__.py"), *STANDALONE]
 OLDEST = (3, 9)
 MOST_BYTES = 128 * 1024  # of one argument, on Linux
 
 
-@pytest.mark.parametrize(
-    "path",
-    [*PROGRAMS, Path(check_connection.__file__), Path(try_identity.__file__)],
-    ids=lambda path: path.stem,
-)
+@pytest.mark.parametrize("path", SENT, ids=lambda path: str(path.relative_to(PACKAGE)))
 def test_no_two_modules_mean_different_things_by_a_name(path):
     text = bundle_program(path)
     names = Counter[str]()
@@ -54,8 +54,14 @@ def test_no_two_modules_mean_different_things_by_a_name(path):
                 if isinstance(item, ast.Name)
             )  # fmt: skip
     assert [name for name, count in names.items() if count > 1] == []
-    used = {node.id for node in ast.walk(whole) if isinstance(node, ast.Name)}
-    assert names.keys() <= used, "it holds functions or classes that it does not need"
+    imported = {
+        alias.name for node in whole.body if isinstance(node, ast.Import | ast.ImportFrom)
+        for alias in node.names
+    }  # fmt: skip
+    assert imported & names.keys() == set()
+    if path in PROGRAMS or path in STANDALONE:  # the others are libraries or sets of probes
+        used = {node.id for node in ast.walk(whole) if isinstance(node, ast.Name)}
+        assert names.keys() <= used, "it holds functions or classes that it does not need"
 
 
 @pytest.mark.parametrize("path", PROGRAMS, ids=lambda path: path.stem)
@@ -71,24 +77,17 @@ def test_it_stands_alone(path, tmp_path):
     assert said.stderr.splitlines()[-1].startswith((no_argument, no_input))
 
 
-ROLES = Path(strongbox.__file__).parent / "roles"
-SENT = [
-    *(path for path in ROLES.rglob("host/*.py") if path.name != "__init__.py"),
-    *PROGRAMS,
-    *(Path(module.__file__) for module in (relay, check_connection, try_identity, key_service)),
-]
-
-
 # In the archive of hosts that unlock themselves.
 MODULES = [
     *list_boot_modules("kms_host", "kms", "https"),
     *list_boot_modules("kmip.custody", "kmip.wire"),
+    *list_boot_modules("vault.custody", "vault.client"),
     *PIN_MODULES,
 ]
 
 
 @pytest.mark.parametrize(
-    "sent", [*SENT, *dict.fromkeys(MODULES)], ids=lambda sent: str(sent).rpartition("roles")[2]
+    "sent", [*SENT, *dict.fromkeys(MODULES)], ids=lambda sent: str(sent).rpartition("strongbox")[2]
 )
 def test_it_runs_with_the_oldest_python_that_a_host_may_have(sent):
     """But for what cannot be told from its text, such as which error a socket raises."""

@@ -11,6 +11,7 @@ from pyinfra.api import Config, Inventory, State
 from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
+import strongbox
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.fact_cache import (
     announce_queries,
@@ -21,7 +22,6 @@ from strongbox.engine.fact_cache import (
 )
 from strongbox.engine.host.text_files import probe_properties
 from strongbox.engine.probes import ProbeError, ProbeFact
-from strongbox.roles import common
 from strongbox.roles.hardening.host.kernel import (
     KernelState,
     probe_kernel_state,
@@ -30,8 +30,8 @@ from strongbox.roles.hardening.host.kernel import (
 from strongbox.roles.hardening.host.permissions import probe_file_permissions
 from tests.unit.engine.test_fact_cache import question as in_shell
 
-ROLES = Path(common.__file__).parents[1]
-PROGRAMS = sorted(path for path in ROLES.glob("*/host/*.py") if not path.name.startswith("_"))
+PACKAGE = Path(strongbox.__file__).parent
+PROGRAMS = sorted(path for path in PACKAGE.rglob("host/*.py") if not path.name.startswith("_"))
 KEY = "vm.max_map_count"
 KERNEL = make_probe(probe_kernel_state, [KEY], [], blank=KernelState({KEY: "?"}))
 LOOSE = make_probe(probe_file_permissions, [["/etc/passwd", "-perm", "/222"]], blank=[])
@@ -146,7 +146,7 @@ def test_a_host_can_say_anything(line, why):
     assert str(KERNEL.arguments["asked"].read(line)).startswith(why)
 
 
-@pytest.mark.parametrize("path", PROGRAMS, ids=lambda path: str(path.relative_to(ROLES)))
+@pytest.mark.parametrize("path", PROGRAMS, ids=lambda path: str(path.relative_to(PACKAGE)))
 def test_what_hosts_run_needs_no_more_than_an_older_python(path):
     text = bundle_program(path)
     ast.parse(text, feature_version=(3, 9))
@@ -156,6 +156,6 @@ def test_what_hosts_run_needs_no_more_than_an_older_python(path):
         "-I",
         "-S",
         "-c",
-        bundle_program(ROLES / "engine/host/probe_dispatcher.py"),
+        bundle_program(PACKAGE / "engine/host/probe_dispatcher.py"),
     ]
     subprocess.run(words, input=sent, text=True, check=True)

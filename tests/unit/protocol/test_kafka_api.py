@@ -139,7 +139,7 @@ APIS = {
 READ = {
     name: api.parse_response for name, api in APIS.items()
 } | {
-    name: getattr(zookeeper_api, name) for name in ("grants", "children", "content", "deleted")
+    name: getattr(zookeeper_api, name) for name in ("parse_znode_acl", "parse_znode_children", "parse_znode_data", "check_znode_deleted")
 } | {
     "VERSIONS": lambda answer: kafka_api.fetch_api_versions(lambda _: answer)
 }  # fmt: skip
@@ -281,16 +281,16 @@ def test_zookeepers_answers_are_read():
     def of(name, number):
         return bytes.fromhex(RECORDED["3.9.2"][name][number])
 
-    assert zookeeper_api.parse_znode_acl(of("grants", 0)) == [ZnodeAclEntry(31, "world", "anyone")]
-    assert zookeeper_api.parse_znode_acl(of("grants", 1)) is None
-    assert zookeeper_api.parse_znode_children(of("children", 0)) == ["ids", "topics", "seqid"]
-    assert zookeeper_api.parse_znode_children(of("children", 1)) == []
-    assert b"endpoints" in (zookeeper_api.parse_znode_data(of("content", 0)) or b"")
-    assert zookeeper_api.parse_znode_data(of("content", 1)) is None, "it holds nothing"
-    assert zookeeper_api.parse_znode_data(of("content", 2)) is None
-    zookeeper_api.check_znode_deleted(of("deleted", 0))
+    assert zookeeper_api.parse_znode_acl(of("parse_znode_acl", 0)) == [ZnodeAclEntry(31, "world", "anyone")]
+    assert zookeeper_api.parse_znode_acl(of("parse_znode_acl", 1)) is None
+    assert zookeeper_api.parse_znode_children(of("parse_znode_children", 0)) == ["ids", "topics", "seqid"]
+    assert zookeeper_api.parse_znode_children(of("parse_znode_children", 1)) == []
+    assert b"endpoints" in (zookeeper_api.parse_znode_data(of("parse_znode_data", 0)) or b"")
+    assert zookeeper_api.parse_znode_data(of("parse_znode_data", 1)) is None, "it holds nothing"
+    assert zookeeper_api.parse_znode_data(of("parse_znode_data", 2)) is None
+    zookeeper_api.check_znode_deleted(of("check_znode_deleted", 0))
     with pytest.raises(ProtocolError, match="-111"):  # it is not empty
-        zookeeper_api.check_znode_deleted(of("deleted", 1))
+        zookeeper_api.check_znode_deleted(of("check_znode_deleted", 1))
 
 
 def test_the_frames_of_a_zookeeper_session():

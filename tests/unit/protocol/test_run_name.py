@@ -30,7 +30,8 @@ def test_requests_name_the_run_until_it_ends():
 def test_a_program_on_a_host_inherits_the_name(tmp_path):
     program = tmp_path / "program.py"
     program.write_text(
-        '"""Prints."""\nfrom strongbox.protocol.kafka_api import request_client_id\nprint(request_client_id())\n'
+        '"""Prints."""\nfrom strongbox.protocol.kafka_api import request_client_id\n'
+        "print(request_client_id())\n"
     )
     with set_run_name("my deploy: $(new).py"):
         command = bundler.bundled_program_command(program, 600)

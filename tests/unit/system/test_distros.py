@@ -155,7 +155,7 @@ def test_every_system_has_its_own_name_for_java():
 
 def test_one_module_knows_package_managers():
     """And one their packages, so that another is a matter of two files."""
-    known = {"packages.py", "systems.py"}
+    known = {"package_managers.py", "distros.py"}
     found = [
         str(path.relative_to(STRONGBOX))
         for path in STRONGBOX.rglob("*")

@@ -8,12 +8,13 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.migration import plan
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.tls import role as stores
 from strongbox.roles.tls.expiry_report import find_unresponsive_ports
 from strongbox.wiring import get_host_context, migration
-from strongbox.wiring.evidence import build_expected_hosts, parse_rendered_properties
+from strongbox.wiring.evidence import build_expected_hosts
 
 # Enough of what a host's configuration says to know its phase.
 TOLD = {
@@ -58,7 +59,7 @@ def configured(cluster, name):
     here = get_host_context(cluster, name)
     files = {item.path: item for item in here.service.life.wanted(here.service_host)}
     text = files[here.service_host.properties].content.decode()
-    return plan.node_migration_phase(parse_rendered_properties(text))
+    return plan.node_migration_phase(parse_java_properties(text))
 
 
 def test_a_host_that_cannot_be_looked_at_leaves_the_phase_to_the_others(declared, monkeypatch):

@@ -343,7 +343,8 @@ def check_not_expired(name: str, chain: str) -> None:
     # The two UTCTime values are notBefore and notAfter. Dates from 2050 on are encoded differently.
     for until in re.findall(rb"\x17\x0d(\d{12})Z", ssl.PEM_cert_to_DER_cert(first[0]))[1:2]:
         if until.decode() < time.strftime("%y%m%d%H%M%S", time.gmtime()):
-            what = f"the certificate in {name} has expired (this machine's time is {format_current_utc()})"
+            now = format_current_utc()
+            what = f"the certificate in {name} has expired (this machine's time is {now})"
             raise ClientSetupError(what, _SIGNED)
 
 

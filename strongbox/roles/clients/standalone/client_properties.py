@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from strongbox.protocol.java_properties import BLANKS, parse_java_properties
+
 # librdkafka's aliases with their canonical names, and librdkafka's names with Java's equivalents.
 _LIBRDKAFKA_ALIASES = {
     "metadata.broker.list": "bootstrap.servers",
@@ -28,13 +30,6 @@ _JAVA_EQUIVALENTS = {
 _ONLY_JAVA = r"(?:ssl\.truststore|ssl\.keystore\.(?:type|key|certificate)|sasl\.jaas)\."
 _SPRING = "spring.kafka.properties."
 _MARK = "\xef\xbb\xbf"  # UTF-8's byte-order mark in Latin-1
-_BLANKS = r"[ \t\f]*"
-# A line continuation: a '\' at the end of a line. `_LINE` matches a comment or one logical line.
-_ON = rf"\\\n{_BLANKS}"
-_LINE = re.compile(rf"{_BLANKS}(?:{_ON})*(?:[#!].*|((?:{_ON}|\\.|[^\\\n])*)\\?)(?:\n|\Z)")
-_PAIR = re.compile(rf"((?:\\.|[^\\=: \t\f])*){_BLANKS}[=:]?{_BLANKS}(.*)")
-_ESCAPE = re.compile(r"\\(?:u([0-9A-Fa-f]{4})|(.))")
-_WHITE = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 # A JAAS token: whitespace or a comment, a quoted or bare word, a number, or punctuation.
 _TOKEN = re.compile(
     r"""[\0-\x20]+ | /\*.*?(?:\*/|\Z) | /.?[^\r\n]*
@@ -58,7 +53,7 @@ def parse_client_properties(data: bytes) -> dict[str, str]:
     if b"\0" in data:
         raise ValueError("is UTF-16: save it again as UTF-8")
     text = data.decode("latin-1")
-    if re.search(rf"(?:\A|[\r\n])(?:{_MARK})?{_BLANKS}(?:{_SPRING})?{_ONLY_JAVA}", text):
+    if re.search(rf"(?:\A|[\r\n])(?:{_MARK})?{BLANKS}(?:{_SPRING})?{_ONLY_JAVA}", text):
         return _add_librdkafka_names(parse_java_properties(text))
     if text.startswith(_MARK):
         raise ValueError("begins with a byte-order mark: save it again without one")
@@ -94,28 +89,6 @@ def _add_librdkafka_names(java: Mapping[str, str]) -> dict[str, str]:
         {name: settings[other] for name, other in _JAVA_EQUIVALENTS.items() if settings.get(other)}
     )
     return settings
-
-
-def parse_java_properties(text: str) -> dict[str, str]:
-    """Parse a properties file as `java.util.Properties` does.
-
-    :param text: decoded as Latin-1.
-    :raises ValueError: if Java would reject the whole file.
-    """
-    lines = _LINE.findall(re.sub(r"\r\n?", "\n", text))
-    pairs = (_PAIR.fullmatch(re.sub(_ON, "", line)) for line in lines if line)
-    return {_unescape_property(pair[1]): _unescape_property(pair[2]) for pair in pairs if pair}
-
-
-def _unescape_property(text: str) -> str:
-    def character(at: re.Match[str]) -> str:
-        if at[2] == "u":
-            raise ValueError(r"has '\u' without four digits after it: write '/' in paths")
-        return chr(int(at[1], 16)) if at[1] else _WHITE.get(at[2], at[2])
-
-    # Java escapes a character beyond 0xffff as a surrogate pair.
-    units = _ESCAPE.sub(character, text).encode("utf-16", "surrogatepass")
-    return units.decode("utf-16", "replace")
 
 
 def parse_jaas_options(text: str) -> dict[str, str]:

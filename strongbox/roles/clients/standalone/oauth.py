@@ -27,7 +27,7 @@ _PROVIDER_S = 20
 _WRONG_TIME, _WRONG_NAME, _UNKNOWN_CA = (9, 10), (62, 64), (2, 7, 18, 19, 20, 21)
 NO_AUDIENCE = "(none)"
 # The comment in a bundle's properties that says which tokens brokers accept.
-TOKEN_NOTE = "# Tokens: of {issuer}, for {audience}, with {claim} = {values}"
+TOKEN_NOTE = "# Tokens: of {issuer}, for {audience}, with {claim} = {values}"  # noqa: S105
 _TOKEN_NOTE_PATTERN = re.compile(
     r"^# Tokens: of (\S+), for (\S+), with (\S+) = (.+?)\r?$", re.MULTILINE
 )

@@ -34,7 +34,7 @@ ALIAS = "strongbox"
 # renewal.
 _ROUNDS = 10_000
 # The password of a truststore in transit. Not a secret: it protects only public certificates.
-_TRANSIT_PASSWORD = "public certificates"
+_TRANSIT_PASSWORD = "public certificates"  # noqa: S105
 
 
 class StoreType(StrEnum):

@@ -15,6 +15,7 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.engine.plan import ManagedFile
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
 from strongbox.protocol.bootstrap import REACH_TOPIC_PREFIX
+from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.protocol.kafka_api import (
     OF_TOPIC,
     ClusterMetadata,
@@ -37,7 +38,6 @@ from strongbox.roles.moves.admin_client import ObservedAssignment
 from strongbox.roles.moves.move_assessment import DesiredPlacement
 from strongbox.roles.moves.plan import ReplicaSet, TopicPartition
 from strongbox.wiring import adoption, get_host_context
-from strongbox.wiring.evidence import parse_rendered_properties
 from tests.unit.protocol.test_kafka_api import answered, cluster_answer, min_isr_answer
 from tests.unit.wiring.test_migration import declare
 
@@ -151,7 +151,7 @@ def told(cluster: Cluster, name: str) -> dict[str, str]:
     files = {item.path: item for item in here.service.life.wanted(here.service_host)}
     file = files[here.service_host.properties]
     assert isinstance(file, ManagedFile)
-    return parse_rendered_properties(file.content.decode())
+    return parse_java_properties(file.content.decode())
 
 
 @pytest.mark.parametrize("phase", [Phase.JOINED, Phase.ALONE, Phase.CLOSED, Phase.OWN])

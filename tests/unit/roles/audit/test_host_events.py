@@ -275,7 +275,10 @@ def test_the_lock_of_a_run_announces_it(monkeypatch):
 
 def test_a_line_of_spaces_does_not_stop_the_log():
     """A pattern that backtracks over these takes hours, and does so again after a restart."""
-    code = "from strongbox.roles.audit.host.sudo import is_sudo_entry; is_sudo_entry({'MESSAGE': ' ' * 10**6})"
+    code = (
+        "from strongbox.roles.audit.host.sudo import is_sudo_entry; "
+        "is_sudo_entry({'MESSAGE': ' ' * 10**6})"
+    )
     subprocess.run([sys.executable, "-c", code], check=True, timeout=HANGS_S)
 
 

@@ -18,6 +18,7 @@ import pytest
 from cryptography import x509
 
 from strongbox.operator_io.secret_source import Secret
+from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import (
     LIBRDKAFKA,
@@ -28,14 +29,12 @@ from strongbox.roles.clients.client_bundle import (
     ScramLogin,
     create_bundle,
 )
-from strongbox.roles.clients.standalone.client_properties import parse_java_properties
 from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
 from strongbox.roles.tls.pki.authority import CaError
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.tls.pki.profiles import CaName
-
-from .test_tls_stores import Files, handshake
-from .tls_support import CLUSTER, YEAR, build, make_cluster
+from tests.unit.roles.tls.test_keystores import Files, handshake
+from tests.unit.tls_support import CLUSTER, YEAR, build, make_cluster
 
 NOW = datetime.datetime.now(datetime.UTC)
 AUTHORITIES, KEYRING = make_cluster(NOW)

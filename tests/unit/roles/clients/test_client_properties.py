@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.clients.standalone.client_properties import (
     parse_client_properties,
     parse_jaas_options,
-    parse_java_properties,
     tokenize_jaas,
 )
 from tests.examples import examples

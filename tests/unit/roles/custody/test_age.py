@@ -14,9 +14,8 @@ from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.protocol import CustodyError, WrappedKey
 from tests.examples import examples
-
-from .custody_support import CONTEXT, local
-from .tls_support import canary
+from tests.unit.custody_support import CONTEXT, local
+from tests.unit.tls_support import canary
 
 
 @pytest.fixture(scope="module")

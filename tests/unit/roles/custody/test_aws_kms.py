@@ -14,9 +14,8 @@ from strongbox.roles.custody.aws_kms import AwsKmsCustody
 from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError, WrappedKey
 from tests.speed import nobody
-
-from .custody_support import CONTEXT, made_kms_key
-from .tls_support import canary
+from tests.unit.custody_support import CONTEXT, made_kms_key
+from tests.unit.tls_support import canary
 
 REGION = "eu-central-1"
 ARN = f"arn:aws:kms:{REGION}:123456789012:key/00000000-0000-0000-0000-000000000000"

@@ -22,9 +22,8 @@ from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import KeyContext
 from tests.kmip import Platform
 from tests.speed import HANGS_S
+from tests.unit.custody_support import UUID, bao, kmip_settings
 from tests.vault import ROOT
-
-from .custody_support import UUID, bao, kmip_settings
 
 __all__ = ["bao"]
 

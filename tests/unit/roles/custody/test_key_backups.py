@@ -20,8 +20,7 @@ from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
 from strongbox.roles.custody.protocol import CustodyError
 from tests.examples import examples
 from tests.speed import HANGS_S
-
-from .custody_support import CONTEXT, UUID, local
+from tests.unit.custody_support import CONTEXT, UUID, local
 
 RECOVERY_CONTEXT = replace(CONTEXT, purpose="recovery")
 HEADER = b"LUKS\xba\xbe" + secrets.token_bytes(3000) + bytes(1024 * 1024)

@@ -12,8 +12,7 @@ from strongbox.roles.custody.kmip.wire import KmipKeyAttributes
 from strongbox.roles.custody.protocol import KEY_BYTES, CustodyAway, CustodyError
 from strongbox.roles.custody.settings import CustodySettings
 from tests import kmip
-
-from .custody_support import CONTEXT, kmip_settings
+from tests.unit.custody_support import CONTEXT, kmip_settings
 
 
 @pytest.fixture(scope="module")

@@ -11,10 +11,9 @@ from strongbox.roles.custody.protocol import CustodyAway, CustodyError, WrappedK
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.custody.vault import client
 from strongbox.roles.custody.vault import custody as vault_custody
+from tests.unit.custody_support import CONTEXT, bao
+from tests.unit.tls_support import canary
 from tests.vault import ROOT, Vault, as_printed, certificate, server_side, serving
-
-from .custody_support import CONTEXT, bao
-from .tls_support import canary
 
 __all__ = ["bao"]
 

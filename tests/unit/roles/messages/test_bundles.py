@@ -13,9 +13,8 @@ from strongbox_messages.custody import age
 
 from strongbox.cli import common, main
 from strongbox.inventory.cluster import RawInventoryHost
-
-from .test_custody_cli import Site
-from .tls_support import FastAge
+from tests.unit.roles.custody.test_cli import Site
+from tests.unit.tls_support import FastAge
 
 INVENTORY = ("-i", "cluster.py")
 

@@ -11,8 +11,7 @@ from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.messages.evidence import evaluate_message_encryption, find_record_deviations
 from strongbox.roles.messages.facts import NULL, NewestMessages
 from strongbox.roles.messages.role import MESSAGES
-
-from .test_messages_bundles import ORDERS, site
+from tests.unit.roles.messages.test_bundles import ORDERS, site
 
 __all__ = ["site"]
 

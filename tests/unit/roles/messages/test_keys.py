@@ -12,10 +12,9 @@ from strongbox.roles.messages import key_disabling
 from strongbox.roles.messages.key_disabling import KeyDisableError
 from strongbox.roles.messages.settings import MessagesSettings
 from tests.speed import HANGS_S
+from tests.unit.custody_support import bao
+from tests.unit.roles.messages.test_bundles import INVENTORY, ORDERS, site
 from tests.vault import ROOT, serving
-
-from .custody_support import bao
-from .test_messages_bundles import INVENTORY, ORDERS, site
 
 __all__ = ["bao", "site"]
 

@@ -12,10 +12,9 @@ from strongbox_messages.head import Head
 
 from strongbox.roles.messages import policy
 from tests.examples import examples
-
-from .custody_support import bao
-from .test_messages_bundles import INVENTORY, site
-from .test_messages_settings import ARN, TOPICS, load
+from tests.unit.custody_support import bao
+from tests.unit.roles.messages.test_bundles import INVENTORY, site
+from tests.unit.roles.messages.test_settings import ARN, TOPICS, load
 
 __all__ = ["bao", "site"]
 

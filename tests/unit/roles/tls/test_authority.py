@@ -37,8 +37,7 @@ from strongbox.roles.tls.pki.profiles import (
     build_ca_subject,
     client,
 )
-
-from .tls_support import CLUSTER, NOW, YEAR, FastAge, canary, make_authority
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, FastAge, canary, make_authority
 
 DAY = datetime.timedelta(days=1)
 FIRST = next(iter(CaName))

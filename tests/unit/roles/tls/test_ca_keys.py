@@ -17,9 +17,8 @@ from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.roles.tls.settings import TlsSettings
 from tests import softhsm, vault
-
-from .ca_directory import NOW, load, plant, snapshot
-from .ca_key_services import (  # noqa: F401
+from tests.unit.ca_directory import NOW, load, plant, snapshot
+from tests.unit.ca_key_services import (  # noqa: F401
     EVERYWHERE,
     NAME,
     SPEC,
@@ -33,8 +32,8 @@ from .ca_key_services import (  # noqa: F401
     service,
     transit,
 )
-from .test_messages_bundles import INVENTORY, ORDERS, site  # noqa: F401
-from .tls_support import CLUSTER, YEAR
+from tests.unit.roles.messages.test_bundles import INVENTORY, ORDERS, site  # noqa: F401
+from tests.unit.tls_support import CLUSTER, YEAR
 
 
 @EVERYWHERE
@@ -169,7 +168,8 @@ def test_an_unsuitable_key_of_that_name_is_refused(
     ca = Ca(tmp_path, transit)
     killed(monkeypatch, ca.service, "create", ca.init)
     bao.call(
-        f"transit/keys/{reference.read_key_reference(ca.folder / 'cluster-g1.key.json', CLUSTER).name}",
+        "transit/keys/"
+        + reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER).name,
         **key,
     )
     with refused(reason):

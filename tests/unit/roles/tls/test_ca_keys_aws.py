@@ -16,10 +16,9 @@ from strongbox.roles.custody import aws_kms
 from strongbox.roles.tls.key_services import aws_kms as backend
 from strongbox.roles.tls.key_services import reference
 from strongbox.roles.tls.pki.keys import KeyType
-
-from .ca_directory import snapshot
-from .ca_key_services import Ca, aws, killed, new_process, refused  # noqa: F401
-from .tls_support import CLUSTER
+from tests.unit.ca_directory import snapshot
+from tests.unit.ca_key_services import Ca, aws, killed, new_process, refused  # noqa: F401
+from tests.unit.tls_support import CLUSTER
 
 TAG, ARN = "strongbox-ca-key", "arn:aws:kms:eu-central-1:123456789012"
 OWN, OTHER = f"strongbox_{CLUSTER}_cluster-g1_0", f"strongbox_{CLUSTER}-test_cluster-g1_0"

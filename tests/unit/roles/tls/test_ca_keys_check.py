@@ -8,9 +8,8 @@ from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.ca_key_check import check_ca_keys
 from strongbox.roles.tls.pki.keys import KeyType
 from tests import softhsm
-
-from .ca_directory import load, plant
-from .ca_key_services import (  # noqa: F401
+from tests.unit.ca_directory import load, plant
+from tests.unit.ca_key_services import (  # noqa: F401
     EVERYWHERE,
     NAME,
     SPEC,
@@ -24,7 +23,7 @@ from .ca_key_services import (  # noqa: F401
     service,
     transit,
 )
-from .tls_support import CLUSTER
+from tests.unit.tls_support import CLUSTER
 
 
 @EVERYWHERE

@@ -12,8 +12,7 @@ from strongbox.roles.tls.pki.profiles import CaName, broker_internal, client
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_diff import ObservedStore
 from tests import signing_ca
-
-from .tls_support import CLUSTER, NOW, YEAR, make_authority, make_cluster
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_authority, make_cluster
 
 AUTHORITIES, KEYRING = make_cluster()
 ISSUER = AUTHORITIES.generations[CaName.CLUSTER][0]

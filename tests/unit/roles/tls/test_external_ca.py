@@ -31,8 +31,7 @@ from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore, StoreCha
 from tests import signing_ca
 from tests.examples import examples
 from tests.signing_ca import DAY, pem
-
-from .tls_support import CLUSTER, NOW, YEAR, make_authority, make_cluster
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_authority, make_cluster
 
 LONG_AGO = NOW - 100 * DAY
 ROOT = signing_ca.root("Bank root", LONG_AGO)

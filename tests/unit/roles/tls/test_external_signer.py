@@ -21,9 +21,8 @@ from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.settings import TlsSettings
 from tests import signing_ca
 from tests.signing_ca import DAY, pem
+from tests.unit.tls_support import NOW
 from tests.vault import as_printed, certificate, company_pki, running, server_side, serving
-
-from .tls_support import NOW
 
 EXAMPLES = Path(__file__).parents[4] / "docs" / "examples"
 SPEC = profiles.broker_client_listener("payments", "kafka1.bank.test", ["10.0.0.1", "8.8.8.8"])

@@ -7,8 +7,7 @@ from strongbox.cli.common import CliError
 from strongbox.roles.tls.pki import issued_certificates
 from strongbox.roles.tls.pki.issued_certificates import ClientIdentity, IssuedRecordError
 from strongbox.roles.tls.pki.profiles import CaName, client
-
-from .tls_support import CLUSTER, NOW, YEAR, make_cluster
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
 
 AUTHORITIES, KEYRING = make_cluster()
 ISSUER = AUTHORITIES.generations[CaName.CLIENTS][0]

@@ -25,8 +25,7 @@ from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.roles.tls.store_diff import ObservedStore
 from tests.examples import takes_long
 from tests.speed import JAVA
-
-from .tls_support import CLUSTER, YEAR, build, canary, make_authority
+from tests.unit.tls_support import CLUSTER, YEAR, build, canary, make_authority
 
 # Python, OpenSSL and Java look at the real clock.
 NOW = datetime.datetime.now(datetime.UTC)

@@ -31,9 +31,16 @@ from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.roles.tls.pki.signed_statement import SignedStatement
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_diff import ObservedStore
-
-from .ca_directory import NOW, PASSPHRASE, as_released, load, plant, remove_manifests, rotate
-from .tls_support import CLUSTER, YEAR, FastAge, make_authority, pem
+from tests.unit.ca_directory import (
+    NOW,
+    PASSPHRASE,
+    as_released,
+    load,
+    plant,
+    remove_manifests,
+    rotate,
+)
+from tests.unit.tls_support import CLUSTER, YEAR, FastAge, make_authority, pem
 
 NAME = CaName.CLUSTER
 SPECS = {

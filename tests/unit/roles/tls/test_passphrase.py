@@ -14,8 +14,7 @@ from strongbox.roles.tls.pki.passphrase import (
     capture_passphrase_variable,
     read_ca_passphrase,
 )
-
-from .tls_support import FastAge, canary
+from tests.unit.tls_support import FastAge, canary
 
 
 def write(path, data, mode=0o600):

@@ -23,8 +23,7 @@ from strongbox.roles.tls.store_diff import (
     summarize_truststore,
 )
 from tests.examples import examples
-
-from .tls_support import CLUSTER, NOW, YEAR, build, make_authority
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, build, make_authority
 
 DAY = datetime.timedelta(days=1)
 FIRST, FIRST_KEY = make_authority(CaName.CLUSTER, 1)

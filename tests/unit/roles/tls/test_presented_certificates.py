@@ -18,8 +18,7 @@ from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf
 from strongbox.roles.tls.store_diff import ObservedStore
 from tests import signing_ca
-
-from .tls_support import CLUSTER, YEAR, make_authority, pem
+from tests.unit.tls_support import CLUSTER, YEAR, make_authority, pem
 
 NOW = datetime.datetime.now(datetime.UTC)
 FIRST, KEY = make_authority(CaName.CLUSTER, 1, now=NOW)

@@ -11,8 +11,7 @@ from strongbox.roles.tls.pki import keys, profiles
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.profiles import CLIENT_AUTH, SERVER_AUTH, CaName, CertificateIssueError
 from tests.examples import examples
-
-from .tls_support import CLUSTER, NOW, YEAR, make_authority
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_authority
 
 ISSUERS = {name: make_authority(name) for name in CaName}
 MINUTE = datetime.timedelta(minutes=1)

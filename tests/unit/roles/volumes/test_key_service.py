@@ -44,9 +44,8 @@ from tests.examples import examples
 from tests.kmip import Platform
 from tests.luks import edit_header, null_cipher
 from tests.speed import HANGS_S, nobody
+from tests.unit.custody_support import bao
 from tests.vault import ROOT, OpenBao, running
-
-from .custody_support import bao
 
 __all__ = ["bao"]
 

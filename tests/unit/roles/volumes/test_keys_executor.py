@@ -406,7 +406,7 @@ def test_a_rotation_says_so_when_the_old_key_cannot_be_tested(volume):
 
 
 def _hook_records(volume: SimulatedVolume, killer: _Killer) -> None:
-    for name in ("put_recovery", "put_header", "forget_before"):
+    for name in ("save_recovery_key", "save_header_backup", "delete_before_epoch"):
         real = getattr(type(volume.records), name)
 
         def hooked(*args: object, _real: object = real, **rest: object) -> object:

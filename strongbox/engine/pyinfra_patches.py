@@ -1,0 +1,123 @@
+"""Every replacement of one of pyinfra's functions or classes, each with its reason.
+
+None of these is part of pyinfra's interface, which is why ``pyproject.toml`` pins its minor
+release: check this module before raising the pin. The replacements themselves are in the packages
+`inventory` and `runtime`. Importing this module imports pyinfra's command line, which patches the
+standard library for gevent.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from functools import cache, partial
+from inspect import getframeinfo, stack
+from typing import Any
+
+import gevent
+from pyinfra import logger, progress
+from pyinfra.api import arguments, connectors, output, util
+from pyinfra.api.exceptions import PyinfraError
+from pyinfra.api.host import Host
+from pyinfra.connectors import ssh
+from pyinfra.connectors.sshuserclient import client as ssh_client
+from pyinfra_cli import cli, exceptions, inventory, log, prints
+from pyinfra_cli import util as cli_util
+
+Function = Callable[..., Any]
+#: Takes one of pyinfra's functions, and returns its replacement.
+Wrapper = Callable[[Function], Function]
+
+_OUTPUT_INTERNALS = (
+    (cli, "_handle_commands"),
+    (cli, "print_results"),
+    (exceptions, "WrappedError"),
+    (log, "LogHandler"),
+    (prints, "build_plan_json"),
+    (prints, "pretty_op_name"),
+    (progress, "_print_spinner"),
+)
+
+
+def replace_file_readers(open_file: Function, exec_file: Function, read_groups: Function) -> None:
+    """Replace the functions that read inventories and group_data.
+
+    pyinfra reads only UTF-8, and silently drops malformed groups, hosts and settings.
+    """
+    cli_util.open = inventory.open = open_file
+    inventory.exec_file = exec_file
+    inventory._get_groups_from_filename = read_groups
+
+
+def replace_ssh_client(client: type, get_host_key_policy: Function) -> None:
+    """Replace the SSH client, as pyinfra's reads only part of OpenSSH's configuration."""
+    ssh.SSHClient = client  # type: ignore[misc, assignment]
+    ssh_client.get_missing_host_key_policy = get_host_key_policy
+
+
+def replace_known_hosts_reader(read_known_hosts: Function) -> None:
+    """Replace the reader of ``known_hosts``, as pyinfra's trusts keys marked ``@revoked``."""
+    ssh_client.get_host_keys = read_known_hosts
+
+
+def speed_up_planning() -> None:
+    """Remove three costs that pyinfra would pay repeatedly in every run."""
+    # It scans every package's files for connectors a dozen times, and resolves its argument types
+    # for each operation and fact.
+    connectors.entry_points = cache(connectors.entry_points)
+    arguments.all_global_arguments = cache(arguments.all_global_arguments)
+    # It orders operations by the lines that call them, and would read the source around each frame
+    # of each call: a third of the time of a run without changes.
+    util.stack, util.getframeinfo = partial(stack, 0), partial(getframeinfo, context=0)
+
+
+def silence_duplicate_tracebacks() -> None:
+    """Keep gevent and paramiko from printing a traceback of an error that pyinfra reports."""
+    logging.getLogger("paramiko").addHandler(logging.NullHandler())
+    hub = gevent.get_hub()
+    if PyinfraError not in hub.NOT_ERROR:
+        hub.NOT_ERROR = (*hub.NOT_ERROR, PyinfraError)
+
+
+def is_run_wrapped() -> bool:
+    """Return whether `wrap_run` was called in this process."""
+    return hasattr(cli.connect_all, "strongbox")
+
+
+def wrap_run(connect: Wrapper, plan: Wrapper) -> None:
+    """Wrap the two stages of a run that precede its changes: connecting, and planning.
+
+    pyinfra has no hook for validating a whole inventory before it connects, and none that lets a
+    deploy set the exit code.
+    """
+    cli.connect_all, cli._handle_commands = connect(cli.connect_all), plan(cli._handle_commands)
+    cli.connect_all.strongbox = True
+
+
+def can_replace_output() -> bool:
+    """Return whether this pyinfra has all internals that strongbox's output relies on."""
+    return all(hasattr(module, name) for module, name in _OUTPUT_INTERNALS)
+
+
+def wrap_error_display(show: Wrapper) -> None:
+    """Wrap the display of a deploy's error, which pyinfra prints with its source location."""
+    exceptions.WrappedError.show = show(exceptions.WrappedError.show)
+
+
+def replace_output(handler: logging.Handler, summarize: Function, show_progress: Function) -> None:
+    """Replace the log handler, the final table and the spinner.
+
+    pyinfra prints a line for every step on every host, which hides the changes and failures.
+    """
+    logger.handlers = [
+        handler if isinstance(existing, log.LogHandler) else existing
+        for existing in logger.handlers
+    ]
+    output.set_formatter(lambda text, *_, **__: text)
+    cli.print_results = summarize
+    progress._print_spinner = show_progress
+
+
+def wrap_host_method(name: str, wrapper: Wrapper) -> None:
+    """Wrap a method of ``Host``, as pyinfra has no callback for waits outside of operations."""
+    setattr(Host, name, wrapper(getattr(Host, name)))
