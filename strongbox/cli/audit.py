@@ -125,7 +125,7 @@ def audit(
     results, all_answered = _query_files_or_hosts(
         files, inventory,
         lambda: filter_events(read_exports(files), asdict(event_filter), most),
-        lambda asked, inventory: asked.found(inventory, event_filter, most),
+        lambda query, inventory: query.search_host_logs(inventory, event_filter, most),
     )  # fmt: skip
     events = [line for result in results.values() for line in result.lines]
     if as_json:
@@ -221,7 +221,7 @@ def check_(
     results, all_answered = _query_files_or_hosts(
         files, inventory or context.parent.params["inventory"],
         lambda: verify_export_chains(read_exports(files), checkpoints),
-        lambda asked, inventory: asked.checked(inventory, checkpoints),
+        lambda query, inventory: query.check_host_chains(inventory, checkpoints),
     )  # fmt: skip
     servers = [server for result in results.values() for server in result.servers]
     if not servers:

@@ -500,7 +500,10 @@ NAMES: dict[str, dict[str, Target]] = {
     "roles.access.revocations": {
         "RevocationList.unenforced": "find_unenforced", "RevocationList.unlisted": "find_unlisted",
     },
-    "roles.access.role": {"Access.in_force": "desired_state", "wanted": "build_desired_access"},
+    "roles.access.role": {
+        "Access": "AccessRole", "AccessRole.in_force": "desired_state",
+        "wanted": "build_desired_access",
+    },
     "roles.access.settings": {
         "Application": "PrincipalAcls", "PrincipalAcls.also": "with_more_acls",
         "settings_of_topic": "validate_topic_properties",
@@ -577,6 +580,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "question": "make_forwarder_probe", "sender_runs": "ensure_forwarder_running",
         "unused_absent": "remove_unused_tls_files",
     },
+    "roles.audit.role": {"Audit": "AuditRole"},
     "roles.audit.settings": {"AuditSettings.signed_here": "uses_cluster_certificate"},
     "roles.clients.client_bundle": {
         "BundleClient.spec": "certificate_spec", "Client": "BundleClient",
@@ -641,7 +645,10 @@ NAMES: dict[str, dict[str, Target]] = {
         "unread": "find_fapolicyd_denied",
     },
     "roles.common.host_policy": {"OwnRules": "HostPolicyRole", "refusals": "explain_restrictions"},
-    "roles.connect.deploy": {"roll": "roll_workers", "start_down": "start_stopped"},
+    "roles.connect.deploy": {
+        "roll": "roll_workers", "start_down": "start_stopped", "take_over": "reload_certificates",
+        "use_stores": "reload_on_current_host",
+    },
     "roles.connect.evidence": {"let_in": "check_rest_rejects_host"},
     "roles.connect.facts": {
         "SeenWorker": "roles.connect.host.worker:ObservedWorker",
@@ -663,6 +670,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "worker": "probe_worker",
     },
     "roles.connect.plan": {"Reason": "WorkerRefusalReason", "gate": "find_worker_restart_refusal"},
+    "roles.connect.role": {"RestPort": "RestApiCheckRole"},
     "roles.connectors.deploy": {"declare": "apply_declared_connectors"},
     "roles.connectors.files": {
         "WorkerContext.config": "render_config", "WorkerContext.folder": "secrets_folder",
@@ -708,6 +716,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "shown": "mask_property_value", "told": "format_connector_steps",
         "undeclared": "undeclared_connectors", "without_numbers": "strip_secret_versions",
     },
+    "roles.connectors.role": {"Connectors": "ConnectorsRole"},
     "roles.connectors.settings": {
         "OF_CLIENTS": "CLIENT_OVERRIDES", "SecretFrom": "ConnectorSecretSource",
         "names_of_mirror": "mirror_connector_names",
@@ -717,7 +726,8 @@ NAMES: dict[str, dict[str, Target]] = {
         "refuse_left_out": "compat.importer:do_nothing",
         "restart_of_active": "make_active_restart_step", "roll": "roll_controllers",
         "settle_min_isr": "finish_quorum_changes", "start_down": "start_stopped",
-        "take_votes": "remove_quorum_voters",
+        "take_over": "reload_certificates", "take_votes": "remove_quorum_voters",
+        "use_stores": "reload_on_current_host",
     },
     "roles.controller.facts": {
         "SeenController": "roles.controller.host.controller:ObservedController",
@@ -746,6 +756,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "left": "find_departed_controllers", "removed": "advise_on_undeclared_voters",
         "upgrade": "finalise_upgrade_command",
     },
+    "roles.controller.role": {"Metadata": "MetadataLagRole"},
     "roles.controller.settings": {
         "ControllerSettings.after": "copy_with_old_ids",
         "ControllerSettings.old": "old_controller_ids",
@@ -1070,6 +1081,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "other_values": "find_sysctls_to_change", "refusals": "find_kernel_blockers",
         "steps": "plan_kernel_hardening", "sysctl": "get_desired_sysctls",
     },
+    "roles.hardening.role": {"Hardening": "HardeningRole"},
     "roles.kafka.adopted_cluster": {
         "AdoptedCluster.in_phase": "copy_with_phase", "AdoptedCluster.taken": "used_node_ids",
         "Joined": "AdoptedCluster",
@@ -1085,10 +1097,12 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "roles.kafka.deploy": {
         "all_serve": "is_cluster_serving", "are_configured": "is_any_broker_configured",
-        "install": "compat.importer:do_nothing", "refuse_restarts": "compat.importer:do_nothing",
+        "have_data": "has_any_data", "install": "compat.importer:do_nothing",
+        "refuse_restarts": "compat.importer:do_nothing",
         "refuse_what_never_can": "check_broker_restartable", "roll": "roll_brokers",
         "set_passwords": "set_scram_passwords", "start_down": "start_stopped",
-        "tell_faults": "log_broker_warnings",
+        "take_over": "reload_certificates", "tell_faults": "log_broker_warnings",
+        "use_stores": "reload_on_current_host",
     },
     "roles.kafka.external_principals": {
         "Application": "ExternalApplication", "listed": "render_principal_mapping",
@@ -1146,7 +1160,8 @@ NAMES: dict[str, dict[str, Target]] = {
         "Differs": "services.lifecycle:Differs", "SETTLES_S": "services.lifecycle:SETTLES_S",
         "TAKES_OVER_S": "services.lifecycle:RELOAD_TIMEOUT_S", "as_planned": "get_planning_report",
         "ask": "fetch_cluster_report", "begun_folders": "init_new_log_dirs",
-        "changes_refused": "find_unsafe_broker_changes", "in_run": "engine.operations:is_in_limit",
+        "changes_refused": "find_unsafe_broker_changes", "come_up": "start_and_wait",
+        "gate": "require_safe_to_stop", "in_run": "engine.operations:is_in_limit",
         "installed_principals": "compat.importer:do_nothing",
         "planned_refusals": "check_restarts_possible",
         "restart": ("services.lifecycle:restart_if_outdated", "KAFKA"),
@@ -1171,6 +1186,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "older_than_migrates": "version_too_old_to_migrate", "release_of": "detect_kafka_release",
         "tells": "is_release_identifiable",
     },
+    "roles.kafka.role": {"Command": "KafkaCliWrapperRole"},
     "roles.kafka.scram_passwords": {
         "SHORTEST": "MIN_PASSWORD_LENGTH", "ScramUser.source": "password_source",
         "User": "ScramUser", "check_names": "check_principal_names",
@@ -1199,6 +1215,7 @@ NAMES: dict[str, dict[str, Target]] = {
     "roles.messages.policy": {
         "kms": "build_message_kms_statements", "vault": "build_message_vault_policies",
     },
+    "roles.messages.role": {"Messages": "MessageEncryptionRole"},
     "roles.messages.settings": {
         "MessagesSettings.of": "find_declaration", "MessagesSettings.origin": "source_topic",
         "key_name": "validate_message_key_name",
@@ -1226,6 +1243,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "exporter_absent": "remove_exporter_config", "exporter_runs": "ensure_exporter_running",
         "question": "make_exporter_probe", "refuse_taken_port": "check_metrics_port_free",
     },
+    "roles.metrics.role": {"Metrics": "MetricsRole"},
     "roles.migration.deploy": {
         "copy_anew": "resync_zookeeper_metadata", "leave": "return_control_to_brokers",
         "next_phase": "choose_migration_phase", "prove": "wait_for_migration_phase",
@@ -1305,6 +1323,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "patch": "check_patching_is_safe", "patched": "install_updates",
     },
     "roles.patches.plan": {"missing": "group_updates_by_date", "told": "format_pending_updates"},
+    "roles.patches.role": {"Patches": "PatchCheckRole"},
     "roles.redaction.deploy": {"install": "install_log_redactor"},
     "roles.redaction.evidence": {
         "reach": "describe_log_coverage", "too_short": "find_short_log_retention",
@@ -1315,7 +1334,7 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "roles.redaction.host.logs": {"Log": "LogHistory", "logs": "probe_log_history"},
     "roles.redaction.operations": {"installed_redactor": "ensure_redactor_installed"},
-    "roles.redaction.role": {"KEPT": "LOGS_RETAINED"},
+    "roles.redaction.role": {"KEPT": "LOGS_RETAINED", "Logs": "LogRetentionRole"},
     "roles.redaction.rules": {
         "RedactionRule.problem": "find_problem", "Rule": "RedactionRule",
         "RuleError": "RedactionRuleError", "load": "load_redaction_rules",
@@ -1491,6 +1510,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "trust_summary": "roles.tls.store_diff:summarize_truststore",
         "wanted_summary": "roles.tls.store_diff:summarize_desired_certificate",
     },
+    "roles.tls.role": {"Certificates": "CertificatesRole"},
     "roles.tls.rotation.deploy": {
         "Fleet": "roles.tls.rotation.participants:RotationHosts", "Outlook": "RotationPlan",
         "RotationPlan.changed_by": "make_changed_host_filter", "advance": "run_advance_cas_step",
@@ -1718,7 +1738,9 @@ NAMES: dict[str, dict[str, Target]] = {
         "new_label": "make_unfinished_label", "plan": "plan_volume",
         "plan_host": "plan_host_volumes", "wanted": "list_desired_volumes",
     },
-    "roles.volumes.role": {"TRIED": "KEYS_TESTED"},
+    "roles.volumes.role": {
+        "OpensAtBoot": "BootUnlockRole", "TRIED": "KEYS_TESTED", "Volumes": "VolumesRole",
+    },
     "roles.volumes.scripts": {
         "HostScript.input": "stdin_text", "Result": "ScriptResult", "Script": "HostScript",
         "guard": "read_start_guard_script", "key_line": "encode_key_for_stdin",
@@ -1736,7 +1758,10 @@ NAMES: dict[str, dict[str, Target]] = {
         "ObservedVolumeKeys.top": "get_highest_epoch",
         "ObservedVolumeKeys.unknown": "unknown_keyslots", "parse": "parse_luks_token",
     },
-    "roles.zookeeper.deploy": {"roll": "roll_zookeepers", "start_down": "start_stopped"},
+    "roles.zookeeper.deploy": {
+        "roll": "roll_zookeepers", "start_down": "start_stopped",
+        "take_over": "reload_certificates", "use_stores": "reload_on_current_host",
+    },
     "roles.zookeeper.facts": {
         "Observed": "roles.zookeeper.host.member:ObservedZookeeper",
         "Peer": "roles.zookeeper.host.member:EnsemblePeer",
@@ -1759,8 +1784,8 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "roles.zookeeper.operations": {
         "Differs": "services.lifecycle:Differs",
-        "TAKES_OVER_S": "services.lifecycle:RELOAD_TIMEOUT_S", "members_of": None,
-        "question": "ZOOKEEPER.question", "refused": "find_zookeeper_refusals",
+        "TAKES_OVER_S": "services.lifecycle:RELOAD_TIMEOUT_S", "gate": "require_safe_to_stop",
+        "members_of": None, "question": "ZOOKEEPER.question", "refused": "find_zookeeper_refusals",
         "restart": ("services.lifecycle:restart_if_outdated", "ZOOKEEPER"),
         "restart_at_once": ("services.lifecycle:restart_unchecked", "ZOOKEEPER"),
         "start": ("services.lifecycle:ensure_service_started", "ZOOKEEPER"),

@@ -14,7 +14,12 @@ from pyinfra import host
 
 from strongbox.roles.ebs.deploy import reencrypt_ebs_volumes
 from strongbox.roles.ebs.operations import BrokerControl
-from strongbox.roles.kafka.operations import KAFKA, come_up, gate, in_sync_command
+from strongbox.roles.kafka.operations import (
+    KAFKA,
+    in_sync_command,
+    require_safe_to_stop,
+    start_and_wait,
+)
 from strongbox.runtime.session import begin_deploy
 from strongbox.wiring import build_ebs_hosts, get_host_context
 
@@ -27,8 +32,8 @@ def ebs_reencrypt() -> None:
         {
             name: BrokerControl(
                 unit="kafka",
-                gate=partial(gate, name, brokers),
-                come_up=partial(come_up, node, "start"),
+                gate=partial(require_safe_to_stop, name, brokers),
+                come_up=partial(start_and_wait, node, "start"),
                 in_sync=in_sync_command(node),
             )
             for name, node in brokers.items()

@@ -64,14 +64,18 @@ def _rotate_without_restart(here: HostContext, hosts: RotationHosts) -> None:
     for name in host.loop(hosts.issue_order):  # type: ignore[no-untyped-call]
         if host.name == name:
             rotation.run_issue_step(hosts, plan)
-            zookeeper.use_stores(
+            zookeeper.reload_on_current_host(
                 here.ensemble, plan.make_changed_host_filter(RotationStep.ISSUE), here.differs
             )
-            controller.use_stores(
+            controller.reload_on_current_host(
                 here.controllers, plan.make_changed_host_filter(RotationStep.ISSUE)
             )
-            kafka.use_stores(here.brokers, plan.make_changed_host_filter(RotationStep.ISSUE))
-            connect.use_stores(here.workers, plan.make_changed_host_filter(RotationStep.ISSUE))
+            kafka.reload_on_current_host(
+                here.brokers, plan.make_changed_host_filter(RotationStep.ISSUE)
+            )
+            connect.reload_on_current_host(
+                here.workers, plan.make_changed_host_filter(RotationStep.ISSUE)
+            )
         barrier(
             name=f"wait for all hosts: {name} has its certificates", label=f"certificates of {name}"
         )
@@ -87,8 +91,8 @@ def _reload_stores_and_advance(
     """Make every service load the stores that `step` wrote, then advance the rotation past that
     step.
     """
-    zookeeper.take_over(here.ensemble, plan.make_changed_host_filter(step), here.differs)
-    controller.take_over(here.controllers, plan.make_changed_host_filter(step))
-    kafka.take_over(here.brokers, plan.make_changed_host_filter(step))
-    connect.take_over(here.workers, plan.make_changed_host_filter(step))
+    zookeeper.reload_certificates(here.ensemble, plan.make_changed_host_filter(step), here.differs)
+    controller.reload_certificates(here.controllers, plan.make_changed_host_filter(step))
+    kafka.reload_certificates(here.brokers, plan.make_changed_host_filter(step))
+    connect.reload_certificates(here.workers, plan.make_changed_host_filter(step))
     rotation.run_advance_cas_step(hosts, step)

@@ -82,7 +82,7 @@ def site(cluster: Cluster | None = None) -> None:
         barrier(name="wait for all hosts: ZooKeeper is configured", label="ZooKeeper is configured")
         zookeeper.roll_zookeepers(
             host_site.ensemble,
-            lambda: kafka.have_data(host_site.brokers),
+            lambda: kafka.has_any_data(host_site.brokers),
             host_site.stores_due,
             host_site.differs,
         )
@@ -92,7 +92,9 @@ def site(cluster: Cluster | None = None) -> None:
             label="controllers are configured",
         )
         controller.roll_controllers(
-            host_site.controllers, lambda: kafka.have_data(host_site.brokers), host_site.stores_due
+            host_site.controllers,
+            lambda: kafka.has_any_data(host_site.brokers),
+            host_site.stores_due,
         )
     if host_site.idle_controllers:
         controller.stop_and_wipe_controllers(

@@ -35,4 +35,4 @@ def unlock() -> None:
 
 
 def _brokers_have_data(here: HostContext) -> bool:
-    return kafka.have_data(here.brokers) or any(map(here.was_closed, here.brokers))
+    return kafka.has_any_data(here.brokers) or any(map(here.was_closed, here.brokers))

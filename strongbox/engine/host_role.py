@@ -1,4 +1,4 @@
-"""The base class by which a role declares, in its ``part.py``, everything that it adds to a host.
+"""The base class by which a role declares, in its ``role.py``, everything that it adds to a host.
 
 Deploys install, write and probe what all roles declare together, and checks compare the host with
 it, so no other code has to know the role.

@@ -2,8 +2,8 @@
 
 None of these is part of pyinfra's interface, which is why ``pyproject.toml`` pins its minor
 release: check this module before raising the pin. The replacements themselves are in the packages
-`inventory` and `runtime`. Importing this module imports pyinfra's command line, which patches the
-standard library for gevent.
+`inventory` and `runtime`. ``pyinfra_cli`` is imported only where it is needed, because importing it
+patches the standard library for gevent.
 """
 
 from __future__ import annotations
@@ -21,22 +21,10 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.host import Host
 from pyinfra.connectors import ssh
 from pyinfra.connectors.sshuserclient import client as ssh_client
-from pyinfra_cli import cli, exceptions, inventory, log, prints
-from pyinfra_cli import util as cli_util
 
 Function = Callable[..., Any]
 #: Takes one of pyinfra's functions, and returns its replacement.
 Wrapper = Callable[[Function], Function]
-
-_OUTPUT_INTERNALS = (
-    (cli, "_handle_commands"),
-    (cli, "print_results"),
-    (exceptions, "WrappedError"),
-    (log, "LogHandler"),
-    (prints, "build_plan_json"),
-    (prints, "pretty_op_name"),
-    (progress, "_print_spinner"),
-)
 
 
 def replace_file_readers(open_file: Function, exec_file: Function, read_groups: Function) -> None:
@@ -44,6 +32,9 @@ def replace_file_readers(open_file: Function, exec_file: Function, read_groups: 
 
     pyinfra reads only UTF-8, and silently drops malformed groups, hosts and settings.
     """
+    from pyinfra_cli import inventory
+    from pyinfra_cli import util as cli_util
+
     cli_util.open = inventory.open = open_file
     inventory.exec_file = exec_file
     inventory._get_groups_from_filename = read_groups
@@ -81,6 +72,8 @@ def silence_duplicate_tracebacks() -> None:
 
 def is_run_wrapped() -> bool:
     """Return whether `wrap_run` was called in this process."""
+    from pyinfra_cli import cli
+
     return hasattr(cli.connect_all, "strongbox")
 
 
@@ -90,17 +83,32 @@ def wrap_run(connect: Wrapper, plan: Wrapper) -> None:
     pyinfra has no hook for validating a whole inventory before it connects, and none that lets a
     deploy set the exit code.
     """
+    from pyinfra_cli import cli
+
     cli.connect_all, cli._handle_commands = connect(cli.connect_all), plan(cli._handle_commands)
     cli.connect_all.strongbox = True
 
 
 def can_replace_output() -> bool:
     """Return whether this pyinfra has all internals that strongbox's output relies on."""
-    return all(hasattr(module, name) for module, name in _OUTPUT_INTERNALS)
+    from pyinfra_cli import cli, exceptions, log, prints
+
+    internals = (
+        (cli, "_handle_commands"),
+        (cli, "print_results"),
+        (exceptions, "WrappedError"),
+        (log, "LogHandler"),
+        (prints, "build_plan_json"),
+        (prints, "pretty_op_name"),
+        (progress, "_print_spinner"),
+    )
+    return all(hasattr(module, name) for module, name in internals)
 
 
 def wrap_error_display(show: Wrapper) -> None:
     """Wrap the display of a deploy's error, which pyinfra prints with its source location."""
+    from pyinfra_cli import exceptions
+
     exceptions.WrappedError.show = show(exceptions.WrappedError.show)
 
 
@@ -109,6 +117,8 @@ def replace_output(handler: logging.Handler, summarize: Function, show_progress:
 
     pyinfra prints a line for every step on every host, which hides the changes and failures.
     """
+    from pyinfra_cli import cli, log
+
     logger.handlers = [
         handler if isinstance(existing, log.LogHandler) else existing
         for existing in logger.handlers

@@ -1,0 +1,1 @@
+"""One package for each concern: a service, a protection, or an operation on the cluster."""

@@ -9,7 +9,7 @@ from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocation_sync import RevocationContext
-from strongbox.roles.access.role import Access
+from strongbox.roles.access.role import AccessRole
 from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.connect.files import PRINCIPAL, worker_acls
 from strongbox.roles.kafka.commands import build_connection_query
@@ -75,5 +75,5 @@ def load_cluster_revocations(cluster: Cluster) -> RevocationContext:
     return _access_role(cluster).revocations
 
 
-def _access_role(cluster: Cluster) -> Access:
-    return get_host_context(cluster, next(iter(cluster.brokers))).get_role(Access)
+def _access_role(cluster: Cluster) -> AccessRole:
+    return get_host_context(cluster, next(iter(cluster.brokers))).get_role(AccessRole)

@@ -28,9 +28,9 @@ from strongbox.roles.evidence.model import (
 )
 from strongbox.roles.kafka.facts import make_join_date_probe
 from strongbox.roles.kafka.layout import CHROOT
-from strongbox.roles.kafka.operations import KAFKA, Brokers, gate, in_sync_command
+from strongbox.roles.kafka.operations import KAFKA, Brokers, in_sync_command, require_safe_to_stop
 from strongbox.roles.messages.evidence import topics_allowing_plaintext
-from strongbox.roles.metrics.role import Metrics
+from strongbox.roles.metrics.role import MetricsRole
 from strongbox.roles.tls.pki import authority, external_ca, profiles
 from strongbox.roles.tls.pki.authority import CaError
 from strongbox.roles.tls.pki.keystores import encode_pem_certificates
@@ -102,7 +102,7 @@ def build_crash_test_brokers(cluster: Cluster) -> dict[str, CrashTestBroker]:
     forbidden = crash_test_problems(cluster)
     return {
         name: CrashTestBroker(
-            gate=partial(gate, name, brokers),
+            gate=partial(require_safe_to_stop, name, brokers),
             ready=in_sync_command(node),
             timeout_s=node.settings.start_timeout_s,
             forbidden=forbidden,
@@ -150,7 +150,7 @@ def _build_expected_host(
         f"messages_topics: {topic}: clear_until = {day!r}: readers accept unencrypted records"
         for topic, day in topics_allowing_plaintext(node.messages).items()
     ]
-    metrics = host_site.get_role(Metrics).host
+    metrics = host_site.get_role(MetricsRole).host
     return ExpectedHost(
         name=node.name,
         hostname=node.common.hostname,

@@ -20,7 +20,7 @@ from strongbox.engine.plan import PathKind
 from strongbox.roles.common.host import self_test
 from strongbox.roles.common.host.self_test import TRIAL_UNIT, SelfTest
 from strongbox.roles.metrics import files as metrics
-from strongbox.roles.metrics.role import Metrics
+from strongbox.roles.metrics.role import MetricsRole
 from strongbox.roles.volumes import scripts
 from strongbox.roles.volumes.host.disk import ONLY_THIS_KEY, WITH_FILES
 from strongbox.roles.volumes.host.volumes import FORMAT, KEY, STORE_TOKEN
@@ -42,7 +42,7 @@ def self_test_new_host(here: HostContext) -> None:
 
     Call on every host once its packages are installed.
     """
-    here.get_role(Metrics).install_exporter()
+    here.get_role(MetricsRole).install_exporter()
     # Both paths were probed with all others, so a host that is set up costs no extra command.
     paths = (here.root, f"/etc/systemd/system/{here.node.unit}.service")
     path_states = observe_paths(paths)
@@ -75,7 +75,7 @@ def list_self_tests(here: HostContext) -> Iterator[SelfTest]:
         yield start_guard_trial()
     if has_luks:
         yield from (device_mapper_trial(), cryptsetup_trial())
-    if exporter := here.get_role(Metrics).host:
+    if exporter := here.get_role(MetricsRole).host:
         yield SelfTest(
             "node_exporter's options",
             "set metrics_archive to a current release of node_exporter",

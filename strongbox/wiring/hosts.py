@@ -22,51 +22,51 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.inventory.cluster import Cluster, DeclaredHost
-from strongbox.roles.access.oidc_check import OidcApplications
-from strongbox.roles.access.role import Access
-from strongbox.roles.audit.crypto_assets import SiemAssets
-from strongbox.roles.audit.role import Audit
+from strongbox.roles.access.oidc_check import OidcApplicationsRole
+from strongbox.roles.access.role import AccessRole
+from strongbox.roles.audit.crypto_assets import SiemAssetsRole
+from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.common.base_roles import BaseSoftwareRole, ServiceRole
 from strongbox.roles.common.deploy import HostPrerequisites
 from strongbox.roles.common.host_policy import HostPolicyRole
 from strongbox.roles.connect.files import ConnectHost
-from strongbox.roles.connect.role import RestPort
-from strongbox.roles.connectors.role import Connectors, ConnectorsHost
+from strongbox.roles.connect.role import RestApiCheckRole
+from strongbox.roles.connectors.role import ConnectorsHost, ConnectorsRole
 from strongbox.roles.controller.files import ControllerHost
-from strongbox.roles.controller.role import Metadata
+from strongbox.roles.controller.role import MetadataLagRole
 from strongbox.roles.ebs.host_config import EbsHost, VolumeMount
 from strongbox.roles.evidence import stored_reports
-from strongbox.roles.evidence.role import KeyAges, Ssh
+from strongbox.roles.evidence.role import KeyAgeCheckRole, SshAssetsRole
 from strongbox.roles.hardening.files import HardenedHost
-from strongbox.roles.hardening.role import Hardening
+from strongbox.roles.hardening.role import HardeningRole
 from strongbox.roles.kafka.commands import build_connection_query
-from strongbox.roles.kafka.crypto_assets import LoginAssets
+from strongbox.roles.kafka.crypto_assets import LoginAssetsRole
 from strongbox.roles.kafka.layout import BrokerHost
-from strongbox.roles.kafka.rack_check import Racks
-from strongbox.roles.kafka.role import Command
-from strongbox.roles.messages.role import Messages
-from strongbox.roles.metrics.role import Metrics
-from strongbox.roles.patches.role import Patches
+from strongbox.roles.kafka.rack_check import RackCheckRole
+from strongbox.roles.kafka.role import KafkaCliWrapperRole
+from strongbox.roles.messages.role import MessageEncryptionRole
+from strongbox.roles.metrics.role import MetricsRole
+from strongbox.roles.patches.role import PatchCheckRole
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.role import Logs
+from strongbox.roles.redaction.role import LogRetentionRole
 from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
-from strongbox.roles.tls.crypto_assets import CertificateAssets
+from strongbox.roles.tls.crypto_assets import CertificateAssetsRole
 from strongbox.roles.tls.facts import find_port_mismatch
-from strongbox.roles.tls.role import Certificates
+from strongbox.roles.tls.role import CertificatesRole
 from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.store_state import has_store_updates, has_usable_stores
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.operations import had_closed_volume
-from strongbox.roles.volumes.role import OpensAtBoot, Volumes
+from strongbox.roles.volumes.role import BootUnlockRole, VolumesRole
 from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.services.java_service import UnitGuard
 from strongbox.services.kafka_node import ZookeeperAccess
 from strongbox.services.lifecycle import ServiceLifecycle
 from strongbox.system.archive import Archive
 from strongbox.wiring import connect, connectors, controller, kafka, role_inputs, zookeeper
-from strongbox.wiring.java_change import NewJava
-from strongbox.wiring.key_exchange import HybridKeyExchange
+from strongbox.wiring.java_change import JavaChangeRole
+from strongbox.wiring.key_exchange import HybridKeyExchangeRole
 
 Managed = Sequence[ManagedDirectory | ManagedFile]
 T = TypeVar("T")
@@ -102,13 +102,16 @@ def find_service_wiring(node: DeclaredHost) -> ServiceWiring:
 
 
 #: The roles that contribute to a host, in the order in which their files are written. Add a new
-#: role's ``part.py`` here.
+#: role's ``role.py`` here.
 PARTS: tuple[type[HostRole], ...] = (
-    BaseSoftwareRole, Hardening, ServiceRole, Metadata, RestPort, Volumes, OpensAtBoot, Metrics,
-    Audit,
-    Certificates, Messages, Access, Connectors, Patches, Logs, Command, HostPolicyRole, NewJava,
-    OidcApplications, HybridKeyExchange, Racks, CertificateAssets, LoginAssets, SiemAssets, Ssh,
-    KeyAges,
+    BaseSoftwareRole, HardeningRole, ServiceRole, MetadataLagRole, RestApiCheckRole, VolumesRole,
+    BootUnlockRole, MetricsRole,
+    AuditRole,
+    CertificatesRole, MessageEncryptionRole, AccessRole, ConnectorsRole, PatchCheckRole,
+    LogRetentionRole, KafkaCliWrapperRole, HostPolicyRole, JavaChangeRole,
+    OidcApplicationsRole, HybridKeyExchangeRole, RackCheckRole, CertificateAssetsRole,
+    LoginAssetsRole, SiemAssetsRole, SshAssetsRole,
+    KeyAgeCheckRole,
 )  # fmt: skip
 
 
@@ -175,7 +178,7 @@ class HostContext:
 
     @property
     def key_service(self) -> BootUnlockConfig | None:
-        return self.get_role(OpensAtBoot).host
+        return self.get_role(BootUnlockRole).host
 
     @property
     def volumes(self) -> VolumesHost:
@@ -189,7 +192,7 @@ class HostContext:
 
     @property
     def hardening(self) -> HardenedHost:
-        return self.get_role(Hardening).host
+        return self.get_role(HardeningRole).host
 
     @property
     def peers(self) -> Mapping[str, Any]:

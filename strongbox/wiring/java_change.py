@@ -24,7 +24,7 @@ from strongbox.services.host import java_probe
 _WHAT = "whether common_java exists"
 
 
-class NewJava(HostRole):
+class JavaChangeRole(HostRole):
     """Refuses a run if a running service's common_java is missing and no new package has it."""
 
     @property

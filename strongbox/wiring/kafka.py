@@ -33,7 +33,7 @@ def host(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
         **role_inputs.java_service_arguments(
             cluster, node, layout, *(f"{mount}/kafka" for mount in volumes)
         ),
-        brokers=[*role_inputs.service_addresses(cluster, "kafka", "asked_port"), *others],
+        brokers=[*role_inputs.service_addresses(cluster, "kafka", "query_port"), *others],
         stores=ListenerStores(
             internal=role_inputs.node_store_paths(node, f"{layout.tls}/internal"),
             client=role_inputs.node_store_paths(node, f"{layout.tls}/client"),

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 INTERNAL, CLIENT = "internal", "client"
 
 
-class HybridKeyExchange(HostRole):
+class HybridKeyExchangeRole(HostRole):
     """Tests that a host's TLS clients support the hybrid key exchange that listeners require."""
 
     @property

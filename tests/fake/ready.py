@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pyinfra_cli.main
 import pyrage
-import strongbox.running.preflight
 from botocore import session
 from pyinfra.api import arguments, connectors
 
 import strongbox.cli
+import strongbox.runtime.preflight
 from strongbox.deploys import site  # noqa: F401 - what it imports, most deploys do
 from strongbox.engine import bundler
 from strongbox.engine.settings import SettingsError

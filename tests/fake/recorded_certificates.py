@@ -62,7 +62,9 @@ class Recorded:
     def seal_keys(self):
         """Write the CAs' real keys, and return the variables of a command that can decrypt them."""
         for item in self.authorities.all_generations():
-            sealed = FastAge.encrypt(keys.private_key_to_pem(self.keyring.key(item)), WORDS)
+            sealed = FastAge.encrypt(
+                keys.private_key_to_pem(self.keyring.get_private_key(item)), WORDS
+            )
             (self.authorities.folder / item.key_path.name).write_bytes(sealed)
         return {"STRONGBOX_CA_PASSPHRASE": WORDS}
 
@@ -76,7 +78,7 @@ class Recorded:
     def leaf(self, host, base, lasts, age):
         spec = self.hosts[host].stores[base].spec
         issuer = self.authorities.generations[spec.authority][0]
-        return self.keyring.issue(spec, issuer, lasts, NOW - age)
+        return self.keyring.issue_certificate(spec, issuer, lasts, NOW - age)
 
     def issue(self, host, base, lasts=YEAR, age=datetime.timedelta(0)):
         """Gives the host a certificate, which its ports show."""
@@ -89,7 +91,9 @@ class Recorded:
         """An identity on record."""
         spec = (operator if admin else client)(CLUSTER, name)
         issuer = self.authorities.generations[spec.authority][0]
-        made = self.keyring.issue(spec, issuer, lasts, NOW - datetime.timedelta(minutes=1))
+        made = self.keyring.issue_certificate(
+            spec, issuer, lasts, NOW - datetime.timedelta(minutes=1)
+        )
         issued_certificates.save_identity_record(
             self.authorities.folder,
             ClientIdentity(name, admin, made.certificate, (issuer.certificate,)),
@@ -98,7 +102,7 @@ class Recorded:
     def record(self):
         """Writes down what each host says; called last."""
         for host in self.hosts:
-            answers = {"stores.stores": self._stores(host), "patience=": self._ports(host)}
+            answers = {"stores.probe_stores": self._stores(host), "patience=": self._ports(host)}
             answers["date +%s"] = [f"{time.time()}", END]
             self.inventory.data(host.removeprefix("@fake/"))["fake_responses"] = answers
 

@@ -90,7 +90,7 @@ class _Cluster:
             return [str(now["boots"].get(name, 0))]
         elif "newer_kernel" in text:
             return [json.dumps({"packages": ["vim"] if " apt " in text[-80:] else []}), END]
-        elif "broker.broker" in text or "member.member" in text:
+        elif "broker.probe_broker" in text or "member.probe_zookeeper" in text:
             return answer(self.service(name, here))
         elif "at_leaders" in text:
             return [json.dumps({"free": 1, "topics": {}})]

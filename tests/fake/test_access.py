@@ -228,8 +228,8 @@ def test_hosts_are_asked_for_their_records(inventory, pyinfra):
 
     def say(name, checked):
         inventory.data(name)["fake_responses"] = {
-            "search.search": f"{json.dumps(found)}\n{END}",
-            "search.check_folders": f"{json.dumps(checked)}\n{END}",
+            "search.search_audit_logs": f"{json.dumps(found)}\n{END}",
+            "search.verify_log_folders": f"{json.dumps(checked)}\n{END}",
         }
 
     say("kafka1", whole)
@@ -256,7 +256,7 @@ def test_controllers_that_wait_for_a_migration_need_no_audit_log(inventory, pyin
 
     def says(*empty):
         found = {"answer": {"lines": [], "left_out": 0, "empty": empty}}
-        return {"search.search": f"{json.dumps(found)}\n{END}"}
+        return {"search.search_audit_logs": f"{json.dumps(found)}\n{END}"}
 
     inventory.everywhere(fake_responses=says())
     folders = ("/srv/strongbox/kafka-controller/audit", "/srv/strongbox/host-audit")

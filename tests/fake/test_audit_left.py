@@ -9,7 +9,7 @@ REMOVE = """\
 from pyinfra import host, state
 
 from strongbox.roles.audit.operations import remove_unused_tls_files
-from strongbox.roles.audit.role import Audit
+from strongbox.roles.audit.role import AuditRole
 from strongbox.engine.session import begin_run
 from strongbox.wiring import get_host_context
 

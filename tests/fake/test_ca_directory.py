@@ -165,7 +165,7 @@ def test_a_released_directory_is_adopted_once(host):
 def test_a_run_signs_the_retirement_that_a_killed_one_left_unsigned(host):
     ca_directory.rotate(host.ca, NAME, RotationStage.ISSUING)
     retired = ca_lifecycle.set_rotation_stage(
-        ca_directory.load(host.ca).generation(NAME, 1), RotationStage.RETIRED
+        ca_directory.load(host.ca).get_generation(NAME, 1), RotationStage.RETIRED
     )
     host.run(0, passphrase=WORDS)
     ca_lifecycle.set_rotation_stage(retired, RotationStage.ISSUING)
@@ -187,7 +187,7 @@ def test_recovery_adopts_a_released_directory_and_replaces_its_expired_ca(host):
     ca_directory.as_released(host.ca)
     (host.tls / "internal-trust.pem").write_bytes(pem(expired.certificate))
     host.run(0, "taking on trust", passphrase=WORDS, steps=RECOVER)
-    assert host.trusted() == (ca_directory.load(host.ca).generation(NAME, 2).certificate,)
+    assert host.trusted() == (ca_directory.load(host.ca).get_generation(NAME, 2).certificate,)
     assert "trusted g1" not in (host.ca / "cluster.manifest.json").read_text()
     host.changes_nothing(0)
 

@@ -102,7 +102,7 @@ def test_a_host_that_is_down_is_could_not_tell(recorded, pyinfra):
 def test_a_host_says_why_its_stores_cannot_be_read(recorded, pyinfra):
     recorded.record()
     problem = json.dumps({"problem": "OSError: the disk is failing"})
-    recorded.inventory.data("kafka1")["fake_responses"]["stores.stores"] = [problem, END]
+    recorded.inventory.data("kafka1")["fake_responses"]["stores.probe_stores"] = [problem, END]
     result = pyinfra(recorded.inventory, "-q", before=CERTS)
     ended(result, 1, f"could not check certificates: {KAFKA}: ", "the disk is failing")
 
@@ -218,7 +218,7 @@ def test_a_user_is_revoked_where_applications_show_no_certificate(recorded, revo
 def test_one_with_a_company_s_certificate_is_revoked(recorded, revoke):
     """Who is on no record, as it was given nothing."""
     file = recorded.folder / "company.pem"
-    file.write_bytes(keystores.encode_pem_certificates([make_cluster()[0].known()[0]]))
+    file.write_bytes(keystores.encode_pem_certificates([make_cluster()[0].all_certificates()[0]]))
     applications = {"payroll": "CN=payroll,O=Example Bank"}
     listener = {"port": 9095, "issuers": str(file), "applications": applications}
     recorded.inventory.everywhere(kafka_listeners={"COMPANY": listener})

@@ -41,7 +41,7 @@ def test_rights_that_cannot_be_compared_yet_are_still_planned(inventory, pyinfra
 
 CHECK = """\
 from pyinfra import host
-from strongbox.roles.connectors.role import Connectors
+from strongbox.roles.connectors.role import ConnectorsRole
 from strongbox.runtime.session import begin_deploy
 from strongbox.wiring import get_host_context
 
@@ -76,8 +76,8 @@ def test_a_plugin_that_cannot_run_is_named_first(
         "kafka_archive_sha512": "0" * 128,
         "connect_plugins": {"sink": plugin},
         "fake_responses": {
-            "libs.configured_libs": answers.answer(libs),
-            "libs.classes_in": answers.answer(had),
+            "libs.probe_kafka_libs_folder": answers.answer(libs),
+            "libs.find_classes_in_jars": answers.answer(had),
             ".path_states": answers.answer({held: PathState(PathKind.ABSENT)}),
         },
     }

@@ -16,7 +16,7 @@ STEP = "--data metrics_drop_host_sans=true"
 # These stages of deploys/site.py, which recorded hosts cannot run to its end.
 DEPLOY = """\
 from pyinfra import host
-from strongbox.roles.metrics.role import Metrics
+from strongbox.roles.metrics.role import MetricsRole
 from strongbox.roles.tls.deploy import distribute_stores
 from strongbox.runtime.session import begin_deploy
 from strongbox.wiring import get_host_context
@@ -34,7 +34,9 @@ def upgraded(inventory, tmp_path):
     spec = recorded.hosts["@fake/kafka1"].stores[EXPORTER].spec
     old = replace(spec, dns_names=("kafka1.fake.test",), addresses=("10.0.5.1",))
     issuer = recorded.authorities.generations[spec.authority][0]
-    recorded.leaves["@fake/kafka1", EXPORTER] = recorded.keyring.issue(old, issuer, YEAR, NOW)
+    recorded.leaves["@fake/kafka1", EXPORTER] = recorded.keyring.issue_certificate(
+        old, issuer, YEAR, NOW
+    )
     recorded.record()
     return inventory
 
@@ -53,7 +55,9 @@ def test_a_run_names_the_step_that_is_left(upgraded, pyinfra, tmp_path):
     (deploy := tmp_path / "stages.py").write_text(DEPLOY)
     for members in upgraded.groups.values():
         for _, data in members:
-            data["fake_responses"]["exporter.exporter"] = answer(ExporterState(True, True, False))
+            data["fake_responses"]["exporter.probe_exporter"] = answer(
+                ExporterState(True, True, False)
+            )
     output = ended(pyinfra(upgraded, str(deploy), "--dry"), 0, STEP)
     assert "-DNS:kafka1.fake.test" not in output
     dropped = pyinfra(upgraded, str(deploy), "--dry", *STEP.split())

@@ -9,11 +9,11 @@ from pyrage import x25519
 
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.inventory.cluster import build_cluster
-from strongbox.roles.audit.crypto_assets import SiemAssets
+from strongbox.roles.audit.crypto_assets import SiemAssetsRole
 from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.messages.role import Messages
+from strongbox.roles.messages.role import MessageEncryptionRole
 from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.pki.keystores import encode_pem_keystore
 from strongbox.wiring import get_host_context
@@ -54,7 +54,9 @@ def test_a_connector_s_signing_key(inventory, pyinfra, workers, tmp_path):
         ended(pyinfra(inventory, name, "-y", variables=variables), 0)
 
     def age():
-        return judged([it for it in here.get_role(Messages).assets if it.kind == "signing"])
+        return judged(
+            [it for it in here.get_role(MessageEncryptionRole).assets if it.kind == "signing"]
+        )
 
     deploy(CONNECTORS)
     assert age().outcome is CheckOutcome.UNKNOWN, "the workers had this key before"
@@ -80,10 +82,12 @@ def test_a_siem_client_certificate(inventory, tmp_path):
     def age(time):
         authorities, keyring = make_cluster(time)
         spec = profiles.client("payments", "siem")
-        made = keyring.issue(spec, authorities.current(spec.authority, time), 2 * YEAR, time)
+        made = keyring.issue_certificate(
+            spec, authorities.get_host_issuer(spec.authority, time), 2 * YEAR, time
+        )
         file.write_bytes(encode_pem_keystore(made))
         here = get_host_context(build_cluster(hosts._declared(), FAKE_KEYS), "@fake/kafka1")
-        return judged(here.get_role(SiemAssets).assets)
+        return judged(here.get_role(SiemAssetsRole).assets)
 
     assert "the file that audit_identity names" in rotation(age(THEN))
     assert age(THEN + YEAR).outcome is CheckOutcome.HOLDS

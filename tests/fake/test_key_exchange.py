@@ -14,7 +14,7 @@ from strongbox.wiring import key_exchange, get_host_context
 begin_run()
 here = get_host_context(state.strongbox_cluster, host.name)
 once_per_run("lockouts", lambda: key_exchange.refuse_key_exchange_lockouts(here))
-here.part(key_exchange.HybridKeyExchange).install()
+here.part(key_exchange.HybridKeyExchangeRole).install()
 """
 ALL = ClientHybridSupport(True, True, True)
 
@@ -22,8 +22,8 @@ ALL = ClientHybridSupport(True, True, True)
 def run(inventory, pyinfra, tmp_path, *options, missing=(), exchange="hybrid", **clients):
     for name in (f"{kind}{number}" for kind in ("zk", "kafka") for number in (1, 2, 3)):
         inventory.data(name)["fake_responses"] = {
-            "key_exchange.process": answer(ProcessKeyExchange(running=True)),
-            "key_exchange.clients": answer(clients.get(name, ALL)),
+            "key_exchange.probe_process_key_exchange": answer(ProcessKeyExchange(running=True)),
+            "key_exchange.probe_hybrid_clients": answer(clients.get(name, ALL)),
             "dpkg-query": [*missing, END],
         }
     inventory.everywhere(kafka_client_key_exchange=exchange)

@@ -13,7 +13,7 @@ from strongbox.engine.session import begin_run
 from strongbox.wiring import java_change, get_host_context
 
 begin_run()
-part = get_host_context(state.strongbox_cluster, host.name).part(java_change.NewJava)
+part = get_host_context(state.strongbox_cluster, host.name).part(java_change.JavaChangeRole)
 for obstacle in part.obstacles:
     obstacle()
 part.install()
@@ -24,7 +24,7 @@ MISSING = "zk2: /usr/bin/java (common_java) does not exist"
 def run(inventory, pyinfra, tmp_path, option, *missing):
     for name in (f"{kind}{number}" for kind in ("zk", "kafka") for number in (1, 2, 3)):
         inventory.data(name)["fake_responses"] = {
-            "java.is_missing_for_restart": answer(name == "zk2"),
+            "java_probe.is_restart_java_missing": answer(name == "zk2"),
             "dpkg-query": [*missing, END],
         }
     (tmp_path / "step.py").write_text(DEPLOY)

@@ -20,7 +20,10 @@ def declare(inventory, listed, **provider):
     for name in ("kafka1", "kafka2", "kafka3"):
         data = inventory.data(name)
         data["kafka_listeners"] = {"STAFF": staff(provider=PROVIDER | provider)}
-        data["fake_responses"] = {"Looks at a host": f"{{}}\n{END}", "system.lines": answer(listed)}
+        data["fake_responses"] = {
+            "Looks at a host": f"{{}}\n{END}",
+            "commands.read_file_lines": answer(listed),
+        }
 
 
 def test_a_verification_fails_until_the_proof_is_declared(inventory, pyinfra, tmp_path):

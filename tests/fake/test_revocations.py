@@ -44,7 +44,7 @@ def kafka_has(inventory, acls, change=FAILS, **servers):
         inventory.data(name).setdefault("fake_responses", {}).update({
             "}' look": json.dumps({"rights": acls, "quotas": [], "logins": []}),
             "}' change": change,
-            "super_users.super_users": answer(servers.get(name, SuperUsers()) or "nonsense"),
+            "super_users.probe_super_users": answer(servers.get(name, SuperUsers()) or "nonsense"),
         })  # fmt: skip
 
 
@@ -116,7 +116,7 @@ def test_no_acl_is_added_during_a_takeover(inventory, pyinfra, folder, step):
     revocations.update(folder, add=["billing"])
     kafka_has(inventory, [])
     for data in (data for _, data in inventory.groups["brokers"]):
-        data["fake_responses"]["texts.properties"] = answer({})
+        data["fake_responses"]["text_files.probe_properties"] = answer({})
     ended(pyinfra(inventory, step, "-y"), 0, "billing is revoked, but ACLs stop nobody")
 
 

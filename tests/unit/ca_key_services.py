@@ -84,10 +84,10 @@ class Ca:
 
     @property
     def current(self):
-        return load(self.folder).current(NAME, NOW)
+        return load(self.folder).get_host_issuer(NAME, NOW)
 
     def issue(self):
-        made = self.keyring().issue(SPEC, self.current, YEAR, NOW)
+        made = self.keyring().issue_certificate(SPEC, self.current, YEAR, NOW)
         made.certificate.verify_directly_issued_by(self.current.certificate)
 
     def announce(self, name=NAME, **options):
@@ -99,7 +99,7 @@ class Ca:
         for name in load(self.folder).generations:
             ca_lifecycle.set_rotation_stage(self.announce(name), RotationStage.ISSUING)
             ca_lifecycle.set_rotation_stage(
-                load(self.folder).replaced(name)[0], RotationStage.RETIRED
+                load(self.folder).list_superseded(name)[0], RotationStage.RETIRED
             )
 
     def manifest(self):

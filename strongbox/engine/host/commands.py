@@ -11,7 +11,7 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-_ANSWERS_S = 30
+_COMMAND_TIMEOUT_S = 30
 
 
 def read_file_lines(path: Path | str, errors: str = "replace") -> list[str]:
@@ -32,7 +32,9 @@ def is_port_listening(port: int) -> bool:
 
 def command_stdout(*command: str) -> str:
     """Run a command and return its output; raise an error if it fails or takes over 30 seconds."""
-    done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=_ANSWERS_S)
+    done = subprocess.run(
+        command, capture_output=True, text=True, check=True, timeout=_COMMAND_TIMEOUT_S
+    )
     return done.stdout
 
 

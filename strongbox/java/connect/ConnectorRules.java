@@ -10,64 +10,76 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * What no connector's configuration may contain. Kafka's override policy sees only the
- * {@code *.override.*} properties, not those of clients that a connector creates itself.
+ * Checks a connector's configuration for forbidden properties and other connectors' secrets.
+ *
+ * <p>Kafka's override policy sees only the {@code *.override.*} properties, not those of clients
+ * that a connector creates itself.
  */
 final class ConnectorRules {
     // CVE-2025-27817 and CVE-2025-27818. Without a JAAS configuration no client logs in with SASL.
-    private static final Pattern REFUSED = Pattern.compile(
-            "(?s)(.*\\.)?(sasl\\.jaas\\.config|config\\.providers.*)|errors\\.log\\.include\\.messages");
+    private static final Pattern REFUSED_PROPERTY =
+            Pattern.compile(
+                    "(?s)(.*\\.)?(sasl\\.jaas\\.config|config\\.providers.*)"
+                            + "|errors\\.log\\.include\\.messages");
     // As in Kafka's ConfigTransformer; the only provider is `dir`.
     private static final Pattern REFERENCE = Pattern.compile("\\$\\{dir:(?:([^}]*?):)?[^}]*}");
     // A path can be part of a value, such as a JDBC URL.
     private static final Pattern PATH = Pattern.compile("[\\w./-]++");
     private static final Pattern ESCAPE = Pattern.compile("%([2-7]\\p{XDigit})");
 
-    private final Path secrets;
-    private final Path stores;
+    private final Path secretsFolder;
+    private final Path storesFolder;
 
-    ConnectorRules(Path secrets, Path stores) {
-        this.secrets = real(secrets);
-        this.stores = real(stores);
+    ConnectorRules(Path secretsFolder, Path storesFolder) {
+        this.secretsFolder = resolveLinks(secretsFolder);
+        this.storesFolder = resolveLinks(storesFolder);
     }
 
-    /** Returns why the configuration is refused. The text never quotes a value. */
-    Optional<String> refusal(String connector, JsonNode config) {
+    /** Returns the reason to refuse the configuration, if any. It never quotes a value. */
+    Optional<String> findViolation(String connector, JsonNode config) {
         for (Iterator<String> keys = config.fieldNames(); keys.hasNext(); ) {
             String key = keys.next();
             String value = config.get(key).asText();
             boolean isOff = key.startsWith("errors.") && value.trim().equalsIgnoreCase("false");
-            if (REFUSED.matcher(key).matches() && !isOff) {
-                return Optional.of(key + " is refused: it can run code, read files or log messages");
+            if (REFUSED_PROPERTY.matcher(key).matches() && !isOff) {
+                return Optional.of(
+                        key + " is refused: it can run code, read files or log messages");
             }
-            if (!isOwn(connector, value) || !isOwn(connector, decoded(value))) {
-                return Optional.of(key + " refers to a secret or keystore that is not this connector's: "
-                        + "declare its own in 'secrets'");
+            if (!usesOnlyOwnFiles(connector, value)
+                    || !usesOnlyOwnFiles(connector, percentDecode(value))) {
+                return Optional.of(
+                        key
+                                + " refers to a secret or keystore that is not this connector's: "
+                                + "declare its own in 'secrets'");
             }
         }
         return Optional.empty();
     }
 
-    /** Drivers decode the paths in a URL. */
-    private static String decoded(String value) {
-        return ESCAPE.matcher(value).replaceAll(
-                found -> Matcher.quoteReplacement(Character.toString(Integer.parseInt(found.group(1), 16))));
+    /** Decodes percent escapes, as drivers do with the paths in a URL. */
+    private static String percentDecode(String value) {
+        return ESCAPE.matcher(value)
+                .replaceAll(
+                        match ->
+                                Matcher.quoteReplacement(
+                                        Character.toString(Integer.parseInt(match.group(1), 16))));
     }
 
-    private boolean isOwn(String connector, String value) {
-        for (Matcher found = REFERENCE.matcher(value); found.find(); ) {
-            String folder = found.group(1) == null ? "" : found.group(1);
-            if (folder.contains("\0") || !isOwnSecret(connector, real(Path.of(folder)))) {
+    /** Whether every secret and keystore that the value refers to is the connector's own. */
+    private boolean usesOnlyOwnFiles(String connector, String value) {
+        for (Matcher match = REFERENCE.matcher(value); match.find(); ) {
+            String folder = match.group(1) == null ? "" : match.group(1);
+            if (folder.contains("\0") || !isOwnSecret(connector, resolveLinks(Path.of(folder)))) {
                 return false;
             }
         }
-        for (Matcher found = PATH.matcher(value); found.find(); ) {
-            if (!found.group().contains("/")) {
+        for (Matcher match = PATH.matcher(value); match.find(); ) {
+            if (!match.group().contains("/")) {
                 continue;
             }
-            Path path = real(Path.of(found.group()));
-            if (path.startsWith(secrets) && !isOwnSecret(connector, path)
-                    || path.startsWith(stores) && !isOwnStore(connector, path)) {
+            Path path = resolveLinks(Path.of(match.group()));
+            if (path.startsWith(secretsFolder) && !isOwnSecret(connector, path)
+                    || path.startsWith(storesFolder) && !isOwnStore(connector, path)) {
                 return false;
             }
         }
@@ -75,32 +87,35 @@ final class ConnectorRules {
     }
 
     private boolean isOwnSecret(String connector, Path path) {
-        return path.startsWith(secrets) && path.getNameCount() > secrets.getNameCount()
-                && path.getName(secrets.getNameCount()).toString().equals(connector);
+        return path.startsWith(secretsFolder) && path.getNameCount() > secretsFolder.getNameCount()
+                && path.getName(secretsFolder.getNameCount()).toString().equals(connector);
     }
 
-    /** Truststores hold no secret. */
+    /** Whether the file is the connector's own store or a truststore, which holds no secret. */
     private static boolean isOwnStore(String connector, Path path) {
         String own = Pattern.quote("connector-" + connector);
         return path.getFileName().toString().matches("(" + own + "|.*-trust)\\.(pem|p12|password)");
     }
 
-    /** Resolves links in as much of the path as exists. */
-    private static Path real(Path path) {
-        Path whole = path.toAbsolutePath();
-        Path known = whole.getRoot();
-        for (Path name : whole) {
-            if (!Files.exists(known.resolve(name))) {
+    /** Returns the absolute path, with symbolic links resolved in the part that exists. */
+    private static Path resolveLinks(Path path) {
+        Path absolute = path.toAbsolutePath();
+        Path existing = absolute.getRoot();
+        for (Path name : absolute) {
+            if (!Files.exists(existing.resolve(name))) {
                 break;
             }
-            known = known.resolve(name);
+            existing = existing.resolve(name);
         }
-        int count = known.getNameCount();
-        Path rest = count < whole.getNameCount() ? whole.subpath(count, whole.getNameCount()) : Path.of("");
+        int count = existing.getNameCount();
+        Path rest =
+                count < absolute.getNameCount()
+                        ? absolute.subpath(count, absolute.getNameCount())
+                        : Path.of("");
         try {
-            return known.toRealPath().resolve(rest).normalize();
+            return existing.toRealPath().resolve(rest).normalize();
         } catch (IOException gone) {
-            return whole.normalize();
+            return absolute.normalize();
         }
     }
 }

@@ -13,8 +13,10 @@ import org.apache.kafka.connect.connector.policy.ConnectorClientConfigOverridePo
 import org.apache.kafka.connect.connector.policy.ConnectorClientConfigRequest;
 
 /**
- * A connector's Kafka clients must use the connector's own keystore: without an override they would
- * authenticate as the workers. Apart from their stores, only their tuning can be overridden.
+ * Connect override policy that makes a connector's Kafka clients use the connector's own keystore.
+ *
+ * <p>Without an override they would authenticate as the workers. Apart from their stores, only
+ * tuning properties can be overridden.
  */
 public final class OwnIdentity implements ConnectorClientConfigOverridePolicy {
     private static final String KEYSTORE = "ssl.keystore.location";
@@ -26,11 +28,11 @@ public final class OwnIdentity implements ConnectorClientConfigOverridePolicy {
             "max.poll.interval.ms", "max.poll.records", "max.request.size", "receive.buffer.bytes",
             "request.timeout.ms", "send.buffer.bytes", "session.timeout.ms");
 
-    private final Map<String, String> workers = new HashMap<>();
+    private final Map<String, String> workerStores = new HashMap<>();
 
     @Override
     public void configure(Map<String, ?> configs) {
-        STORES.forEach(name -> workers.put(name, String.valueOf(configs.get(name))));
+        STORES.forEach(name -> workerStores.put(name, String.valueOf(configs.get(name))));
     }
 
     @Override
@@ -38,23 +40,31 @@ public final class OwnIdentity implements ConnectorClientConfigOverridePolicy {
         Map<String, Object> overrides = new HashMap<>(request.clientProps());
         overrides.putIfAbsent(KEYSTORE, "");
         return overrides.entrySet().stream()
-                .map(item -> judged(request, item.getKey(), item.getValue()))
+                .map(entry -> validateOverride(request, entry.getKey(), entry.getValue()))
                 .collect(Collectors.toList());
     }
 
-    private ConfigValue judged(ConnectorClientConfigRequest request, String name, Object value) {
+    private ConfigValue validateOverride(
+            ConnectorClientConfigRequest request, String name, Object value) {
         String connector = request.connectorName();
-        String property = request.clientType().name().toLowerCase(Locale.ROOT) + ".override." + name;
-        ConfigValue item = new ConfigValue(name, value, List.of(), new ArrayList<>());
+        String property =
+                request.clientType().name().toLowerCase(Locale.ROOT) + ".override." + name;
+        ConfigValue result = new ConfigValue(name, value, List.of(), new ArrayList<>());
         if (STORES.contains(name)) {
-            String own = workers.get(name).replaceFirst("/[^/.-]+(?=[^/]*$)", Matcher.quoteReplacement("/connector-" + connector));
-            if (!own.equals(value)) {
-                item.addErrorMessage(property + " must be the connector's own store, " + own);
+            String ownStore =
+                    workerStores
+                            .get(name)
+                            .replaceFirst(
+                                    "/[^/.-]+(?=[^/]*$)",
+                                    Matcher.quoteReplacement("/connector-" + connector));
+            if (!ownStore.equals(value)) {
+                result.addErrorMessage(
+                        property + " must be the connector's own store, " + ownStore);
             }
         } else if (!HARMLESS.contains(name)) {
-            item.addErrorMessage(property + " is refused: only client tuning can be overridden");
+            result.addErrorMessage(property + " is refused: only client tuning can be overridden");
         }
-        return item;
+        return result;
     }
 
     @Override

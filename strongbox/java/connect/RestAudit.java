@@ -8,9 +8,12 @@ import javax.ws.rs.container.ContainerResponseContext;
 import javax.ws.rs.container.ContainerResponseFilter;
 import javax.ws.rs.core.Context;
 
-/** Writes an audit event for each change, validation and refusal at the REST API; never a request's body. */
+/**
+ * Writes an audit event for each change, validation and refusal at Connect's REST API. A request's
+ * body is never logged.
+ */
 public final class RestAudit implements ContainerResponseFilter {
-    /** Properties of a request, which RestGate sets. */
+    /** Names of the request properties that RestGate sets. */
     static final String CALLER = "strongbox.caller";
     static final String CONNECTOR = "strongbox.connector";
     static final String REFUSED = "strongbox.refused";
@@ -41,29 +44,50 @@ public final class RestAudit implements ContainerResponseFilter {
         if (!(request.getProperty(CALLER) instanceof RestCallers.Caller caller)) {
             return;
         }
-        // Connect itself refuses a configuration with 400, and a forged request of a worker with 403.
-        boolean allowed = request.getProperty(REFUSED) == null && !List.of(400, 403).contains(response.getStatus());
+        // Connect itself refuses a configuration with 400, and a forged request of a worker with
+        // 403.
+        boolean allowed =
+                request.getProperty(REFUSED) == null
+                        && !List.of(400, 403).contains(response.getStatus());
         List<String> path = RestGate.segments(request);
-        String inPath = path.size() > 1 && path.get(0).equals("connectors") ? path.get(1) : "";
-        String rest = RestGate.action(request);
-        boolean reads = RestGate.isRead(request);
-        boolean validates = RestGate.isValidation(request);
-        // Workers hand task configurations to their leader, have it fence old tasks, and validate for
-        // dry runs. An operator's validation is logged: it can send a connector's secret to any host.
-        boolean routine = caller.role() == RestCallers.Role.WORKER && (validates || rest.matches("/(tasks|fence)"));
-        if (allowed && (reads || routine)) {
+        String connectorInPath =
+                path.size() > 1 && path.get(0).equals("connectors") ? path.get(1) : "";
+        String action = RestGate.action(request);
+        boolean isRead = RestGate.isRead(request);
+        boolean isValidation = RestGate.isValidation(request);
+        // Workers hand task configurations to their leader, have it fence old tasks, and validate
+        // for dry runs. An operator's validation is logged: it can send a connector's secret to any
+        // host.
+        boolean isRoutine =
+                caller.role() == RestCallers.Role.WORKER
+                        && (isValidation || action.matches("/(tasks|fence)"));
+        if (allowed && (isRead || isRoutine)) {
             return;
         }
-        String name = reads ? "DescribeConnector"
-                : validates ? "ValidateConnectorConfig"
-                : rest.matches("/tasks/.*/restart") ? "RestartTask"
-                : CHANGES.getOrDefault(request.getMethod() + " " + rest, "AlterConnector");
-        String operation = reads || validates ? "DESCRIBE"
-                : name.equals("CreateConnector") ? "CREATE"
-                : name.equals("DeleteConnector") ? "DELETE" : "ALTER";
-        String connector = request.getProperty(CONNECTOR) instanceof String given ? given : inPath;
+        String requestName = isRead ? "DescribeConnector"
+                : isValidation ? "ValidateConnectorConfig"
+                : action.matches("/tasks/.*/restart") ? "RestartTask"
+                : CHANGES.getOrDefault(request.getMethod() + " " + action, "AlterConnector");
+        String operation = isRead || isValidation ? "DESCRIBE"
+                : requestName.equals("CreateConnector") ? "CREATE"
+                : requestName.equals("DeleteConnector") ? "DELETE" : "ALTER";
+        String connector =
+                request.getProperty(CONNECTOR) instanceof String fromRequest
+                        ? fromRequest
+                        : connectorInPath;
         String agent = request.getHeaderString("User-Agent");
-        log.record(List.of(new Use(caller.principal(), "REST", servlet.getRemoteAddr().replaceAll("[\\[\\]]", ""),
-                Uses.cut(agent == null ? "" : agent), "", name, operation, "CONNECTOR", Uses.cut(connector), allowed)));
+        log.record(
+                List.of(
+                        new AccessEvent(
+                                caller.principal(),
+                                "REST",
+                                servlet.getRemoteAddr().replaceAll("[\\[\\]]", ""),
+                                UsageTracker.truncate(agent == null ? "" : agent),
+                                "",
+                                requestName,
+                                operation,
+                                "CONNECTOR",
+                                UsageTracker.truncate(connector),
+                                allowed)));
     }
 }

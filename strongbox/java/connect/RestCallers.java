@@ -8,43 +8,53 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * Who may call the REST API. The files are read for each request, so a change applies at once, also
- * on open connections. roles/connect/operators.py writes them.
+ * Maps a client certificate's subject to its role at Connect's REST API.
+ *
+ * <p>The files are read for each request, so a change applies at once, also on open connections.
+ * roles/connect/operators.py writes them.
  */
 final class RestCallers {
     enum Role { NONE, VIEWER, OPERATOR, WORKER }
 
-    /** @param refusal why the role is NONE. */
+    /** An identified client; {@code refusal} says why its role is NONE. */
     record Caller(String principal, Role role, String refusal) {}
 
-    private static final Pattern SUBJECT = Pattern.compile("CN=([A-Za-z0-9._-]+),OU=([a-z]+),O=[^,]+");
+    private static final Pattern SUBJECT =
+            Pattern.compile("CN=([A-Za-z0-9._-]+),OU=([a-z]+),O=[^,]+");
 
-    private final Path list;
+    private final Path operatorsFile;
 
-    RestCallers(Path list) {
-        this.list = list;
+    RestCallers(Path operatorsFile) {
+        this.operatorsFile = operatorsFile;
     }
 
-    /** @param subject of a certificate that the TLS handshake has verified, in RFC 2253 form. */
+    /**
+     * Returns the principal and role of a client.
+     *
+     * @param subject of a certificate that the TLS handshake has verified, in RFC 2253 form.
+     */
     Caller identify(String subject) {
-        Matcher found = SUBJECT.matcher(subject);
-        String unit = found.matches() ? found.group(2) : "";
-        String principal = unit.isEmpty() ? subject : found.group(1) + "@" + unit;
+        Matcher match = SUBJECT.matcher(subject);
+        String unit = match.matches() ? match.group(2) : "";
+        String principal = unit.isEmpty() ? subject : match.group(1) + "@" + unit;
         if (unit.equals("workers")) {
             return new Caller(principal, Role.WORKER, "");
         }
         if (!unit.equals("operators")) {
             return new Caller(principal, Role.NONE, "only operators and workers may ask");
         }
-        // Not !exists: a file that cannot be examined counts as being there.
-        if (!Files.notExists(list.resolveSibling("revoked-" + principal))) {
+        // Not !exists: a revocation file that cannot be examined counts as present.
+        if (!Files.notExists(operatorsFile.resolveSibling("revoked-" + principal))) {
             return new Caller(principal, Role.NONE, principal + " is revoked");
         }
         List<String> lines;
         try {
-            lines = Files.readAllLines(list);
+            lines = Files.readAllLines(operatorsFile);
         } catch (IOException unreadable) {
-            return new Caller(principal, Role.NONE, "the list of operators cannot be read: run deploys/site.py");
+            return new Caller(
+                    principal,
+                    Role.NONE,
+                    "the list of operators cannot be read: run deploys/site.py");
         }
         if (lines.contains("operator " + principal)) {
             return new Caller(principal, Role.OPERATOR, "");
@@ -52,7 +62,11 @@ final class RestCallers {
         if (lines.contains("viewer " + principal)) {
             return new Caller(principal, Role.VIEWER, "");
         }
-        return new Caller(principal, Role.NONE, principal
-                + " is not a super user: add it to connect_operators or connect_viewers, and run deploys/site.py");
+        return new Caller(
+                principal,
+                Role.NONE,
+                principal
+                        + " is not a super user: add it to connect_operators or "
+                        + "connect_viewers, and run deploys/site.py");
     }
 }

@@ -36,15 +36,15 @@ import strongbox.RestCallers.Caller;
 import strongbox.RestCallers.Role;
 
 /**
- * Authorizes and audits the requests to Connect's REST API, and has its port present renewed
- * certificates without a restart.
+ * Authorizes and audits the requests to Connect's REST API, and reloads the port's certificates
+ * without a restart.
  */
 public final class RestGate implements ConnectRestExtension {
     private static final Logger LOG = LoggerFactory.getLogger(RestGate.class);
     private static final ObjectMapper JSON = new ObjectMapper();
 
-    private final Map<String, Object> tls = new HashMap<>();
-    // Nobody else holds it, and what nobody holds takes over no new stores.
+    private final Map<String, Object> tlsConfigs = new HashMap<>();
+    // RenewedTls refers to its instances only weakly: without this field, reloading would stop.
     private Stores stores;
     private RestCallers callers;
     private ConnectorRules rules;
@@ -52,17 +52,23 @@ public final class RestGate implements ConnectRestExtension {
 
     @Override
     public void configure(Map<String, ?> configs) {
-        for (String name : List.of("protocol", "keystore.type", "keystore.location", "truststore.type",
-                "truststore.location")) {
-            tls.put("ssl." + name, configs.get("listeners.https.ssl." + name));
+        for (String name :
+                List.of(
+                        "protocol",
+                        "keystore.type",
+                        "keystore.location",
+                        "truststore.type",
+                        "truststore.location")) {
+            tlsConfigs.put("ssl." + name, configs.get("listeners.https.ssl." + name));
         }
-        // Kafka 4 asks for these. Stores are tried with them; the port itself has its own.
-        tls.put("ssl.cipher.suites", List.of());
-        tls.put("ssl.enabled.protocols", List.of());
+        // Kafka 4 requires these. They only serve to test new stores; the port has its own
+        // settings.
+        tlsConfigs.put("ssl.cipher.suites", List.of());
+        tlsConfigs.put("ssl.enabled.protocols", List.of());
         callers = new RestCallers(Path.of((String) configs.get("strongbox.operators")));
         rules = new ConnectorRules(
                 Path.of((String) configs.get("strongbox.secrets")),
-                Path.of((String) tls.get("ssl.keystore.location")).getParent());
+                Path.of((String) tlsConfigs.get("ssl.keystore.location")).getParent());
         audit = new AuditLog(configs);
     }
 
@@ -72,21 +78,33 @@ public final class RestGate implements ConnectRestExtension {
         context.configurable().register(new Gate(callers));
         context.configurable().register(new Configurations(rules));
         context.configurable().register(new RestAudit(audit));
-        context.configurable().register(new AbstractContainerLifecycleListener() {
-            @Override
-            public void onStartup(Container container) {
-                var servlet = ((ServletContainer) container).getServletContext();
-                Server server = ServletContextHandler.getServletContextHandler(servlet).getServer();
-                stores = new Stores(server);
-                stores.configure(tls);
-                try {
-                    // Tells `strongbox revoke` that this process honours revocations.
-                    Files.writeString(Path.of(System.getenv("RUNTIME_DIRECTORY"), "checks-operators"), "");
-                } catch (IOException unwritable) {
-                    LOG.warn("`strongbox revoke` will report this worker as outdated", unwritable);
-                }
-            }
-        });
+        context.configurable()
+                .register(
+                        new AbstractContainerLifecycleListener() {
+                            @Override
+                            public void onStartup(Container container) {
+                                var servlet = ((ServletContainer) container).getServletContext();
+                                Server server =
+                                        ServletContextHandler.getServletContextHandler(servlet)
+                                                .getServer();
+                                stores = new Stores(server);
+                                stores.configure(tlsConfigs);
+                                try {
+                                    // Tells `strongbox revoke` that this process honours
+                                    // revocations.
+                                    Files.writeString(
+                                            Path.of(
+                                                    System.getenv("RUNTIME_DIRECTORY"),
+                                                    "checks-operators"),
+                                            "");
+                                } catch (IOException unwritable) {
+                                    LOG.warn(
+                                            "`strongbox revoke` will report this worker "
+                                                    + "as outdated",
+                                            unwritable);
+                                }
+                            }
+                        });
     }
 
     @Override
@@ -99,7 +117,10 @@ public final class RestGate implements ConnectRestExtension {
         audit.close();
     }
 
-    /** The port's CA also signs for Prometheus, brokers and operators who may not use Connect. */
+    /**
+     * Rejects callers without a role, and changes by viewers. TLS alone is not enough: the port's
+     * CA also signs for Prometheus, brokers and operators who may not use Connect.
+     */
     @PreMatching
     private static final class Gate implements ContainerRequestFilter {
         private final RestCallers callers;
@@ -110,9 +131,15 @@ public final class RestGate implements ConnectRestExtension {
 
         @Override
         public void filter(ContainerRequestContext request) {
-            var chain = (X509Certificate[]) request.getProperty("javax.servlet.request.X509Certificate");
-            Caller caller = callers.identify(
-                    chain == null ? "" : chain[0].getSubjectX500Principal().getName(X500Principal.RFC2253));
+            var chain =
+                    (X509Certificate[])
+                            request.getProperty("javax.servlet.request.X509Certificate");
+            Caller caller =
+                    callers.identify(
+                            chain == null
+                                    ? ""
+                                    : chain[0].getSubjectX500Principal()
+                                            .getName(X500Principal.RFC2253));
             request.setProperty(RestAudit.CALLER, caller);
             if (caller.role() == Role.NONE) {
                 refuse(request, caller.refusal());
@@ -125,7 +152,7 @@ public final class RestGate implements ConnectRestExtension {
     /** Applies ConnectorRules to every request that carries a connector's configuration. */
     private static final class Configurations implements ContainerRequestFilter {
         private static final boolean KAFKA_3 = Response.class.getName().startsWith("javax");
-        private static final List<String> OF_TASKS = List.of("/tasks", "/tasks-config");
+        private static final List<String> TASK_PATHS = List.of("/tasks", "/tasks-config");
 
         private final ConnectorRules rules;
 
@@ -137,34 +164,41 @@ public final class RestGate implements ConnectRestExtension {
         public void filter(ContainerRequestContext request) throws IOException {
             if (isRead(request)) {
                 // Connect masks a secret only in the property that referred to it, not in a copy.
-                if (caller(request).role() == Role.VIEWER && OF_TASKS.contains(action(request))) {
-                    refuse(request, caller(request).principal()
-                            + " is in connect_viewers, and a task's configuration can contain secrets");
+                if (caller(request).role() == Role.VIEWER && TASK_PATHS.contains(action(request))) {
+                    refuse(
+                            request,
+                            caller(request).principal()
+                                    + " is in connect_viewers, and a task's configuration "
+                                    + "can contain secrets");
                 }
                 return;
             }
-            byte[] sent = request.getEntityStream().readAllBytes();
+            byte[] rawBody = request.getEntityStream().readAllBytes();
             JsonNode body;
             try {
-                body = JSON.readTree(sent);
+                body = JSON.readTree(rawBody);
             } catch (JsonProcessingException invalid) {
                 refuse(request, 400, "the request's body is not valid JSON");
                 return;
             }
             // Connect then reads exactly the configuration that was checked. A worker's list of
             // tasks must keep its bytes, as they are signed.
-            request.setEntityStream(new ByteArrayInputStream(body.isObject() ? JSON.writeValueAsBytes(body) : sent));
-            String inPath = request.getUriInfo().getPathParameters().getFirst("connector");
-            String connector = inPath == null ? body.path("name").asText().trim() : inPath;
+            request.setEntityStream(
+                    new ByteArrayInputStream(
+                            body.isObject() ? JSON.writeValueAsBytes(body) : rawBody));
+            String connectorInPath = request.getUriInfo().getPathParameters().getFirst("connector");
+            String connector =
+                    connectorInPath == null ? body.path("name").asText().trim() : connectorInPath;
             request.setProperty(RestAudit.CONNECTOR, connector);
-            // In Kafka 3 the response has resolved secrets, CVE-2026-116593. Workers have these in files.
+            // Kafka 3's response contains resolved secrets (CVE-2026-116593). Workers may still
+            // validate, as they have those secrets in files.
             if (KAFKA_3 && isValidation(request) && caller(request).role() != Role.WORKER) {
                 refuse(request, "with this release the answer would have secrets in clear");
                 return;
             }
-            rules.refusal(connector, body)
-                    .or(() -> rules.refusal(connector, body.path("config")))
-                    .ifPresent(why -> refuse(request, why));
+            rules.findViolation(connector, body)
+                    .or(() -> rules.findViolation(connector, body.path("config")))
+                    .ifPresent(reason -> refuse(request, reason));
         }
     }
 
@@ -172,41 +206,57 @@ public final class RestGate implements ConnectRestExtension {
         return List.of("GET", "HEAD").contains(request.getMethod());
     }
 
-    /** The path as Jersey matches it: decoded, without matrix parameters and empty segments. */
+    /**
+     * Returns the path as Jersey matches it: decoded, without matrix parameters and empty segments.
+     */
     static List<String> segments(ContainerRequestContext request) {
         return request.getUriInfo().getPathSegments().stream()
                 .map(PathSegment::getPath).filter(segment -> !segment.isEmpty()).toList();
     }
 
-    /** What follows a connector's name in the path, such as {@code /pause}. */
+    /** Returns the part of the path after the connector's name, such as {@code /pause}. */
     static String action(ContainerRequestContext request) {
-        return segments(request).stream().skip(2).map(segment -> "/" + segment).collect(Collectors.joining());
+        return segments(request).stream()
+                .skip(2)
+                .map(segment -> "/" + segment)
+                .collect(Collectors.joining());
     }
 
     static boolean isValidation(ContainerRequestContext request) {
         return request.getUriInfo().getMatchedResources().stream()
-                .anyMatch(one -> one.getClass().getSimpleName().startsWith("ConnectorPlugins"));
+                .anyMatch(
+                        resource ->
+                                resource.getClass().getSimpleName().startsWith("ConnectorPlugins"));
     }
 
     private static Caller caller(ContainerRequestContext request) {
         return (Caller) request.getProperty(RestAudit.CALLER);
     }
 
-    private static void refuse(ContainerRequestContext request, String why) {
-        refuse(request, 403, why);
+    private static void refuse(ContainerRequestContext request, String reason) {
+        refuse(request, 403, reason);
     }
 
-    private static void refuse(ContainerRequestContext request, int status, String why) {
-        String asked = request.getMethod() + " " + request.getUriInfo().getPath(false);
-        LOG.warn("Refused {} of {}: {}", asked, caller(request).principal(), why.replaceAll("\\p{Cntrl}", " "));
-        request.setProperty(RestAudit.REFUSED, why);
-        request.abortWith(Response.status(status)
-                .type("application/json")
-                .entity(JSON.createObjectNode().put("error_code", status).put("message", why).toString())
-                .build());
+    private static void refuse(ContainerRequestContext request, int status, String reason) {
+        String requestLine = request.getMethod() + " " + request.getUriInfo().getPath(false);
+        LOG.warn(
+                "Refused {} of {}: {}",
+                requestLine,
+                caller(request).principal(),
+                reason.replaceAll("\\p{Cntrl}", " "));
+        request.setProperty(RestAudit.REFUSED, reason);
+        request.abortWith(
+                Response.status(status)
+                        .type("application/json")
+                        .entity(
+                                JSON.createObjectNode()
+                                        .put("error_code", status)
+                                        .put("message", reason)
+                                        .toString())
+                        .build());
     }
 
-    /** Jetty opens the port's stores itself, and once. */
+    /** Passes renewed stores on to Jetty, which otherwise opens the port's stores only once. */
     private static final class Stores extends RenewedTls {
         private final Server server;
 
@@ -215,21 +265,21 @@ public final class RestGate implements ConnectRestExtension {
         }
 
         @Override
-        synchronized void use(DefaultSslEngineFactory next) throws GeneralSecurityException {
-            super.use(next);
-            String password = password(configs()).value();
+        synchronized void activate(DefaultSslEngineFactory next) throws GeneralSecurityException {
+            super.activate(next);
+            String password = readStorePassword(configs()).value();
             Stream.of(server.getConnectors())
                     .map(connector -> connector.getConnectionFactory(SslConnectionFactory.class))
-                    .filter(found -> found != null)
-                    .forEach(found -> renew(found.getSslContextFactory(), password));
+                    .filter(factory -> factory != null)
+                    .forEach(factory -> reloadStores(factory.getSslContextFactory(), password));
         }
 
-        private static void renew(SslContextFactory port, String password) {
+        private static void reloadStores(SslContextFactory port, String password) {
             try {
-                port.reload(same -> {
-                    same.setKeyStorePassword(password);
-                    same.setKeyManagerPassword(password);
-                    same.setTrustStorePassword(password);
+                port.reload(factory -> {
+                    factory.setKeyStorePassword(password);
+                    factory.setKeyManagerPassword(password);
+                    factory.setTrustStorePassword(password);
                 });
             } catch (Exception unusable) {
                 throw new IllegalStateException(unusable);

@@ -14,50 +14,61 @@ import org.apache.kafka.common.metrics.MetricsReporter;
 import org.apache.kafka.server.metrics.KafkaYammerMetrics;
 
 /**
- * Writes what a worker of Kafka Connect measures of its connectors and their tasks into a file for
- * node_exporter.
+ * Writes a Kafka Connect worker's connector and task metrics to a file for node_exporter.
  *
- * <p>Each of a worker's Kafka clients makes a reporter too, so all write together.
+ * <p>Each of a worker's Kafka clients creates a reporter too, so all instances share one registry
+ * and one writer.
  */
 public final class WorkerMetrics implements MetricsReporter {
-    private static final Map<MetricName, KafkaMetric> ALL = new ConcurrentHashMap<>();
-    private static final int WRITES_S = 15;
-    private static ScheduledExecutorService clock;
+    private static final Map<MetricName, KafkaMetric> METRICS = new ConcurrentHashMap<>();
+    private static final int WRITE_INTERVAL_S = 15;
+    private static ScheduledExecutorService scheduler;
 
     @Override
     public void configure(Map<String, ?> configs) {
-        begin(Path.of((String) configs.get("strongbox.metrics")));
+        startWriter(Path.of((String) configs.get("strongbox.metrics")));
     }
 
-    private static synchronized void begin(Path file) {
-        if (clock == null) {
-            clock = Executors.newSingleThreadScheduledExecutor(work -> {
-                Thread made = new Thread(work, "strongbox-metrics");
-                made.setDaemon(true);
-                return made;
+    private static synchronized void startWriter(Path file) {
+        if (scheduler == null) {
+            scheduler = Executors.newSingleThreadScheduledExecutor(task -> {
+                Thread thread = new Thread(task, "strongbox-metrics");
+                thread.setDaemon(true);
+                return thread;
             });
-            clock.scheduleWithFixedDelay(() -> write(file), 1, WRITES_S, TimeUnit.SECONDS);
+            scheduler.scheduleWithFixedDelay(
+                    () -> write(file), 1, WRITE_INTERVAL_S, TimeUnit.SECONDS);
         }
     }
 
     private static void write(Path file) {
-        var found = new Metrics.Found();
-        ALL.forEach((name, metric) -> found.read(name.tags(), () -> {
-            String of = name.group().replaceFirst("^connect-", "").replaceFirst("-metrics$", "");
-            String full = "kafka_connect_" + of + "_" + name.name();
+        var samples = new Metrics.Found();
+        METRICS.forEach((name, metric) -> samples.collect(name.tags(), () -> {
+            String group = name.group().replaceFirst("^connect-", "").replaceFirst("-metrics$", "");
+            String fullName = "kafka_connect_" + group + "_" + name.name();
             Object value = metric.metricValue();
             if (value instanceof Number number) {
-                found.add(full, name.tags(), number.doubleValue());
+                samples.add(fullName, name.tags(), number.doubleValue());
             } else if (name.name().equals("status")) {
                 Map<String, String> labels = new HashMap<>(name.tags());
                 labels.put("status", String.valueOf(value));
-                found.add(full, labels, 1);
+                samples.add(fullName, labels, 1);
             }
         }));
         // The counters of AuditLog, named as on brokers.
-        KafkaYammerMetrics.defaultRegistry().allMetrics().forEach((name, metric) ->
-                found.add(name.getGroup() + "_" + name.getType() + "_" + name.getName(), Map.of(), metric));
-        found.write(file);
+        KafkaYammerMetrics.defaultRegistry()
+                .allMetrics()
+                .forEach(
+                        (name, metric) ->
+                                samples.add(
+                                        name.getGroup()
+                                                + "_"
+                                                + name.getType()
+                                                + "_"
+                                                + name.getName(),
+                                        Map.of(),
+                                        metric));
+        samples.write(file);
     }
 
     @Override
@@ -67,14 +78,16 @@ public final class WorkerMetrics implements MetricsReporter {
 
     @Override
     public void metricChange(KafkaMetric metric) {
-        if (metric.metricName().group().matches("connect.*|(source|sink)-task-metrics|task-error-metrics")) {
-            ALL.put(metric.metricName(), metric);
+        if (metric.metricName()
+                .group()
+                .matches("connect.*|(source|sink)-task-metrics|task-error-metrics")) {
+            METRICS.put(metric.metricName(), metric);
         }
     }
 
     @Override
     public void metricRemoval(KafkaMetric metric) {
-        ALL.remove(metric.metricName(), metric);
+        METRICS.remove(metric.metricName(), metric);
     }
 
     @Override

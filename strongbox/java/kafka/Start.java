@@ -10,31 +10,38 @@ import org.apache.kafka.common.config.ConfigTransformerResult;
 import org.apache.kafka.common.protocol.Readable;
 
 /**
- * Starts the program that its first argument names, with classes of ours in place of Kafka's.
+ * Launches the main class that its first argument names, after loading strongbox's replacements for
+ * Kafka classes.
  *
- * <p>On the class path these would have to come before Kafka's jars, and Java would then use no archive of
- * the classes in them.
+ * <p>On the class path the replacements would have to come before Kafka's jars, and Java would then
+ * use no class data sharing archive for the classes in those jars.
  */
 public final class Start {
-    /** Of each package that has some, one that stays Kafka's. */
-    private static final List<Class<?>> BESIDE = List.of(ConfigTransformerResult.class, Readable.class);
+    /**
+     * For each package with a replacement, a class that is not replaced and gives access to the
+     * package.
+     */
+    private static final List<Class<?>> PACKAGE_ANCHORS =
+            List.of(ConfigTransformerResult.class, Readable.class);
 
-    public static void main(String[] words) throws Throwable {
-        Path here = Path.of(Start.class.getProtectionDomain().getCodeSource().getLocation().toURI());
-        for (Class<?> beside : BESIDE) {
-            Path ours = here.resolve(beside.getPackageName().replace('.', '/'));
-            if (!Files.exists(ours)) {
-                continue; // this release needs none
+    public static void main(String[] arguments) throws Throwable {
+        Path classesFolder =
+                Path.of(Start.class.getProtectionDomain().getCodeSource().getLocation().toURI());
+        for (Class<?> anchor : PACKAGE_ANCHORS) {
+            Path replacements = classesFolder.resolve(anchor.getPackageName().replace('.', '/'));
+            if (!Files.exists(replacements)) {
+                continue; // this Kafka release needs no replacement
             }
-            MethodHandles.Lookup kafka = MethodHandles.privateLookupIn(beside, MethodHandles.lookup());
-            try (DirectoryStream<Path> classes = Files.newDirectoryStream(ours)) {
-                for (Path one : classes) {
-                    kafka.defineClass(Files.readAllBytes(one));
+            MethodHandles.Lookup lookup =
+                    MethodHandles.privateLookupIn(anchor, MethodHandles.lookup());
+            try (DirectoryStream<Path> classes = Files.newDirectoryStream(replacements)) {
+                for (Path classFile : classes) {
+                    lookup.defineClass(Files.readAllBytes(classFile));
                 }
             }
         }
-        Class.forName(words[0])
+        Class.forName(arguments[0])
                 .getMethod("main", String[].class)
-                .invoke(null, (Object) Arrays.copyOfRange(words, 1, words.length));
+                .invoke(null, (Object) Arrays.copyOfRange(arguments, 1, arguments.length));
     }
 }

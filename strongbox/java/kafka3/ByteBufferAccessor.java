@@ -6,15 +6,16 @@ import org.apache.kafka.common.protocol.types.RawTaggedField;
 import org.apache.kafka.common.utils.ByteUtils;
 
 /**
- * In place of Kafka's own: as it, but for the limits that Kafka 4.4 has for what a request says of its
- * length.
+ * Replaces Kafka 3.9's class of this name, adding Kafka 4.4's limits on the lengths that a request
+ * declares.
  *
- * <p>Kafka 3.9 takes memory for as many elements as it says (CVE-2026-111108), and for any number of
- * unknown fields (CVE-2026-111115), also before it knows who sent it.
+ * <p>Kafka 3.9 allocates memory for as many elements as a request declares (CVE-2026-111108), and
+ * for any number of unknown tagged fields (CVE-2026-111115), even before the sender is
+ * authenticated.
  */
 public class ByteBufferAccessor implements Readable, Writable {
-    private static final int MOST_ELEMENTS = 1_000_000;
-    private static final int MOST_UNKNOWN = 10_000;
+    private static final int MAX_ELEMENTS = 1_000_000;
+    private static final int MAX_UNKNOWN_FIELDS = 10_000;
 
     private final ByteBuffer buf;
 
@@ -22,18 +23,22 @@ public class ByteBufferAccessor implements Readable, Writable {
         this.buf = buf;
     }
 
-    /** Nobody asks for more than whether there is any, but who reads an array, for its longest. */
+    /**
+     * Returns the remaining bytes, capped. Code that reads an array uses the value as the array's
+     * maximum length; other callers only test whether any bytes remain.
+     */
     @Override
     public int remaining() {
-        return Math.min(buf.remaining(), MOST_ELEMENTS);
+        return Math.min(buf.remaining(), MAX_ELEMENTS);
     }
 
     @Override
-    public List<RawTaggedField> readUnknownTaggedField(List<RawTaggedField> before, int tag, int size) {
-        if (before != null && before.size() >= MOST_UNKNOWN) {
-            throw new RuntimeException("More than " + MOST_UNKNOWN + " unknown fields");
+    public List<RawTaggedField> readUnknownTaggedField(
+            List<RawTaggedField> unknowns, int tag, int size) {
+        if (unknowns != null && unknowns.size() >= MAX_UNKNOWN_FIELDS) {
+            throw new RuntimeException("More than " + MAX_UNKNOWN_FIELDS + " unknown fields");
         }
-        return Readable.super.readUnknownTaggedField(before, tag, size);
+        return Readable.super.readUnknownTaggedField(unknowns, tag, size);
     }
 
     @Override
@@ -64,18 +69,19 @@ public class ByteBufferAccessor implements Readable, Writable {
     @Override
     public byte[] readArray(int length) {
         if (length > buf.remaining()) {
-            throw new RuntimeException(length + " bytes were to come, and " + buf.remaining() + " are there");
+            throw new RuntimeException(
+                    length + " bytes were to come, and " + buf.remaining() + " are there");
         }
-        byte[] read = new byte[length];
-        buf.get(read);
-        return read;
+        byte[] bytes = new byte[length];
+        buf.get(bytes);
+        return bytes;
     }
 
     @Override
     public ByteBuffer readByteBuffer(int length) {
-        ByteBuffer read = buf.slice().limit(length);
+        ByteBuffer bytes = buf.slice().limit(length);
         buf.position(buf.position() + length);
-        return read;
+        return bytes;
     }
 
     @Override

@@ -4,10 +4,10 @@ import java.util.Map;
 import org.apache.kafka.common.config.provider.ConfigProvider;
 
 /**
- * In place of Kafka's own: values that refer to a file or variable stay as they are.
+ * Replaces Kafka 3.9's class of this name, leaving references to files and variables unresolved.
  *
- * <p>Kafka 3.9 reads what a request refers to before it asks whether the sender may change anything,
- * and its refusal can quote it (CVE-2026-112375).
+ * <p>Kafka 3.9 resolves the references in a request before it checks whether the sender may alter
+ * anything, and its error message can quote the resolved value (CVE-2026-112375).
  */
 public class ConfigTransformer {
     public ConfigTransformer(Map<String, ConfigProvider> unused) {}

@@ -7,18 +7,19 @@ import java.util.stream.Collectors;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.ConsumerGroupListing;
 
-/** Groups that read topics. */
+/** Lists consumer groups for the lag metrics, with Kafka 3's admin API. */
 final class Groups {
     private Groups() {}
 
-    /** Those that commit how far they are. */
-    static Set<String> committing(Admin admin) throws ExecutionException, InterruptedException {
+    /** Returns the IDs of the groups that commit offsets. */
+    static Set<String> listCommittingGroups(Admin admin)
+            throws ExecutionException, InterruptedException {
         return admin.listConsumerGroups().valid().get().stream()
                 .map(ConsumerGroupListing::groupId).collect(Collectors.toSet());
     }
 
-    /** How far those are behind that share partitions, which only Kafka 4 has. */
-    static Map<String, Long> sharing(Admin admin) {
+    /** Returns no lag: only Kafka 4 has share groups. */
+    static Map<String, Long> fetchShareGroupLag(Admin admin) {
         return Map.of();
     }
 }

@@ -14,42 +14,46 @@ import org.apache.kafka.server.authorizer.Action;
 import org.apache.kafka.server.authorizer.AuthorizableRequestContext;
 import org.apache.kafka.server.authorizer.AuthorizationResult;
 
-/** Kafka's own rights, which ZooKeeper keeps, and a note of those that are used. */
+/**
+ * The authorizer for ZooKeeper mode: Kafka's {@code AclAuthorizer}, plus the audit log and a record
+ * of which ACLs are used.
+ */
 public final class RightsInZookeeper extends AclAuthorizer {
-    private final Uses uses = new Uses();
+    private final UsageTracker usage = new UsageTracker();
 
     @Override
     public void configure(Map<String, ?> configs) {
         super.configure(configs);
-        uses.configure(configs);
+        usage.configure(configs);
     }
 
     @Override
-    public List<AuthorizationResult> authorize(AuthorizableRequestContext context, List<Action> actions) {
-        return uses.judged(context, actions, super::authorize);
+    public List<AuthorizationResult> authorize(
+            AuthorizableRequestContext context, List<Action> actions) {
+        return usage.authorize(context, actions, super::authorize);
     }
 
     @Override
     public AuthorizationResult authorizeByResourceType(
-            AuthorizableRequestContext context, AclOperation operation, ResourceType kind) {
-        return uses.judged(super.authorizeByResourceType(context, operation, kind));
+            AuthorizableRequestContext context, AclOperation operation, ResourceType resourceType) {
+        return usage.authorize(super.authorizeByResourceType(context, operation, resourceType));
     }
 
     @Override
     public List<? extends CompletionStage<AclCreateResult>> createAcls(
-            AuthorizableRequestContext context, List<AclBinding> rights) {
-        return uses.given(context, rights, super.createAcls(context, rights));
+            AuthorizableRequestContext context, List<AclBinding> acls) {
+        return usage.auditCreatedAcls(context, acls, super.createAcls(context, acls));
     }
 
     @Override
     public List<? extends CompletionStage<AclDeleteResult>> deleteAcls(
-            AuthorizableRequestContext context, List<AclBindingFilter> rights) {
-        return uses.revoked(context, super.deleteAcls(context, rights));
+            AuthorizableRequestContext context, List<AclBindingFilter> filters) {
+        return usage.auditDeletedAcls(context, super.deleteAcls(context, filters));
     }
 
     @Override
     public void close() {
-        uses.close();
+        usage.close();
         super.close();
     }
 }

@@ -12,33 +12,50 @@ import org.apache.kafka.clients.admin.GroupListing;
 import org.apache.kafka.clients.admin.ListGroupsOptions;
 import org.apache.kafka.clients.admin.ListShareGroupOffsetsSpec;
 
-/** Groups that read topics. */
+/** Lists consumer groups and the lag of share groups for the metrics, with Kafka 4's admin API. */
 final class Groups {
     private Groups() {}
 
-    /** Those that commit how far they are: of consumers, and of the Streams protocol. */
-    static Set<String> committing(Admin admin) throws ExecutionException, InterruptedException {
-        Set<String> found = new HashSet<>(listed(admin, ListGroupsOptions.forConsumerGroups()));
-        found.addAll(listed(admin, ListGroupsOptions.forStreamsGroups()));
-        return found;
-    }
-
-    /** How many messages those are behind that share partitions. */
-    static Map<String, Long> sharing(Admin admin) throws ExecutionException, InterruptedException {
-        Set<String> groups = listed(admin, ListGroupsOptions.forShareGroups());
-        var offsets = admin.listShareGroupOffsets(groups.stream()
-                .collect(Collectors.toMap(group -> group, group -> new ListShareGroupOffsetsSpec())));
-        Map<String, Long> behind = new HashMap<>();
-        Metrics.told(groups, offsets::partitionsToOffsetInfo).forEach((group, partitions) ->
-                behind.put(group, partitions.values().stream()
-                        .filter(Objects::nonNull) // or nobody has read it yet
-                        .mapToLong(at -> at.lag().orElse(0L)).sum()));
-        return behind;
-    }
-
-    private static Set<String> listed(Admin admin, ListGroupsOptions kind)
+    /** Returns the IDs of the groups that commit offsets: consumer groups and Streams groups. */
+    static Set<String> listCommittingGroups(Admin admin)
             throws ExecutionException, InterruptedException {
-        return admin.listGroups(kind).valid().get().stream()
+        Set<String> groups =
+                new HashSet<>(listGroupIds(admin, ListGroupsOptions.forConsumerGroups()));
+        groups.addAll(listGroupIds(admin, ListGroupsOptions.forStreamsGroups()));
+        return groups;
+    }
+
+    /** Returns the lag of each share group in messages. */
+    static Map<String, Long> fetchShareGroupLag(Admin admin)
+            throws ExecutionException, InterruptedException {
+        Set<String> groups = listGroupIds(admin, ListGroupsOptions.forShareGroups());
+        var offsets =
+                admin.listShareGroupOffsets(
+                        groups.stream()
+                                .collect(
+                                        Collectors.toMap(
+                                                group -> group,
+                                                group -> new ListShareGroupOffsetsSpec())));
+        Map<String, Long> lagByGroup = new HashMap<>();
+        Metrics.awaitSuccessful(groups, offsets::partitionsToOffsetInfo)
+                .forEach(
+                        (group, partitions) ->
+                                lagByGroup.put(
+                                        group,
+                                        partitions.values().stream()
+                                                .filter(
+                                                        Objects
+                                                                ::nonNull) // null until the
+                                                                           // partition is first
+                                                                           // read
+                                                .mapToLong(offset -> offset.lag().orElse(0L))
+                                                .sum()));
+        return lagByGroup;
+    }
+
+    private static Set<String> listGroupIds(Admin admin, ListGroupsOptions options)
+            throws ExecutionException, InterruptedException {
+        return admin.listGroups(options).valid().get().stream()
                 .map(GroupListing::groupId).collect(Collectors.toSet());
     }
 }

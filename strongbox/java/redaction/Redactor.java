@@ -6,10 +6,10 @@ import java.util.regex.MatchResult;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Masks in a text what the rules find. */
+/** Masks the secrets that the redaction rules match in a text. */
 final class Redactor {
     private static final String MASK = "********";
-    // Some patterns take for ever on texts made for it, and whoever connects writes some of the log.
+    // Some patterns backtrack endlessly on crafted input, and any client controls part of the log.
     private static final int STEPS_PER_CHARACTER = 500;
 
     private static final Map<String, Pattern> PATTERNS = new LinkedHashMap<>();
@@ -23,8 +23,10 @@ final class Redactor {
     private Redactor() {}
 
     /**
-     * @throws RuntimeException or StackOverflowError when a rule could not look through the text;
-     *     nothing of it may be shown then.
+     * Returns the text with all matches of the rules masked.
+     *
+     * @throws RuntimeException or StackOverflowError when a rule could not scan the text; none of
+     *     the text may be shown then.
      */
     static String redact(String text) {
         for (Pattern pattern : PATTERNS.values()) {
@@ -33,43 +35,49 @@ final class Redactor {
         return text;
     }
 
-    /** @throws IllegalStateException naming a rule that does not do what its examples say. */
+    /**
+     * Tests each rule against its examples.
+     *
+     * @throws IllegalStateException naming a rule that fails one.
+     */
     static void check() {
         for (String[] example : Rules.HIDDEN) {
             if (mask(PATTERNS.get(example[0]), example[1]).contains(example[2])) {
-                throw new IllegalStateException("rule " + example[0] + " does not hide its example");
+                throw new IllegalStateException(
+                        "rule " + example[0] + " does not hide its example");
             }
         }
         for (String[] example : Rules.SPARED) {
             if (!mask(PATTERNS.get(example[0]), example[1]).equals(example[1])) {
-                throw new IllegalStateException("rule " + example[0] + " does not spare its example");
+                throw new IllegalStateException(
+                        "rule " + example[0] + " does not spare its example");
             }
         }
     }
 
     private static String mask(Pattern pattern, String text) {
         Matcher matcher = pattern.matcher(new Counted(text));
-        return matcher.find() ? matcher.replaceAll(Redactor::masked) : text;
+        return matcher.find() ? matcher.replaceAll(Redactor::replacementFor) : text;
     }
 
-    private static String masked(MatchResult found) {
-        String kept = found.groupCount() == 0 ? null : found.group(1);
-        return Matcher.quoteReplacement(kept == null ? MASK : kept + MASK);
+    private static String replacementFor(MatchResult match) {
+        String prefix = match.groupCount() == 0 ? null : match.group(1);
+        return Matcher.quoteReplacement(prefix == null ? MASK : prefix + MASK);
     }
 
-    /** A text that can be read only so many times. */
+    /** A text that throws after too many character reads, which bounds a pattern's running time. */
     private static final class Counted implements CharSequence {
         private final String text;
-        private long steps;
+        private long stepsLeft;
 
         Counted(String text) {
             this.text = text;
-            steps = (long) STEPS_PER_CHARACTER * (text.length() + 1);
+            stepsLeft = (long) STEPS_PER_CHARACTER * (text.length() + 1);
         }
 
         @Override
         public char charAt(int index) {
-            if (--steps < 0) {
+            if (--stepsLeft < 0) {
                 throw new IllegalStateException("a rule takes too long");
             }
             return text.charAt(index);

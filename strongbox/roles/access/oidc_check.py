@@ -51,7 +51,7 @@ def check_application_proofs(
     return CheckResult(findings, PassEvidence(len(applications), summary))
 
 
-class OidcApplications(HostRole):
+class OidcApplicationsRole(HostRole):
     """Adds the check ``oidc.applications`` to brokers whose OIDC listeners have applications."""
 
     checks = (APPLICATIONS,)
@@ -59,7 +59,7 @@ class OidcApplications(HostRole):
     @property
     def claims(self) -> Iterator[RoleCheck]:
         if self._proofs_by_listener:
-            yield RoleCheck(APPLICATIONS, self._judge)
+            yield RoleCheck(APPLICATIONS, self._check_application_proofs)
 
     @property
     def _proofs_by_listener(self) -> dict[str, Proof]:
@@ -70,7 +70,7 @@ class OidcApplications(HostRole):
             if item.provider and item.applications
         }
 
-    def _judge(self) -> CheckResult:
+    def _check_application_proofs(self) -> CheckResult:
         """Read the broker's list of OIDC applications and compare it with the declared proofs."""
         broker = self.here.brokers[self.here.name]
         try:

@@ -47,7 +47,7 @@ def build_desired_access(settings: AccessSettings, super_users: Collection[str])
     )
 
 
-class Access(HostRole):
+class AccessRole(HostRole):
     """Provides the desired topics, ACLs and quotas, and checks them and the revocations against
     Kafka.
     """

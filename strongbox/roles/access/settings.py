@@ -140,7 +140,7 @@ class PrincipalAcls(Settings):
     )
 
     @model_validator(mode="after")
-    def _usable(self) -> Self:
+    def _validate_acls(self) -> Self:
         """Raise ValueError if any of the declared ACLs is invalid."""
         self.rights("somebody")
         return self
@@ -297,7 +297,7 @@ class AccessSettings(RoleSettings):
     )
 
     @model_validator(mode="after")
-    def _agree(self) -> Self:
+    def _validate_deleted_topics(self) -> Self:
         """Reject an access_delete_topics entry that is invalid, internal or also in
         access_topics.
         """

@@ -1,5 +1,5 @@
-"""Parses the client usage that servers record (`Uses.java`), and derives the ACLs that it needs.
-Pure.
+"""Parses the client usage that servers record (`UsageTracker.java`), and derives the ACLs that it
+needs. Pure.
 """
 
 from __future__ import annotations

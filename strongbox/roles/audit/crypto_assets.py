@@ -8,11 +8,11 @@ from dataclasses import replace
 from strongbox.compliance.crypto_assets import Asset, KeyKind, ProtocolAsset
 from strongbox.engine.host_role import HostRole
 from strongbox.roles.audit import files
-from strongbox.roles.audit.role import Audit
+from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.tls.crypto_assets import make_certificate_asset
 
 
-class SiemAssets(HostRole):
+class SiemAssetsRole(HostRole):
     @property
     def assets(self) -> Iterator[Asset]:
         settings = self.here.node.audit
@@ -27,7 +27,7 @@ class SiemAssets(HostRole):
             family="tls",
         )
         if settings.identity:  # otherwise its certificate is in one of the host's keystores
-            host = self.here.get_role(Audit).host
+            host = self.here.get_role(AuditRole).host
             asset = make_certificate_asset(
                 files.load_siem_client_certificate(host), "SIEM client certificate",
                 "mTLS to the SIEM",

@@ -54,7 +54,7 @@ IDENTITY = Check(
 )
 
 
-class Audit(HostRole):
+class AuditRole(HostRole):
     """Installs and starts a host's audit log and forwarder, and declares their checks."""
 
     checks = (WRITTEN, CHAIN, SENT, ARRIVES, KEPT, IDENTITY)
@@ -80,7 +80,7 @@ class Audit(HostRole):
     def start(self) -> None:
         if self.here.name not in self.here.idle_controllers:
             deploy.start_forwarder(self.host)
-        for line in self._impersonates() if self._may_share_ca else ():
+        for line in self._find_impersonation_risk() if self._may_share_ca else ():
             logger.warning(f"{self.here.name}: {line}")
 
     @property
@@ -91,7 +91,7 @@ class Audit(HostRole):
             bool(node.audit.siem and node.audit.identity) and node.tls.client_issuer == "external"
         )
 
-    def _impersonates(self) -> list[str]:
+    def _find_impersonation_risk(self) -> list[str]:
         """Return a finding if the forwarder's certificate is a valid server certificate for a
         broker's SAN.
         """
@@ -169,4 +169,6 @@ class Audit(HostRole):
         else:
             yield from (disabled_check(check, "audit_siem is not set") for check in (SENT, ARRIVES))
         if self._may_share_ca:
-            yield RoleCheck(IDENTITY, self._impersonates, "not a server certificate for any broker")
+            yield RoleCheck(
+                IDENTITY, self._find_impersonation_risk, "not a server certificate for any broker"
+            )

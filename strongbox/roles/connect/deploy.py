@@ -5,8 +5,8 @@ from __future__ import annotations
 from strongbox.roles.connect.operations import CONNECT, Workers
 from strongbox.services.lifecycle import OfHost
 
-configure, use_stores = CONNECT.configure, CONNECT.reload_on_current_host
-restart_all, take_over = CONNECT.restart_all, CONNECT.reload_certificates
+configure, reload_on_current_host = CONNECT.configure, CONNECT.reload_on_current_host
+restart_all, reload_certificates = CONNECT.restart_all, CONNECT.reload_certificates
 
 
 def roll_workers(workers: Workers, stores_due: OfHost) -> None:

@@ -16,7 +16,7 @@ REST = Check(
 )
 
 
-class RestPort(HostRole):
+class RestApiCheckRole(HostRole):
     """Adds the REST API access check to each Connect worker."""
 
     checks = (REST,)

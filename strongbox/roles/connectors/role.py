@@ -51,7 +51,7 @@ class ConnectorsHost:
     converter: Callable[[], EncryptionConverter | None] = lambda: None
 
 
-class Connectors(HostRole):
+class ConnectorsRole(HostRole):
     """Installs a worker's plugins, and declares its connectors' keystores and checks."""
 
     checks = (DECLARED, SECRETS)
@@ -112,13 +112,16 @@ class Connectors(HostRole):
         if self.host is None or self.host.question is None:
             return ()
         return (
-            RoleCheck(DECLARED, lambda: self._judge("deviations", "the tasks")),
+            RoleCheck(DECLARED, lambda: self._check_worker_findings("deviations", "the tasks")),
             RoleCheck(
-                SECRETS, lambda: self._judge("clear", f"{self._findings['properties']} properties")
+                SECRETS,
+                lambda: self._check_worker_findings(
+                    "clear", f"{self._findings['properties']} properties"
+                ),
             ),
         )
 
-    def _judge(self, findings: str, what: str) -> CheckResult:
+    def _check_worker_findings(self, findings: str, what: str) -> CheckResult:
         """Return a check's result from the worker's findings under the key *findings*."""
         count = self._findings["connectors"]
         summary = f"{what} of {count_with_noun(count, 'connector')}"

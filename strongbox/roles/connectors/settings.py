@@ -215,7 +215,7 @@ class Connector(Settings):
     )
 
     @model_validator(mode="after")
-    def _usable(self) -> Self:
+    def _validate_connector(self) -> Self:
         """Reject file connectors, connectors without topics, and conflicting properties."""
         if _FILES.fullmatch(self.class_name):
             raise ValueError(
@@ -354,7 +354,7 @@ class ConnectorsSettings(RoleSettings):
         return f"connect_{field}" if field in ("plugins", "mirrors") else super().key(field)
 
     @model_validator(mode="after")
-    def _agree(self) -> Self:
+    def _validate_plugins_and_names(self) -> Self:
         """Reject undeclared plugins, and connector names that are duplicated or reserved."""
         for name, item in self.connectors.items():
             if item.plugin and item.plugin not in self.plugins:

@@ -30,8 +30,8 @@ from strongbox.roles.controller.operations import (
 from strongbox.services.kafka_node import QuorumAccess
 from strongbox.services.lifecycle import OfHost
 
-configure, use_stores = CONTROLLER.configure, CONTROLLER.reload_on_current_host
-restart_all, take_over = CONTROLLER.restart_all, CONTROLLER.reload_certificates
+configure, reload_on_current_host = CONTROLLER.configure, CONTROLLER.reload_on_current_host
+restart_all, reload_certificates = CONTROLLER.restart_all, CONTROLLER.reload_certificates
 
 
 def prepare_quorum_for_joining(

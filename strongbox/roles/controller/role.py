@@ -16,7 +16,7 @@ METADATA = Check(
 )
 
 
-class Metadata(HostRole):
+class MetadataLagRole(HostRole):
     """Adds the metadata lag check to each broker and controller that uses KRaft."""
 
     checks = (METADATA,)

@@ -119,7 +119,7 @@ class KmsCustodyBase(Custody):
 
     def wrap(self, key: bytes, context: KeyContext) -> WrappedKey:
         checks.check_key_length(key, context)
-        sealed = self._ask("Encrypt", self._key, context, "CiphertextBlob", Plaintext=key)
+        sealed = self._call_kms("Encrypt", self._key, context, "CiphertextBlob", Plaintext=key)
         return WrappedKey(SCHEME, self._key, base64.b64encode(sealed).decode())
 
     def unwrap(self, wrapped: WrappedKey, context: KeyContext) -> bytes:
@@ -128,7 +128,7 @@ class KmsCustodyBase(Custody):
             under = f"KMS key {wrapped.key_id}"
             raise checks.unknown_wrapping_key_error(context, under, "custody_kms_key", self._key)
         blob = checks.decode_ciphertext(wrapped, context)
-        key = self._ask("Decrypt", wrapped.key_id, context, "Plaintext", CiphertextBlob=blob)
+        key = self._call_kms("Decrypt", wrapped.key_id, context, "Plaintext", CiphertextBlob=blob)
         return checks.check_key_length(key, context)
 
     def is_current(self, wrapped: WrappedKey) -> bool:
@@ -137,7 +137,7 @@ class KmsCustodyBase(Custody):
     def describe(self) -> str:
         return f"aws-kms: whoever the policy of {self._key} lets"
 
-    def _ask(
+    def _call_kms(
         self, action: str, key: str, context: KeyContext, wanted: str, **given: bytes
     ) -> bytes:
         """Call a KMS action with a key and encryption context, and return the response field

@@ -54,7 +54,7 @@ class EbsVolume(Settings):
     )
 
     @model_validator(mode="after")
-    def _fits(self) -> EbsVolume:
+    def _validate_consistency(self) -> EbsVolume:
         """Check size, IOPS and throughput against AWS's limits for the volume type."""
         smallest, fewest, most, per_gib = _LIMITS[self.type]
         if self.size_gib < smallest:
@@ -140,7 +140,7 @@ class EbsSettings(RoleSettings):
     )
 
     @model_validator(mode="after")
-    def _fits(self) -> EbsSettings:
+    def _validate_consistency(self) -> EbsSettings:
         """Check the formats of the EBS settings, and that they are consistent with each other."""
         if self.instance and not _INSTANCE.fullmatch(self.instance):
             raise ValueError("ebs_instance: must be the id of an EC2 instance, such as i-0abc…")

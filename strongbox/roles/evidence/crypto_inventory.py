@@ -22,6 +22,8 @@ from strongbox.operator_io.text import abbreviate
 from strongbox.roles.evidence.key_age import FirstListed
 
 T = TypeVar("T")
+# As stored in report.json.
+_TYPE_NAMES = {KeyAsset: "key", CertificateAsset: "certificate", ProtocolAsset: "protocol"}
 
 
 class InventoryEntry(NamedTuple):
@@ -214,7 +216,7 @@ class CryptoInventory:
 
     def _serialize_entry(self, entry: InventoryEntry) -> dict[str, object]:
         asset = entry.asset
-        data = {"type": type(asset).__name__.lower(), "host": entry.host, **asdict(asset)}
+        data = {"type": _TYPE_NAMES[type(asset)], "host": entry.host, **asdict(asset)}
         del data["is_on_host"]
         data.pop("date_file", None)
         data["observed"] = data.pop("is_observed")

@@ -21,7 +21,7 @@ from strongbox.roles.evidence import stored_reports
 from strongbox.roles.evidence.key_age import KEY_AGE, check_key_ages
 
 
-class KeyAges(HostRole):
+class KeyAgeCheckRole(HostRole):
     """Contributes the check that no key is older than its cryptoperiod."""
 
     checks = (KEY_AGE,)
@@ -30,9 +30,9 @@ class KeyAges(HostRole):
     def claims(self) -> Iterable[RoleCheck]:
         if not self.here.cryptoperiods.days:
             return (disabled_check(KEY_AGE, f"{cryptoperiods.SETTING} is not set"),)
-        return (RoleCheck(KEY_AGE, self._check),)
+        return (RoleCheck(KEY_AGE, self._check_key_ages),)
 
-    def _check(self) -> CheckResult:
+    def _check_key_ages(self) -> CheckResult:
         """Check the ages of the host's keys against their cryptoperiods."""
         cluster = self.here.cluster
         listed = stored_reports.load_first_listed_dates(Path(cluster.evidence_dir) / cluster.name)
@@ -41,7 +41,7 @@ class KeyAges(HostRole):
         )
 
 
-class Ssh(HostRole):
+class SshAssetsRole(HostRole):
     """Contributes the SSH connection and the SSH host key to the cryptographic inventory."""
 
     @property

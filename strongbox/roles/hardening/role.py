@@ -61,7 +61,7 @@ _SYSCTLS: dict[Check, tuple[str, ...]] = {
 }
 
 
-class Hardening(HostRole):
+class HardeningRole(HostRole):
     """The hardening role on a host: its configuration files, probes, prechecks and checks."""
 
     checks = (SWAP, DUMPS, *_SYSCTLS, TIME)

@@ -68,7 +68,7 @@ class AdoptedCluster(Settings):
     _phase: TakeoverPhase = PrivateAttr(TakeoverPhase.JOINED)
 
     @model_validator(mode="after")
-    def _agree(self) -> Self:
+    def _validate_metadata_mode(self) -> Self:
         """Require either ZooKeeper with a protocol version, or KRaft controllers."""
         if bool(self.zookeeper) == bool(self.controllers):
             raise ValueError(

@@ -9,7 +9,7 @@ from strongbox.engine.host_role import HostRole
 from strongbox.roles.kafka.scram_passwords import MECHANISMS
 
 
-class LoginAssets(HostRole):
+class LoginAssetsRole(HostRole):
     """Adds SCRAM passwords and OIDC signing keys to the cryptographic inventory."""
 
     @property

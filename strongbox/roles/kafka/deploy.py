@@ -27,8 +27,11 @@ from strongbox.roles.kafka.operations import (
 )
 from strongbox.services.lifecycle import OfHost
 
-restart_all, have_data = KAFKA.restart_all, KAFKA.has_any_data
-take_over, use_stores = KAFKA.reload_certificates, KAFKA.reload_on_current_host
+restart_all, has_any_data = KAFKA.restart_all, KAFKA.has_any_data
+reload_certificates, reload_on_current_host = (
+    KAFKA.reload_certificates,
+    KAFKA.reload_on_current_host,
+)
 
 
 def configure(node: BrokerHost) -> None:

@@ -461,7 +461,7 @@ KAFKA: ServiceLifecycle[BrokerHost, ObservedBroker] = ServiceLifecycle(
     ),
 )
 # Deploys import these from here.
-come_up, gate, observe, outdated = (
+start_and_wait, require_safe_to_stop, observe, outdated = (
     KAFKA.start_and_wait,
     KAFKA.require_safe_to_stop,
     KAFKA.observe,

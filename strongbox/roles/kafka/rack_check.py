@@ -57,7 +57,7 @@ def evaluate_rack_placement(told: ClusterReport, declared: Mapping[int, str]) ->
     return CheckResult(findings, PassEvidence(len(told.racks), f"{text}, {where}"))
 
 
-class Racks(HostRole):
+class RackCheckRole(HostRole):
     """Adds the rack placement check to the first broker, if any broker has a rack."""
 
     checks = (RACKS,)

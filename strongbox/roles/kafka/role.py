@@ -10,7 +10,7 @@ from strongbox.engine.plan import ManagedFile
 from strongbox.roles.kafka.files import render_sudo_cli_wrapper
 
 
-class Command(HostRole):
+class KafkaCliWrapperRole(HostRole):
     """Installs the wrapper that puts `kafka-cli` on sudo's PATH, where the distribution
     needs one.
     """

@@ -429,7 +429,7 @@ class KafkaSettings(ServiceSettings):
     )
 
     @model_validator(mode="after")
-    def _agree(self) -> Self:
+    def _validate_consistency(self) -> Self:
         """Validate the settings against each other: ports, listeners, kafka_joins, users,
         replication.
         """
@@ -692,7 +692,7 @@ def problems(hosts: Mapping[str, KafkaSettings]) -> list[str]:
     messages += [
         f"kafka_listeners differs between {who}: only 'advertised' and 'names' may differ between "
         "brokers"
-        for who in find_differing_settings(hosts, ["ways_in"]).values()
+        for who in find_differing_settings(hosts, ["shared_listener_settings"]).values()
     ]
     messages += _find_duplicate_addresses(hosts)
     if any(item.rack for item in hosts.values()):

@@ -21,7 +21,7 @@ MESSAGES = Check(
 _UNUSED = replace(MESSAGES, serves=("PCI 3.5.1.2",))
 
 
-class Messages(HostRole):
+class MessageEncryptionRole(HostRole):
     checks = (MESSAGES,)
 
     @property
@@ -31,7 +31,7 @@ class Messages(HostRole):
             return ()
         if not self.here.cluster.messages.topics:
             return (disabled_check(_UNUSED, "messages_topics is not set"),)
-        return (RoleCheck(MESSAGES, self._check),)
+        return (RoleCheck(MESSAGES, self._check_records_encrypted),)
 
     @property
     def assets(self) -> Iterator[Asset]:
@@ -50,7 +50,7 @@ class Messages(HostRole):
             cluster.messages, issued, commands, self.here.connector_secrets
         )
 
-    def _check(self) -> CheckResult:
+    def _check_records_encrypted(self) -> CheckResult:
         """Sample recent records on this broker and check that they are encrypted as declared."""
         cluster = self.here.cluster
         messages = sample_recent_records(

@@ -190,7 +190,7 @@ class MessagesSettings(RoleSettings):
     )
 
     @model_validator(mode="after")
-    def _fits(self) -> Self:
+    def _validate_consistency(self) -> Self:
         """Check topic and mirror names, and that each key and join secret has the settings it
         needs.
         """

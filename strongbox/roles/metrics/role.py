@@ -36,7 +36,7 @@ _DROP_HOST_SANS = (
 )
 
 
-class Metrics(HostRole):
+class MetricsRole(HostRole):
     checks = (IDENTITY,)
     _has_exporter = False
 
@@ -148,9 +148,9 @@ class Metrics(HostRole):
     def claims(self) -> Iterable[RoleCheck]:
         if self.host is None:
             return ()
-        return (RoleCheck(IDENTITY, self._impersonates, "no SAN names the host"),)
+        return (RoleCheck(IDENTITY, self._find_impersonation_risk, "no SAN names the host"),)
 
-    def _impersonates(self) -> list[str]:
+    def _find_impersonation_risk(self) -> list[str]:
         """Return a finding if node_exporter's certificate could be used to impersonate the host's
         service.
         """

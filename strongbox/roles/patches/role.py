@@ -17,7 +17,7 @@ UPDATES = Check(
 )
 
 
-class Patches(HostRole):
+class PatchCheckRole(HostRole):
     """Adds the check for overdue security updates to each host, if patch_within_days is set."""
 
     checks = (UPDATES,)

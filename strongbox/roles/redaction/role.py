@@ -16,7 +16,7 @@ LOGS_RETAINED = Check(
 )
 
 
-class Logs(HostRole):
+class LogRetentionRole(HostRole):
     """The redaction role on a host, which contributes the check of log retention."""
 
     checks = (LOGS_RETAINED,)

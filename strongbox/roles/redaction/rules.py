@@ -113,7 +113,9 @@ def load_redaction_rules(more: Path | None = None) -> tuple[RedactionRule, ...]:
     :raises RuleError: if a file or a rule is invalid.
     """
     rules = [*_read_rules_file(DEFAULT), *(_read_rules_file(more) if more else ())]
-    problems = [f"rule {rule.name!r} {problem}" for rule in rules if (problem := rule.find_problem())]
+    problems = [
+        f"rule {rule.name!r} {problem}" for rule in rules if (problem := rule.find_problem())
+    ]
     counts = Counter(rule.name for rule in rules).items()
     problems += [
         f"rule {name!r} is defined {count} times: give each rule its own name"

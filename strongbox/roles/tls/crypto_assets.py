@@ -170,7 +170,7 @@ def list_client_cert_assets(authorities: ClusterCas) -> Iterator[CertificateAsse
             )
 
 
-class CertificateAssets(HostRole):
+class CertificateAssetsRole(HostRole):
     """Contributes a host's certificates to the key inventory; one host also lists CAs and
     clients.
     """

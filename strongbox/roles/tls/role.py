@@ -78,7 +78,7 @@ def find_ca_directory_problems(
     ]
 
 
-class Certificates(HostRole):
+class CertificatesRole(HostRole):
     """The host role that checks keystores, CA keys, key file permissions and the clock."""
 
     checks = (CERTIFICATES, CA_KEYS, KEY_FILES, CLOCKS)

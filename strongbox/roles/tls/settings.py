@@ -109,7 +109,7 @@ class ExternalSigner(Settings):
     approle: str = Field(default="auth/approle", description="Path of the AppRole auth method.")
 
     @model_validator(mode="after")
-    def _fits(self) -> Self:
+    def _validate_signer_choice(self) -> Self:
         """Validate that either a command or Vault is selected, with the fields that it needs."""
         if bool(self.command) == bool(self.vault):
             raise ValueError(
@@ -225,7 +225,7 @@ class TlsSettings(RoleSettings):
     )
 
     @model_validator(mode="after")
-    def _agree(self) -> Self:
+    def _validate_consistency(self) -> Self:
         """Reject several passphrase sources, leaves that outlive their CA, and shared key service
         logins.
         """

@@ -49,7 +49,7 @@ KEYS_TESTED = Check(
 _NO_KEYS = replace(VOLUME_KEYS, serves=("PCI 3.6.1.2",))
 
 
-class Volumes(HostRole):
+class VolumesRole(HostRole):
     """The volumes role on a host: its packages, start guard, probes, checks and inventory
     entries.
     """
@@ -131,7 +131,7 @@ def _describe_ebs_kms_key(ebs_volume: str, arn: str, ask: bool) -> Iterator[Asse
     yield shared_kms_key(InventoryKeyUse("EBS key", "wraps EBS's data keys", KeyKind.EBS, ask), arn)
 
 
-class OpensAtBoot(HostRole):
+class BootUnlockRole(HostRole):
     """The boot unlock service on a host: its packages, files and host credential."""
 
     @cached_property

@@ -126,7 +126,7 @@ class Volume(Settings):
     )
 
     @model_validator(mode="after")
-    def _fits(self) -> Volume:
+    def _validate_consistency(self) -> Volume:
         """Reject min_gib above max_gib, and an EBS volume without a valid id."""
         if self.min_gib > self.max_gib:
             raise ValueError(f"min_gib ({self.min_gib}) must not exceed max_gib ({self.max_gib})")
@@ -235,7 +235,7 @@ class VolumesSettings(RoleSettings):
     )
 
     @model_validator(mode="after")
-    def _fits(self) -> VolumesSettings:
+    def _validate_consistency(self) -> VolumesSettings:
         """Require a `main` volume unless unencrypted, valid volume names, and distinct devices and
         mount points.
         """

@@ -19,7 +19,10 @@ from strongbox.roles.zookeeper.operations import (
 from strongbox.services.lifecycle import Differs, OfHost, poll_until_clear
 
 configure, restart_all = ZOOKEEPER.configure, ZOOKEEPER.restart_all
-take_over, use_stores = ZOOKEEPER.reload_certificates, ZOOKEEPER.reload_on_current_host
+reload_certificates, reload_on_current_host = (
+    ZOOKEEPER.reload_certificates,
+    ZOOKEEPER.reload_on_current_host,
+)
 
 
 def roll_zookeepers(

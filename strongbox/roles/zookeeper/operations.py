@@ -68,4 +68,4 @@ ZOOKEEPER: ServiceLifecycle[ZookeeperHost, ObservedZookeeper] = ServiceLifecycle
     without_data="the remaining servers",
 )
 # Deploys import these from here.
-gate, observe = ZOOKEEPER.require_safe_to_stop, ZOOKEEPER.observe
+require_safe_to_stop, observe = ZOOKEEPER.require_safe_to_stop, ZOOKEEPER.observe

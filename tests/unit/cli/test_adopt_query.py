@@ -40,7 +40,7 @@ def test_what_a_topic_has_from_its_brokers_is_declared_but_for_what_keeps_messag
         ConfigEntry("unclean.leader.election.enable", "true", OF_TOPIC),
         ConfigEntry("message.downconversion.enable", "true", OF_BROKERS),
         ConfigEntry("remote.storage.enable", "true", OF_TOPIC),
-    ]).declaration()  # fmt: skip
+    ]).render_access_topics()  # fmt: skip
     assert declaration == (
         "access_topics = {\n"
         '    "orders": {"partitions": 2, "replicas": 3, "retention.ms": -1, '
@@ -58,12 +58,14 @@ def test_what_a_topic_has_from_its_brokers_is_declared_but_for_what_keeps_messag
 def test_brokers_that_differ_are_told_where_a_topic_goes_by_them():
     differ = {"retention.ms": "1000"}, {"retention.ms": "-1"}
     told = found([ConfigEntry("segment.ms", "1", OF_TOPIC)], *differ)
-    assert told.declaration()[1] == [
+    assert told.render_access_topics()[1] == [
         "retention.ms is 1000 on broker 1, -1 on broker 2: declare the correct value for topics "
         "that do not set it"
     ]
-    assert told.size == 20
-    assert found([ConfigEntry("retention.ms", "1", OF_TOPIC)], *differ).declaration()[1] == []
+    assert told.unreplicated_bytes == 20
+    assert (
+        found([ConfigEntry("retention.ms", "1", OF_TOPIC)], *differ).render_access_topics()[1] == []
+    )
 
 
 def test_a_topic_with_few_copies_gets_as_many_as_others():

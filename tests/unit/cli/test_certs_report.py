@@ -20,7 +20,7 @@ from strongbox.roles.tls.expiry_report import (
 from tests.unit.tls_support import NOW, make_cluster
 
 PROJECT = Path(__file__).resolve().parents[3]
-CERTIFICATE = next(iter(make_cluster()[0].known()))
+CERTIFICATE = next(iter(make_cluster()[0].all_certificates()))
 _LABEL = r'[a-z]+="(?:[^"\\\n]|\\["\\n])*"'
 _SAMPLE = re.compile(rf"(strongbox_certificate_[a-z_]+)\{{{_LABEL}(?:,{_LABEL})*\}} \d+")
 

@@ -43,7 +43,7 @@ def said(offset, code=None):
 def test_a_partition_that_seems_to_end_earlier_is_read_to_its_end(side):
     messages = iter([said(0), said(1, KafkaError._PARTITION_EOF), said(1)])
     east = side(assign=lambda _: None, poll=lambda _: next(messages))
-    assert [message.offset() for message in east.read("orders", PARTS, set())] == [0, 1]
+    assert [message.offset() for message in east.read_ranges("orders", PARTS, set())] == [0, 1]
 
 
 def test_a_partition_whose_leader_does_not_answer_is_not_taken_for_copied(side):
@@ -52,7 +52,7 @@ def test_a_partition_whose_leader_does_not_answer_is_not_taken_for_copied(side):
                             error=KafkaError(KafkaError.NOT_LEADER_FOR_PARTITION))  # fmt: skip
     east = side(offsets_for_times=lambda *_: [asked])
     with pytest.raises(KafkaException):
-        east.since("orders", PARTS, {0: 1_700_000_000_000})
+        east.narrow_ranges_by_time("orders", PARTS, {0: 1_700_000_000_000})
 
 
 def test_when_the_last_message_came_is_told_of_a_topic_that_keeps_its_own_time(side):

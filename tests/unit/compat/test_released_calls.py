@@ -1,7 +1,7 @@
 """What released deploys, inventories and settings import is there, and each public function of a
 role's deploy.py, operations.py and settings.py can be called as in the release that had it.
 
-A function whose arguments change gets `strongbox.roles.common.former.formerly`.
+A function whose arguments change gets `strongbox.compat.arguments.formerly`.
 """
 
 import subprocess

@@ -127,7 +127,7 @@ def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp
     )
     site.client("payments")
     volume = SimulatedVolume.formatted(tmp_path / "records")
-    list(volume.life().reach())
+    list(volume.life().run_steps_to_goal())
     listing = get_host_context(site.cluster("cluster.py"), "kafka1").assets + probed(
         server(identities)
     )
@@ -140,7 +140,9 @@ def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp
     written = "".join(path.read_text() for path in tmp_path.glob("out/*/*/*"))
     files = [site.bundle("payments", "writer.pem"), tmp_path / "reader.age", password]
     secrets = [it for path in files for it in path.read_text().splitlines() if it[0] not in "-#"]
-    keys = [volume.life().unwrap_token_key(volume.header().keys.current(it)) for it in Purpose]
+    keys = [
+        volume.life().unwrap_token_key(volume.header().keys.get_current_token(it)) for it in Purpose
+    ]
     secrets += [keys[0].hex(), keys[1].decode(), "correct horse"]
     assert [secret for secret in secrets if secret in written] == []
     assert "quantum-safe" not in written
@@ -300,7 +302,7 @@ def test_ssh_is_listed_as_classical(monkeypatch, tmp_path):
         connector = SimpleNamespace(client=SimpleNamespace(get_transport=lambda: transport))
         hosts = {"kafka1": SimpleNamespace(connector=connector)}
         monkeypatch.setattr(role, "inventory", SimpleNamespace(get_host=hosts.get))
-        listing = AssetListing(tuple(role.Ssh(SimpleNamespace(name="kafka1")).assets))
+        listing = AssetListing(tuple(role.SshAssetsRole(SimpleNamespace(name="kafka1")).assets))
     found = report(listing)
     assert found.inventory.classical == {"Key exchange": "SSH", "Signatures": "SSH host key"}
     assert f"key/ssh-{key.fingerprint}" in json.dumps(cbom(found, tmp_path))

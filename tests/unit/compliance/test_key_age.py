@@ -29,7 +29,7 @@ from strongbox.roles.evidence import evaluate
 from strongbox.roles.evidence.key_age import KEY_AGE, check_key_ages, render_rotation_metrics
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.evidence.report import print_report, store_report
-from strongbox.roles.messages.role import Messages
+from strongbox.roles.messages.role import MessageEncryptionRole
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.pki import authority, ca_lifecycle, issued_certificates, profiles
 from strongbox.roles.tls.pki.keys import KeyType, generate_private_key
@@ -37,7 +37,7 @@ from strongbox.roles.tls.pki.passphrase import Passphrase
 from strongbox.roles.volumes import evidence as volume_evidence
 from strongbox.roles.volumes.crypto_assets import find_keys_due_for_rotation, list_luks_keys
 from strongbox.roles.volumes.keys import plan
-from strongbox.roles.volumes.role import Volumes
+from strongbox.roles.volumes.role import VolumesRole
 from strongbox.roles.volumes.token import Purpose
 from strongbox.wiring import get_host_context
 from tests.unit.compliance.test_crypto_assets import report
@@ -86,7 +86,7 @@ def of_kind(kind, here):
     if kind == "wrapping":
         keys = list_wrapping_keys(here.node.custody, ask=True)
     else:
-        keys = here.get_role(Volumes if kind == "ebs" else Messages).assets
+        keys = here.get_role(VolumesRole if kind == "ebs" else MessageEncryptionRole).assets
     return judged([it for it in keys if it.kind == kind], dates=here.cryptoperiods.dates)
 
 
@@ -299,7 +299,7 @@ def test_a_ca():
 def test_an_edited_date_of_a_signing_key_is_refuted_by_an_earlier_report(site):
     site.client("payments")
     here = broker(site, messages_topics={"orders": ORDERS})
-    keys = tuple(it for it in here.get_role(Messages).assets if it.kind == "signing")
+    keys = tuple(it for it in here.get_role(MessageEncryptionRole).assets if it.kind == "signing")
     first_listed = report(AssetListing(keys), THEN).inventory.first_listed
     (line,) = judged(keys, listed=first_listed).evidence
     assert f"dates-payments.json, but the report of {THEN.date()} already lists it" in line
@@ -344,9 +344,13 @@ def test_an_ignored_date_is_pointed_out_and_is_no_finding(key, gaps, words):
 
 def test_a_former_key_is_listed_while_it_opens_the_volume(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path / "records")
-    list(volume.life().reach())
-    goal = plan.compute_key_goal(volume.life().look()[1], frozenset({Purpose.VOLUME}))
-    next(step for step in volume.life().reach(goal) if step.change is plan.KeyChange.BIND)
+    list(volume.life().run_steps_to_goal())
+    goal = plan.compute_key_goal(
+        volume.life().fetch_header_and_keys()[1], frozenset({Purpose.VOLUME})
+    )
+    next(
+        step for step in volume.life().run_steps_to_goal(goal) if step.change is plan.KeyChange.BIND
+    )
     keys = [it for it in list_luks_keys(volume.keys, volume.header()) if it.kind == "machine"]
     (line,) = judged(keys).evidence
     assert line.startswith("former machine key of main is of unknown age")

@@ -143,7 +143,7 @@ def test_only_a_plan_goes_by_what_a_new_host_would_say(
     ],
 )
 def test_a_host_can_say_anything(line, why):
-    assert str(KERNEL.arguments["asked"].read(line)).startswith(why)
+    assert str(KERNEL.arguments["asked"].parse_result(line)).startswith(why)
 
 
 @pytest.mark.parametrize("path", PROGRAMS, ids=lambda path: str(path.relative_to(PACKAGE)))

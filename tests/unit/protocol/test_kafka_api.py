@@ -136,13 +136,19 @@ APIS = {
     for name, item in vars(module).items()
     if isinstance(item, KafkaApi)
 }
-READ = {
-    name: api.parse_response for name, api in APIS.items()
-} | {
-    name: getattr(zookeeper_api, name) for name in ("parse_znode_acl", "parse_znode_children", "parse_znode_data", "check_znode_deleted")
-} | {
-    "VERSIONS": lambda answer: kafka_api.fetch_api_versions(lambda _: answer)
-}  # fmt: skip
+READ = (
+    {name: api.parse_response for name, api in APIS.items()}
+    | {
+        name: getattr(zookeeper_api, name)
+        for name in (
+            "parse_znode_acl",
+            "parse_znode_children",
+            "parse_znode_data",
+            "check_znode_deleted",
+        )
+    }
+    | {"VERSIONS": lambda answer: kafka_api.fetch_api_versions(lambda _: answer)}
+)
 VERSIONS = bytes.fromhex(RECORDED["4.4.0"]["VERSIONS"][0])
 ANSWERS = [
     pytest.param(name, bytes.fromhex(answer), id=f"{name}-{release}-{number}")
@@ -281,9 +287,15 @@ def test_zookeepers_answers_are_read():
     def of(name, number):
         return bytes.fromhex(RECORDED["3.9.2"][name][number])
 
-    assert zookeeper_api.parse_znode_acl(of("parse_znode_acl", 0)) == [ZnodeAclEntry(31, "world", "anyone")]
+    assert zookeeper_api.parse_znode_acl(of("parse_znode_acl", 0)) == [
+        ZnodeAclEntry(31, "world", "anyone")
+    ]
     assert zookeeper_api.parse_znode_acl(of("parse_znode_acl", 1)) is None
-    assert zookeeper_api.parse_znode_children(of("parse_znode_children", 0)) == ["ids", "topics", "seqid"]
+    assert zookeeper_api.parse_znode_children(of("parse_znode_children", 0)) == [
+        "ids",
+        "topics",
+        "seqid",
+    ]
     assert zookeeper_api.parse_znode_children(of("parse_znode_children", 1)) == []
     assert b"endpoints" in (zookeeper_api.parse_znode_data(of("parse_znode_data", 0)) or b"")
     assert zookeeper_api.parse_znode_data(of("parse_znode_data", 1)) is None, "it holds nothing"

@@ -31,21 +31,21 @@ def batch(monkeypatch):
 def test_hosts_that_come_during_a_check_share_it(batch):
     def stop():
         assert batch.rounds.hosts_in_step(0)
-        batch.rounds.gate(0)
+        batch.rounds.require_safe_to_stop(0)
 
     gevent.joinall([gevent.spawn(stop) for _ in "ab"], raise_error=True)
     assert batch.checked == [["a", "b"]]
 
 
 def test_a_host_that_stops_later_repeats_the_check_of_the_whole_batch(batch):
-    batch.rounds.gate(0)
+    batch.rounds.require_safe_to_stop(0)
     batch.refusal = "a replica fell behind"
     with pytest.raises(OperationError, match="fell behind"):
-        batch.rounds.gate(0)
+        batch.rounds.require_safe_to_stop(0)
     assert batch.checked == [["a", "b"]] * 2
 
 
 def test_after_a_refusal_no_host_of_the_batch_stops(batch):
     for batch.refusal in ("a replica fell behind", ""):
         with pytest.raises(OperationError, match="fell behind"):
-            batch.rounds.gate(0)
+            batch.rounds.require_safe_to_stop(0)

@@ -109,7 +109,7 @@ of_each_service = pytest.mark.parametrize("name", SERVICES)
 
 def unit(name, host=None):
     service = SERVICES[name]
-    items = service.files.wanted(host or service.host())
+    items = service.files.render_zookeeper_files(host or service.host())
     return written(items, f"{name}.service").content.decode()
 
 
@@ -171,7 +171,9 @@ def test_systemd_finds_little_exposed(name, tmp_path):
 @of_each_service
 def test_logs_are_redacted_bounded_files_on_the_encrypted_volume(name):
     service = SERVICES[name]
-    logging = properties(written(service.files.wanted(service.host()), "log4j.properties").content)
+    logging = properties(
+        written(service.files.render_zookeeper_files(service.host()), "log4j.properties").content
+    )
     assert logging["log4j.logger.a.b"] == "WARN"
     appenders = {key.split(".")[2] for key in logging if key.startswith("log4j.appender.")}
     assert appenders
@@ -187,7 +189,7 @@ def test_logs_are_redacted_bounded_files_on_the_encrypted_volume(name):
 @of_each_service
 def test_the_service_writes_to_its_own_folders_alone(name):
     service = SERVICES[name]
-    for item in service.files.wanted(service.host()):
+    for item in service.files.render_zookeeper_files(service.host()):
         seen = (item.owner, item.group, item.mode)
         if item.path.startswith(f"/etc/strongbox/{name}/"):
             assert seen == ("root", name, "640")
@@ -205,7 +207,7 @@ def test_the_service_writes_to_its_own_folders_alone(name):
 @of_each_service
 def test_folders_come_before_what_is_in_them_and_the_unit_last(name):
     service = SERVICES[name]
-    items = service.files.wanted(service.host())
+    items = service.files.render_zookeeper_files(service.host())
     there = {"/", "/srv", "/etc", "/etc/systemd/system", "/usr/local/bin"}
     for item in items:
         assert str(Path(item.path).parent) in there
@@ -244,7 +246,7 @@ def run_below(root, script):
 
 
 def install(name, host, root):
-    for item in SERVICES[name].files.wanted(host):
+    for item in SERVICES[name].files.render_zookeeper_files(host):
         target = root / item.path.lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True)
         if isinstance(item, ManagedDirectory):
@@ -278,7 +280,7 @@ def test_what_a_start_records_is_what_the_next_run_expects(name, kind, tmp_path)
     seen = record(tmp_path, name)
     stores = seen.pop("stores")
     # The process adds the rest when it redacts its log.
-    assert seen | LOG.startup_digests == service.files.started_with(host)
+    assert seen | LOG.startup_digests == service.files.expected_start_digests(host)
     assert run_below(tmp_path, stores_digest_command(host)).strip() == stores
     (tmp_path / host.store_files[0].lstrip("/")).write_text("renewed")
     assert run_below(tmp_path, stores_digest_command(host)).strip() != stores
@@ -291,7 +293,10 @@ def test_a_start_with_files_that_were_altered_by_hand_is_noticed(name, tmp_path)
     install(name, service.host(), tmp_path)
     with (tmp_path / service.main[-1].lstrip("/")).open("a") as config:
         config.write("more=true\n")
-    assert record(tmp_path, name)["config"] != service.files.started_with(service.host())["config"]
+    assert (
+        record(tmp_path, name)["config"]
+        != service.files.expected_start_digests(service.host())["config"]
+    )
 
 
 @of_each_service
@@ -299,6 +304,6 @@ def test_what_needs_a_restart_changes_the_record(name):
     files, host, *_, restarts = SERVICES[name]
     same, usual = host(), host()
     others = [*restarts, host(StoreType.PKCS12), replace(usual, software=OTHER_SOFTWARE)]
-    assert files.started_with(same) == files.started_with(usual)
-    records = {files.started_with(other)["config"] for other in [usual, *others]}
+    assert files.expected_start_digests(same) == files.expected_start_digests(usual)
+    records = {files.expected_start_digests(other)["config"] for other in [usual, *others]}
     assert len(records) == 1 + len(others)

@@ -107,7 +107,7 @@ def test_this_machine_says_what_it_runs():
 
 def test_what_takes_the_memory_of_crashed_processes_is_masked_before_the_kernel_is_told():
     """As it stops, Ubuntu's apport sets the core pattern to a file."""
-    with Run({NAMES[0]: {"kernel.kernel": "\n".join(answer(RIGHT))}}) as run:
+    with Run({NAMES[0]: {"kernel.probe_kernel_state": "\n".join(answer(RIGHT))}}) as run:
         assert run.commands(NAMES[0], ensure_kernel_hardened, settings=SETTINGS) == []
         runs(run, **{NAMES[0]: "ubuntu:26.04"})
         first, *rest = run.commands(NAMES[0], ensure_kernel_hardened, settings=SETTINGS)

@@ -168,8 +168,10 @@ def test_no_application_comes_by_the_workers_name(tmp_path):
     assert authentication_problems(declared) == []
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.current(CaName.CLIENTS, now)
-    issued = keyring.issue(profiles.client("a", "connect"), issuer, YEAR, now).certificate
+    issuer = authorities.get_host_issuer(CaName.CLIENTS, now)
+    issued = keyring.issue_certificate(
+        profiles.client("a", "connect"), issuer, YEAR, now
+    ).certificate
     declared.ca_folder.mkdir()
     issued_certificates.save_identity_record(
         declared.ca_folder, issued_certificates.ClientIdentity("connect", False, issued, ())
@@ -187,8 +189,10 @@ def test_a_connector_shares_no_principal_unasked(tmp_path):
     )
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.current(CaName.CLIENTS, now)
-    issued = keyring.issue(profiles.client("a", "billing"), issuer, YEAR, now).certificate
+    issuer = authorities.get_host_issuer(CaName.CLIENTS, now)
+    issued = keyring.issue_certificate(
+        profiles.client("a", "billing"), issuer, YEAR, now
+    ).certificate
     of().ca_folder.mkdir()
     issued_certificates.save_identity_record(
         of().ca_folder, issued_certificates.ClientIdentity("billing", False, issued, ())

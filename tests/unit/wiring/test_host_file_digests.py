@@ -2,7 +2,7 @@
 
 After a change that is meant to alter these files, record them again and commit the result:
 
-    python -m tests.unit.test_host_file_digests >tests/data/host-file-digests.txt
+    python -m tests.unit.wiring.test_host_file_digests >tests/data/host-file-digests.txt
 """
 
 import hashlib
@@ -10,9 +10,11 @@ import io
 import tarfile
 import tempfile
 from pathlib import Path
+from unittest.mock import patch
 
 from strongbox.engine.plan import ManagedFile
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.roles.redaction.files import Redactor
 from strongbox.wiring import get_host_context
 
 RECORDED = Path(__file__).parents[2] / "data/host-file-digests.txt"
@@ -57,28 +59,26 @@ def declare_cluster(folder, release, groups, settings):
     return build_cluster(hosts)
 
 
-def digest_lines(host):
-    """Yield a line for the host's Java classes, and one for each of its files and folders.
-
-    Many files name the digest of the classes. It is masked there, so that a change to Java shows
-    in one line and cannot hide another change.
-    """
-    classes = host.redactor.digest
-    yield f"classes {classes[:16]}"
+def file_lines(host):
     for item in host.managed:
         line = f"{item.path} {item.owner}:{item.group} {item.mode}"
-        if isinstance(item, ManagedFile):
-            content = item.content.replace(classes.encode(), b"")
-            content = content.replace(classes[:16].encode(), b"")
-            line += f" {hashlib.sha256(content).hexdigest()[:16]}"
-        yield line
+        is_file = isinstance(item, ManagedFile)
+        yield f"{line} {hashlib.sha256(item.content).hexdigest()[:16]}" if is_file else line
 
 
 def all_digest_lines(folder):
+    """Yield a line for each host's Java classes, and one for each of its files and folders.
+
+    Many files depend on the digest of the classes. They are rendered with a fixed one, so that a
+    change to Java shows in one line and cannot hide another change.
+    """
     for name, (release, groups, settings) in CLUSTERS.items():
-        cluster = declare_cluster(folder, release, groups, settings)
         for group in groups:
-            for line in digest_lines(get_host_context(cluster, f"{group}1")):
+            with patch.object(Redactor, "digest", property(lambda _: "0" * 64)):
+                cluster = declare_cluster(folder, release, groups, settings)
+                host = get_host_context(cluster, f"{group}1")
+                lines = [*file_lines(host)]
+            for line in (f"classes {host.redactor.digest[:16]}", *lines):
                 yield f"{name} {group} {line}"
 
 

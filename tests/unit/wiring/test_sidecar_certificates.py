@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from strongbox.roles.audit.role import Audit
+from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.tls.pki import keys, keystores, profiles
 from strongbox.roles.tls.plan import decide_store_action
@@ -23,7 +23,7 @@ from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 NOW = datetime.datetime.now(datetime.UTC)
 AUTHORITIES, KEYRING = make_cluster(NOW)
-CA = AUTHORITIES.current(profiles.CaName.CLUSTER, NOW)
+CA = AUTHORITIES.get_host_issuer(profiles.CaName.CLUSTER, NOW)
 HOST, ADDRESS = "kafka1.example.com", "10.0.0.1"
 BROKER = profiles.broker_internal(CLUSTER, HOST, [ADDRESS])
 # As releases issued it.
@@ -32,7 +32,7 @@ PROMETHEUS = profiles.prometheus(CLUSTER)
 
 
 def issued(spec):
-    return KEYRING.issue(spec, CA, YEAR, NOW)
+    return KEYRING.issue_certificate(spec, CA, YEAR, NOW)
 
 
 @pytest.fixture
@@ -154,7 +154,7 @@ def test_a_corporate_certificate_of_the_forwarder_is_checked(tmp_path, changed, 
         zookeeper_archive=str(tmp_path / "kafka.tgz"), kafka_archive_sha512="0" * 128,
         zookeeper_archive_sha512="0" * 128,
     )  # fmt: skip
-    claims = get_host_context(declared, "kafka1").get_role(Audit).claims
+    claims = get_host_context(declared, "kafka1").get_role(AuditRole).claims
     (claim,) = (item for item in claims if item.check.id == "audit.identity")
     found = claim.ask()
     assert f"certificate for {reported}, so" in found[0] if reported else not found

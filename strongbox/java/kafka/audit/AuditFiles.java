@@ -29,32 +29,34 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /**
- * Writes audit events as lines of OCSF 1.1 JSON, each with the SHA-256 of the previous line, to a series of
- * files. roles/audit/records.py describes the format. Not thread-safe.
+ * Writes audit events as lines of OCSF 1.1 JSON, each with the SHA-256 of the previous line, to a
+ * series of files. roles/audit/records.py describes the format. Not thread-safe.
  */
 final class AuditFiles {
-    // Activities of a service.
+    // OCSF activity IDs of a service's lifecycle events.
     static final int START = 3;
     static final int STOP = 4;
     static final int OTHER = 99;
 
-    private static final DateTimeFormatter NAME =
-            DateTimeFormatter.ofPattern("'audit-'yyyyMMdd'T'HHmmss'Z.jsonl'").withZone(ZoneOffset.UTC);
+    private static final DateTimeFormatter FILE_NAME =
+            DateTimeFormatter.ofPattern("'audit-'yyyyMMdd'T'HHmmss'Z.jsonl'")
+                    .withZone(ZoneOffset.UTC);
     private static final ObjectMapper JSON =
             new ObjectMapper().enable(SerializationFeature.ORDER_MAP_ENTRIES_BY_KEYS);
-    private static final int LONGEST = 8_000;
-    private static final int LARGEST = 100_000_000;
-    private static final long LASTS_MS = TimeUnit.HOURS.toMillis(1);
-    private static final long LOOKS_MS = TimeUnit.SECONDS.toMillis(10);
-    private static final int API = 6003;
-    private static final int LOGIN = 3002;
-    private static final int SERVICE = 6002;
-    // How much of the size limit a record may fill, in percent; the rest is reserved. Pruning starts at 90.
-    private static final int FOR_ACCESS = 95;
-    private static final int FOR_LOGINS = 98;
-    private static final int FOR_CHANGES = 100;
-    /** The client IDs of kafka-cli and of a run of strongbox; see roles/common/run_name.py. */
-    private static final Pattern OPERATOR =
+    private static final int MAX_LINE_BYTES = 8_000;
+    private static final int MAX_FILE_BYTES = 100_000_000;
+    private static final long MAX_FILE_AGE_MS = TimeUnit.HOURS.toMillis(1);
+    private static final long MEASURE_INTERVAL_MS = TimeUnit.SECONDS.toMillis(10);
+    private static final int API_CLASS = 6003;
+    private static final int LOGIN_CLASS = 3002;
+    private static final int SERVICE_CLASS = 6002;
+    // How much of the size limit a record may fill, in percent; the rest is reserved. Pruning
+    // starts at 90.
+    private static final int ACCESS_PERCENT = 95;
+    private static final int LOGINS_PERCENT = 98;
+    private static final int CHANGES_PERCENT = 100;
+    /** Matches the client IDs of kafka-cli and of a strongbox run; see roles/common/run_name.py. */
+    private static final Pattern OPERATOR_CLIENT_ID =
             Pattern.compile("cli-([\\w.@-]+)|strongbox:([\\w.@-]+):([\\w.@-]+)");
     /** OCSF requires a user and an endpoint to have some identifier. */
     private static final String UNKNOWN = "unknown";
@@ -62,24 +64,24 @@ final class AuditFiles {
     private final Path folder;
     private final String host;
     private final String service;
-    private final long most;
-    private final String run = UUID.randomUUID().toString().replace("-", "").substring(0, 16);
+    private final long configuredLimit;
+    private final String processId = UUID.randomUUID().toString().replace("-", "").substring(0, 16);
     private final AuditLoss loss;
     private Path path;
     private FileChannel file;
-    private long began;
-    private long looked = passed() - LOOKS_MS;
+    private long openedAt;
+    private long measuredAt = monotonicMs() - MEASURE_INTERVAL_MS;
     private long limit;
-    private long used;
+    private long usedBytes;
     private long sequence = -1;
-    private String previous = "";
+    private String previousDigest = "";
 
     AuditFiles(Map<String, ?> configs) {
         folder = Path.of((String) configs.get("strongbox.audit"));
         host = (String) configs.get("strongbox.audit.host");
         service = folder.getParent().getFileName().toString();
-        most = Long.parseLong((String) configs.get("strongbox.audit.most"));
-        limit = most;
+        configuredLimit = Long.parseLong((String) configs.get("strongbox.audit.most"));
+        limit = configuredLimit;
         loss = new AuditLoss(folder.resolve("lost"));
     }
 
@@ -89,48 +91,60 @@ final class AuditFiles {
     }
 
     /** Estimates the size of a record without its resources. */
-    static long recordBytes(Use use) {
-        return 650 + 2 * AuditText.bytes(use.who()) + AuditText.bytes(use.client());
+    static long recordBytes(AccessEvent event) {
+        return 650 + 2 * AuditText.bytes(event.principal()) + AuditText.bytes(event.clientId());
     }
 
-    /** Estimates the size of a resource, with its share of the extra records that a long list needs. */
-    static long resourceBytes(Use use) {
-        long bytes = 50 + AuditText.bytes(use.name());
-        return bytes + bytes * recordBytes(use) / (LONGEST / 2);
+    /**
+     * Estimates the size of a resource, with its share of the extra records that a long list needs.
+     */
+    static long resourceBytes(AccessEvent event) {
+        long bytes = 50 + AuditText.bytes(event.resourceName());
+        return bytes + bytes * recordBytes(event) / (MAX_LINE_BYTES / 2);
     }
 
-    /** Returns the record of a login or request, or with {@code counted} of several by one client. */
-    Map<String, Object> event(long time, List<Use> uses, List<Tally.Counted> counted) {
-        Use one = uses.get(0);
-        Map<String, Object> made =
-                event(time, one.isLogin() ? LOGIN : API, one.isLogin() ? 1 : activity(one), one.allowed());
-        counted.stream().reduce(Tally.Counted::and).ifPresent(all -> putCount(made, all));
-        made.put("actor", Map.of("user", user(one.who())));
-        putSource(made, one);
-        made.put("dst_endpoint", Map.of("hostname", host, "svc_name", service, "interface_name", one.listener()));
-        if (one.isLogin()) {
-            made.put("user", user(one.who()));
-            if (!one.name().isEmpty()) {
-                made.put("status_detail", AuditText.redacted(one.name()));
+    /**
+     * Returns the record of a login or request or, with {@code counted}, of its repetitions by one
+     * client.
+     */
+    Map<String, Object> eventRecord(
+            long time, List<AccessEvent> events, List<Tally.Counted> counted) {
+        AccessEvent first = events.get(0);
+        Map<String, Object> record =
+                newRecord(
+                        time,
+                        first.isLogin() ? LOGIN_CLASS : API_CLASS,
+                        first.isLogin() ? 1 : activity(first),
+                        first.allowed());
+        counted.stream().reduce(Tally.Counted::merge).ifPresent(all -> putCount(record, all));
+        record.put("actor", Map.of("user", user(first.principal())));
+        putSource(record, first);
+        record.put(
+                "dst_endpoint",
+                Map.of("hostname", host, "svc_name", service, "interface_name", first.listener()));
+        if (first.isLogin()) {
+            record.put("user", user(first.principal()));
+            if (!first.resourceName().isEmpty()) {
+                record.put("status_detail", AuditText.redacted(first.resourceName()));
             }
-            return made;
+            return record;
         }
-        made.put("api", Map.of("operation", AuditText.printable(one.request())));
-        if (AuditRules.isMarkedAsChange(one)) {
-            unmapped(made).put("change", true);
+        record.put("api", Map.of("operation", AuditText.printable(first.request())));
+        if (AuditRules.isMarkedAsChange(first)) {
+            unmapped(record).put("change", true);
         }
-        List<Map<String, Object>> things = new ArrayList<>();
-        for (int at = 0; at < uses.size(); at++) {
-            Map<String, Object> thing = new HashMap<>();
-            thing.put("type", uses.get(at).kind());
-            thing.put("name", AuditText.printable(uses.get(at).name()));
+        List<Map<String, Object>> resources = new ArrayList<>();
+        for (int index = 0; index < events.size(); index++) {
+            Map<String, Object> resource = new HashMap<>();
+            resource.put("type", events.get(index).resourceType());
+            resource.put("name", AuditText.printable(events.get(index).resourceName()));
             if (!counted.isEmpty()) {
-                thing.put("data", Map.of("count", counted.get(at).count()));
+                resource.put("data", Map.of("count", counted.get(index).count()));
             }
-            things.add(thing);
+            resources.add(resource);
         }
-        made.put("resources", things);
-        return made;
+        record.put("resources", resources);
+        return record;
     }
 
     private static Map<String, Object> user(String principal) {
@@ -139,134 +153,155 @@ final class AuditFiles {
                 : Map.of("name", AuditText.printable(principal));
     }
 
-    private static void putSource(Map<String, Object> event, Use use) {
+    private static void putSource(Map<String, Object> record, AccessEvent event) {
         Map<String, Object> source = new HashMap<>();
-        if (!use.address().isEmpty()) {
-            source.put("ip", use.address().replaceAll("%.*|[\\[\\]]", "")); // without an IPv6 zone
+        if (!event.address().isEmpty()) {
+            source.put(
+                    "ip", event.address().replaceAll("%.*|[\\[\\]]", "")); // without an IPv6 zone
         }
-        // Any other principal can choose any client ID.
-        Matcher named = OPERATOR.matcher(use.client());
-        if (AuditRules.isServer(use) && named.matches()) {
-            source.put("name", use.client());
-            unmapped(event).put("operator", named.group(named.group(1) == null ? 2 : 1));
-            if (named.group(3) != null) {
-                unmapped(event).put("deploy", named.group(3));
+        // Only a server's client ID is trusted to name an operator: any other principal can choose
+        // any.
+        Matcher match = OPERATOR_CLIENT_ID.matcher(event.clientId());
+        if (AuditRules.isServer(event) && match.matches()) {
+            source.put("name", event.clientId());
+            unmapped(record).put("operator", match.group(match.group(1) == null ? 2 : 1));
+            if (match.group(3) != null) {
+                unmapped(record).put("deploy", match.group(3));
             }
-        } else if (!use.client().isEmpty()) {
-            source.put("name", AuditText.redacted(use.client()));
+        } else if (!event.clientId().isEmpty()) {
+            source.put("name", AuditText.redacted(event.clientId()));
         }
-        event.put("src_endpoint", source.isEmpty() ? Map.of("uid", UNKNOWN) : source);
+        record.put("src_endpoint", source.isEmpty() ? Map.of("uid", UNKNOWN) : source);
     }
 
-    private static void putCount(Map<String, Object> event, Tally.Counted counted) {
-        event.putAll(Map.of("count", counted.count(), "start_time", counted.from(), "end_time", counted.to()));
+    private static void putCount(Map<String, Object> record, Tally.Counted counted) {
+        record.putAll(
+                Map.of(
+                        "count",
+                        counted.count(),
+                        "start_time",
+                        counted.from(),
+                        "end_time",
+                        counted.to()));
     }
 
-    /** Returns the attributes of a record for which OCSF has no place, to read or add to. */
+    /** Returns the record's mutable map of attributes for which OCSF has no field. */
     @SuppressWarnings("unchecked")
-    static Map<String, Object> unmapped(Map<String, Object> event) {
-        return (Map<String, Object>) event.computeIfAbsent("unmapped", any -> new HashMap<>());
+    static Map<String, Object> unmapped(Map<String, Object> record) {
+        return (Map<String, Object>) record.computeIfAbsent("unmapped", any -> new HashMap<>());
     }
 
-    /** Returns a record about the service: {@link #START}, {@link #STOP}, or {@link #OTHER} for a heartbeat. */
-    Map<String, Object> lifecycle(int activity, String message) {
-        Map<String, Object> made = event(System.currentTimeMillis(), SERVICE, activity, true);
-        made.put("app", Map.of("name", service, "vendor_name", "Apache"));
-        made.put("device", Map.of("hostname", host, "type_id", 1));
+    /**
+     * Returns a record about the service: {@link #START}, {@link #STOP}, or {@link #OTHER} for a
+     * heartbeat.
+     */
+    Map<String, Object> lifecycleRecord(int activity, String message) {
+        Map<String, Object> record =
+                newRecord(System.currentTimeMillis(), SERVICE_CLASS, activity, true);
+        record.put("app", Map.of("name", service, "vendor_name", "Apache"));
+        record.put("device", Map.of("hostname", host, "type_id", 1));
         if (activity == OTHER) {
-            made.put("activity_name", "Heartbeat");
+            record.put("activity_name", "Heartbeat");
         }
         if (!message.isEmpty()) {
-            made.put("message", message);
+            record.put("message", message);
         }
-        return made;
+        return record;
     }
 
     /** Returns the record of events that could not be written. */
-    Map<String, Object> missing(long count, String why) {
-        Map<String, Object> made = lifecycle(OTHER, count + " events are missing: " + AuditText.redacted(why));
-        made.putAll(Map.of("activity_name", "Events Lost", "status_id", 2, "count", count));
-        unmapped(made).put("loss", "space");
-        return made;
+    Map<String, Object> lossRecord(long count, String reason) {
+        Map<String, Object> record =
+                lifecycleRecord(
+                        OTHER, count + " events are missing: " + AuditText.redacted(reason));
+        record.putAll(Map.of("activity_name", "Events Lost", "status_id", 2, "count", count));
+        unmapped(record).put("loss", "space");
+        return record;
     }
 
-    /** Returns the record of events that were only counted, as their principal had used up a budget. */
-    Map<String, Object> overBudget(String principal, String budget, Tally.Counted counted) {
-        Map<String, Object> made =
-                missing(counted.count(), "the principal exceeded its budget for " + budget + " events");
-        putCount(made, counted);
-        made.put("actor", Map.of("user", user(principal)));
-        unmapped(made).putAll(Map.of("loss", "budget", "budget", budget));
-        return made;
+    /**
+     * Returns the record of events that were only counted, as their principal had used up a budget.
+     */
+    Map<String, Object> overBudgetRecord(String principal, String budget, Tally.Counted counted) {
+        Map<String, Object> record =
+                lossRecord(
+                        counted.count(),
+                        "the principal exceeded its budget for " + budget + " events");
+        putCount(record, counted);
+        record.put("actor", Map.of("user", user(principal)));
+        unmapped(record).putAll(Map.of("loss", "budget", "budget", budget));
+        return record;
     }
 
-    private static Map<String, Object> event(long time, int kind, int activity, boolean allowed) {
-        Map<String, Object> made = new HashMap<>();
-        made.put("time", time);
-        made.put("category_uid", kind / 1000);
-        made.put("class_uid", kind);
-        made.put("activity_id", activity);
-        made.put("type_uid", kind * 100 + activity);
-        made.put("severity_id", 1);
-        made.put("status_id", allowed ? 1 : 2);
-        return made;
+    private static Map<String, Object> newRecord(
+            long time, int classUid, int activity, boolean allowed) {
+        Map<String, Object> record = new HashMap<>();
+        record.put("time", time);
+        record.put("category_uid", classUid / 1000);
+        record.put("class_uid", classUid);
+        record.put("activity_id", activity);
+        record.put("type_uid", classUid * 100 + activity);
+        record.put("severity_id", 1);
+        record.put("status_id", allowed ? 1 : 2);
+        return record;
     }
 
-    private static int activity(Use use) {
-        if (use.request().startsWith("Create")) {
+    private static int activity(AccessEvent event) {
+        if (event.request().startsWith("Create")) {
             return 1;
         }
-        if (use.request().contains("Delete")) {
+        if (event.request().contains("Delete")) {
             return 4;
         }
-        return use.request().endsWith("Fetch") || use.request().startsWith("Describe")
-                || use.operation().startsWith("DESCRIBE") ? 2 : 3;
+        return event.request().endsWith("Fetch") || event.request().startsWith("Describe")
+                || event.operation().startsWith("DESCRIBE") ? 2 : 3;
     }
 
-    boolean fits(Map<String, Object> event) {
-        return line(event).length <= LONGEST;
+    boolean fits(Map<String, Object> record) {
+        return serialize(record).length <= MAX_LINE_BYTES;
     }
 
-    private byte[] line(Map<String, Object> event) {
+    private byte[] serialize(Map<String, Object> record) {
         Map<String, Object> metadata = new HashMap<>(Map.of(
                 "version", "1.1.0",
                 "product", Map.of("name", "kafka-strongbox", "vendor_name", "kafka-strongbox"),
-                "uid", run + "-" + (sequence + 1),
+                "uid", processId + "-" + (sequence + 1),
                 "sequence", sequence + 1));
-        if (event.containsKey("device")) {
+        if (record.containsKey("device")) {
             metadata.put("profiles", List.of("host"));
         }
-        event.put("metadata", metadata);
-        unmapped(event).put("previous", previous);
+        record.put("metadata", metadata);
+        unmapped(record).put("previous", previousDigest);
         try {
-            return (JSON.writeValueAsString(event) + "\n").getBytes(StandardCharsets.UTF_8);
-        } catch (JsonProcessingException never) {
-            throw new IllegalStateException(never);
+            return (JSON.writeValueAsString(record) + "\n").getBytes(StandardCharsets.UTF_8);
+        } catch (JsonProcessingException impossible) {
+            throw new IllegalStateException(impossible);
         }
     }
 
     /** Returns the milliseconds of a monotonic clock. */
-    static long passed() {
+    static long monotonicMs() {
         return TimeUnit.NANOSECONDS.toMillis(System.nanoTime());
     }
 
     /**
-     * Appends a record, after that of any earlier loss.
+     * Appends a record, preceded by the report of any earlier loss.
      *
-     * @throws IOException when there is no room; nothing of it was written, and it is counted as lost.
+     * @throws IOException when there is no room; nothing of the record was written, and it is
+     *     counted as lost.
      */
-    void add(Map<String, Object> event) throws IOException {
+    void add(Map<String, Object> record) throws IOException {
         reportLoss(false);
         try {
-            append(event, share(event));
+            append(record, allowedPercent(record));
         } catch (IOException | RuntimeException failed) {
-            lose();
+            countLoss();
             throw failed;
         }
     }
 
     /** Counts an event as lost. */
-    void lose() {
+    void countLoss() {
         loss.add();
     }
 
@@ -277,58 +312,64 @@ final class AuditFiles {
             return;
         }
         try {
-            Map<String, Object> event = missing(lost.count(), "the audit log was full or could not be written");
-            putCount(event, lost);
-            append(event, mayUseReserve ? FOR_CHANGES : FOR_ACCESS);
+            Map<String, Object> record =
+                    lossRecord(lost.count(), "the audit log was full or could not be written");
+            putCount(record, lost);
+            append(record, mayUseReserve ? CHANGES_PERCENT : ACCESS_PERCENT);
             loss.clear();
         } catch (IOException | RuntimeException full) {
-            // It stays pending.
+            // The loss stays pending until there is room.
         }
     }
 
-    private static int share(Map<String, Object> event) {
-        return switch ((Integer) event.get("class_uid")) {
-            case LOGIN -> FOR_LOGINS;
-            case SERVICE -> unmapped(event).containsKey("budget") ? FOR_ACCESS : FOR_CHANGES;
-            default -> unmapped(event).containsKey("change") && event.get("status_id").equals(1)
-                    ? FOR_CHANGES
-                    : FOR_ACCESS;
+    /** Returns the percentage of the size limit up to which this record may still be written. */
+    private static int allowedPercent(Map<String, Object> record) {
+        return switch ((Integer) record.get("class_uid")) {
+            case LOGIN_CLASS -> LOGINS_PERCENT;
+            case SERVICE_CLASS ->
+                    unmapped(record).containsKey("budget") ? ACCESS_PERCENT : CHANGES_PERCENT;
+            default ->
+                    unmapped(record).containsKey("change") && record.get("status_id").equals(1)
+                            ? CHANGES_PERCENT
+                            : ACCESS_PERCENT;
         };
     }
 
-    private void append(Map<String, Object> event, int percent) throws IOException {
+    private void append(Map<String, Object> record, int percent) throws IOException {
         if (sequence < 0) {
-            goOn();
+            resumeChain();
         }
-        byte[] line = line(event);
-        long now = passed();
-        if (now - looked >= LOOKS_MS) {
-            looked = now;
-            limit = Math.min(most, Files.getFileStore(folder).getTotalSpace() / 10);
-            used = taken();
+        byte[] line = serialize(record);
+        long now = monotonicMs();
+        if (now - measuredAt >= MEASURE_INTERVAL_MS) {
+            measuredAt = now;
+            limit = Math.min(configuredLimit, Files.getFileStore(folder).getTotalSpace() / 10);
+            usedBytes = measureFolder();
             if (file != null && !Files.exists(path)) { // deleted to free space
                 close();
             }
         }
-        if (used + line.length > limit / 100 * percent) {
+        if (usedBytes + line.length > limit / 100 * percent) {
             throw new IOException("the audit log has reached its size limit");
         }
         // The newest file is never pruned, so it must stay well below the limit.
-        if (file == null || now - began > LASTS_MS || file.position() + line.length > Math.min(LARGEST, limit / 20)) {
-            open();
-            began = now;
+        if (file == null
+                || now - openedAt > MAX_FILE_AGE_MS
+                || file.position() + line.length > Math.min(MAX_FILE_BYTES, limit / 20)) {
+            openNextFile();
+            openedAt = now;
         }
         write(line);
-        used += line.length;
+        usedBytes += line.length;
         sequence++;
-        previous = digest(line, line.length - 1);
+        previousDigest = digest(line, line.length - 1);
     }
 
     private void write(byte[] line) throws IOException {
         long end = file.position();
         try {
-            for (ByteBuffer left = ByteBuffer.wrap(line); left.hasRemaining(); ) {
-                file.write(left);
+            for (ByteBuffer buffer = ByteBuffer.wrap(line); buffer.hasRemaining(); ) {
+                file.write(buffer);
             }
         } catch (IOException full) {
             file.truncate(end);
@@ -348,72 +389,81 @@ final class AuditFiles {
         }
     }
 
-    private void open() throws IOException {
+    private void openNextFile() throws IOException {
         close();
-        List<Path> there = files();
-        String last = there.isEmpty() ? "" : there.get(there.size() - 1).getFileName().toString();
-        // Names have to follow one another whatever somebody does to the clock.
+        List<Path> existing = listFiles();
+        String newestName =
+                existing.isEmpty()
+                        ? ""
+                        : existing.get(existing.size() - 1).getFileName().toString();
+        // File names must sort in the order of creation, even if the clock is set back.
         Instant time = Instant.now();
-        if (NAME.format(time).compareTo(last) <= 0) {
-            time = Instant.from(NAME.parse(last)).plusSeconds(1);
+        if (FILE_NAME.format(time).compareTo(newestName) <= 0) {
+            time = Instant.from(FILE_NAME.parse(newestName)).plusSeconds(1);
         }
-        path = folder.resolve(NAME.format(time));
+        path = folder.resolve(FILE_NAME.format(time));
         file = FileChannel.open(path, StandardOpenOption.CREATE_NEW, StandardOpenOption.WRITE);
         Files.setPosixFilePermissions(path, PosixFilePermissions.fromString("rw-r-----"));
     }
 
-    /** Continues the chain from the last record of the previous process. */
-    private void goOn() throws IOException {
-        List<Path> there = files();
-        for (int at = there.size() - 1; at >= 0; at--) {
-            byte[] last = last(there.get(at));
+    /** Continues the hash chain from the last record of the previous process. */
+    private void resumeChain() throws IOException {
+        List<Path> existing = listFiles();
+        for (int index = existing.size() - 1; index >= 0; index--) {
+            byte[] last = recoverLastLine(existing.get(index));
             if (last.length > 0) {
-                previous = digest(last, last.length);
-                sequence = sequence(last);
+                previousDigest = digest(last, last.length);
+                sequence = parseSequence(last);
                 return;
             }
         }
         sequence = 0;
     }
 
-    private static long sequence(byte[] line) throws IOException {
+    private static long parseSequence(byte[] line) throws IOException {
         try {
             return JSON.readTree(line).path("metadata").path("sequence").asLong();
-        } catch (JsonProcessingException changed) {
-            return 0; // whoever checks the records finds it
+        } catch (JsonProcessingException altered) {
+            return 0; // verification of the log reports the altered line
         }
     }
 
     /** Returns the last whole line of a file, and removes what a crash left after it. */
-    private static byte[] last(Path path) throws IOException {
-        try (FileChannel file = FileChannel.open(path, StandardOpenOption.READ, StandardOpenOption.WRITE)) {
-            long start = Math.max(0, file.size() - 3 * LONGEST);
-            ByteBuffer read = ByteBuffer.allocate((int) (file.size() - start));
-            while (read.hasRemaining() && file.read(read, start + read.position()) > 0) {
-                // on to its end
+    private static byte[] recoverLastLine(Path path) throws IOException {
+        try (FileChannel file =
+                FileChannel.open(path, StandardOpenOption.READ, StandardOpenOption.WRITE)) {
+            long start = Math.max(0, file.size() - 3 * MAX_LINE_BYTES);
+            ByteBuffer tail = ByteBuffer.allocate((int) (file.size() - start));
+            while (tail.hasRemaining() && file.read(tail, start + tail.position()) > 0) {
+                // Read to the end of the file.
             }
-            String text = new String(read.array(), StandardCharsets.ISO_8859_1);
+            String text = new String(tail.array(), StandardCharsets.ISO_8859_1);
             int end = text.lastIndexOf('\n');
             file.truncate(start + end + 1);
-            return end < 0 ? new byte[0] : Arrays.copyOfRange(read.array(), text.lastIndexOf('\n', end - 1) + 1, end);
+            return end < 0
+                    ? new byte[0]
+                    : Arrays.copyOfRange(tail.array(), text.lastIndexOf('\n', end - 1) + 1, end);
         }
     }
 
     /** Lists the uncompressed files, oldest first. */
-    private List<Path> files() throws IOException {
-        try (Stream<Path> all = Files.list(folder)) {
-            return all.filter(path -> path.getFileName().toString().matches("audit-\\w+\\.jsonl")).sorted().toList();
+    private List<Path> listFiles() throws IOException {
+        try (Stream<Path> entries = Files.list(folder)) {
+            return entries.filter(
+                            path -> path.getFileName().toString().matches("audit-\\w+\\.jsonl"))
+                    .sorted()
+                    .toList();
         }
     }
 
-    private long taken() throws IOException {
-        long taken = 0;
-        try (Stream<Path> all = Files.list(folder)) {
-            for (Path one : all.toList()) {
-                taken += one.toFile().length(); // 0 when it was just deleted
+    private long measureFolder() throws IOException {
+        long total = 0;
+        try (Stream<Path> entries = Files.list(folder)) {
+            for (Path entry : entries.toList()) {
+                total += entry.toFile().length(); // 0 when it was just deleted
             }
         }
-        return taken;
+        return total;
     }
 
     private static String digest(byte[] line, int length) {
@@ -421,8 +471,8 @@ final class AuditFiles {
             MessageDigest digest = MessageDigest.getInstance("SHA-256");
             digest.update(line, 0, length);
             return HexFormat.of().formatHex(digest.digest());
-        } catch (NoSuchAlgorithmException never) {
-            throw new IllegalStateException(never);
+        } catch (NoSuchAlgorithmException impossible) {
+            throw new IllegalStateException(impossible);
         }
     }
 }

@@ -19,49 +19,71 @@ import strongbox.AuditBudget.Batch;
 import strongbox.AuditBudget.Kind;
 
 /**
- * A service's audit log: takes events from any thread, keeps each principal within its {@link AuditBudget},
- * and writes {@link AuditFiles} in a thread of its own, so that no request waits for the disk.
+ * A service's audit log, which accepts events from any thread and writes them in a thread of its
+ * own, so that no request waits for the disk.
+ *
+ * <p>It keeps each principal within its {@link AuditBudget}, and writes to {@link AuditFiles}.
  */
 final class AuditLog {
     private static final Batch END = new Batch(0, List.of(), List.of(), false);
-    /** Of queued records. The upper half is for changes; events that do not fit go into summaries. */
+    /**
+     * The size limit of the queue. The upper half is for changes; events that do not fit go into
+     * summaries.
+     */
     private static final long MAX_QUEUED_BYTES = 32 << 20;
     private static final long TICK_MS = 1000;
     private static final long SUMMARIES_MS = TimeUnit.SECONDS.toMillis(10);
 
     private final AuditFiles files;
     private final long periodMs;
-    private final String settings;
+    private final String startMessage;
     private final Set<String> superUsers;
     private final AuditBudget.Shared shared;
     private final Runnable eachTick;
-    /** By principal. Failed logins without a name share the budget of the empty name. */
+    /**
+     * The budgets by principal. Failed logins without a name share the budget of the empty name.
+     */
     private final Map<String, AuditBudget> budgets = new ConcurrentHashMap<>();
     private final BlockingQueue<Batch> queue = new LinkedBlockingQueue<>();
     private final AtomicLong queuedBytes = new AtomicLong();
     private final Predicate<Kind> canQueue =
-            kind -> queuedBytes.get() < (kind == Kind.CHANGE ? MAX_QUEUED_BYTES : MAX_QUEUED_BYTES / 2);
+            kind ->
+                    queuedBytes.get()
+                            < (kind == Kind.CHANGE ? MAX_QUEUED_BYTES : MAX_QUEUED_BYTES / 2);
     private final Counter lost = counter("Lost");
     private final Counter omitted = counter("Omitted");
-    private final Thread writer = new Thread(this::write, "strongbox-audit");
+    private final Thread writer = new Thread(this::runWriter, "strongbox-audit");
 
     AuditLog(Map<String, ?> configs) {
         this(configs, topic -> false, () -> { });
     }
 
-    /** @param eachTick runs in the writer's thread, once a second and before the log is closed. */
+    /**
+     * Creates a log that writes nothing until {@link #start}.
+     *
+     * @param eachTick runs in the writer's thread, once a second and before the log is closed.
+     */
     AuditLog(Map<String, ?> configs, Predicate<String> isTopic, Runnable eachTick) {
         this.eachTick = eachTick;
         files = new AuditFiles(configs);
         periodMs = 1000 * Long.parseLong((String) configs.get("strongbox.audit.period.s"));
-        boolean describes = "true".equals(configs.get("strongbox.audit.describes"));
-        settings = "counts every " + periodMs / 1000 + " s, " + (describes ? "with" : "without") + " describe requests";
-        superUsers = Set.copyOf(Arrays.asList(String.valueOf(configs.get("super.users")).split("\\s*;\\s*")));
+        boolean logsDescribes = "true".equals(configs.get("strongbox.audit.describes"));
+        startMessage =
+                "counts every "
+                        + periodMs / 1000
+                        + " s, "
+                        + (logsDescribes ? "with" : "without")
+                        + " describe requests";
+        superUsers =
+                Set.copyOf(
+                        Arrays.asList(
+                                String.valueOf(configs.get("super.users")).split("\\s*;\\s*")));
         shared = new AuditBudget.Shared(isTopic, files.limit());
     }
 
     private static Counter counter(String name) {
-        return KafkaYammerMetrics.defaultRegistry().newCounter(new MetricName("strongbox", "Audit", name));
+        return KafkaYammerMetrics.defaultRegistry()
+                .newCounter(new MetricName("strongbox", "Audit", name));
     }
 
     void start() {
@@ -70,21 +92,25 @@ final class AuditLog {
     }
 
     /** Logs the events of one request, which all have the same principal. */
-    void record(List<Use> uses) {
-        if (uses.isEmpty()) {
+    void record(List<AccessEvent> events) {
+        if (events.isEmpty()) {
             return;
         }
-        String principal = uses.get(0).who();
+        String principal = events.get(0).principal();
         while (true) {
             AuditBudget budget = budgets.get(principal);
             if (budget == null) {
-                budget = budgets.computeIfAbsent(
-                        principal, name -> new AuditBudget(shared, superUsers.contains("User:" + name)));
+                budget =
+                        budgets.computeIfAbsent(
+                                principal,
+                                name ->
+                                        new AuditBudget(
+                                                shared, superUsers.contains("User:" + name)));
             }
             synchronized (budget) {
                 if (!budget.isRetired) {
-                    for (Batch batch : budget.add(uses, System.currentTimeMillis(), canQueue)) {
-                        queuedBytes.addAndGet(bytes(batch));
+                    for (Batch batch : budget.add(events, System.currentTimeMillis(), canQueue)) {
+                        queuedBytes.addAndGet(estimateBytes(batch));
                         queue.add(batch);
                     }
                     return;
@@ -93,19 +119,19 @@ final class AuditLog {
         }
     }
 
-    private static long bytes(Batch batch) {
-        return AuditFiles.recordBytes(batch.uses().get(0))
-                + batch.uses().stream().mapToLong(AuditFiles::resourceBytes).sum();
+    private static long estimateBytes(Batch batch) {
+        return AuditFiles.recordBytes(batch.events().get(0))
+                + batch.events().stream().mapToLong(AuditFiles::resourceBytes).sum();
     }
 
-    private void write() {
-        add(files.lifecycle(AuditFiles.START, settings));
-        long nextTick = AuditFiles.passed();
+    private void runWriter() {
+        add(files.lifecycleRecord(AuditFiles.START, startMessage));
+        long nextTick = AuditFiles.monotonicMs();
         long nextSummaries = nextTick + SUMMARIES_MS;
         long nextPeriod = nextTick + periodMs;
-        for (Batch batch = null; batch != END; batch = poll(nextTick - AuditFiles.passed())) {
+        for (Batch batch = null; batch != END; batch = poll(nextTick - AuditFiles.monotonicMs())) {
             addQueued(batch);
-            long now = AuditFiles.passed();
+            long now = AuditFiles.monotonicMs();
             if (now < nextTick) {
                 continue;
             }
@@ -117,7 +143,7 @@ final class AuditLog {
                 nextPeriod += periodMs;
                 if (!addCounts()) {
                     // A period without any record shows that the log is broken.
-                    add(files.lifecycle(AuditFiles.OTHER, "nothing to count"));
+                    add(files.lifecycleRecord(AuditFiles.OTHER, "nothing to count"));
                 }
             } else if (now >= nextSummaries) {
                 nextSummaries = now + SUMMARIES_MS;
@@ -125,17 +151,17 @@ final class AuditLog {
             }
         }
         eachTick.run();
-        for (int left = queue.size(); left > 0; left--) {
+        for (int remaining = queue.size(); remaining > 0; remaining--) {
             addQueued(queue.poll());
         }
         addCounts();
-        add(files.lifecycle(AuditFiles.STOP, ""));
+        add(files.lifecycleRecord(AuditFiles.STOP, ""));
     }
 
     private Batch poll(long waitMs) {
         try {
             return queue.poll(waitMs, TimeUnit.MILLISECONDS);
-        } catch (InterruptedException ended) {
+        } catch (InterruptedException interrupted) {
             return END;
         }
     }
@@ -143,7 +169,7 @@ final class AuditLog {
     private void addQueued(Batch batch) {
         if (batch != null && batch != END) {
             add(batch);
-            queuedBytes.addAndGet(-bytes(batch));
+            queuedBytes.addAndGet(-estimateBytes(batch));
         }
     }
 
@@ -158,54 +184,58 @@ final class AuditLog {
     /** Ends a period; returns whether there were any counts. */
     private boolean addCounts() {
         long now = System.currentTimeMillis();
-        boolean any = false;
+        boolean hasCounts = false;
         for (String principal : budgets.keySet()) {
             AuditBudget budget = budgets.get(principal);
             List<Batch> batches;
-            Map<Kind, Tally.Counted> unnamed;
+            Map<Kind, Tally.Counted> omittedCounts;
             synchronized (budget) {
                 batches = budget.takeCounts(now);
-                unnamed = budget.takeOmitted(now);
+                omittedCounts = budget.takeOmitted(now);
                 if (budget.isUnused()) {
                     budget.isRetired = true;
                     budgets.remove(principal);
                 }
             }
             batches.forEach(this::add);
-            unnamed.forEach((kind, counted) -> {
-                (kind == Kind.CHANGE ? lost : omitted).inc(counted.count());
-                add(files.overBudget(principal, kind.name().toLowerCase(Locale.ROOT), counted));
-            });
-            any |= !batches.isEmpty();
+            omittedCounts.forEach(
+                    (kind, counted) -> {
+                        (kind == Kind.CHANGE ? lost : omitted).inc(counted.count());
+                        add(
+                                files.overBudgetRecord(
+                                        principal, kind.name().toLowerCase(Locale.ROOT), counted));
+                    });
+            hasCounts |= !batches.isEmpty();
         }
         files.reportLoss(true);
-        return any;
+        return hasCounts;
     }
 
     /** Writes one record, or several if one would be too long. */
     private void add(Batch batch) {
-        int size = batch.uses().size();
+        int size = batch.events().size();
         try {
-            Map<String, Object> event = files.event(batch.time(), batch.uses(), batch.counted());
+            Map<String, Object> record =
+                    files.eventRecord(batch.time(), batch.events(), batch.counted());
             if (batch.isSummary()) {
-                AuditFiles.unmapped(event).put("summary", true);
+                AuditFiles.unmapped(record).put("summary", true);
             }
-            if (size == 1 || files.fits(event)) {
-                add(event);
+            if (size == 1 || files.fits(record)) {
+                add(record);
                 return;
             }
         } catch (RuntimeException unexpected) { // one event must not end the writer
-            files.lose();
+            files.countLoss();
             lost.inc();
             return;
         }
-        add(batch.part(0, size / 2));
-        add(batch.part(size / 2, size));
+        add(batch.slice(0, size / 2));
+        add(batch.slice(size / 2, size));
     }
 
-    private void add(Map<String, Object> event) {
+    private void add(Map<String, Object> record) {
         try {
-            files.add(event);
+            files.add(record);
         } catch (IOException | RuntimeException full) {
             lost.inc();
         }
@@ -216,7 +246,7 @@ final class AuditLog {
         queue.add(END); // an interrupt would close the file
         try {
             writer.join(TimeUnit.SECONDS.toMillis(20));
-        } catch (InterruptedException hurried) {
+        } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
         }
     }

@@ -10,12 +10,13 @@ import java.nio.file.StandardOpenOption;
 import java.nio.file.attribute.PosixFilePermissions;
 
 /**
- * The number of lost audit events that no record reports yet, kept in a file across restarts.
+ * Counts the lost audit events that no record reports yet, in a file that survives restarts.
  *
- * <p>The file has a fixed size and is overwritten in place, so that it can be updated on a full disk.
+ * <p>The file has a fixed size and is overwritten in place, so that it can be updated on a full
+ * disk.
  */
 final class AuditLoss {
-    private static final int BYTES = 128;
+    private static final int FILE_BYTES = 128;
 
     private final Path file;
     private Tally.Counted pending = new Tally.Counted(0, 0, 0);
@@ -30,7 +31,8 @@ final class AuditLoss {
             }
         } catch (IOException | IllegalArgumentException damaged) {
             // It may have held a count, so it must not pass as "nothing lost".
-            pending = new Tally.Counted(1, file.toFile().lastModified(), System.currentTimeMillis());
+            pending =
+                    new Tally.Counted(1, file.toFile().lastModified(), System.currentTimeMillis());
         }
         save();
     }
@@ -41,8 +43,8 @@ final class AuditLoss {
 
     void add() {
         long now = System.currentTimeMillis();
-        Tally.Counted one = new Tally.Counted(1, now, now);
-        pending = pending.count() == 0 ? one : pending.and(one);
+        Tally.Counted single = new Tally.Counted(1, now, now);
+        pending = pending.count() == 0 ? single : pending.merge(single);
         save();
     }
 
@@ -54,7 +56,9 @@ final class AuditLoss {
     private void save() {
         String json = "{\"count\":" + pending.count() + ",\"start_time\":" + pending.from()
                 + ",\"end_time\":" + pending.to() + "}";
-        byte[] padded = (json + " ".repeat(BYTES - 1 - json.length()) + "\n").getBytes(StandardCharsets.UTF_8);
+        byte[] padded =
+                (json + " ".repeat(FILE_BYTES - 1 - json.length()) + "\n")
+                        .getBytes(StandardCharsets.UTF_8);
         try {
             Files.write(file, padded, StandardOpenOption.CREATE, StandardOpenOption.WRITE);
             Files.setPosixFilePermissions(file, PosixFilePermissions.fromString("rw-r-----"));

@@ -1,32 +1,38 @@
 package strongbox;
 
-/** Makes text that clients choose safe for an audit record. */
+/** Redacts, escapes and truncates client-supplied text for audit records. */
 final class AuditText {
-    /** Of one value in JSON. A record has at most four such values beside its first resource. */
+    /**
+     * The size limit of one value in JSON. A record has at most four such values beside its first
+     * resource.
+     */
     private static final int MAX_BYTES = 1_500;
     private static final int ESCAPE_BYTES = 7;
 
     private AuditText() {}
 
-    /** Masks secrets in free text; names of principals and resources stay as they are. */
+    /** Masks secrets in free text. Names of principals and resources are not passed through it. */
     static String redacted(String text) {
         try {
             return printable(Redactor.redact(text));
-        } catch (RuntimeException | StackOverflowError slow) {
+        } catch (RuntimeException | StackOverflowError failed) {
             return "withheld, as it could not be redacted";
         }
     }
 
-    /** Spells out characters that control a terminal or reorder text, and then truncates. */
+    /** Escapes characters that control a terminal or reorder text, and truncates the result. */
     static String printable(String text) {
         StringBuilder safe = new StringBuilder();
         int bytes = 0;
-        for (char each : text.toCharArray()) {
-            bytes += bytes(each);
+        for (char character : text.toCharArray()) {
+            bytes += bytes(character);
             if (bytes > MAX_BYTES) {
                 break;
             }
-            safe.append(isPrintable(each) ? String.valueOf(each) : String.format("\\u%04x", (int) each));
+            safe.append(
+                    isPrintable(character)
+                            ? String.valueOf(character)
+                            : String.format("\\u%04x", (int) character));
         }
         return safe.toString();
     }
@@ -34,18 +40,20 @@ final class AuditText {
     /** Returns an upper bound for the size of {@link #printable} text in JSON. */
     static int bytes(String text) {
         int bytes = 0;
-        for (int at = 0; at < text.length() && bytes < MAX_BYTES; at++) {
-            bytes += bytes(text.charAt(at));
+        for (int index = 0; index < text.length() && bytes < MAX_BYTES; index++) {
+            bytes += bytes(text.charAt(index));
         }
         return bytes;
     }
 
-    private static int bytes(char each) {
-        return !isPrintable(each) ? ESCAPE_BYTES : each > '~' ? 3 : each == '"' || each == '\\' ? 2 : 1;
+    private static int bytes(char character) {
+        return !isPrintable(character)
+                ? ESCAPE_BYTES
+                : character > '~' ? 3 : character == '"' || character == '\\' ? 2 : 1;
     }
 
-    private static boolean isPrintable(char each) {
-        return switch (Character.getType(each)) {
+    private static boolean isPrintable(char character) {
+        return switch (Character.getType(character)) {
             case Character.CONTROL, Character.FORMAT, Character.SURROGATE, Character.LINE_SEPARATOR,
                     Character.PARAGRAPH_SEPARATOR -> false;
             default -> true;

@@ -10,17 +10,19 @@ import java.util.regex.Pattern;
 import org.apache.kafka.server.metrics.KafkaYammerMetrics;
 
 /**
- * The topics with a replica on this broker, which are the only ones that it can read or write.
+ * Tracks the topics with a replica on this broker, which are the only ones that it can read or
+ * write.
  *
- * <p>Kafka authorizes a name before it looks for the topic, and gives an authorizer no metadata. But it
- * registers metrics for each log that it opens.
+ * <p>Kafka authorizes a name before it looks up the topic, and gives an authorizer no metadata. But
+ * it registers metrics for each log that it opens, so this class listens for those.
  */
 final class LocalTopics implements MetricsRegistryListener {
-    private static final Pattern LOG = Pattern.compile("kafka\\.log:type=Log,name=Size,.*?\\btopic=([^,]+)");
-    private static final int FEW = 10_000;
+    private static final Pattern LOG_SIZE_METRIC =
+            Pattern.compile("kafka\\.log:type=Log,name=Size,.*?\\btopic=([^,]+)");
+    private static final int MIN_REBUILD_SIZE = 10_000;
 
     private volatile Set<String> names = ConcurrentHashMap.newKeySet();
-    private int rebuildAt = FEW;
+    private int rebuildAt = MIN_REBUILD_SIZE;
 
     boolean contains(String topic) {
         return names.contains(topic);
@@ -30,17 +32,20 @@ final class LocalTopics implements MetricsRegistryListener {
     public synchronized void onMetricAdded(MetricName name, Metric metric) {
         if (names.size() >= rebuildAt) {
             Set<String> current = ConcurrentHashMap.newKeySet();
-            KafkaYammerMetrics.defaultRegistry().allMetrics().keySet().forEach(each -> add(each, current));
+            KafkaYammerMetrics.defaultRegistry()
+                    .allMetrics()
+                    .keySet()
+                    .forEach(metricName -> addTopicOf(metricName, current));
             names = current;
-            rebuildAt = FEW + 2 * current.size();
+            rebuildAt = MIN_REBUILD_SIZE + 2 * current.size();
         }
-        add(name, names);
+        addTopicOf(name, names);
     }
 
-    private static void add(MetricName name, Set<String> to) {
-        Matcher found = LOG.matcher(name.getMBeanName());
-        if (found.lookingAt()) {
-            to.add(found.group(1));
+    private static void addTopicOf(MetricName name, Set<String> topics) {
+        Matcher match = LOG_SIZE_METRIC.matcher(name.getMBeanName());
+        if (match.lookingAt()) {
+            topics.add(match.group(1));
         }
     }
 

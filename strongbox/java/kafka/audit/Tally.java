@@ -1,6 +1,9 @@
 package strongbox;
 
-/** Counts repetitions of an event between two records; times are in epoch milliseconds. Not thread-safe. */
+/**
+ * Counts repetitions of an event between two records; times are in epoch milliseconds. Not
+ * thread-safe.
+ */
 final class Tally {
     private long count;
     private long since;
@@ -23,9 +26,11 @@ final class Tally {
         return counted;
     }
 
+    /** A count, and the time span that it covers. */
     record Counted(long count, long from, long to) {
-        Counted and(Counted other) {
-            return new Counted(count + other.count, Math.min(from, other.from), Math.max(to, other.to));
+        Counted merge(Counted other) {
+            return new Counted(
+                    count + other.count, Math.min(from, other.from), Math.max(to, other.to));
         }
     }
 }

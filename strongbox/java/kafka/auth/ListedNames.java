@@ -26,15 +26,18 @@ import org.apache.kafka.common.security.auth.SslAuthenticationContext;
 import org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder;
 
 /**
- * Lets in whose certificate's subject is on the listener's list, by the name that it has there. Kafka
- * asks with every request, so who is taken off the list is cut off though connected.
+ * Principal builder that maps the certificate subjects on a listener's list to principals, and
+ * rejects all others.
  *
- * <p>A line of the list has the listener, the name and the subject, with a blank between them, or the
- * listener and an authority that signs for these subjects. The truststore may have other authorities
- * for a while, which sign the same subjects for somebody else.
+ * <p>Kafka calls it for every request, so a client that is removed from the list is cut off even on
+ * an open connection.
+ *
+ * <p>A line of the list has, separated by spaces, either the listener, the principal's name and the
+ * subject, or the listener and the certificate of a CA that signs for these subjects. The
+ * truststore may have other CAs for a while, which sign the same subjects for other clients.
  */
 public final class ListedNames extends DefaultKafkaPrincipalBuilder implements Configurable {
-    // By these names instead of numbers, after which a value would be in hexadecimal digits.
+    // Names for OIDs. Without one, Java prints an attribute's value in hexadecimal.
     private static final Map<String, String> ATTRIBUTES = Map.ofEntries(
         Map.entry("1.2.840.113549.1.9.1", "emailAddress"),
         Map.entry("1.2.840.113549.1.9.2", "unstructuredName"),
@@ -58,11 +61,11 @@ public final class ListedNames extends DefaultKafkaPrincipalBuilder implements C
         Map.entry("2.5.4.72", "role"),
         Map.entry("2.5.4.97", "organizationIdentifier"));
 
-    private final Map<String, String> names = new HashMap<>();
-    // Whose signatures were checked since the list changed.
-    private final Map<Certificate, String> known = new HashMap<>();
-    private Path list;
-    private FileTime changed;
+    private final Map<String, String> namesBySubject = new HashMap<>();
+    // The names of the certificates whose chains were verified since the list last changed.
+    private final Map<Certificate, String> verified = new HashMap<>();
+    private Path listFile;
+    private FileTime loadedModified;
     private KeyStore issuers;
 
     public ListedNames() {
@@ -71,33 +74,41 @@ public final class ListedNames extends DefaultKafkaPrincipalBuilder implements C
 
     @Override
     public void configure(Map<String, ?> configs) {
-        list = Path.of((String) configs.get("strongbox.applications"));
+        listFile = Path.of((String) configs.get("strongbox.applications"));
     }
 
     @Override
     public synchronized KafkaPrincipal build(AuthenticationContext context) {
         try {
-            FileTime now = Files.getLastModifiedTime(list);
-            if (!now.equals(changed)) {
-                changed = null;
-                read(context.listenerName());
-                changed = now;
+            FileTime modified = Files.getLastModifiedTime(listFile);
+            if (!modified.equals(loadedModified)) {
+                loadedModified = null;
+                reloadList(context.listenerName());
+                loadedModified = modified;
             }
             var chain = ((SslAuthenticationContext) context).session().getPeerCertificates();
-            String name = known.get(chain[0]);
+            String name = verified.get(chain[0]);
             if (name == null) {
-                name = check(context.listenerName(), Arrays.copyOf(chain, chain.length, X509Certificate[].class));
-                known.put(chain[0], name);
+                name =
+                        authenticate(
+                                context.listenerName(),
+                                Arrays.copyOf(chain, chain.length, X509Certificate[].class));
+                verified.put(chain[0], name);
             }
             return new KafkaPrincipal(KafkaPrincipal.USER_TYPE, name);
         } catch (GeneralSecurityException | IOException error) {
-            throw Audit.refused(context, "", "refused: " + error);
+            throw Audit.refuseLogin(context, "", "refused: " + error);
         }
     }
 
-    private String check(String listener, X509Certificate... chain) throws GeneralSecurityException {
-        String subject = chain[0].getSubjectX500Principal().getName(X500Principal.RFC2253, ATTRIBUTES);
-        String name = names.get(subject);
+    /**
+     * Returns the principal's name if the subject is listed and a listed CA has signed the chain.
+     */
+    private String authenticate(String listener, X509Certificate... chain)
+            throws GeneralSecurityException {
+        String subject =
+                chain[0].getSubjectX500Principal().getName(X500Principal.RFC2253, ATTRIBUTES);
+        String name = namesBySubject.get(subject);
         if (name == null) {
             throw new CertificateException("not among the applications of " + listener + ": "
                 + subject.replaceAll("\\p{Cntrl}", "?"));
@@ -108,24 +119,24 @@ public final class ListedNames extends DefaultKafkaPrincipalBuilder implements C
         return name;
     }
 
-    /** What a list has for a listener, whose name is the first word of each line. */
-    static List<String[]> listed(Path list, String listener) throws IOException {
-        return Files.readAllLines(list).stream()
+    /** Returns the fields of those lines of the list whose first field is the listener's name. */
+    static List<String[]> readEntries(Path listFile, String listener) throws IOException {
+        return Files.readAllLines(listFile).stream()
                 .map(line -> line.split(" ", 3))
-                .filter(words -> words[0].equals(listener))
+                .filter(fields -> fields[0].equals(listener))
                 .toList();
     }
 
-    private void read(String listener) throws GeneralSecurityException, IOException {
-        names.clear();
-        known.clear();
+    private void reloadList(String listener) throws GeneralSecurityException, IOException {
+        namesBySubject.clear();
+        verified.clear();
         issuers = KeyStore.getInstance(KeyStore.getDefaultType());
         issuers.load(null, null);
-        for (String[] words : listed(list, listener)) {
-            if (words.length == 3) {
-                names.put(words[2], words[1]);
+        for (String[] fields : readEntries(listFile, listener)) {
+            if (fields.length == 3) {
+                namesBySubject.put(fields[2], fields[1]);
             } else {
-                var encoded = new ByteArrayInputStream(Base64.getDecoder().decode(words[1]));
+                var encoded = new ByteArrayInputStream(Base64.getDecoder().decode(fields[1]));
                 issuers.setCertificateEntry(String.valueOf(issuers.size()),
                     CertificateFactory.getInstance("X.509").generateCertificate(encoded));
             }

@@ -5,8 +5,11 @@ import org.apache.kafka.common.security.auth.KafkaPrincipal;
 import org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder;
 
 /**
- * Lets nobody in whose name no application's certificate could have. Kafka takes the name of who logs
- * in as it is, and a user called admin@operators would be a super user.
+ * Principal builder for SCRAM that rejects user names which no application's certificate could
+ * have.
+ *
+ * <p>Kafka uses the login name as the principal, so a user called admin@operators would be a super
+ * user.
  */
 public final class PasswordNames extends DefaultKafkaPrincipalBuilder {
     public PasswordNames() {
@@ -15,10 +18,14 @@ public final class PasswordNames extends DefaultKafkaPrincipalBuilder {
 
     @Override
     public KafkaPrincipal build(AuthenticationContext context) {
-        KafkaPrincipal found = super.build(context);
-        if (!found.getName().matches("[A-Za-z0-9._-]+") || found.equals(KafkaPrincipal.ANONYMOUS)) {
-            throw Audit.refused(context, found.getName(), "refused: its name could be that of somebody else");
+        KafkaPrincipal principal = super.build(context);
+        if (!principal.getName().matches("[A-Za-z0-9._-]+")
+                || principal.equals(KafkaPrincipal.ANONYMOUS)) {
+            throw Audit.refuseLogin(
+                    context,
+                    principal.getName(),
+                    "refused: its name could be that of somebody else");
         }
-        return found;
+        return principal;
     }
 }

@@ -23,28 +23,35 @@ import org.jose4j.json.JsonUtil;
 import org.jose4j.lang.JoseException;
 
 /**
- * Maps a validated token to a principal: a listed application, or a user with an address in a listed
- * domain. A claim's value is never the principal of an application, as it could be somebody else's name.
+ * Principal builder that maps a validated token to a listed application, or to a user with an
+ * address in a listed domain.
  *
- * <p>The list has these lines, which roles/kafka/applications.py and roles/tls/application_proof.py write:
+ * <p>A claim's value is never the principal of an application, as it could be another principal's
+ * name.
+ *
+ * <p>The list has these lines, which roles/kafka/applications.py and roles/tls/application_proof.py
+ * write:
  *
  * <pre>
  * LISTENER NAME VALUE            an application, and the value of the identifying claim
- * LISTENER &#64;DOMAIN CLAIM         users, and the claim with their address; DOMAIN is empty without users
- * LISTENER:proof CLAIM [VALUE]   what only applications' tokens have; without VALUE, what they lack
+ * LISTENER &#64;DOMAIN CLAIM         users, and the claim with their address;
+ *                                DOMAIN is empty without users
+ * LISTENER:proof CLAIM [VALUE]   what only applications' tokens have;
+ *                                without VALUE, what they lack
  * LISTENER:scope SCOPE           a scope that every token must have, in place of an audience
  * </pre>
  *
- * <p>Kafka 3 asks with every request, so a removed principal is cut off at once; Kafka 4 asks at each login.
+ * <p>Kafka 3 calls it for every request, so a removed principal is cut off at once; Kafka 4 calls
+ * it at each login.
  */
 public final class TokenNames extends DefaultKafkaPrincipalBuilder implements Configurable {
-    private static final Set<String> OF_LOGINS = Set.of("sid", "amr", "uid", "upn");
-    private static final Pattern OTHER_CLAIM = Pattern.compile("\\{([^{}]+)}");
+    private static final Set<String> USER_LOGIN_CLAIMS = Set.of("sid", "amr", "uid", "upn");
+    private static final Pattern CLAIM_REFERENCE = Pattern.compile("\\{([^{}]+)}");
 
-    private Path list;
-    private FileTime changed;
-    private OAuthBearerToken asked;
-    private KafkaPrincipal known;
+    private Path listFile;
+    private FileTime loadedModified;
+    private OAuthBearerToken cachedToken;
+    private KafkaPrincipal cachedPrincipal;
 
     public TokenNames() {
         super(null, null);
@@ -52,7 +59,7 @@ public final class TokenNames extends DefaultKafkaPrincipalBuilder implements Co
 
     @Override
     public void configure(Map<String, ?> configs) {
-        list = Path.of((String) configs.get("strongbox.applications"));
+        listFile = Path.of((String) configs.get("strongbox.applications"));
     }
 
     @Override
@@ -60,114 +67,136 @@ public final class TokenNames extends DefaultKafkaPrincipalBuilder implements Co
         var server = ((SaslAuthenticationContext) context).server();
         var token = (OAuthBearerToken) server.getNegotiatedProperty("OAUTHBEARER.token");
         try {
-            FileTime now = Files.getLastModifiedTime(list);
-            if (token != asked || !now.equals(changed)) {
-                asked = null;
-                known = new KafkaPrincipal(KafkaPrincipal.USER_TYPE, name(context, token));
-                changed = now;
-                asked = token;
+            FileTime modified = Files.getLastModifiedTime(listFile);
+            if (token != cachedToken || !modified.equals(loadedModified)) {
+                cachedToken = null;
+                cachedPrincipal =
+                        new KafkaPrincipal(KafkaPrincipal.USER_TYPE, resolveName(context, token));
+                loadedModified = modified;
+                cachedToken = token;
             }
-            return known;
+            return cachedPrincipal;
         } catch (IOException | JoseException error) {
             throw new SecurityException("refused: " + error);
         }
     }
 
-    private String name(AuthenticationContext context, OAuthBearerToken token) throws IOException, JoseException {
+    private String resolveName(AuthenticationContext context, OAuthBearerToken token)
+            throws IOException, JoseException {
         byte[] body = Base64.getUrlDecoder().decode(token.value().split("\\.")[1]);
         Map<String, Object> claims = JsonUtil.parseJson(new String(body, StandardCharsets.UTF_8));
         String listener = context.listenerName();
-        for (String[] scope : ListedNames.listed(list, listener + ":scope")) {
-            if (!List.of(text(claims, "scope").split(" ")).contains(scope[1])) {
-                throw refused(context, token.principalName(), "the token lacks the scope " + scope[1] + " of ");
+        for (String[] scope : ListedNames.readEntries(listFile, listener + ":scope")) {
+            if (!List.of(stringClaim(claims, "scope").split(" ")).contains(scope[1])) {
+                throw refuse(
+                        context,
+                        token.principalName(),
+                        "the token lacks the scope " + scope[1] + " of ");
             }
             // Kafka 4 checks no audience on such a listener, and Kafka 3 refuses every one.
             if (claims.get("aud") != null) {
-                throw refused(context, token.principalName(), "the token has an audience, unlike those of ");
+                throw refuse(
+                        context,
+                        token.principalName(),
+                        "the token has an audience, unlike those of ");
             }
         }
-        List<String[]> proof = ListedNames.listed(list, listener + ":proof");
+        List<String[]> proof = ListedNames.readEntries(listFile, listener + ":proof");
         String application = null;
         String person = null;
         // Keycloak's service accounts can have sessions as users do.
         boolean isService = isServiceAccount(claims, "preferred_username");
-        for (String[] words : ListedNames.listed(list, listener)) {
-            if (!words[1].startsWith("@")) {
-                application = words[2].equals(token.principalName()) ? words[1] : application;
+        for (String[] fields : ListedNames.readEntries(listFile, listener)) {
+            if (!fields[1].startsWith("@")) {
+                application = fields[2].equals(token.principalName()) ? fields[1] : application;
                 continue;
             }
-            String address = text(claims, words[2]);
-            // Matched before it is lowered: some letters that are not ASCII have an ASCII lower case.
-            // A domain has a dot, so nobody is NAME@operators.
-            if (words[1].length() > 1
-                    && address.matches("(?i)[a-z0-9][a-z0-9._+'-]{0,63}\\Q" + words[1] + "\\E")) {
+            String address = stringClaim(claims, fields[2]);
+            // Match before converting to lower case: some non-ASCII letters have an ASCII lower
+            // case. A domain has a dot, so no user can be NAME@operators.
+            if (fields[1].length() > 1
+                    && address.matches("(?i)[a-z0-9][a-z0-9._+'-]{0,63}\\Q" + fields[1] + "\\E")) {
                 return address.toLowerCase(Locale.ROOT);
             }
             // Okta has both addresses and client IDs in `sub`, so there the proof decides.
-            boolean isOfProof = proof.stream().anyMatch(rule -> rule[1].equals(words[2]));
-            Object named = claims.get(words[2]);
-            if (isServiceAccount(claims, words[2])) {
+            boolean isProofClaim = proof.stream().anyMatch(rule -> rule[1].equals(fields[2]));
+            Object claimValue = claims.get(fields[2]);
+            if (isServiceAccount(claims, fields[2])) {
                 isService = true;
-            } else if (named != null && !named.equals("") && !isOfProof) {
-                person = String.valueOf(named).toLowerCase(Locale.ROOT);
+            } else if (claimValue != null && !claimValue.equals("") && !isProofClaim) {
+                person = String.valueOf(claimValue).toLowerCase(Locale.ROOT);
             }
         }
         if (application == null || person != null) {
-            String who = person == null ? token.principalName() : person;
-            throw refused(context, who, "not among the applications and people of ");
+            String name = person == null ? token.principalName() : person;
+            throw refuse(context, name, "not among the applications and people of ");
         }
         if (!isService && looksLikeUser(claims, proof)) {
-            throw refused(context, token.principalName(), "a user's token, for an application of ");
+            throw refuse(context, token.principalName(), "a user's token, for an application of ");
         }
-        if (!proof.stream().allMatch(rule -> holds(rule, claims))) {
-            throw refused(context, token.principalName(), "the token fails the application_proof of ");
+        if (!proof.stream().allMatch(rule -> satisfiesRule(rule, claims))) {
+            throw refuse(
+                    context, token.principalName(), "the token fails the application_proof of ");
         }
         return application;
     }
 
-    private static SecurityException refused(AuthenticationContext context, String who, String why) {
-        String shown = who.replaceAll("\\p{Cntrl}", "?");
-        return Audit.refused(context, shown, "refused: " + why + context.listenerName() + ": " + shown);
+    private static SecurityException refuse(
+            AuthenticationContext context, String name, String reason) {
+        String printable = name.replaceAll("\\p{Cntrl}", "?");
+        return Audit.refuseLogin(
+                context,
+                printable,
+                "refused: " + reason + context.listenerName() + ": " + printable);
     }
 
-    /** The claim's value, or an empty text if it is absent or of another type. */
-    private static String text(Map<String, Object> claims, String name) {
+    /** Returns the claim's value, or an empty string if it is absent or not a string. */
+    private static String stringClaim(Map<String, Object> claims, String name) {
         return claims.get(name) instanceof String value ? value : "";
     }
 
-    /** Whether the token fulfils one line of the proof. */
-    private static boolean holds(String[] rule, Map<String, Object> claims) {
+    /** Whether the token satisfies one rule of the application_proof. */
+    private static boolean satisfiesRule(String[] rule, Map<String, Object> claims) {
         if (rule.length == 2) {
             return claims.get(rule[1]) == null;
         }
-        Matcher others = OTHER_CLAIM.matcher(rule[2]);
-        if (others.results().anyMatch(other -> text(claims, other.group(1)).isEmpty())) {
+        Matcher references = CLAIM_REFERENCE.matcher(rule[2]);
+        if (references
+                .results()
+                .anyMatch(reference -> stringClaim(claims, reference.group(1)).isEmpty())) {
             return false;
         }
-        String wanted = others.replaceAll(other -> Matcher.quoteReplacement(text(claims, other.group(1))));
-        return wanted.equals(claims.get(rule[1]));
-    }
-
-    /** Whether the claim has Keycloak's user name for the client's own account, which it may lower. */
-    private static boolean isServiceAccount(Map<String, Object> claims, String claim) {
-        String account = "service-account-" + text(claims, "azp");
-        String found = text(claims, claim);
-        return !text(claims, "azp").isEmpty()
-                && (found.equals(account) || found.equals(account.toLowerCase(Locale.ROOT)));
+        String expected =
+                references.replaceAll(
+                        reference ->
+                                Matcher.quoteReplacement(stringClaim(claims, reference.group(1))));
+        return expected.equals(claims.get(rule[1]));
     }
 
     /**
-     * Whether the token has claims that usually come from a user's login, and no proof outweighs them.
-     * A user's token need not have any, so deploys and verification report listeners without a proof.
+     * Whether the claim has the user name of the client's Keycloak service account, which Keycloak
+     * may convert to lower case.
+     */
+    private static boolean isServiceAccount(Map<String, Object> claims, String claim) {
+        String account = "service-account-" + stringClaim(claims, "azp");
+        String value = stringClaim(claims, claim);
+        return !stringClaim(claims, "azp").isEmpty()
+                && (value.equals(account) || value.equals(account.toLowerCase(Locale.ROOT)));
+    }
+
+    /**
+     * Whether the token has claims that usually come from a user's login, and no proof outweighs
+     * them. A user's token need not have any, so deploys and verification report listeners without
+     * a proof.
      */
     private static boolean looksLikeUser(Map<String, Object> claims, List<String[]> proof) {
         // A proof that only names absent claims outweighs nothing: a misspelt name is absent too.
         if (proof.stream().anyMatch(rule -> rule.length == 3)) {
             return false;
         }
-        // Entra has a text in `scp` for users alone, Okta a list for all, and AD FS a text for all.
+        // Entra has a string in `scp` only for users; Okta has a list, and AD FS a string, for all.
         return (proof.isEmpty() && claims.get("scp") instanceof String)
-                || !Collections.disjoint(claims.keySet(), OF_LOGINS)
+                || !Collections.disjoint(claims.keySet(), USER_LOGIN_CLAIMS)
                 || (claims.containsKey("email") && claims.containsKey("auth_time"));
     }
 }

@@ -15,24 +15,32 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
 /**
- * Kafka's own check of tokens, for a broker that has to start while the provider is away. Kafka's asks
- * for the provider's keys at the start, and the broker ends when there is no answer. Until the keys have
- * come nobody logs in on this listener; all others work.
+ * Wraps Kafka's OAuth token validator so that a broker starts while the identity provider is
+ * unreachable.
+ *
+ * <p>Kafka's validator fetches the provider's keys at startup, and the broker exits if that fails.
+ * Here, logins on this listener fail until the keys have been fetched; the other listeners work.
  */
 public final class Tokens implements AuthenticateCallbackHandler {
     private static final Logger LOG = LoggerFactory.getLogger(Tokens.class);
-    private static final long AGAIN_MS = 5000;
-    // Kafka 3.9 keeps what failed for the next one with the same settings, which then refuses every token.
-    private static final AtomicInteger FAILED = new AtomicInteger();
-    private static String said = "";
+    private static final long RETRY_INTERVAL_MS = 5000;
+    // Kafka 3.9 caches a failed key resolver for the next validator with the same settings, which
+    // then rejects every token. Adding this count to the settings makes them differ after a
+    // failure.
+    private static final AtomicInteger FAILURES = new AtomicInteger();
+    private static String lastMessage = "";
 
-    private volatile OAuthBearerValidatorCallbackHandler ready;
+    private volatile OAuthBearerValidatorCallbackHandler validator;
     private volatile boolean closed;
 
-    /** A broker logs in nowhere itself. Without this, Kafka takes options for its keys' TLS as a token's. */
+    /**
+     * A login handler that does nothing, as a broker never logs in with a token. Without it, Kafka
+     * would read the TLS options for fetching the provider's keys as options of a token.
+     */
     public static final class NoLogin implements AuthenticateCallbackHandler {
         @Override
-        public void configure(Map<String, ?> configs, String mechanism, List<AppConfigurationEntry> jaas) { }
+        public void configure(
+                Map<String, ?> configs, String mechanism, List<AppConfigurationEntry> jaas) {}
 
         @Override
         public void handle(Callback[] callbacks) { }
@@ -42,30 +50,33 @@ public final class Tokens implements AuthenticateCallbackHandler {
     }
 
     @Override
-    public void configure(Map<String, ?> configs, String mechanism, List<AppConfigurationEntry> jaas) {
-        Thread asks = new Thread(() -> ask(configs, mechanism, jaas), "strongbox-tokens");
-        asks.setDaemon(true);
-        asks.start();
+    public void configure(
+            Map<String, ?> configs, String mechanism, List<AppConfigurationEntry> jaas) {
+        Thread thread =
+                new Thread(() -> configureUntilReady(configs, mechanism, jaas), "strongbox-tokens");
+        thread.setDaemon(true);
+        thread.start();
     }
 
-    private void ask(Map<String, ?> configs, String mechanism, List<AppConfigurationEntry> jaas) {
-        while (!closed && ready == null) {
-            var next = new OAuthBearerValidatorCallbackHandler();
+    private void configureUntilReady(
+            Map<String, ?> configs, String mechanism, List<AppConfigurationEntry> jaas) {
+        while (!closed && validator == null) {
+            var candidate = new OAuthBearerValidatorCallbackHandler();
             try {
-                configured(next, configs, mechanism, jaas);
-                ready = next;
-                tell("Tokens are accepted");
-            } catch (RuntimeException away) {
-                next.close();
-                Throwable cause = away;
+                configureValidator(candidate, configs, mechanism, jaas);
+                validator = candidate;
+                logOnce("Tokens are accepted");
+            } catch (RuntimeException unreachable) {
+                candidate.close();
+                Throwable cause = unreachable;
                 while (cause.getCause() != null) {
                     cause = cause.getCause();
                 }
-                tell("No token is accepted until the provider's keys have come: " + cause);
-                synchronized (FAILED) {
+                logOnce("No token is accepted until the provider's keys have come: " + cause);
+                synchronized (FAILURES) {
                     try {
-                        FAILED.wait(AGAIN_MS); // or until another has got them
-                    } catch (InterruptedException end) {
+                        FAILURES.wait(RETRY_INTERVAL_MS); // or until another handler has the keys
+                    } catch (InterruptedException interrupted) {
                         return;
                     }
                 }
@@ -73,40 +84,45 @@ public final class Tokens implements AuthenticateCallbackHandler {
         }
     }
 
-    /** Once, though each network thread has one of these. */
-    private static synchronized void tell(String what) {
-        if (!what.equals(said)) {
-            LOG.warn(what);
-            said = what;
+    /**
+     * Logs a message unless it repeats the last one, as each network thread has its own handler.
+     */
+    private static synchronized void logOnce(String message) {
+        if (!message.equals(lastMessage)) {
+            LOG.warn(message);
+            lastMessage = message;
         }
     }
 
-    /** One after the other: each network thread has a handler, and they share what the first one made. */
-    private static void configured(
-            OAuthBearerValidatorCallbackHandler next, Map<String, ?> configs, String mechanism,
+    /**
+     * Configures one validator at a time: each network thread has one, and they share the key
+     * resolver that the first one creates.
+     */
+    private static void configureValidator(
+            OAuthBearerValidatorCallbackHandler candidate, Map<String, ?> configs, String mechanism,
             List<AppConfigurationEntry> jaas) {
-        synchronized (FAILED) {
-            Map<String, Object> own = new HashMap<>(configs);
-            own.put("strongbox.failed", FAILED.incrementAndGet());
-            next.configure(own, mechanism, jaas);
-            FAILED.decrementAndGet();
-            FAILED.notifyAll();
+        synchronized (FAILURES) {
+            Map<String, Object> ownConfigs = new HashMap<>(configs);
+            ownConfigs.put("strongbox.failed", FAILURES.incrementAndGet());
+            candidate.configure(ownConfigs, mechanism, jaas);
+            FAILURES.decrementAndGet();
+            FAILURES.notifyAll();
         }
     }
 
     @Override
     public void handle(Callback[] callbacks) throws IOException, UnsupportedCallbackException {
-        var now = ready;
-        if (now != null) {
-            now.handle(callbacks);
+        var current = validator;
+        if (current != null) {
+            current.handle(callbacks);
         }
         for (Callback callback : callbacks) {
-            if (callback instanceof OAuthBearerValidatorCallback asked) {
-                if (now == null) {
-                    asked.error("temporarily_unavailable", null, null);
+            if (callback instanceof OAuthBearerValidatorCallback validation) {
+                if (current == null) {
+                    validation.error("temporarily_unavailable", null, null);
                 }
-                if (asked.token() == null) {
-                    Audit.rejectedToken();
+                if (validation.token() == null) {
+                    Audit.noteRejectedToken();
                 }
             }
         }
@@ -115,8 +131,8 @@ public final class Tokens implements AuthenticateCallbackHandler {
     @Override
     public void close() {
         closed = true;
-        if (ready != null) {
-            ready.close();
+        if (validator != null) {
+            validator.close();
         }
     }
 }

@@ -42,38 +42,56 @@ import org.apache.kafka.common.metrics.MetricsReporter;
 import org.apache.kafka.server.metrics.KafkaYammerMetrics;
 
 /**
- * Writes what a broker or controller measures into a file for node_exporter, by the names that
- * Strimzi's reporter has for it, and how far consumer groups are behind.
+ * Writes a broker's or controller's metrics, and the lag of consumer groups, to a file for
+ * node_exporter. The metrics have the names that Strimzi's reporter gives them.
  *
- * <p>Of topics, partitions and clients there may be any number, so nothing is told of each.
+ * <p>Metrics per topic, partition or client are left out, as their number is unbounded.
  */
 public final class Metrics implements MetricsReporter {
-    private static final Set<String> COUNTLESS = Set.of(
-            "topic", "partition", "clientId", "client-id", "clientSoftwareName", "user", "userName",
-            "ip", "brokerHost", "BrokerId", "broker-id", "node-id", "fetcherId", "version", "group");
+    private static final Set<String> UNBOUNDED_LABELS =
+            Set.of(
+                    "topic",
+                    "partition",
+                    "clientId",
+                    "client-id",
+                    "clientSoftwareName",
+                    "user",
+                    "userName",
+                    "ip",
+                    "brokerHost",
+                    "BrokerId",
+                    "broker-id",
+                    "node-id",
+                    "fetcherId",
+                    "version",
+                    "group");
     private static final double[] QUANTILES = {0.5, 0.99};
-    private static final int WRITES_S = 15;
-    private static final int ASKS_S = 60;
-    private static final int MOST_GROUPS = 100;
+    private static final int WRITE_INTERVAL_S = 15;
+    private static final int LAG_INTERVAL_S = 60;
+    private static final int MAX_GROUPS = 100;
 
-    // Asking waits for a broker that still starts, and writing does not.
-    private final ScheduledExecutorService clock = Executors.newScheduledThreadPool(2, work -> {
-        Thread made = new Thread(work, "strongbox-metrics");
-        made.setDaemon(true);
-        return made;
+    // Two threads: the lag query waits while a broker starts, and must not delay the writes.
+    private final ScheduledExecutorService scheduler = Executors.newScheduledThreadPool(2, task -> {
+        Thread thread = new Thread(task, "strongbox-metrics");
+        thread.setDaemon(true);
+        return thread;
     });
-    private final Map<MetricName, KafkaMetric> own = new ConcurrentHashMap<>();
+    private final Map<MetricName, KafkaMetric> kafkaMetrics = new ConcurrentHashMap<>();
     private Path file;
-    private volatile Map<String, Long> behind = Map.of();
+    private volatile Map<String, Long> lagByGroup = Map.of();
     private Admin admin;
 
     @Override
     public void configure(Map<String, ?> configs) {
         file = Path.of((String) configs.get("strongbox.metrics"));
-        clock.scheduleWithFixedDelay(this::write, 1, WRITES_S, TimeUnit.SECONDS);
-        if (configs.get("strongbox.client") instanceof String client) {
-            int id = Integer.parseInt(String.valueOf(configs.get("strongbox.broker")));
-            clock.scheduleWithFixedDelay(() -> ask(Path.of(client), id), WRITES_S, ASKS_S, TimeUnit.SECONDS);
+        scheduler.scheduleWithFixedDelay(this::write, 1, WRITE_INTERVAL_S, TimeUnit.SECONDS);
+        if (configs.get("strongbox.client") instanceof String clientConfig) {
+            int brokerId = Integer.parseInt(String.valueOf(configs.get("strongbox.broker")));
+            scheduler.scheduleWithFixedDelay(
+                    () -> updateLag(Path.of(clientConfig), brokerId),
+                    WRITE_INTERVAL_S,
+                    LAG_INTERVAL_S,
+                    TimeUnit.SECONDS);
         }
     }
 
@@ -84,67 +102,77 @@ public final class Metrics implements MetricsReporter {
 
     @Override
     public void metricChange(KafkaMetric metric) {
-        own.put(metric.metricName(), metric);
+        kafkaMetrics.put(metric.metricName(), metric);
     }
 
     @Override
     public void metricRemoval(KafkaMetric metric) {
-        own.remove(metric.metricName());
+        kafkaMetrics.remove(metric.metricName());
     }
 
     @Override
     public void close() {
-        clock.shutdownNow();
+        scheduler.shutdownNow();
     }
 
     private void write() {
-        var found = new Found();
+        var samples = new Found();
         KafkaYammerMetrics.defaultRegistry().allMetrics().forEach((name, metric) -> {
             Map<String, String> labels = new HashMap<>();
-            for (String word : name.getMBeanName().split("[:,]")) {
-                int at = word.indexOf('=');
-                if (at > 0) {
-                    labels.put(word.substring(0, at), word.substring(at + 1));
+            for (String part : name.getMBeanName().split("[:,]")) {
+                int equalsAt = part.indexOf('=');
+                if (equalsAt > 0) {
+                    labels.put(part.substring(0, equalsAt), part.substring(equalsAt + 1));
                 }
             }
             labels.keySet().removeAll(Set.of("type", "name"));
-            String full = name.getGroup() + "_" + name.getType() + "_" + name.getName();
-            found.read(labels, () -> found.add(full, labels, metric));
+            String fullName = name.getGroup() + "_" + name.getType() + "_" + name.getName();
+            samples.collect(labels, () -> samples.add(fullName, labels, metric));
         });
-        own.forEach((name, metric) -> found.read(name.tags(), () -> {
-            if (metric.metricValue() instanceof Number value) {
-                found.add("kafka_server_" + name.group() + "_" + name.name(), name.tags(), value.doubleValue());
-            }
-        }));
-        behind.forEach((group, messages) ->
-                found.add("kafka_consumergroup_lag", Map.of("consumergroup", group), messages));
-        found.write(file);
+        kafkaMetrics.forEach(
+                (name, metric) ->
+                        samples.collect(
+                                name.tags(),
+                                () -> {
+                                    if (metric.metricValue() instanceof Number value) {
+                                        samples.add(
+                                                "kafka_server_" + name.group() + "_" + name.name(),
+                                                name.tags(),
+                                                value.doubleValue());
+                                    }
+                                }));
+        lagByGroup.forEach((group, messages) ->
+                samples.add("kafka_consumergroup_lag", Map.of("consumergroup", group), messages));
+        samples.write(file);
     }
 
-    /** What was measured, by name and labels. */
+    /** The samples for one version of the file, by metric name and labels. */
     static final class Found {
         private final Map<String, Map<String, Double>> values = new TreeMap<>();
 
         void write(Path file) {
             try {
                 Path next = file.resolveSibling("next");
-                Files.writeString(next, text());
+                Files.writeString(next, render());
                 Files.setPosixFilePermissions(next, PosixFilePermissions.fromString("rw-r-----"));
                 Files.move(next, file, StandardCopyOption.ATOMIC_MOVE);
-            } catch (IOException | RuntimeException later) {
-                // The file's age tells of it.
+            } catch (IOException | RuntimeException failed) {
+                // The failure shows in the file's age.
             }
         }
 
-        /** Not of what there may be any number of. One that cannot be read costs no other. */
-        void read(Map<String, String> labels, Runnable one) {
-            if (!Collections.disjoint(labels.keySet(), COUNTLESS)) {
+        /**
+         * Runs the collector of one metric, unless it has an unbounded label. A metric that cannot
+         * be read does not affect the others.
+         */
+        void collect(Map<String, String> labels, Runnable collector) {
+            if (!Collections.disjoint(labels.keySet(), UNBOUNDED_LABELS)) {
                 return;
             }
             try {
-                one.run();
+                collector.run();
             } catch (RuntimeException unreadable) {
-                // Kafka has gauges that fail while it starts or ends.
+                // Kafka has gauges that fail during startup and shutdown.
             }
         }
 
@@ -155,18 +183,22 @@ public final class Metrics implements MetricsReporter {
                 }
             } else if (metric instanceof Counter counter) {
                 add(name, labels, counter.count());
-            } else if (metric instanceof Sampling some && metric instanceof Summarizable all) {
-                long count = metric instanceof Metered meter ? meter.count() : ((Histogram) metric).count();
+            } else if (metric instanceof Sampling sampling
+                    && metric instanceof Summarizable summary) {
+                long count =
+                        metric instanceof Metered meter
+                                ? meter.count()
+                                : ((Histogram) metric).count();
                 if (count == 0) {
-                    return; // such as of requests that nobody has sent
+                    return; // such as for a request type that no client has sent
                 }
                 add(name + "_count", labels, count);
-                add(name + "_sum", labels, all.sum());
-                Snapshot snapshot = some.getSnapshot();
+                add(name + "_sum", labels, summary.sum());
+                Snapshot snapshot = sampling.getSnapshot();
                 for (double quantile : QUANTILES) {
-                    Map<String, String> more = new HashMap<>(labels);
-                    more.put("quantile", String.valueOf(quantile));
-                    add(name, more, snapshot.getValue(quantile));
+                    Map<String, String> withQuantile = new HashMap<>(labels);
+                    withQuantile.put("quantile", String.valueOf(quantile));
+                    add(name, withQuantile, snapshot.getValue(quantile));
                 }
             } else if (metric instanceof Metered meter) {
                 add(name + "_total", labels, meter.count());
@@ -177,83 +209,136 @@ public final class Metrics implements MetricsReporter {
             if (Double.isNaN(value)) {
                 return;
             }
-            // Each processor of a listener counts for itself.
-            String told = labels.entrySet().stream()
-                    .filter(label -> !label.getKey().equals("networkProcessor"))
-                    .map(label -> plain(label.getKey()) + "=\"" + label.getValue()
-                            .replace("\\", "\\\\").replace("\"", "\\\"").replace("\n", "\\n") + "\"")
-                    .sorted().collect(Collectors.joining(","));
-            boolean adds = name.matches(".*(count|total|rate|connections)");
-            values.computeIfAbsent(plain(name).toLowerCase(Locale.ROOT), any -> new TreeMap<>())
-                    .merge(told, value, adds ? Double::sum : Math::max);
+            // Each network processor of a listener has its own metrics, which are merged here.
+            String labelText =
+                    labels.entrySet().stream()
+                            .filter(label -> !label.getKey().equals("networkProcessor"))
+                            .map(
+                                    label ->
+                                            sanitizeName(label.getKey())
+                                                    + "=\""
+                                                    + label.getValue()
+                                                            .replace("\\", "\\\\")
+                                                            .replace("\"", "\\\"")
+                                                            .replace("\n", "\\n")
+                                                    + "\"")
+                            .sorted()
+                            .collect(Collectors.joining(","));
+            boolean isAdditive = name.matches(".*(count|total|rate|connections)");
+            values.computeIfAbsent(
+                            sanitizeName(name).toLowerCase(Locale.ROOT), any -> new TreeMap<>())
+                    .merge(labelText, value, isAdditive ? Double::sum : Math::max);
         }
 
-        private static String plain(String name) {
+        private static String sanitizeName(String name) {
             return name.replaceAll("[^a-zA-Z0-9]+", "_");
         }
 
-        private String text() {
+        private String render() {
             var text = new StringBuilder();
-            values.forEach((name, all) -> all.forEach((labels, value) ->
-                    text.append(name).append('{').append(labels).append("} ").append(value).append('\n')));
+            values.forEach(
+                    (name, byLabels) ->
+                            byLabels.forEach(
+                                    (labels, value) ->
+                                            text.append(name)
+                                                    .append('{')
+                                                    .append(labels)
+                                                    .append("} ")
+                                                    .append(value)
+                                                    .append('\n')));
             return text.toString();
         }
     }
 
-    /** One broker asks for all: the one with the lowest number. */
-    private void ask(Path client, int id) {
+    /**
+     * Updates the lag of consumer groups. Only the broker with the lowest ID queries and reports
+     * it.
+     */
+    private void updateLag(Path clientConfig, int brokerId) {
         try {
             if (admin == null) {
                 var settings = new Properties();
-                try (Reader reader = Files.newBufferedReader(client)) {
+                try (Reader reader = Files.newBufferedReader(clientConfig)) {
                     settings.load(reader);
                 }
                 settings.put("ssl.engine.factory.class", RenewedTls.class.getName());
                 admin = Admin.create(settings);
             }
-            boolean asks = admin.describeCluster().nodes().get().stream().noneMatch(node -> node.id() < id);
-            behind = asks ? lag(admin) : Map.of();
-        } catch (ExecutionException | InterruptedException | IOException | RuntimeException later) {
-            behind = Map.of();
+            boolean hasLowestId =
+                    admin.describeCluster().nodes().get().stream()
+                            .noneMatch(node -> node.id() < brokerId);
+            lagByGroup = hasLowestId ? lag(admin) : Map.of();
+        } catch (ExecutionException
+                | InterruptedException
+                | IOException
+                | RuntimeException failed) {
+            lagByGroup = Map.of();
         }
     }
 
-    /** Messages that each group has yet to read, of those with the most, where somebody can tell. */
-    private static Map<String, Long> lag(Admin admin) throws ExecutionException, InterruptedException {
-        var groups = Groups.committing(admin).stream()
-                .collect(Collectors.toMap(group -> group, group -> new ListConsumerGroupOffsetsSpec()));
+    /**
+     * Returns the lag in messages of the groups that lag most. Partitions and groups whose offsets
+     * are unavailable are left out.
+     */
+    private static Map<String, Long> lag(Admin admin)
+            throws ExecutionException, InterruptedException {
+        var groups =
+                Groups.listCommittingGroups(admin).stream()
+                        .collect(
+                                Collectors.toMap(
+                                        group -> group,
+                                        group -> new ListConsumerGroupOffsetsSpec()));
         var offsets = admin.listConsumerGroupOffsets(groups);
-        Map<String, Map<TopicPartition, OffsetAndMetadata>> read =
-                told(groups.keySet(), offsets::partitionsToOffsetAndMetadata);
-        // Of a topic that is gone nobody would tell the end.
-        Set<String> topics = admin.listTopics(new ListTopicsOptions().listInternal(true)).names().get();
-        var partitions = read.values().stream()
-                .flatMap(some -> some.keySet().stream())
-                .filter(partition -> topics.contains(partition.topic())).distinct()
-                .collect(Collectors.toMap(partition -> partition, partition -> OffsetSpec.latest()));
-        var ends = told(partitions.keySet(), admin.listOffsets(partitions)::partitionResult);
-        Map<String, Long> behind = new HashMap<>(Groups.sharing(admin));
-        read.forEach((group, some) -> some.forEach((partition, at) -> {
-            if (at != null && ends.containsKey(partition)) {
-                behind.merge(group, Math.max(0, ends.get(partition).offset() - at.offset()), Long::sum);
-            }
-        }));
-        return behind.entrySet().stream()
-                .sorted(Map.Entry.<String, Long>comparingByValue().reversed()).limit(MOST_GROUPS)
+        Map<String, Map<TopicPartition, OffsetAndMetadata>> committed =
+                awaitSuccessful(groups.keySet(), offsets::partitionsToOffsetAndMetadata);
+        // Skip deleted topics: no broker would answer for their end offsets.
+        Set<String> topics =
+                admin.listTopics(new ListTopicsOptions().listInternal(true)).names().get();
+        var partitions =
+                committed.values().stream()
+                        .flatMap(groupOffsets -> groupOffsets.keySet().stream())
+                        .filter(partition -> topics.contains(partition.topic()))
+                        .distinct()
+                        .collect(
+                                Collectors.toMap(
+                                        partition -> partition, partition -> OffsetSpec.latest()));
+        var endOffsets =
+                awaitSuccessful(
+                        partitions.keySet(), admin.listOffsets(partitions)::partitionResult);
+        Map<String, Long> lagByGroup = new HashMap<>(Groups.fetchShareGroupLag(admin));
+        committed.forEach(
+                (group, groupOffsets) ->
+                        groupOffsets.forEach(
+                                (partition, position) -> {
+                                    if (position != null && endOffsets.containsKey(partition)) {
+                                        lagByGroup.merge(
+                                                group,
+                                                Math.max(
+                                                        0,
+                                                        endOffsets.get(partition).offset()
+                                                                - position.offset()),
+                                                Long::sum);
+                                    }
+                                }));
+        return lagByGroup.entrySet().stream()
+                .sorted(Map.Entry.<String, Long>comparingByValue().reversed()).limit(MAX_GROUPS)
                 .collect(Collectors.toMap(Map.Entry::getKey, Map.Entry::getValue));
     }
 
-    /** Each answer, without those of partitions that are offline and groups that they keep. */
-    static <K, V> Map<K, V> told(Set<K> asked, Function<K, KafkaFuture<V>> answer)
+    /**
+     * Waits for each key's future and returns the results of those that succeed. That leaves out
+     * offline partitions, and the groups whose offsets those store.
+     */
+    static <K, V> Map<K, V> awaitSuccessful(Set<K> keys, Function<K, KafkaFuture<V>> futureOf)
             throws InterruptedException {
-        Map<K, V> found = new HashMap<>();
-        for (K one : asked) {
+        Map<K, V> results = new HashMap<>();
+        for (K key : keys) {
             try {
-                found.put(one, answer.apply(one).get());
+                results.put(key, futureOf.apply(key).get());
             } catch (ExecutionException offline) {
-                // An alert of its own tells of it.
+                // Offline partitions have an alert of their own.
             }
         }
-        return found;
+        return results;
     }
 }

@@ -17,20 +17,23 @@ import org.slf4j.LoggerFactory;
 /**
  * {@link RenewedTls} for a listener that accepts only TLS 1.3 with a hybrid ML-KEM key exchange.
  *
- * <p>Outgoing connections keep Java's default groups, so a server that is restarted with this class still reaches
- * those that are not. Named groups are set by reflection, as Java 17 has no method for them.
+ * <p>Outgoing connections keep Java's default groups, so a server that is restarted with this class
+ * still reaches servers that do not use it yet. Named groups are set by reflection, as Java 17 has
+ * no method for them.
  */
 public class HybridTls extends RenewedTls {
-    /** See {@link RenewedTls.OfPeers}. */
+    /** Also checks the server's own certificate, as {@link RenewedTls.OfPeers} does. */
     public static final class OfPeers extends HybridTls {
         @Override
-        void check(KeyStore keys, KeyStore trusted, Password password) throws GeneralSecurityException {
-            super.check(keys, trusted, password);
-            checkOwnCertificate(keys, trusted);
+        void validateStores(KeyStore keystore, KeyStore truststore, Password password)
+                throws GeneralSecurityException {
+            super.validateStores(keystore, truststore, password);
+            checkOwnCertificate(keystore, truststore);
         }
     }
 
-    private static final List<String> GROUPS = List.of("X25519MLKEM768", "SecP256r1MLKEM768", "SecP384r1MLKEM1024");
+    private static final List<String> GROUPS =
+            List.of("X25519MLKEM768", "SecP256r1MLKEM768", "SecP384r1MLKEM1024");
 
     @Override
     public void configure(Map<String, ?> configs) {
@@ -38,12 +41,18 @@ public class HybridTls extends RenewedTls {
         // A Java without these groups accepts their names, and then fails every handshake.
         if (!offersHybrid(createClientSslEngine("localhost", 0, null))) {
             close();
-            throw new KafkaException("Java " + Runtime.version() + " has no hybrid key exchange (" + GROUPS.get(0)
-                    + "), which a listener requires: set common_java to a Java that has it, or the listener's key"
-                    + " exchange to 'any'");
+            throw new KafkaException(
+                    "Java "
+                            + Runtime.version()
+                            + " has no hybrid key exchange ("
+                            + GROUPS.get(0)
+                            + "), which a listener requires: set common_java to a Java "
+                            + "that has it, or the listener's key"
+                            + " exchange to 'any'");
         }
-        String keystore = Path.of((String) configs.get("ssl.keystore.location")).getFileName().toString();
-        record("hybrid-required-" + keystore.replaceFirst("[.].*", ""));
+        String keystoreName =
+                Path.of((String) configs.get("ssl.keystore.location")).getFileName().toString();
+        createMarkerFile("hybrid-required-" + keystoreName.replaceFirst("[.].*", ""));
     }
 
     @Override
@@ -72,15 +81,19 @@ public class HybridTls extends RenewedTls {
         }
     }
 
-    /** Creates an empty file by which a run learns what this process does; see host/key_exchange.py. */
-    static void record(String name) {
-        String folder = System.getenv("RUNTIME_DIRECTORY"); // of systemd
+    /**
+     * Creates an empty file that tells deploys which key exchange this process offers or requires;
+     * see host/key_exchange.py.
+     */
+    static void createMarkerFile(String name) {
+        String folder = System.getenv("RUNTIME_DIRECTORY"); // set by systemd
         try {
             if (folder != null) {
                 Files.write(Path.of(folder, name), new byte[0]);
             }
         } catch (IOException failed) {
-            LoggerFactory.getLogger(HybridTls.class).warn("Cannot create {} in {}: {}", name, folder, failed.toString());
+            LoggerFactory.getLogger(HybridTls.class)
+                    .warn("Cannot create {} in {}: {}", name, folder, failed.toString());
         }
     }
 }

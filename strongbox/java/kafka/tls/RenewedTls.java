@@ -35,228 +35,275 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
 /**
- * Kafka's own TLS with the key and trust stores that lie on disk now, for each new connection, in and
- * out. New ones are tried first; while they cannot be used, those before them stay in use.
+ * Kafka's default TLS engine factory, with the keystore and truststore reloaded from disk when they
+ * change.
  *
- * <p>A connection whose peer is no longer trusted ends at its next bytes. The service's folder under
- * /run has a file that says which stores are in use, and why newer ones are not.
+ * <p>New connections, incoming and outgoing, use the current stores. New stores are validated
+ * first; while they are unusable, the previous ones stay in use.
+ *
+ * <p>A connection whose peer is no longer trusted ends at its next bytes. A file in the service's
+ * folder under /run says which stores are in use, and why newer ones are not.
  */
 public class RenewedTls implements SslEngineFactory {
-    /** For a listener whose peers trust the same authorities as it does. */
+    /**
+     * For a listener whose peers trust the same CAs as it does: also rejects stores whose own
+     * certificate those peers would reject.
+     */
     public static final class OfPeers extends RenewedTls {
         @Override
-        void check(KeyStore keys, KeyStore trusted, Password password) throws GeneralSecurityException {
-            super.check(keys, trusted, password);
-            checkOwnCertificate(keys, trusted);
+        void validateStores(KeyStore keystore, KeyStore truststore, Password password)
+                throws GeneralSecurityException {
+            super.validateStores(keystore, truststore, password);
+            checkOwnCertificate(keystore, truststore);
         }
     }
 
     private static final Logger LOG = LoggerFactory.getLogger(RenewedTls.class);
-    private static final long LOOKS_MS = 500;
-    private static final long AGAIN_NS = 3_000_000_000L;
-    private static final Set<RenewedTls> ALL = Collections.synchronizedSet(weak());
+    private static final long POLL_INTERVAL_MS = 500;
+    private static final long RETRY_INTERVAL_NS = 3_000_000_000L;
+    private static final Set<RenewedTls> INSTANCES = Collections.synchronizedSet(newWeakSet());
 
     static {
-        Thread looks = new Thread(RenewedTls::lookForEver, "strongbox-stores");
-        looks.setDaemon(true);
-        looks.start();
+        Thread watcher = new Thread(RenewedTls::watchStores, "strongbox-stores");
+        watcher.setDaemon(true);
+        watcher.start();
     }
 
-    private final Set<SSLEngine> engines = weak();
-    // Those made when an authority was trusted that is not any more.
-    private final Set<SSLEngine> doubtful = weak();
+    private final Set<SSLEngine> engines = newWeakSet();
+    // The engines that were created while a CA was trusted that has since been removed.
+    private final Set<SSLEngine> enginesToRecheck = newWeakSet();
     private volatile Map<String, ?> configs;
-    private DefaultSslEngineFactory now;
-    private List<Object> tried = List.of();
-    private String refused = "";
+    private DefaultSslEngineFactory delegate;
+    private List<Object> lastAttempt = List.of();
+    private String lastError = "";
 
-    private static <T> Set<T> weak() {
+    private static <T> Set<T> newWeakSet() {
         return Collections.newSetFromMap(new WeakHashMap<>());
     }
 
     @Override
     public void configure(Map<String, ?> configs) {
         this.configs = configs;
-        now = made(configs, password(configs));
-        if (HybridTls.offersHybrid(now.createClientSslEngine("localhost", 0, null))) {
-            HybridTls.record("hybrid-offered");
+        delegate = createFactory(configs, readStorePassword(configs));
+        if (HybridTls.offersHybrid(delegate.createClientSslEngine("localhost", 0, null))) {
+            HybridTls.createMarkerFile("hybrid-offered");
         }
-        ALL.add(this);
+        INSTANCES.add(this);
     }
 
     Map<String, ?> configs() {
         return configs;
     }
 
-    private static DefaultSslEngineFactory made(Map<String, ?> configs, Password password) {
+    private static DefaultSslEngineFactory createFactory(
+            Map<String, ?> configs, Password password) {
         Map<String, Object> complete = new HashMap<>(configs);
         if (password != null) {
-            for (String of : List.of("keystore", "key", "truststore")) {
-                complete.put("ssl." + of + ".password", password);
+            for (String store : List.of("keystore", "key", "truststore")) {
+                complete.put("ssl." + store + ".password", password);
             }
         }
-        DefaultSslEngineFactory made = new DefaultSslEngineFactory();
-        made.configure(complete);
-        return made;
+        DefaultSslEngineFactory factory = new DefaultSslEngineFactory();
+        factory.configure(complete);
+        return factory;
     }
 
-    /** That of PKCS#12 lies beside the stores, and is another one once a lost one was replaced. */
-    static Password password(Map<String, ?> configs) {
+    /**
+     * Returns the password of PKCS#12 stores, or null for other types. It is read from the file
+     * beside the stores each time, as it changes when a lost password is replaced.
+     */
+    static Password readStorePassword(Map<String, ?> configs) {
         if (!"PKCS12".equals(configs.get("ssl.keystore.type"))) {
             return null;
         }
-        String keys = (String) configs.get("ssl.keystore.location");
+        String keystorePath = (String) configs.get("ssl.keystore.location");
         try {
-            return new Password(Files.readString(Path.of(keys.replaceFirst("[^.]*$", "password"))));
+            return new Password(
+                    Files.readString(Path.of(keystorePath.replaceFirst("[^.]*$", "password"))));
         } catch (IOException unreadable) {
             throw new UncheckedIOException(unreadable);
         }
     }
 
-    private static void lookForEver() {
-        String said = "";
+    private static void watchStores() {
+        String lastState = "";
         while (true) {
             try {
-                Thread.sleep(LOOKS_MS);
-                String state = look();
-                if (state.equals(said)) {
+                Thread.sleep(POLL_INTERVAL_MS);
+                String state = reloadAll();
+                if (state.equals(lastState)) {
                     continue;
                 }
-                Path folder = Path.of(System.getenv("RUNTIME_DIRECTORY")); // of systemd
+                Path folder = Path.of(System.getenv("RUNTIME_DIRECTORY")); // set by systemd
                 Path written = Files.writeString(folder.resolve("stores.new"), state);
                 Files.move(written, folder.resolve("stores"), StandardCopyOption.ATOMIC_MOVE);
-                said = state;
-            } catch (Throwable again) {
-                // Nobody is told that newer stores are in use, so a run waits, and says so.
+                lastState = state;
+            } catch (Throwable failed) {
+                // The state file is not updated, so a deploy waits for it and reports that.
             }
         }
     }
 
-    /** Has all use what is on disk, and says whether they do. */
-    private static String look() throws GeneralSecurityException {
-        Map<String, String> disk = new TreeMap<>();
-        Set<String> refusals = new TreeSet<>();
-        for (RenewedTls one : List.copyOf(ALL)) {
-            one.renew(disk);
-            one.endStrangers();
-            refusals.add(one.refused);
+    /** Reloads the changed stores of all instances, and returns the text of the state file. */
+    private static String reloadAll() throws GeneralSecurityException {
+        Map<String, String> digests = new TreeMap<>();
+        Set<String> errors = new TreeSet<>();
+        for (RenewedTls instance : List.copyOf(INSTANCES)) {
+            instance.reloadIfChanged(digests);
+            instance.closeUntrusted();
+            errors.add(instance.lastError);
         }
-        refusals.remove("");
-        // Connectors come and go with theirs, so nobody waits for them.
-        disk.keySet().removeIf(path -> path.contains("/connector-"));
-        refusals.removeIf(said -> said.contains("/connector-"));
-        String there = sha256(String.join("", disk.values()).getBytes());
-        String state = "renewed " + (refusals.isEmpty() ? there : "0".repeat(there.length())) + "\n";
-        for (String why : refusals) {
-            state += "refused " + there + " " + why + "\n";
+        errors.remove("");
+        // Connectors' stores come and go with the connectors, so deploys do not wait for them.
+        digests.keySet().removeIf(path -> path.contains("/connector-"));
+        errors.removeIf(error -> error.contains("/connector-"));
+        String diskDigest = sha256(String.join("", digests.values()).getBytes());
+        String state =
+                "renewed "
+                        + (errors.isEmpty() ? diskDigest : "0".repeat(diskDigest.length()))
+                        + "\n";
+        for (String error : errors) {
+            state += "refused " + diskDigest + " " + error + "\n";
         }
         return state;
     }
 
-    private void renew(Map<String, String> disk) {
+    /**
+     * Switches to the stores on disk if they have changed and are valid; adds their digests to
+     * {@code digests}.
+     */
+    private void reloadIfChanged(Map<String, String> digests) {
         Map<String, ?> configs = this.configs;
-        String keys = (String) configs.get("ssl.keystore.location");
-        String trusted = (String) configs.get("ssl.truststore.location");
-        List<Object> there = List.of(
-                disk.computeIfAbsent(keys, RenewedTls::digest),
-                disk.computeIfAbsent(trusted, RenewedTls::digest),
+        String keystorePath = (String) configs.get("ssl.keystore.location");
+        String truststorePath = (String) configs.get("ssl.truststore.location");
+        List<Object> attempt = List.of(
+                digests.computeIfAbsent(keystorePath, RenewedTls::digestLine),
+                digests.computeIfAbsent(truststorePath, RenewedTls::digestLine),
                 configs,
-                // What stands in the way may pass, so the same are tried again every few seconds.
-                refused.isEmpty() ? 0 : System.nanoTime() / AGAIN_NS);
-        if (there.equals(tried)) {
+                // The cause of a failure may be temporary, so rejected stores are retried every few
+                // seconds.
+                lastError.isEmpty() ? 0 : System.nanoTime() / RETRY_INTERVAL_NS);
+        if (attempt.equals(lastAttempt)) {
             return;
         }
-        tried = there;
+        lastAttempt = attempt;
         try {
-            Password password = password(configs);
-            DefaultSslEngineFactory next = made(configs, password);
-            check(next.keystore(), next.truststore(), password);
-            use(next);
-            refused = "";
-            LOG.info("New connections use {} and {}", keys, trusted);
+            Password password = readStorePassword(configs);
+            DefaultSslEngineFactory next = createFactory(configs, password);
+            validateStores(next.keystore(), next.truststore(), password);
+            activate(next);
+            lastError = "";
+            LOG.info("New connections use {} and {}", keystorePath, truststorePath);
         } catch (GeneralSecurityException | RuntimeException unusable) {
             Throwable cause = unusable;
             while (cause.getCause() != null) {
                 cause = cause.getCause();
             }
-            String why = (keys + ", " + trusted + ": " + cause).replaceAll("\\p{Cntrl}", " ");
-            if (!why.equals(refused)) {
-                LOG.error("Those before them stay in use: {}", why);
+            String error =
+                    (keystorePath + ", " + truststorePath + ": " + cause)
+                            .replaceAll("\\p{Cntrl}", " ");
+            if (!error.equals(lastError)) {
+                LOG.error("Those before them stay in use: {}", error);
             }
-            refused = why;
+            lastError = error;
         }
     }
 
-    /** Refuses a key that is not the certificate's, which Java would find out at a handshake. */
-    void check(KeyStore keys, KeyStore trusted, Password password) throws GeneralSecurityException {
-        String alias = keys.aliases().nextElement();
-        PrivateKey key = (PrivateKey) keys.getKey(alias, password == null ? null : password.value().toCharArray());
-        Signature signature = Signature.getInstance("SHA256with" + key.getAlgorithm().replace("EC", "ECDSA"));
+    /**
+     * Rejects a private key that does not match its certificate, which Java would notice only in a
+     * handshake.
+     */
+    void validateStores(KeyStore keystore, KeyStore truststore, Password password)
+            throws GeneralSecurityException {
+        String alias = keystore.aliases().nextElement();
+        PrivateKey key =
+                (PrivateKey)
+                        keystore.getKey(
+                                alias, password == null ? null : password.value().toCharArray());
+        Signature signature =
+                Signature.getInstance("SHA256with" + key.getAlgorithm().replace("EC", "ECDSA"));
         signature.initSign(key);
         byte[] signed = signature.sign();
-        signature.initVerify(keys.getCertificate(alias));
+        signature.initVerify(keystore.getCertificate(alias));
         if (!signature.verify(signed)) {
             throw new CertificateException("the key is not the certificate's");
         }
     }
 
-    /** Refuses a certificate that peers with the same truststore would refuse. */
-    static void checkOwnCertificate(KeyStore keys, KeyStore trusted) throws GeneralSecurityException {
-        accept(trusting(trusted), keys.getCertificateChain(keys.aliases().nextElement()));
+    /** Rejects a certificate that peers with the same truststore would reject. */
+    static void checkOwnCertificate(KeyStore keystore, KeyStore truststore)
+            throws GeneralSecurityException {
+        verifyChain(
+                createTrustManager(truststore),
+                keystore.getCertificateChain(keystore.aliases().nextElement()));
     }
 
-    synchronized void use(DefaultSslEngineFactory next) throws GeneralSecurityException {
-        List<X509Certificate> before = List.of(trusting(now.truststore()).getAcceptedIssuers());
-        if (!List.of(trusting(next.truststore()).getAcceptedIssuers()).containsAll(before)) {
-            doubtful.addAll(engines);
+    /**
+     * Uses the factory for new connections. If it trusts fewer CAs, open ones are checked again.
+     */
+    synchronized void activate(DefaultSslEngineFactory next) throws GeneralSecurityException {
+        List<X509Certificate> before =
+                List.of(createTrustManager(delegate.truststore()).getAcceptedIssuers());
+        if (!List.of(createTrustManager(next.truststore()).getAcceptedIssuers())
+                .containsAll(before)) {
+            enginesToRecheck.addAll(engines);
         }
-        now = next;
+        delegate = next;
     }
 
-    private static X509TrustManager trusting(KeyStore authorities) throws GeneralSecurityException {
-        var made = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
-        made.init(authorities);
-        return (X509TrustManager) made.getTrustManagers()[0];
+    private static X509TrustManager createTrustManager(KeyStore truststore)
+            throws GeneralSecurityException {
+        var factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+        factory.init(truststore);
+        return (X509TrustManager) factory.getTrustManagers()[0];
     }
 
-    /** Whom brokers and controllers connect to, they accept as a client too. */
-    static void accept(X509TrustManager trusted, Certificate... peer) throws GeneralSecurityException {
-        trusted.checkClientTrusted(Arrays.copyOf(peer, peer.length, X509Certificate[].class), "UNKNOWN");
+    /**
+     * Verifies a peer's chain as a client's. That suits outgoing connections too: brokers and
+     * controllers accept as a client every server that they connect to.
+     */
+    static void verifyChain(X509TrustManager trustManager, Certificate... peer)
+            throws GeneralSecurityException {
+        trustManager.checkClientTrusted(
+                Arrays.copyOf(peer, peer.length, X509Certificate[].class), "UNKNOWN");
     }
 
-    /** There may be many, so this is done without the lock that new connections need. */
-    private void endStrangers() throws GeneralSecurityException {
-        if (doubtful.isEmpty()) {
+    /**
+     * Closes the connections whose peers are no longer trusted. There may be many, so this runs
+     * without the lock that new connections need.
+     */
+    private void closeUntrusted() throws GeneralSecurityException {
+        if (enginesToRecheck.isEmpty()) {
             return;
         }
-        X509TrustManager trusted = trusting(now.truststore());
-        int ended = 0;
-        for (SSLEngine engine : List.copyOf(doubtful)) {
-            // Until its handshake is over nobody knows who the peer is.
+        X509TrustManager trustManager = createTrustManager(delegate.truststore());
+        int closedCount = 0;
+        for (SSLEngine engine : List.copyOf(enginesToRecheck)) {
+            // The peer is unknown until the handshake is complete.
             if (engine.getSession().getProtocol().equals("NONE")
                     || engine.getHandshakeStatus() != HandshakeStatus.NOT_HANDSHAKING) {
                 continue;
             }
-            doubtful.remove(engine);
+            enginesToRecheck.remove(engine);
             try {
                 try {
-                    accept(trusted, engine.getSession().getPeerCertificates());
-                } catch (GeneralSecurityException stranger) {
-                    ended++;
+                    verifyChain(trustManager, engine.getSession().getPeerCertificates());
+                } catch (GeneralSecurityException untrusted) {
+                    closedCount++;
                     engine.closeOutbound();
                     engine.closeInbound();
                 }
-            } catch (SSLException none) {
-                // It came without a certificate, or has not said that it ends.
+            } catch (SSLException ignored) {
+                // The peer has no certificate, or has not sent close_notify.
             }
         }
-        if (ended > 0) {
-            LOG.info("Ended {} connections whose peers are no longer trusted", ended);
+        if (closedCount > 0) {
+            LOG.info("Ended {} connections whose peers are no longer trusted", closedCount);
         }
     }
 
-    /** Of a file, as sha256sum prints it; empty when it cannot be read. */
-    private static String digest(String path) {
+    /** Returns a file's line as sha256sum prints it, or an empty string if it cannot be read. */
+    private static String digestLine(String path) {
         try {
             return sha256(Files.readAllBytes(Path.of(path))) + "  " + path + "\n";
         } catch (IOException | GeneralSecurityException gone) {
@@ -269,28 +316,32 @@ public class RenewedTls implements SslEngineFactory {
     }
 
     @Override
-    public synchronized SSLEngine createClientSslEngine(String host, int port, String identification) {
-        return known(now.createClientSslEngine(host, port, identification));
+    public synchronized SSLEngine createClientSslEngine(
+            String host, int port, String identification) {
+        return track(delegate.createClientSslEngine(host, port, identification));
     }
 
     @Override
     public synchronized SSLEngine createServerSslEngine(String host, int port) {
-        return known(now.createServerSslEngine(host, port));
+        return track(delegate.createServerSslEngine(host, port));
     }
 
-    private SSLEngine known(SSLEngine engine) {
+    private SSLEngine track(SSLEngine engine) {
         engines.add(engine);
         return engine;
     }
 
     /**
-     * Settings that are altered at run time are used from here on: a new factory knew no connections.
-     * Kafka asks this too when it only tries some, even for those who may not alter any.
+     * Returns false, and adopts settings that are altered at run time: a new factory would not know
+     * the open connections.
+     *
+     * <p>Kafka also calls this when it only validates settings, even for principals that may not
+     * alter any, so they are adopted only within {@code reconfigure}.
      */
     @Override
     public boolean shouldBeRebuilt(Map<String, Object> next) {
         if (!next.equals(configs)) {
-            made(next, password(next)); // or Kafka refuses them
+            createFactory(next, readStorePassword(next)); // throws to make Kafka reject them
             if (StackWalker.getInstance().walk(calls ->
                     calls.anyMatch(call -> call.getMethodName().equals("reconfigure")))) {
                 configs = next;
@@ -301,21 +352,21 @@ public class RenewedTls implements SslEngineFactory {
 
     @Override
     public Set<String> reconfigurableConfigs() {
-        return now.reconfigurableConfigs();
+        return delegate.reconfigurableConfigs();
     }
 
     @Override
     public synchronized KeyStore keystore() {
-        return now.keystore();
+        return delegate.keystore();
     }
 
     @Override
     public synchronized KeyStore truststore() {
-        return now.truststore();
+        return delegate.truststore();
     }
 
     @Override
     public void close() {
-        ALL.remove(this);
+        INSTANCES.remove(this);
     }
 }

@@ -10,9 +10,11 @@ import org.apache.log4j.PatternLayout;
 import org.apache.log4j.spi.LoggingEvent;
 
 /**
- * A PatternLayout that redacts the whole of what is written: message, exception, causes and
- * suppressed ones. An appender without a layout writes nothing, so when this class cannot be loaded
- * nothing is logged; when it does not redact, the process ends.
+ * A log4j 1 layout that masks secrets in the whole output: message, exception, causes and
+ * suppressed exceptions.
+ *
+ * <p>An appender without a layout writes nothing, so nothing is logged if this class cannot be
+ * loaded. If its self-test fails, the process halts.
  */
 public final class RedactingLayout extends PatternLayout {
     private static final int EX_CONFIG = 78; // sysexits.h
@@ -20,12 +22,12 @@ public final class RedactingLayout extends PatternLayout {
     private String record;
     private String recordAs;
 
-    /** The file to which this layout adds a line once it has shown that it redacts. */
+    /** Sets the file to which this layout appends a line once it has passed its self-test. */
     public void setRecord(String record) {
         this.record = record;
     }
 
-    /** How that line begins; each appender of a process has its own. */
+    /** Sets the start of that line, which identifies the appender within the process. */
     public void setRecordAs(String recordAs) {
         this.recordAs = recordAs;
     }
@@ -33,7 +35,7 @@ public final class RedactingLayout extends PatternLayout {
     @Override
     public void activateOptions() {
         try {
-            prove();
+            selfTest();
             Files.writeString(
                     Path.of(record),
                     recordAs + " " + Rules.DIGEST + "\n",
@@ -44,7 +46,7 @@ public final class RedactingLayout extends PatternLayout {
         }
     }
 
-    /** The appender would print exceptions itself, as they are. */
+    /** Returns false, or the appender would print exceptions itself, unredacted. */
     @Override
     public boolean ignoresThrowable() {
         return false;
@@ -52,7 +54,7 @@ public final class RedactingLayout extends PatternLayout {
 
     @Override
     public String format(LoggingEvent event) {
-        if (isPinned(event)) {
+        if (isBelowPinnedLevel(event)) {
             return "";
         }
         StringBuilder text = new StringBuilder(super.format(event));
@@ -77,8 +79,11 @@ public final class RedactingLayout extends PatternLayout {
         }
     }
 
-    /** Whether the event is below what its logger may ever write, whoever raised the level. */
-    private static boolean isPinned(LoggingEvent event) {
+    /**
+     * Whether the event is below its logger's fixed minimum level, which holds even if the logger
+     * is made more verbose at run time.
+     */
+    private static boolean isBelowPinnedLevel(LoggingEvent event) {
         for (String[] pinned : Rules.PINNED) {
             if (event.getLoggerName().startsWith(pinned[0])) {
                 return !event.getLevel().isGreaterOrEqual(Level.toLevel(pinned[1]));
@@ -87,8 +92,11 @@ public final class RedactingLayout extends PatternLayout {
         return false;
     }
 
-    /** Writes each rule's examples as an event of every kind. */
-    private void prove() {
+    /**
+     * Checks that each rule's examples are masked in a message, an exception, its cause and a
+     * suppressed exception.
+     */
+    private void selfTest() {
         Redactor.check();
         Logger root = Logger.getRootLogger();
         for (String[] example : Rules.HIDDEN) {
@@ -96,13 +104,14 @@ public final class RedactingLayout extends PatternLayout {
             thrown.addSuppressed(new Exception(example[1]));
             LoggingEvent event = new LoggingEvent("", root, Level.ERROR, example[1], thrown);
             if (format(event).contains(example[2])) {
-                throw new IllegalStateException("rule " + example[0] + " does not hide its example");
+                throw new IllegalStateException(
+                        "rule " + example[0] + " does not hide its example");
             }
         }
     }
 
-    /** Tries the rules, before any service is started with them. */
+    /** Runs the self-test at installation, before any service starts with these rules. */
     public static void main(String[] arguments) {
-        new RedactingLayout().prove();
+        new RedactingLayout().selfTest();
     }
 }

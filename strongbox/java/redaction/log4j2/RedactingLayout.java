@@ -24,12 +24,14 @@ import org.apache.logging.log4j.core.layout.PatternLayout;
 import org.apache.logging.log4j.message.SimpleMessage;
 
 /**
- * A PatternLayout that redacts the whole of what is written: message, exception, causes and
- * suppressed ones. An appender whose layout cannot be loaded would write with another, so what the
- * configuration names is an appender that has this one: when this class cannot be loaded nothing is
- * logged; when it does not redact, the process ends.
+ * A log4j 2 layout that masks secrets in the whole output: message, exception, causes and
+ * suppressed exceptions.
+ *
+ * <p>An appender whose layout cannot be loaded would fall back to another layout. So the
+ * configuration names an appender that this class creates, and nothing is logged if it cannot be
+ * loaded. If its self-test fails, the process halts.
  */
-// What is no appender itself is taken for one by the name of what it stands in.
+// This class is no Appender; log4j accepts it as one since elementType names the parent element.
 @Plugin(name = "RedactedFile", category = Core.CATEGORY_NAME, elementType = "appenders")
 public final class RedactingLayout extends AbstractStringLayout {
     private static final int EX_CONFIG = 78; // sysexits.h
@@ -42,8 +44,10 @@ public final class RedactingLayout extends AbstractStringLayout {
     }
 
     /**
-     * @param record the file to which a line is added once the layout has shown that it redacts.
-     * @param recordAs how that line begins; each appender of a process has its own.
+     * Creates a rolling file appender with this layout.
+     *
+     * @param record the file to which a line is appended once the layout has passed its self-test.
+     * @param recordAs the start of that line, which identifies the appender within the process.
      */
     @PluginFactory
     public static Appender appender(
@@ -57,8 +61,8 @@ public final class RedactingLayout extends AbstractStringLayout {
             @PluginAttribute("recordAs") String recordAs) {
         try {
             RedactingLayout layout = new RedactingLayout(pattern);
-            layout.prove();
-            Appender made =
+            layout.selfTest();
+            Appender appender =
                     RollingFileAppender.newBuilder()
                             .setConfiguration(configuration)
                             .setName(name)
@@ -77,7 +81,7 @@ public final class RedactingLayout extends AbstractStringLayout {
                     Path.of(record),
                     recordAs + " " + Rules.DIGEST + "\n",
                     StandardOpenOption.APPEND);
-            return made;
+            return appender;
         } catch (IOException | RuntimeException | LinkageError | StackOverflowError e) {
             System.err.println("not started, as the log would not be redacted: " + e);
             Runtime.getRuntime().halt(EX_CONFIG);
@@ -87,7 +91,7 @@ public final class RedactingLayout extends AbstractStringLayout {
 
     @Override
     public String toSerializable(LogEvent event) {
-        if (isPinned(event)) {
+        if (isBelowPinnedLevel(event)) {
             return "";
         }
         try {
@@ -103,8 +107,11 @@ public final class RedactingLayout extends AbstractStringLayout {
         }
     }
 
-    /** Whether the event is below what its logger may ever write, whoever raised the level. */
-    private static boolean isPinned(LogEvent event) {
+    /**
+     * Whether the event is below its logger's fixed minimum level, which holds even if the logger
+     * is made more verbose at run time.
+     */
+    private static boolean isBelowPinnedLevel(LogEvent event) {
         for (String[] pinned : Rules.PINNED) {
             if (event.getLoggerName().startsWith(pinned[0])) {
                 return !event.getLevel().isMoreSpecificThan(Level.toLevel(pinned[1]));
@@ -113,8 +120,11 @@ public final class RedactingLayout extends AbstractStringLayout {
         return false;
     }
 
-    /** Writes each rule's examples as an event of every kind. */
-    private void prove() {
+    /**
+     * Checks that each rule's examples are masked in a message, an exception, its cause and a
+     * suppressed exception.
+     */
+    private void selfTest() {
         Redactor.check();
         for (String[] example : Rules.HIDDEN) {
             Exception thrown = new Exception(example[1], new Exception(example[1]));
@@ -127,13 +137,14 @@ public final class RedactingLayout extends AbstractStringLayout {
                             .setThrown(thrown)
                             .build();
             if (toSerializable(event).contains(example[2])) {
-                throw new IllegalStateException("rule " + example[0] + " does not hide its example");
+                throw new IllegalStateException(
+                        "rule " + example[0] + " does not hide its example");
             }
         }
     }
 
-    /** Tries the rules, before any service is started with them. */
+    /** Runs the self-test at installation, before any service starts with these rules. */
     public static void main(String[] arguments) {
-        new RedactingLayout("%m%n").prove();
+        new RedactingLayout("%m%n").selfTest();
     }
 }

@@ -8,7 +8,7 @@ from pathlib import Path
 from strongbox.roles.connect.host.rest_client import ConnectRestClient, extract_rest_error_message
 from strongbox.services.host.service_state import ServiceState, read_service_fields
 
-_ANSWERS_S = 10
+_WORKER_RESPONSE_S = 10
 _OK, _FORBIDDEN = 200, 403
 
 
@@ -55,7 +55,7 @@ def get_worker_health_error(server: str, identity: list[str]) -> str:
 def _query_health_endpoint(caller: ConnectRestClient, server: str) -> str:
     """Call a worker's ``/health``, and return the error message; empty if the worker is healthy."""
     try:
-        status, body = caller.request(server, "GET", "/health", _ANSWERS_S)
+        status, body = caller.request(server, "GET", "/health", _WORKER_RESPONSE_S)
     except OSError as error:
         return str(error) or type(error).__name__
     return "" if status == _OK else _describe_http_failure(status, body)
@@ -66,7 +66,9 @@ def is_rejected_by_rest_api(server: str, identity: list[str]) -> bool:
 
     :raises OSError: if the response is neither 200 nor 403, or there is none.
     """
-    status, body = ConnectRestClient(*identity).request(server, "GET", "/connectors", _ANSWERS_S)
+    status, body = ConnectRestClient(*identity).request(
+        server, "GET", "/connectors", _WORKER_RESPONSE_S
+    )
     if status not in (_OK, _FORBIDDEN):
         raise OSError(f"{server}: {_describe_http_failure(status, body)}")
     return status == _FORBIDDEN

@@ -50,7 +50,7 @@ from strongbox.roles.connectors.plan import (
     undeclared_connectors,
 )
 
-_STARTS_S, _PAUSE_S = 180.0, 0.5
+_STARTS_S, _POLL_S = 180.0, 0.5
 # Connect's status lags: a reconfigured connector briefly shows its old state, and a restarted one
 # still shows as failed.
 _STEADY_S, _FAILS_S = 4.0, 10.0
@@ -195,7 +195,7 @@ def reconcile_connectors(
                 f"{', '.join(late)}: the connector or a task is not running after {_STARTS_S:.0f} "
                 "seconds: `strongbox connectors -i INVENTORY` shows its state"
             )
-        time.sleep(_PAUSE_S)
+        time.sleep(_POLL_S)
 
 
 def connectors_not_running(

@@ -76,7 +76,9 @@ class VaultCustody(Custody):
         if not self._binds:
             # Check that the key exists: encrypting would create it, if the token is allowed to.
             self.try_out(context)
-        ciphertext = self._ask("encrypt", self._key, context, "ciphertext", plaintext=plaintext)
+        ciphertext = self._call_transit(
+            "encrypt", self._key, context, "ciphertext", plaintext=plaintext
+        )
         match = _CIPHERTEXT.fullmatch(ciphertext)
         if not match:
             raise self._unexpected_response_error("encrypt")
@@ -98,7 +100,7 @@ class VaultCustody(Custody):
         ciphertext = checks.decode_ciphertext(wrapped, context).decode("ascii", "replace")
         if not _CIPHERTEXT.fullmatch(ciphertext):
             raise checks.damaged_key_error(context)
-        plaintext = self._ask(
+        plaintext = self._call_transit(
             "decrypt", wrapped.key_id, context, "plaintext", ciphertext=ciphertext
         )
         try:
@@ -112,7 +114,9 @@ class VaultCustody(Custody):
         :raises CustodyError: if they could not.
         """
         with suppress(_DecryptionFailedError):
-            self._ask("decrypt", self._key, context, "plaintext", ciphertext=_DUMMY_CIPHERTEXT)
+            self._call_transit(
+                "decrypt", self._key, context, "plaintext", ciphertext=_DUMMY_CIPHERTEXT
+            )
             raise self._unexpected_response_error("decrypt")
 
     def is_current(self, wrapped: WrappedKey) -> bool:
@@ -127,7 +131,9 @@ class VaultCustody(Custody):
     def describe(self) -> str:
         return f"vault: whoever {self._client.address} lets use key {self._key}"
 
-    def _ask(self, action: str, key: str, context: KeyContext, wanted: str, **body: str) -> str:
+    def _call_transit(
+        self, action: str, key: str, context: KeyContext, wanted: str, **body: str
+    ) -> str:
         """Call the transit engine's encrypt or decrypt endpoint; return the response field
         *wanted*.
         """
@@ -158,7 +164,7 @@ class VaultCustody(Custody):
             return
         other = replace(context, purpose="proof")
         try:
-            self._ask("decrypt", self._key, other, "plaintext", ciphertext=ciphertext)
+            self._call_transit("decrypt", self._key, other, "plaintext", ciphertext=ciphertext)
         except _DecryptionFailedError:
             self._binds = True
             return

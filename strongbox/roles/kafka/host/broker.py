@@ -16,7 +16,7 @@ from strongbox.services.host.service_state import (
     read_unit_properties,
 )
 
-_ANSWERS_S = 5.0
+_BROKER_RESPONSE_S = 5.0
 
 
 @dataclass(frozen=True)
@@ -114,7 +114,9 @@ def is_broker_responding(name: str, port: int, keystore: str, password: str) -> 
     if not read_file_lines(keystore):
         return True
     try:
-        with open_transport(name, port, make_client_context(keystore, password), _ANSWERS_S):
+        with open_transport(
+            name, port, make_client_context(keystore, password), _BROKER_RESPONSE_S
+        ):
             return True
     except OSError:
         return False

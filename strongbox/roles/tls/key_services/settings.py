@@ -73,7 +73,7 @@ class KeyServiceSettings(Settings):
         return data
 
     @model_validator(mode="after")
-    def _fits(self) -> Self:
+    def _validate_service_choice(self) -> Self:
         """Validate that exactly one kind of key service is selected, with the fields that
         it needs.
         """

@@ -14,7 +14,7 @@ from strongbox.protocol.connection import load_truststore, make_client_context
 from strongbox.services.host.service_state import ServiceState, read_service_fields
 
 # A healthy server answers well within this time.
-_ANSWERS_S = 5.0
+_SERVER_RESPONSE_S = 5.0
 # mntr prints hundreds of counters; these show the leader and the synced followers.
 _ZOOKEEPER_STATUS_LINES = re.compile(
     "Zookeeper version|Mode|This ZooKeeper"
@@ -89,7 +89,7 @@ def query_zookeeper_status(
         tls = make_client_context(keystore, password)
         load_truststore(tls, truststore, password)
         for word in (b"srvr\n", b"mntr\n"):
-            raw = socket.create_connection((name, port), _ANSWERS_S)
+            raw = socket.create_connection((name, port), _SERVER_RESPONSE_S)
             with raw, tls.wrap_socket(raw, server_hostname=name) as secure:
                 secure.sendall(word)
                 while chunk := secure.recv(1 << 16):

@@ -43,8 +43,8 @@ def test_what_a_server_notes_is_read_whatever_clients_are_called(uses):
     }.items(),
 )  # fmt: skip
 def test_whose_a_client_is(client, name):
-    assert use("READ", "TOPIC", "orders", client=client).application == name
-    assert use("READ", "TOPIC", "orders", who="bill", client=client).application == "bill"
+    assert use("READ", "TOPIC", "orders", client=client).application_name == name
+    assert use("READ", "TOPIC", "orders", who="bill", client=client).application_name == "bill"
 
 
 def test_rights_are_declared_as_people_write_them():

@@ -23,7 +23,7 @@ from strongbox.roles.audit.host.log_status import (
     probe_test_delivery,
 )
 from strongbox.roles.audit.host.writer import HashChainWriter
-from strongbox.roles.audit.role import Audit
+from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.redaction.rules import load_redaction_rules
 
@@ -53,7 +53,7 @@ def results(monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), **sett
         settings=AuditSettings(**settings), service="kafka", root="/srv/s/kafka"
     )
     node = SimpleNamespace(audit=audit.settings)
-    part = Audit(SimpleNamespace(name="a", node=node, said_before=lambda _: before))
+    part = AuditRole(SimpleNamespace(name="a", node=node, said_before=lambda _: before))
     part.host = audit
     found = {item.check.id: item.evaluate() for item in part.claims}
     assert {name for name, item in found.items() if not item.off} == {

@@ -12,7 +12,7 @@ from strongbox.engine.bundler import bundle_program
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.audit import files
 from strongbox.roles.audit.files import AuditHost
-from strongbox.roles.audit.role import Audit
+from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.tls.pki import keystores, profiles
 from strongbox.wiring import get_host_context, role_inputs
@@ -26,7 +26,9 @@ def identity(host="kafka1"):
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
     spec = profiles.audit_forwarder_cert_spec(CLUSTER, host)
-    return keyring.issue(spec, authorities.current(spec.authority, now), YEAR, now)
+    return keyring.issue_certificate(
+        spec, authorities.get_host_issuer(spec.authority, now), YEAR, now
+    )
 
 
 def host(service="kafka", **settings):
@@ -42,7 +44,7 @@ def given(of):
 
 def test_only_who_trusts_the_systems_authorities_needs_them():
     def needed(**declared):
-        return [*get_host_context(cluster(**declared), "kafka1").get_role(Audit).packages]
+        return [*get_host_context(cluster(**declared), "kafka1").get_role(AuditRole).packages]
 
     assert needed() == [], "a mirror that was enough is enough"
     assert needed(audit_siem=SIEM) == ["ca-certificates"]

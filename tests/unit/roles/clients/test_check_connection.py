@@ -325,17 +325,16 @@ def test_an_expired_certificate_is_told(cluster, tmp_path):
 
 
 @contextmanager
-def listening(
-    cluster, folder, since = NOW,
-    answers = None
-):  # fmt: skip
+def listening(cluster, folder, since=NOW, answers=None):
     """The CLIENT listener of a broker, whose certificate lasts a year."""
     authorities, keyring = cluster
     spec = profiles.broker_client_listener(CLUSTER, "localhost")
-    own = keyring.issue(spec, authorities.current(CaName.CLIENTS, since), YEAR, since)
+    own = keyring.issue_certificate(
+        spec, authorities.get_host_issuer(CaName.CLIENTS, since), YEAR, since
+    )
     (folder / "server.pem").write_bytes(encode_pem_keystore(own))
     (folder / "trusted.pem").write_bytes(
-        encode_pem_certificates(authorities.trusted(CaName.CLIENTS, NOW))
+        encode_pem_certificates(authorities.trusted_certificates(CaName.CLIENTS, NOW))
     )
     store = build_store_paths(str(folder / "client"), StoreType.PEM)
     with broker(ListenerStores(store, store), answers or {}) as port:

@@ -95,7 +95,7 @@ def test_identity_and_trust(
     bundle = make(tmp_path, "admin", operator=operator)
     assert bundle.principal == principal
     assert bundle.certificate.subject.rfc4514_string() == subject
-    trusted = AUTHORITIES.trusted(authority, NOW)
+    trusted = AUTHORITIES.trusted_certificates(authority, NOW)
     bundle.certificate.verify_directly_issued_by(trusted[0])
     files = contents(bundle.folder)
     password = files["password"].decode()
@@ -401,8 +401,10 @@ def test_expired_authority_makes_nothing(tmp_path: Path) -> None:
 def broker(tmp_path: Path, spec: profiles.LeafSpec) -> Files:
     """A broker's store signed by the authorities of this module."""
     files = Files(tmp_path / "broker", spec, StoreType.PEM)
-    made = KEYRING.issue(spec, AUTHORITIES.current(spec.authority, NOW), YEAR, NOW)
-    built = build(StoreType.PEM, made, AUTHORITIES.trusted(spec.authority, NOW))
+    made = KEYRING.issue_certificate(
+        spec, AUTHORITIES.get_host_issuer(spec.authority, NOW), YEAR, NOW
+    )
+    built = build(StoreType.PEM, made, AUTHORITIES.trusted_certificates(spec.authority, NOW))
     Path(files.paths.keystore).write_bytes(built.keystore)
     Path(files.paths.truststore).write_bytes(built.truststore)
     return files

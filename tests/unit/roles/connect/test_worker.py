@@ -37,8 +37,8 @@ def asked(tmp_path):
     """A REST port, and who asks it."""
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.current(CaName.CLUSTER, now)
-    made = keyring.issue(profiles.worker(CLUSTER, "localhost"), issuer, YEAR, now)
+    issuer = authorities.get_host_issuer(CaName.CLUSTER, now)
+    made = keyring.issue_certificate(profiles.worker(CLUSTER, "localhost"), issuer, YEAR, now)
     password = keystores.generate_store_password()
     for name, content in {
         "pem": keystores.encode_pem_keystore(made),

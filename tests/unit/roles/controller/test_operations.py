@@ -52,8 +52,8 @@ def of(seen):
     """What the hosts answer, also to who asks for the controllers alone."""
     return {
         name: {
-            "controller.controller": answer(item),
-            "controller.active_quorum": answer(item.quorum),
+            "controller.probe_controller": answer(item),
+            "controller.probe_quorum": answer(item.quorum),
         }
         for name, item in seen.items()
     }
@@ -163,7 +163,9 @@ def test_an_upgrade_ends_when_the_operator_says_so(known, sent, warned, caplog):
 def test_controllers_are_forgotten_from_which_these_took_over(level, sent, caplog):
     """Kafka does not tell of them. A later upgrade is told beside that."""
     known, node = replace(WELL, level=level, newest=34), CONTROLLERS[NAMES[0]]
-    after = CONTROLLERS | {NAMES[0]: replace(node, settings=node.settings.after({9, 1002}))}
+    after = CONTROLLERS | {
+        NAMES[0]: replace(node, settings=node.settings.copy_with_old_ids({9, 1002}))
+    }
     with Run(of({name: said(name, known) for name in NAMES})) as run:
         commands = run.commands(NAMES[0], operations.unregister_old_controllers, controllers=after)
     assert [shlex.split(command)[-1] for command in commands] == sent

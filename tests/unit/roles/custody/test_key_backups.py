@@ -67,7 +67,7 @@ def test_recovery_keys_newest_first(records, custody, folder):
 def test_headers_newest_first(records, folder):
     for epoch in (1, 2):
         records.save_header_backup(CONTEXT, UUID, epoch, HEADER + bytes([epoch]))
-    newest, oldest = records.headers(CONTEXT)
+    newest, oldest = records.list_header_backups(CONTEXT)
     assert (newest.epoch, newest.path) == (2, place(folder, "header-2.sealed"))
     assert records.decrypt_header(CONTEXT, newest.path) == HEADER + b"\2"
     assert records.decrypt_header(CONTEXT, oldest.path) == HEADER + b"\1"
@@ -75,8 +75,8 @@ def test_headers_newest_first(records, folder):
 
 
 def test_nothing_kept_is_no_error(records):
-    assert records.list_recovery_keys(CONTEXT) == records.headers(CONTEXT) == []
-    records.forget(CONTEXT)
+    assert records.list_recovery_keys(CONTEXT) == records.list_header_backups(CONTEXT) == []
+    records.delete_volume_backups(CONTEXT)
     records.delete_before_epoch(CONTEXT, 5)
     assert records.list_volume_contexts("payments") == []
 
@@ -118,10 +118,10 @@ def test_forget_before_leaves_the_newest(records):
     for epoch in (1, 2, 3):
         records.save_header_backup(CONTEXT, UUID, epoch, HEADER)
     records.delete_before_epoch(CONTEXT, 3)
-    assert [item.epoch for item in records.headers(CONTEXT)] == [3]
+    assert [item.epoch for item in records.list_header_backups(CONTEXT)] == [3]
     assert [item.epoch for item in records.list_recovery_keys(CONTEXT)] == [1], "the only one stays"
     records.delete_before_epoch(CONTEXT, 4)
-    assert [item.epoch for item in records.headers(CONTEXT)] == [3]
+    assert [item.epoch for item in records.list_header_backups(CONTEXT)] == [3]
 
 
 def test_forget_leaves_nothing(records, folder):
@@ -130,9 +130,9 @@ def test_forget_leaves_nothing(records, folder):
         records.save_recovery_key(context, UUID, 1, b"k" * 32)
         records.save_header_backup(context, UUID, 1, HEADER)
     place(folder, ".recovery-2.json.1234").write_text("half written")
-    records.forget(CONTEXT)
+    records.delete_volume_backups(CONTEXT)
     assert not place(folder, "").exists()
-    assert len(records.headers(other)) == 1
+    assert len(records.list_header_backups(other)) == 1
 
 
 def test_files_are_private(records, folder):
@@ -186,7 +186,9 @@ def test_damaged_record(records, folder, name, damage):
     with pytest.raises(
         KeyBackupError, match=f"{path} is damaged .*restore it from version control"
     ):
-        records.list_recovery_keys(CONTEXT) if "recovery" in name else records.headers(CONTEXT)
+        records.list_recovery_keys(CONTEXT) if "recovery" in name else records.list_header_backups(
+            CONTEXT
+        )
 
 
 @examples(60)
@@ -243,7 +245,7 @@ def test_record_of_another_volume(records, folder):
     records.save_recovery_key(CONTEXT, UUID, 1, b"k" * 32)
     path = records.save_header_backup(CONTEXT, UUID, 1, HEADER).path
     shutil.copytree(folder / "kafka1.test", folder / "kafka2.test")
-    for ask in (records.list_recovery_keys, records.headers):
+    for ask in (records.list_recovery_keys, records.list_header_backups):
         with pytest.raises(
             KeyBackupError, match=r"belongs to the .* on kafka1\.test .*, not to the"
         ):

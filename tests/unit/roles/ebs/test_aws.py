@@ -211,7 +211,7 @@ def test_all_pages_are_read(stubs):
     for number, more in ((1, {"NextToken": "more"}), (2, {})):
         item = volume(VolumeId=f"vol-0000000{number}", Tags=tags)
         stubs.answer("ec2", "describe_volumes", {"Volumes": [item], **more})
-    found = stubs.aws().volumes("payments")[PLACE]
+    found = stubs.aws().list_volumes("payments")[PLACE]
     assert [disk.id for disk in found] == ["vol-00000001", "vol-00000002"]
     stubs.identity()
     pages = ({"Truncated": True, "NextMarker": "more"}, {"Truncated": False})
@@ -255,9 +255,13 @@ def test_each_volume_has_an_attachment_name_of_its_own(stubs):
         "BlockDeviceMappings": [{"DeviceName": "/dev/sdf"}],
     }  # fmt: skip
     attached = volume(State="in-use", Attachments=[{"InstanceId": name, "State": "attached"}])
-    for act, state in ((client.attach_volume, attached), (client.detach, volume()), (None, None)):
+    for act, state in (
+        (client.attach_volume, attached),
+        (client.detach_volume, volume()),
+        (None, None),
+    ):
         stubs.answer("ec2", "describe_instances", {"Reservations": [{"Instances": [instance]}]})
-        names.append(find_free_device_name(client.instances([name])[name].devices))
+        names.append(find_free_device_name(client.describe_instances([name])[name].devices))
         if act is not None:
             operation = "attach_volume" if act == client.attach_volume else "detach_volume"
             stubs.answer("ec2", operation, {})
@@ -405,7 +409,7 @@ def test_a_snapshot_that_fails_or_takes_too_long(stubs):
     [
         lambda client: client.wait_for_volume("vol-1", "available"),
         lambda client: client.wait_for_snapshot("snap-1", 7200),
-        lambda client: client.mark("vol-1", ReencryptionStage.REPLACED),
+        lambda client: client.set_stage_tag("vol-1", ReencryptionStage.REPLACED),
     ],
 )
 def test_without_a_network_it_ends_after_a_minute(passed, act, request_s):

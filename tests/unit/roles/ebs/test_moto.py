@@ -142,14 +142,14 @@ def test_a_changed_policy_is_set(aws, node):
     said = []
     reconcile.reconcile_kms_key(aws, other, said.append)
     assert said == [KmsKeyStep.POLICY.value]
-    found = aws.key(key, node.cluster)
+    found = aws.describe_key(key, node.cluster)
     assert USER + "-2" in str(found.policy)
 
 
 def test_another_volume_is_refused_and_left_alone(aws, node, ec2):
     key = reconcile.reconcile_kms_key(aws, node, quiet)
-    place = node.place("main")
-    zone = aws.instances([node.settings.instance])[node.settings.instance].zone
+    place = node.volume_ref("main")
+    zone = aws.describe_instances([node.settings.instance])[node.settings.instance].zone
     plain = ec2.create_volume(AvailabilityZone=zone, Size=8, VolumeType="gp3")["VolumeId"]
     ec2.create_tags(
         Resources=[plain], Tags=[{"Key": k, "Value": v} for k, v in place.tags().items()]
@@ -242,8 +242,8 @@ def test_killed_after_each_change_no_second_key_or_volume_is_made(clients, node)
 
 def unencrypted(aws, node, ec2):
     """Id of a volume with the host's tags that is attached and not encrypted."""
-    name, tags = node.settings.instance, node.place("main").tags()
-    instance = aws.instances([name])[name]
+    name, tags = node.settings.instance, node.volume_ref("main").tags()
+    instance = aws.describe_instances([name])[name]
     made = ec2.create_volume(AvailabilityZone=instance.zone, Size=8, VolumeType="gp3")["VolumeId"]
     ec2.create_tags(Resources=[made], Tags=[{"Key": k, "Value": v} for k, v in tags.items()])
     device = find_free_device_name(instance.devices)
@@ -253,17 +253,17 @@ def unencrypted(aws, node, ec2):
 
 def exchange(aws, node, key, old):
     """What the deploy does, with a host that does as it is told."""
-    place, name = node.place("main"), node.settings.instance
+    place, name = node.volume_ref("main"), node.settings.instance
     host = ReencryptionHostState(running=True, mounted=old)
     taken = []
     while True:
         now = derive_reencryption_state(
             place,
             key,
-            aws.instances([name])[name],
+            aws.describe_instances([name])[name],
             host,
-            aws.volumes(node.cluster)[place],
-            aws.snapshots(node.cluster).get(place, []),
+            aws.list_volumes(node.cluster)[place],
+            aws.list_snapshots(node.cluster).get(place, []),
             8,
         )
         if now is None:
@@ -309,7 +309,7 @@ def test_changes_that_show_late(clients, late, lag, last):
     assert reconcile.reconcile_kms_key(aws, host, quiet) == key
     assert len(clients["kms"].list_keys()["Keys"]) == before + 1
     now = EbsAwsClient(REGION, dry=False, clients=clients).list_volumes(host.cluster)[
-        host.place("main")
+        host.volume_ref("main")
     ]
     disks = {disk.stage: disk for disk in now}
     assert len(now) == len(disks) == 2
@@ -320,35 +320,35 @@ def test_changes_that_show_late(clients, late, lag, last):
 
 def test_reencryption(aws, node, ec2):
     key = reconcile.reconcile_kms_key(aws, node, quiet)
-    place, name = node.place("main"), node.settings.instance
+    place, name = node.volume_ref("main"), node.settings.instance
     old = unencrypted(aws, node, ec2)
     assert exchange(aws, node, key, old) == list(ReencryptionStep)
-    (new,) = [disk.id for disk in aws.volumes(node.cluster)[place] if disk.id != old]
-    disks = {disk.id: disk for disk in aws.volumes(node.cluster)[place]}
+    (new,) = [disk.id for disk in aws.list_volumes(node.cluster)[place] if disk.id != old]
+    disks = {disk.id: disk for disk in aws.list_volumes(node.cluster)[place]}
     assert disks[old].stage is ReencryptionStage.REPLACED
     assert disks[old].state == "available"
     assert disks[new].is_encrypted_with(key)
     assert disks[new].attached_to == (name,)
     assert reconcile.inspect_ebs_volume(aws, node, "main", key)[0].is_attached
 
-    assert len(aws.snapshots(node.cluster).get(place, [])) == 2
+    assert len(aws.list_snapshots(node.cluster).get(place, [])) == 2
     with pytest.raises(EbsRefusedError):
         plan_old_volume_deletion(
-            new, key, [name], aws.volumes(node.cluster), aws.snapshots(node.cluster)
+            new, key, [name], aws.list_volumes(node.cluster), aws.list_snapshots(node.cluster)
         )
     copies = plan_old_volume_deletion(
-        old, key, [name], aws.volumes(node.cluster), aws.snapshots(node.cluster)
+        old, key, [name], aws.list_volumes(node.cluster), aws.list_snapshots(node.cluster)
     )
     reconcile.delete_volume_and_snapshots(aws, old, copies)
-    assert [disk.id for disk in aws.volumes(node.cluster)[place]] == [new]
-    assert aws.snapshots(node.cluster).get(place, []) == []
+    assert [disk.id for disk in aws.list_volumes(node.cluster)[place]] == [new]
+    assert aws.list_snapshots(node.cluster).get(place, []) == []
 
 
 def test_tags_of_another_cluster_are_not_ours(aws, node, ec2):
     volume = ec2.create_volume(AvailabilityZone=f"{REGION}a", Size=8)["VolumeId"]
     tags = VolumeRef("other", "kafka1.test", "main").tags() | {STATE: "current"}
     ec2.create_tags(Resources=[volume], Tags=[{"Key": k, "Value": v} for k, v in tags.items()])
-    assert aws.volumes(node.cluster) == {}
+    assert aws.list_volumes(node.cluster) == {}
 
 
 @pytest.mark.parametrize(("kind", "name"), [("controller", "controller"), ("zookeeper", "zk")])

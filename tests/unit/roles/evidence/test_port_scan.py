@@ -33,12 +33,14 @@ def identities(tmp_path_factory):
         ("clients", profiles.client(CLUSTER, "app")),
         ("zookeeper", profiles.zookeeper_client_cert_spec(CLUSTER)),
     ):
-        issuer = authorities.current(spec.authority, now)
+        issuer = authorities.get_host_issuer(spec.authority, now)
         path = folder / f"{name}.pem"
-        path.write_bytes(encode_pem_keystore(keyring.issue(spec, issuer, YEAR, now)))
+        path.write_bytes(encode_pem_keystore(keyring.issue_certificate(spec, issuer, YEAR, now)))
         made[name] = str(path)
     trust = folder / "trust.pem"
-    trust.write_bytes(encode_pem_certificates(authorities.trusted(CaName.CLUSTER, now)))
+    trust.write_bytes(
+        encode_pem_certificates(authorities.trusted_certificates(CaName.CLUSTER, now))
+    )
     return made | {"trust": str(trust)}
 
 

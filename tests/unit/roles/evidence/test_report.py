@@ -205,7 +205,7 @@ def test_one_line_for_all_hosts_that_are_down(count):
         answer(check, host, CheckOutcome.UNKNOWN, "it cannot be reached over SSH")
         for check in (MODE, OPEN) for host in HOSTS[:count]
     ]  # fmt: skip
-    (line,) = report(*down).lines(CheckOutcome.UNKNOWN)
+    (line,) = report(*down).group_evidence(CheckOutcome.UNKNOWN)
     assert (line.hosts, line.checks) == (HOSTS[:count], (MODE, OPEN))
 
 

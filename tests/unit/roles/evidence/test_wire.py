@@ -24,9 +24,9 @@ LISTENER = Listener(9093, "kafka", "cluster")
 
 
 def certificate(spec, now=NOW):
-    issuer = AUTHORITIES.current(spec.authority, NOW)
+    issuer = AUTHORITIES.get_host_issuer(spec.authority, NOW)
     made = profiles.issue_leaf_certificate(
-        spec, issuer.certificate, KEYRING.key(issuer), YEAR, now
+        spec, issuer.certificate, KEYRING.get_private_key(issuer), YEAR, now
     ).certificate
     return base64.b64encode(made.public_bytes(Encoding.DER)).decode()
 
@@ -45,7 +45,7 @@ def answer():
 
 
 def hosts(listener=LISTENER):
-    issuers = {str(name): AUTHORITIES.trusted(name, NOW) for name in CaName}
+    issuers = {str(name): AUTHORITIES.trusted_certificates(name, NOW) for name in CaName}
     return {
         "kafka1": declared(listeners=[listener], issuers=issuers, renew_fraction=0.3),
         "zk1": declared("zk1", listeners=[]),

@@ -12,7 +12,7 @@ from strongbox.roles.hardening.host import clock
 from strongbox.roles.hardening.host.clock import probe_time_source
 from strongbox.roles.hardening.host.kernel import KernelState, SwapArea, probe_systemd_config
 from strongbox.roles.hardening.plan import SLEEP_TARGETS, get_desired_sysctls
-from strongbox.roles.hardening.role import Hardening
+from strongbox.roles.hardening.role import HardeningRole
 from strongbox.roles.hardening.settings import HardeningSettings
 
 SETTINGS = HardeningSettings()
@@ -35,7 +35,7 @@ def judged(monkeypatch, seen, dumps=NO_DUMPS, settings=SETTINGS):
 
     monkeypatch.setattr(evidence, "get_cached", recall)
     here = SimpleNamespace(name="kafka1", node=SimpleNamespace(hardening=settings))
-    found = {item.check.id: item.evaluate() for item in Hardening(here).claims}
+    found = {item.check.id: item.evaluate() for item in HardeningRole(here).claims}
     assert found.pop("host.time").off == ("hardening_time_servers is not set",)
     assert len(found) == (1 if settings.kernel_unprotected else 6)
     assert all(item.seen for item in found.values())

@@ -118,7 +118,7 @@ def answers(seen: Mapping[str, ObservedBroker], partitions: str = "") -> dict[st
     return {
         name: {
             ASKED: f"{partitions or described()}\n\n--end--",
-            "broker.broker": answer(item),
+            "broker.probe_broker": answer(item),
         }
         for name, item in seen.items()
     }
@@ -586,10 +586,10 @@ def test_another_host_asks_for_one_whose_certificates_nobody_accepts(
     in_step = PartitionStatus("t", 0, 2, (1, 2, 3), frozenset({1, 2, 3}))
     told = {NAMES[0]: ClusterReport(None, problem="refused"), NAMES[1]: ClusterReport([in_step], 1)}
     monkeypatch.setattr(operations, "fetch_cluster_report", lambda name, _brokers: told[name])
-    operations.gate(NAMES[0], nodes)
+    operations.require_safe_to_stop(NAMES[0], nodes)
     told = dict.fromkeys(NAMES, ClusterReport(None, problem="refused"))
     with pytest.raises(OperationError, match="no broker could report"):
-        operations.gate(NAMES[0], nodes)
+        operations.require_safe_to_stop(NAMES[0], nodes)
 
 
 def test_partitions_get_a_moment_to_come_into_step(
@@ -603,7 +603,7 @@ def test_partitions_get_a_moment_to_come_into_step(
     ]
     monkeypatch.setattr(lifecycle, "SETTLES_S", 60.0)
     monkeypatch.setattr(operations, "fetch_cluster_report", lambda _name, _brokers: told.pop(0))
-    operations.gate(NAMES[0], nodes)
+    operations.require_safe_to_stop(NAMES[0], nodes)
     assert told == []
 
 

@@ -68,9 +68,11 @@ def stores(request, tmp_path_factory):
     store_type = getattr(request, "param", StoreType.PEM)
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.current(CaName.CLUSTER, now)
-    own = keyring.issue(profiles.broker_internal(CLUSTER, "localhost"), issuer, YEAR, now)
-    trusted = authorities.trusted(CaName.CLUSTER, now)
+    issuer = authorities.get_host_issuer(CaName.CLUSTER, now)
+    own = keyring.issue_certificate(
+        profiles.broker_internal(CLUSTER, "localhost"), issuer, YEAR, now
+    )
+    trusted = authorities.trusted_certificates(CaName.CLUSTER, now)
     folder = tmp_path_factory.mktemp("stores")
     made = build_store_paths(str(folder / "internal"), store_type)
     if store_type is StoreType.PEM:
@@ -227,8 +229,8 @@ def test_another_server_is_not_believed(stores, tmp_path, name, why):
     now = datetime.datetime.now(datetime.UTC)
     own = Path(stores.internal.keystore).parent
     authorities, keyring = AUTHORITIES[str(own)] if name == "kafka2" else make_cluster(now)
-    issuer = authorities.current(CaName.CLUSTER, now)
-    other = keyring.issue(profiles.broker_internal(CLUSTER, name), issuer, YEAR, now)
+    issuer = authorities.get_host_issuer(CaName.CLUSTER, now)
+    other = keyring.issue_certificate(profiles.broker_internal(CLUSTER, name), issuer, YEAR, now)
     (tmp_path / "server.pem").write_bytes(encode_pem_keystore(other))
     (tmp_path / "trusted.pem").write_bytes((own / "trusted.pem").read_bytes())
     there = build_store_paths(str(tmp_path / "internal"), StoreType.PEM)

@@ -241,7 +241,7 @@ def test_a_topic_gets_all_its_settings_from_one_declaration(public, data, signin
     )
     found = library.parse({"strongbox.domain": "production"} | rendered)
     for topic in [name.rstrip("*") + end for name in settings.topics for end in ("", "a", "c")]:
-        item, got = settings.of(topic), found.declaration(topic)
+        item, got = settings.find_declaration(topic), found.declaration(topic)
         reads = item is not None and "x" in item.readers
         keys = item.keys if reads else item.keys[:1] if item and "x" in item.writers else ()
         assert tuple(f"{key.scheme}:{key.key_id}" for key in got.keys) == keys

@@ -14,7 +14,7 @@ import yaml
 
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.metrics import files, monitoring_config, operations
-from strongbox.roles.metrics.role import Metrics
+from strongbox.roles.metrics.role import MetricsRole
 from strongbox.roles.tls import store_state
 from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
 from strongbox.roles.tls.pki.keystores import StoreType
@@ -170,9 +170,9 @@ def test_the_exporter_can_come_as_an_archive(tmp_path):
     assert f"metrics_archive: {archive} has no digest: give its SHA-512" in "\n".join(found)
     declared = shown(metrics_archive=str(archive), metrics_archive_sha512="ab" * 64)
     assert "metrics_archive" not in "\n".join(archive_problems(declared))
-    host = get_host_context(declared, "kafka1").get_role(Metrics).host
+    host = get_host_context(declared, "kafka1").get_role(MetricsRole).host
     assert host.packages == ("dbus",)
-    asked = [*get_host_context(declared, "kafka1").get_role(Metrics).questions]
+    asked = [*get_host_context(declared, "kafka1").get_role(MetricsRole).questions]
     assert operations.make_prerequisites_query(host.packages, ()) in asked, (
         "with all others, in one command"
     )
@@ -208,8 +208,8 @@ def test_a_host_tells_how_long_its_certificates_last(tmp_path, kind):
     now = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
     authorities, keyring = make_cluster(now)
     spec = profiles.node_exporter_cert_spec(CLUSTER, "kafka1")
-    issuer = authorities.current(spec.authority, now)
-    made = keyring.issue(spec, issuer, YEAR, now)
+    issuer = authorities.get_host_issuer(spec.authority, now)
+    made = keyring.issue_certificate(spec, issuer, YEAR, now)
     tls, told = tmp_path / "tls", tmp_path / "certificates.prom"
     tls.mkdir()
     paths = keystores.build_store_paths(str(tls / "internal"), kind)

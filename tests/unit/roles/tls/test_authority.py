@@ -74,7 +74,7 @@ def made(tmp_path, fast, passphrase):
 
 
 def first(made):
-    return made.current(CaName.CLUSTER, NOW)
+    return made.get_host_issuer(CaName.CLUSTER, NOW)
 
 
 def names(folder):
@@ -313,7 +313,7 @@ def test_files_are_read_however_they_were_saved(made, passphrase, tmp_path):
             ])  # fmt: skip
         path.write_text(data.decode(), "utf-16")
     found = authority.load_cluster_cas(tmp_path, CLUSTER)
-    assert found.all_certificates() == made.known()
+    assert found.all_certificates() == made.all_certificates()
     CaKeyring(lambda: passphrase).get_private_key(first(found))
 
 
@@ -379,8 +379,11 @@ def test_a_successor_goes_through_its_stages(made, passphrase, tmp_path):
     name = CaName.CLUSTER
 
     def seen(loaded):
-        trusted = [it.subject.rfc4514_string().split()[3][:2] for it in loaded.trusted(name, NOW)]
-        issuers = loaded.current(name, NOW), loaded.get_client_issuer(name, NOW)
+        trusted = [
+            it.subject.rfc4514_string().split()[3][:2]
+            for it in loaded.trusted_certificates(name, NOW)
+        ]
+        issuers = loaded.get_host_issuer(name, NOW), loaded.get_client_issuer(name, NOW)
         return *(issuer.generation for issuer in issuers), trusted
 
     assert seen(succeed(tmp_path, passphrase, 100, RotationStage.ANNOUNCED)) == (1, 1, ["g2", "g1"])
@@ -391,8 +394,8 @@ def test_a_successor_goes_through_its_stages(made, passphrase, tmp_path):
     assert seen(succeed(tmp_path, passphrase, 100, RotationStage.OFFERED)) == (1, 2, ["g2", "g1"])
     loaded = succeed(tmp_path, passphrase, 100, RotationStage.ISSUING)
     assert seen(loaded) == (2, 2, ["g2", "g1"])
-    assert [item.generation for item in loaded.replaced(name)] == [1]
-    ca_lifecycle.set_rotation_stage(loaded.generation(name, 1), RotationStage.RETIRED)
+    assert [item.generation for item in loaded.list_superseded(name)] == [1]
+    ca_lifecycle.set_rotation_stage(loaded.get_generation(name, 1), RotationStage.RETIRED)
     loaded = authority.load_cluster_cas(tmp_path, CLUSTER)
     assert seen(loaded) == (2, 2, ["g2"])
     assert not loaded.list_superseded(name)
@@ -404,8 +407,8 @@ def test_a_successor_goes_through_its_stages(made, passphrase, tmp_path):
 def test_expired_generations_are_not_trusted(tmp_path, fast, passphrase):
     ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW, days=10)
     loaded = succeed(tmp_path, passphrase, 100, RotationStage.ISSUING)
-    assert len(loaded.trusted(CaName.CLUSTER, NOW)) == 2
-    (left,) = loaded.trusted(CaName.CLUSTER, NOW + 50 * DAY)
+    assert len(loaded.trusted_certificates(CaName.CLUSTER, NOW)) == 2
+    (left,) = loaded.trusted_certificates(CaName.CLUSTER, NOW + 50 * DAY)
     assert left.subject.rfc4514_string() == "CN=payments cluster CA g2,O=payments"
 
 
@@ -442,7 +445,7 @@ def test_keyring_opens_each_key_once_for_many_threads(made, passphrase, monkeypa
     def work(_):
         start.wait()
         for name in CaName:
-            ring.get_private_key(made.current(name, NOW))
+            ring.get_private_key(made.get_host_issuer(name, NOW))
 
     with ThreadPoolExecutor(8) as threads:
         list(threads.map(work, range(8)))

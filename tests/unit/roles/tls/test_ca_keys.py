@@ -41,7 +41,7 @@ from tests.unit.tls_support import CLUSTER, YEAR
 def test_a_service_issues_and_the_directory_has_no_key(tmp_path, service, key_type):
     ca = Ca(tmp_path, service).init(key_type=key_type)
     ca.issue()
-    ca.manifest().prove(ca.keyring())
+    ca.manifest().authenticate(ca.keyring())
     assert not list(ca.folder.glob("*.age"))
     found = ca.check()
     assert not (found.wrong or found.unclear or found.off)
@@ -67,7 +67,7 @@ def test_a_ca_moves_through_all_services_and_back(tmp_path, hsm, transit, aws):
 @EVERYWHERE
 def test_the_signature_of_another_key_is_refused(tmp_path, service):
     ca = Ca(tmp_path, service).init()
-    other = load(ca.folder).current(CaName.CLIENTS, NOW).reference.name
+    other = load(ca.folder).get_host_issuer(CaName.CLIENTS, NOW).reference.name
     key = make_remote_key(ca.service, other, ca.current.certificate.public_key())
     with refused("does not match the CA certificate"):
         profiles.issue_leaf_certificate(SPEC, ca.current.certificate, key, YEAR, NOW)
@@ -88,7 +88,7 @@ def test_a_former_passphrase_proves_nothing(tmp_path, hsm):
     Ca(tmp_path, None).init()
     ca = Ca(tmp_path, hsm)
     with refused("is a key file"):
-        ca.manifest().prove(ca.keyring())
+        ca.manifest().authenticate(ca.keyring())
 
 
 def test_a_wrong_pin_is_tried_once(tmp_path, hsm):
@@ -202,8 +202,8 @@ def test_a_deleted_key_is_replaced_only_when_declared_lost(tmp_path, transit, ba
         ca.announce(**options)
     new = ca.announce(**options)
     assert ca.announce(**options) == new
-    assert ca.manifest().unproven([old.certificate]) == [new]
-    ca.manifest().prove(ca.keyring(), [old.certificate])
+    assert ca.manifest().list_unauthenticated([old.certificate]) == [new]
+    ca.manifest().authenticate(ca.keyring(), [old.certificate])
     # The successor is lost too.
     last = ca.announce(lost=[old.id, new.id], anchors=[old.certificate, new.certificate])
     ca_lifecycle.set_rotation_stage(last, RotationStage.ISSUING)
@@ -241,7 +241,7 @@ def test_a_second_loss_before_any_host_trusts_the_successor(tmp_path, hsm):
 
 def test_a_loss_is_not_recorded_over_another_commands_signature(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
-    found, key = ca.manifest(), ca.keyring().key(ca.current)
+    found, key = ca.manifest(), ca.keyring().get_private_key(ca.current)
     with atomic_write.lock_folder(ca.folder), refused("another command is signing"):
         manifest.record_lost_ca_keys(found, [ca.current], {}, key)
     manifest.add_manifest_entries(load(ca.folder), NAME, ca.keyring(), NOW, {"output a b": ""})
@@ -270,7 +270,7 @@ def test_a_key_that_was_imported_into_the_hsm_proves_no_ca(tmp_path, hsm):
     entries = manifest.make_generation_entries(load(ca.folder).get_pending_successor(NAME))
     manifest.record_lost_ca_keys(found, [old], entries, key)
     with refused("was imported, so it does not prove cluster-g2.announced.crt"):
-        ca.manifest().prove(ca.keyring(), [old.certificate])
+        ca.manifest().authenticate(ca.keyring(), [old.certificate])
 
 
 def test_two_keys_of_one_name_in_the_hsm_are_refused(tmp_path, hsm):
@@ -303,10 +303,10 @@ def test_a_forged_loss_proves_no_successor(tmp_path, hsm):
     entries = manifest.make_generation_entries(load(ca.folder).get_pending_successor(NAME))
     manifest.record_lost_ca_keys(found, [old], entries, key)
     with refused("cluster-g2.key.age is a key file"):
-        ca.manifest().prove(ca.keyring(), [old.certificate])
+        ca.manifest().authenticate(ca.keyring(), [old.certificate])
     ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
     with refused("cluster-g2.announced.crt"):
-        ca.manifest().prove(ca.keyring(), [old.certificate])
+        ca.manifest().authenticate(ca.keyring(), [old.certificate])
 
 
 def test_the_vault_policies_as_printed(tmp_path, transit, bao):

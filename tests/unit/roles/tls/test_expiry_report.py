@@ -21,7 +21,7 @@ DAY = datetime.timedelta(days=1)
 
 
 def broker(lasts=YEAR):
-    return KEYRING.issue(broker_internal(CLUSTER, "kafka1"), ISSUER, lasts, NOW)
+    return KEYRING.issue_certificate(broker_internal(CLUSTER, "kafka1"), ISSUER, lasts, NOW)
 
 
 LEAF = broker()
@@ -181,7 +181,7 @@ def test_an_authority_outside_is_to_be_followed_by_another():
 )
 def test_an_identity_is_renewed_with_its_authority(stages, well):
     issuer = AUTHORITIES.generations[CaName.CLIENTS][0]
-    leaf = KEYRING.issue(client(CLUSTER, "orders"), issuer, YEAR, NOW)
+    leaf = KEYRING.issue_certificate(client(CLUSTER, "orders"), issuer, YEAR, NOW)
     identity = ClientIdentity("orders", False, leaf.certificate, (issuer.certificate,))
     (entry,) = expiry_report.report_client_certificates(
         [identity], with_generations(*stages), 1 / 3, NOW

@@ -470,7 +470,7 @@ class Site:
         key, chain = self.keystore
         outside = wanted().external
         certificates = keystores.parse_pem_certificates(chain)
-        return outside.verified(certificates, NOW)[-1] == ROOT.root and keys.spki_sha256(
+        return outside.verify_chain(certificates, NOW)[-1] == ROOT.root and keys.spki_sha256(
             certificates[0]
         ) == keys.spki_sha256(key)
 
@@ -527,7 +527,7 @@ def test_applications_are_told_of_the_root_and_operators_are_not(tmp_path):
 @pytest.mark.parametrize("issuers", [{}, {"client": "company.pem"}])
 def test_the_replacement_of_our_own_authority_leaves_such_stores_alone(issuers):
     authorities, _ = make_cluster()
-    own = authorities.current(CaName.CLIENTS, NOW).certificate
+    own = authorities.get_host_issuer(CaName.CLIENTS, NOW).certificate
     tls = TlsSettings(client_issuer="external")
     host = HostCertificates(
         "kafka1",

@@ -14,7 +14,7 @@ ISSUER = AUTHORITIES.generations[CaName.CLIENTS][0]
 
 
 def give(folder, name, operator=False):
-    leaf = KEYRING.issue(client(CLUSTER, name), ISSUER, YEAR, NOW)
+    leaf = KEYRING.issue_certificate(client(CLUSTER, name), ISSUER, YEAR, NOW)
     identity = ClientIdentity(name, operator, leaf.certificate, (ISSUER.certificate,))
     issued_certificates.save_identity_record(folder, identity)
     return identity
@@ -39,8 +39,8 @@ def test_the_newest_of_a_name_counts(tmp_path):
     before, now = give(tmp_path, "orders"), give(tmp_path, "orders")
     assert before != now
     assert list(issued_certificates.load_identity_records(tmp_path)) == [now]
-    assert not now.ended(NOW)
-    assert now.ended(NOW + 2 * YEAR)
+    assert not now.is_expired(NOW)
+    assert now.is_expired(NOW + 2 * YEAR)
 
 
 def test_a_record_is_read_however_it_was_saved(tmp_path):

@@ -74,7 +74,8 @@ class Host:
         self.certificates = HostCertificates("a", CLUSTER, "a", "java", settings, "kafka", stores)
         self.seen = {
             str(name): ObservedStore(
-                trusted=() if new else load(folder).trusted(name, NOW), ca_signed=ca_signed
+                trusted=() if new else load(folder).trusted_certificates(name, NOW),
+                ca_signed=ca_signed,
             )
             for name in SPECS
         }
@@ -103,7 +104,7 @@ def retire_first(folder):
     """Finish a rotation. Return the manifest from before g1 was retired."""
     rotate(folder, NAME, RotationStage.ISSUING)
     before = manifest.manifest_path(folder, NAME).read_bytes()
-    ca_lifecycle.set_rotation_stage(load(folder).generation(NAME, 1), RotationStage.RETIRED)
+    ca_lifecycle.set_rotation_stage(load(folder).get_generation(NAME, 1), RotationStage.RETIRED)
     assert manifest.load_checked_manifest(load(folder), NAME, NOW).lists_retired_as_trusted
     manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
     assert not manifest.load_checked_manifest(load(folder), NAME, NOW).lists_retired_as_trusted
@@ -204,7 +205,7 @@ def test_a_retired_generation_is_not_trusted_again(folder):
 
 
 def test_a_leaked_retired_key_signs_no_new_generation(folder):
-    leaked = keyring().key(load(folder).generation(NAME, 1))
+    leaked = keyring().get_private_key(load(folder).get_generation(NAME, 1))
     retire_first(folder)
     host = Host(folder)
     certificate = ca_lifecycle.build_ca_certificate(CLUSTER, NAME, 3, leaked, 9, NOW)
@@ -247,7 +248,9 @@ def test_a_released_directory_in_the_middle_of_a_rotation_works(folder, stage):
 
 def test_the_issuer_of_a_host_s_certificate_replaces_a_lost_truststore(folder):
     host = Host(folder)
-    issued = keyring().issue(SPECS[NAME], load(folder).current(NAME, NOW), YEAR, NOW)
+    issued = keyring().issue_certificate(
+        SPECS[NAME], load(folder).get_host_issuer(NAME, NOW), YEAR, NOW
+    )
     host.seen[NAME] = ObservedStore(True, (issued.certificate,))
     host.prove(NO_PASSPHRASE)
 
@@ -260,7 +263,7 @@ def test_an_expired_generation_signs_its_successor(folder, released):
     if released:
         as_released(folder)
     rotate(folder, NAME, RotationStage.ISSUING)
-    ca_lifecycle.set_rotation_stage(load(folder).generation(NAME, 1), RotationStage.RETIRED)
+    ca_lifecycle.set_rotation_stage(load(folder).get_generation(NAME, 1), RotationStage.RETIRED)
     anchor = [expired.get_generation(NAME, 1).certificate]
     manifest.load_checked_manifest(load(folder), NAME, NOW).authenticate(NO_PASSPHRASE, anchor)
 
@@ -386,7 +389,7 @@ def test_a_later_ca_gets_the_passphrase_of_the_rotated_ones(folder):
 @pytest.mark.parametrize("line", ["compression: lz4\\", "location: /a\vssl.truststore.location=/b"])
 def test_a_record_cannot_add_lines_to_a_bundle(folder, line):
     (folder / "issued").mkdir()
-    certificate = pem(load(folder).generation(NAME, 1).certificate)
+    certificate = pem(load(folder).get_generation(NAME, 1).certificate)
     (folder / "issued/client-app.pem").write_bytes(f"{line}\n".encode() + certificate * 2)
     with pytest.raises(issued_certificates.IssuedRecordError, match="records an invalid 'out'"):
         issued_certificates.load_identity_records(folder)
@@ -406,7 +409,7 @@ def test_a_key_left_by_someone_with_the_passphrase_is_reported_and_not_used(fold
 
 
 def test_a_successor_cannot_have_the_key_that_it_replaces(folder):
-    host, key = Host(folder), keyring().key(load(folder).generation(NAME, 1))
+    host, key = Host(folder), keyring().get_private_key(load(folder).get_generation(NAME, 1))
     made = ca_lifecycle.build_ca_certificate(CLUSTER, NAME, 2, key, 99, NOW)
     (folder / "cluster-g2.announced.crt").write_bytes(pem(made))
     shutil.copy(folder / "cluster-g1.key.age", folder / "cluster-g2.key.age")

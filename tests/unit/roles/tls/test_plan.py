@@ -390,7 +390,7 @@ class HostStore:
                 if paths.password
                 else keystores.encode_pem_certificates(wanted.trusted)
             )
-        if decision.remove_left_over:
+        if decision.has_other_type_files:
             self.remove(self.other)
 
 

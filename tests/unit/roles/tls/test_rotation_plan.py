@@ -100,7 +100,7 @@ class World:
         for place, member in self.disk.items():
             now = self.succession()
             if place in renew or member.issued_by < now.issuer:
-                self.disk[place] = RotationParticipant(now.issuer, now.trusted)
+                self.disk[place] = RotationParticipant(now.issuer, now.trusted_generations)
                 changed[RotationStep.ISSUE].add(place)
                 self.tick()
             self.use(place)
@@ -115,7 +115,7 @@ class World:
     def write_trust(self):
         changed = set()
         for place, member in self.disk.items():
-            trusted = self.succession().trusted
+            trusted = self.succession().trusted_generations
             if member.trusts != trusted:
                 self.disk[place] = replace(member, trusts=trusted)
                 changed.add(place)
@@ -134,7 +134,7 @@ class World:
     def use(self, place):
         """As `ensure_stores_loaded` does it: by a restart where nothing else helps."""
         seen = self.service(place)
-        due = not seen.uses_stores
+        due = not seen.has_current_stores
         if seen.silent and not (due and self.spares):
             raise Stopped(place)
         if due:
@@ -143,11 +143,11 @@ class World:
             self.tick()
 
     def advance(self):
-        if self.succession().advance():
+        if self.succession().next_stage_change():
             for place in self.disk:
-                if not self.service(place).uses_stores:
+                if not self.service(place).has_current_stores:
                     raise Stopped(place)
-        while change := self.succession().advance():
+        while change := self.succession().next_stage_change():
             number, stage = change
             self.stages[number] = stage
             self.tick()
@@ -158,7 +158,7 @@ class World:
         issuer = max(
             n for n, s in self.stages.items() if s in (RotationStage.ISSUING, RotationStage.OFFERED)
         )
-        self.identities[name] = RotationParticipant(issuer, now.trusted)
+        self.identities[name] = RotationParticipant(issuer, now.trusted_generations)
         self.everybody_is_trusted()
 
     def goes(self, place):
@@ -203,15 +203,15 @@ def test_hosts_wait_for_identities_and_identities_for_hosts():
     world = new_world("orders", "admin")
     world.run(announce=True)
     assert world.stages == {1: RotationStage.ISSUING, 2: RotationStage.OFFERED}
-    assert world.succession().waits_for() == ["admin", "orders"]
+    assert world.succession().blocking_clients() == ["admin", "orders"]
     world.hand_over("orders")
     world.run()
-    assert world.succession().waits_for() == ["admin"]
+    assert world.succession().blocking_clients() == ["admin"]
     assert {member.issued_by for member in world.disk.values()} == {1}
     world.hand_over("admin")
     world.run()
     assert world.stages == {1: RotationStage.RETIRED, 2: RotationStage.ISSUING}
-    assert world.succession().waits_for() == []
+    assert world.succession().blocking_clients() == []
 
 
 def test_a_host_that_was_down_while_an_authority_was_replaced_is_caught_up():
@@ -255,7 +255,7 @@ def test_a_host_is_built_anew_while_an_authority_is_replaced(moment, identities)
     world.ticks = 10**6
     now = world.succession()
     world.goes(PLACES[0])
-    world.comes(PLACES[0], RotationParticipant(now.issuer, now.trusted))
+    world.comes(PLACES[0], RotationParticipant(now.issuer, now.trusted_generations))
     world.run()
     for name in identities:
         world.hand_over(name)
@@ -292,7 +292,7 @@ def test_nobody_is_ever_distrusted_and_a_last_run_finishes(happened, outside):
         world.hand_over(name)
     world.run()
     newest = max(world.stages)
-    assert world.succession().waits_for() == []
+    assert world.succession().blocking_clients() == []
     assert set(world.memory.values()) == {RotationParticipant(newest, frozenset({newest}))}
 
 
@@ -324,7 +324,7 @@ def test_whoever_was_frozen_accepts_everybody_once_it_goes_on(happened):
     for name in world.identities:
         world.hand_over(name)
     world.run()
-    assert world.succession().waits_for() == []
+    assert world.succession().blocking_clients() == []
 
 
 @examples(100)
@@ -344,7 +344,7 @@ def test_what_is_foreseen_is_what_happens(happened, announce, renew):
     announce = announce and not world.replaced() and max(world.stages) == world.succession().issuer
     expected = simulate_ca_rotation(world.succession(), renew, announce)
     assert world.run(announce, renew) == expected.steps
-    assert world.succession().waits_for() == list(expected.waits_for)
+    assert world.succession().blocking_clients() == list(expected.waits_for)
 
 
 @pytest.mark.parametrize(

@@ -70,8 +70,12 @@ def test_stores_are_due_of_their_own(monkeypatch):
 def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age, written):
     """:param age: of a certificate for a day, in days."""
     (authorities, keyring), spec = make_cluster(), profiles.broker_internal("payments", "kafka1")
-    issuer, base, day = authorities.current(spec.authority, NOW), "/tls/internal", YEAR / 365
-    made = keyring.issue(spec, issuer, day, NOW)
+    issuer, base, day = (
+        authorities.get_host_issuer(spec.authority, NOW),
+        "/tls/internal",
+        YEAR / 365,
+    )
+    made = keyring.issue_certificate(spec, issuer, day, NOW)
     successor, key = make_authority(spec.authority, 2)
     keyring._keys[successor.key_path] = key
     generations = {

@@ -19,7 +19,11 @@ KEY, OTHER = (f"arn:aws:kms:eu-central-1:111122223333:key/{name}" for name in ("
 
 def test_keys_that_a_removed_recipient_can_unwrap_are_found(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path)
-    list(volume.life().reach(plan.compute_key_goal(volume.life().look()[1])))
+    list(
+        volume.life().run_steps_to_goal(
+            plan.compute_key_goal(volume.life().fetch_header_and_keys()[1])
+        )
+    )
 
     def outdated():
         host = Mock(
@@ -56,7 +60,7 @@ def on_this_machine(question):
     inventory, config = Inventory((["@local"], {})), Config()
     state = State(inventory, config)
     with ctx_state.use(state), ctx_inventory.use(inventory), ctx_config.use(config):
-        return question.of(inventory.get_host("@local"))
+        return question.run_on(inventory.get_host("@local"))
 
 
 @pytest.mark.parametrize(("ahead", "is_wrong"), [(0, False), (2, True), (30_000, True)])

@@ -47,10 +47,10 @@ def run(
     kill: frozenset[int] = frozenset(),
 ) -> list[str]:
     """A whole run: its steps are those that were listed before."""
-    _, seen = volume.life().look()
+    _, seen = volume.life().fetch_header_and_keys()
     goal = plan.compute_key_goal(seen, rotate, kill)
     listed = [str(step) for step in plan.plan_all_key_steps(seen, goal)]
-    done = [str(step) for step in volume.life().reach(goal)]
+    done = [str(step) for step in volume.life().run_steps_to_goal(goal)]
     assert done == listed
     return done
 
@@ -134,7 +134,7 @@ def test_unknown_keyslot_is_left_alone_and_reported(volume: SimulatedVolume) -> 
     for rotate in (frozenset(), BOTH):
         run(volume, rotate)
         assert volume.slots[7] == b"the admin's own key, which nobody told us of"
-    _, seen = volume.life().look()
+    _, seen = volume.life().fetch_header_and_keys()
     (note,) = plan.describe_unknown_keyslots(seen, plan.compute_key_goal(seen))
     assert note.startswith("keyslot 7 ")
     assert_complete(volume, others=1)
@@ -174,10 +174,10 @@ def test_damaged_token_is_replaced_by_authority_of_the_recovery_key(
     run(volume)
     assert len(known_keys(volume)) == 2
     # The keyslot of the lost key opens for nobody; it goes when it is named.
-    _, seen = volume.life().look()
-    assert len(seen.unknown) == 1
+    _, seen = volume.life().fetch_header_and_keys()
+    assert len(seen.unknown_keyslots) == 1
     assert epochs(volume)["strongbox"] >= 2
-    run(volume, kill=seen.unknown)
+    run(volume, kill=seen.unknown_keyslots)
     assert_complete(volume)
 
 
@@ -206,9 +206,9 @@ def test_token_of_another_keyslot_is_refused_and_changes_nothing(volume: Simulat
     run(volume)
     volume.slots[0] = b"not the key that the token has"
     before = volume.image()
-    _, seen = volume.life().look()
+    _, seen = volume.life().fetch_header_and_keys()
     with pytest.raises(OperatorError, match="token remove --token-id 0 "):
-        list(volume.life().reach(plan.compute_key_goal(seen, MACHINE)))
+        list(volume.life().run_steps_to_goal(plan.compute_key_goal(seen, MACHINE)))
     assert volume.image() == before
 
 
@@ -216,12 +216,12 @@ def test_no_token_is_to_be_removed_during_a_reencryption(volume: SimulatedVolume
     run(volume)
     volume.slots[0] = b"not the key that the token has"
     life = volume.life()
-    found, _ = life.look()
+    found, _ = life.fetch_header_and_keys()
     config = {"requirements": {"mandatory": ["online-reencrypt-v2"]}}
     copy = replace(found.newest, metadata={**found.metadata, "config": config})
     begun = replace(found, first=copy, second=copy)
     with pytest.raises(OperatorError) as refused:
-        life.prove(begun, found.keys.tokens[0])
+        life.check_key_opens_keyslot(begun, found.keys.tokens[0])
     assert "token remove" not in str(refused.value)
     assert "restore_header" not in str(refused.value)
 
@@ -236,7 +236,7 @@ def test_header_that_changes_between_looking_and_doing_is_left_alone(
     volume: SimulatedVolume,
 ) -> None:
     run(volume)
-    _, seen = volume.life().look()
+    _, seen = volume.life().fetch_header_and_keys()
     before = dict(volume.slots), dict(volume.tokens)
 
     def interfering(script: HostScript) -> ScriptResult:
@@ -254,7 +254,7 @@ def test_header_that_is_not_as_the_step_had_to_leave_it_stops_the_run(
     volume: SimulatedVolume,
 ) -> None:
     run(volume)
-    _, seen = volume.life().look()
+    _, seen = volume.life().fetch_header_and_keys()
 
     def interfering(when: str) -> None:
         if when == "after keys-add":
@@ -262,7 +262,7 @@ def test_header_that_is_not_as_the_step_had_to_leave_it_stops_the_run(
 
     volume.at = interfering
     with pytest.raises(OperatorError, match="another program may be changing it"):
-        list(volume.life().reach(plan.compute_key_goal(seen, MACHINE)))
+        list(volume.life().run_steps_to_goal(plan.compute_key_goal(seen, MACHINE)))
     assert known_keys(volume)
 
 
@@ -384,7 +384,9 @@ def test_the_key_of_an_abandoned_rotation_does_not_come_back_after_the_next(volu
     run(volume)
     for _ in range(2):
         life = volume.life()
-        next(life.reach(plan.compute_key_goal(life.look()[1], MACHINE)))
+        next(
+            life.run_steps_to_goal(plan.compute_key_goal(life.fetch_header_and_keys()[1], MACHINE))
+        )
     staged = [n for n, token in volume.tokens.items() if token["type"] == "strongbox-next"]
     *_, hidden = [volume.tokens.pop(number) for number in staged]
     run(volume, MACHINE)
@@ -395,10 +397,10 @@ def test_the_key_of_an_abandoned_rotation_does_not_come_back_after_the_next(volu
 
 def test_a_rotation_says_so_when_the_old_key_cannot_be_tested(volume):
     run(volume)
-    volume.records.forget(volume.keys.context("recovery"))
+    volume.records.delete_volume_backups(volume.keys.make_key_context("recovery"))
     warnings = []
     life = replace(volume.life(), warn=warnings.append)
-    list(life.reach(plan.compute_key_goal(life.look()[1], RECOVERY)))
+    list(life.run_steps_to_goal(plan.compute_key_goal(life.fetch_header_and_keys()[1], RECOVERY)))
     assert [line.partition(":")[0] for line in warnings] == [
         "the old recovery key was not tested against the keyslots"
     ]
@@ -461,7 +463,9 @@ def test_replaced_disk_gets_none_of_the_old_disks_keys(volume: SimulatedVolume) 
 def test_reencrypted_volume_gets_its_recovery_key_again(volume: SimulatedVolume) -> None:
     run(volume)
     before = dict(volume.slots)
-    (slot,) = {0, 1} - {token.slot for token in volume.life().look()[1].bound(Purpose.VOLUME)}
+    (slot,) = {0, 1} - {
+        token.slot for token in volume.life().fetch_header_and_keys()[1].bound(Purpose.VOLUME)
+    }
     del volume.slots[slot]
     for token in volume.tokens.values():
         token["keyslots"] = [item for item in token["keyslots"] if item != str(slot)]

@@ -25,8 +25,8 @@ from tests.unit.simulated_volume import SimulatedVolume
 def volume() -> Iterator[SimulatedVolume]:
     with in_memory() as folder:
         made = SimulatedVolume.formatted(Path(folder))
-        _, seen = made.life().look()
-        list(made.life().reach(plan.compute_key_goal(seen)))
+        _, seen = made.life().fetch_header_and_keys()
+        list(made.life().run_steps_to_goal(plan.compute_key_goal(seen)))
         yield made
 
 

@@ -106,7 +106,7 @@ class Run:
         self.executing = executing
 
     def __enter__(self) -> Run:
-        answers = {"look.volumes": answer(self.seen)}
+        answers = {"status.probe_volumes": answer(self.seen)}
         data = {"fake_delay": 0.0, "fake_delay_jitter": 0.0, "fake_responses": answers}
         inventory = Inventory(([(NAME, data)], {}))
         state = State(inventory, Config())

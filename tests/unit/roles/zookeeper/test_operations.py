@@ -40,7 +40,7 @@ def said(name, **other):
 
 
 def of(seen):
-    return {name: {"member.member": answer(item)} for name, item in seen.items()}
+    return {name: {"member.probe_zookeeper": answer(item)} for name, item in seen.items()}
 
 
 def taken_over(*differences):
@@ -85,7 +85,7 @@ def test_the_leader_is_the_last_to_take_over_certificates(monkeypatch):
     seen = {name: said(other) for name, other in first_leads}
     with Run(of(seen)) as run, run.on(NAMES[0]):
         clear_fact_cache()
-        deploy.take_over(ENSEMBLE, lambda _: False, lambda *_: "")
+        deploy.reload_certificates(ENSEMBLE, lambda _: False, lambda *_: "")
     assert len(turns) == len(NAMES) and turns[-1] == [NAMES[0]]
 
 
@@ -113,7 +113,7 @@ def test_what_no_member_can_spare_is_refused_while_the_run_is_planned(monkeypatc
 
     def come_into_step(_seconds):
         answers = inventory.get_host(NAMES[1]).connector.data["fake_responses"]
-        answers["member.member"] = answer(member)
+        answers["member.probe_zookeeper"] = answer(member)
 
     monkeypatch.setattr(lifecycle.gevent, "sleep", come_into_step)
     refused({**outdated, NAMES[1]: lagging})

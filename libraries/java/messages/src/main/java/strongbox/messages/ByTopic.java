@@ -5,11 +5,13 @@ import java.util.Map;
 import java.util.Set;
 
 /**
- * Values of settings for topics. A name that ends in {@code *} is for all topics that begin so,
- * such as those that Kafka Streams makes; the longest such name wins, and the topic's own over all.
+ * Looks up a setting's value by topic name or prefix pattern.
+ *
+ * <p>A name that ends in {@code *} applies to all topics with that prefix, such as those that Kafka
+ * Streams creates. The topic's own name wins, and then the longest pattern.
  */
 final class ByTopic<V> {
-    private static final String ALL = "*";
+    private static final String WILDCARD = "*";
 
     private final Map<String, V> values;
 
@@ -17,31 +19,34 @@ final class ByTopic<V> {
         this.values = new HashMap<>(values);
     }
 
-    /** Null when there is none. */
+    /** Returns the value that applies to the topic, or null. */
     V of(String topic) {
-        return values.get(closest(topic));
+        return values.get(bestMatch(topic));
     }
 
-    /** The name that wins for a topic, or for all topics of a pattern; null when there is none. */
-    String closest(String topic) {
+    /**
+     * Returns the name or pattern that applies to a topic, or to all topics of a pattern; null when
+     * there is none.
+     */
+    String bestMatch(String topic) {
         String name = topic;
-        for (int end = topic.length(); !names(name) && end > 0; end--) {
-            name = topic.substring(0, end) + ALL;
+        for (int end = topic.length(); !hasEntry(name) && end > 0; end--) {
+            name = topic.substring(0, end) + WILDCARD;
         }
-        return names(name) ? name : null;
+        return hasEntry(name) ? name : null;
     }
 
-    boolean names(String topic) {
+    boolean hasEntry(String topic) {
         return values.containsKey(topic);
     }
 
-    /** As they stand in the settings. */
+    /** Returns the names and patterns as the settings spell them. */
     Set<String> topics() {
         return values.keySet();
     }
 
     static boolean isName(String topic) {
-        String name = topic.endsWith(ALL) ? topic.substring(0, topic.length() - 1) : topic;
+        String name = topic.endsWith(WILDCARD) ? topic.substring(0, topic.length() - 1) : topic;
         return Head.TOPIC.matcher(name).matches();
     }
 }

@@ -6,8 +6,9 @@ import strongbox.messages.custody.NotServed;
 import strongbox.messages.custody.WrappedKey;
 
 /**
- * A custodian whose unexpected exceptions are outages: thrown on, they would look like a bad
- * record, which handlers skip.
+ * Wraps a key provider and reports its unexpected exceptions as outages.
+ *
+ * <p>If they propagated, they would look like a bad record, which error handlers skip.
  */
 final class Careful implements Custodian {
     private final Custodian custodian;
@@ -21,7 +22,7 @@ final class Careful implements Custodian {
         try {
             return custodian.newKey(keyId, domain, topic);
         } catch (RuntimeException e) {
-            throw failure(e, keyId);
+            throw asOutage(e, keyId);
         }
     }
 
@@ -30,18 +31,20 @@ final class Careful implements Custodian {
         try {
             return custodian.unwrap(key);
         } catch (RuntimeException e) {
-            throw failure(e, key.keyId);
+            throw asOutage(e, key.keyId);
         }
     }
 
-    /** Without the exception's text, which is not ours. */
-    private static NotServed failure(RuntimeException e, String keyId) {
+    /**
+     * Returns an outage that names the exception's class but omits its message, which comes from
+     * other code.
+     */
+    private static NotServed asOutage(RuntimeException e, String keyId) {
         return new NotServed(
                 NotServed.Meaning.AWAY,
                 String.format(
                         "the request for key %s failed with %s: check the key provider's jars on "
                                 + "the class path, and its settings",
-                        keyId,
-                        e.getClass().getName()));
+                        keyId, e.getClass().getName()));
     }
 }

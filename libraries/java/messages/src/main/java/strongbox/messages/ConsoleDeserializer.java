@@ -10,8 +10,10 @@ import org.apache.kafka.common.serialization.Deserializer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
- * For Kafka's console consumer, which hands the text {@code null} to its deserializer when a record
- * has no value. Shows text unless {@code strongbox.deserializer} says otherwise.
+ * A decrypting deserializer for Kafka's console consumer, which passes the text {@code null} when a
+ * record has no value.
+ *
+ * <p>It returns strings unless {@code strongbox.deserializer} says otherwise.
  */
 public final class ConsoleDeserializer implements Deserializer<Object> {
     private static final String NULL = "null";
@@ -20,9 +22,9 @@ public final class ConsoleDeserializer implements Deserializer<Object> {
 
     @Override
     public void configure(Map<String, ?> properties, boolean isKey) {
-        Map<String, Object> all = new HashMap<>(properties);
-        all.putIfAbsent(PropertyNames.DESERIALIZER, StringDeserializer.class);
-        inner.configure(all, isKey);
+        Map<String, Object> withDefaults = new HashMap<>(properties);
+        withDefaults.putIfAbsent(PropertyNames.DESERIALIZER, StringDeserializer.class);
+        inner.configure(withDefaults, isKey);
     }
 
     @Override

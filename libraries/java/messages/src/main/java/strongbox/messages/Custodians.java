@@ -7,31 +7,35 @@ import java.util.ServiceLoader;
 import org.apache.kafka.common.config.ConfigException;
 import strongbox.messages.custody.Custodian;
 
-/** The custodians that settings ask for, by scheme. */
+/** Loads the key providers that the settings need. */
 final class Custodians {
     private Custodians() {}
 
     /**
-     * @throws ConfigException when a library or a setting is missing for one.
+     * Returns a provider for each scheme among the keys.
+     *
+     * @throws ConfigException when a provider's library or one of its settings is missing.
      */
-    static Map<String, Custodian> make(Settings settings, Iterable<KeyName> keys, boolean reading) {
-        Map<String, Custodian> made = new HashMap<>();
+    static Map<String, Custodian> create(
+            Settings settings, Iterable<KeyName> keys, boolean reading) {
+        Map<String, Custodian> byScheme = new HashMap<>();
         for (KeyName key : keys) {
-            made.computeIfAbsent(key.scheme, scheme -> make(settings, scheme, reading));
+            byScheme.computeIfAbsent(key.scheme, scheme -> create(settings, scheme, reading));
         }
-        return made;
+        return byScheme;
     }
 
-    private static Custodian make(Settings settings, String scheme, boolean reading) {
-        ClassLoader ours = Custodian.class.getClassLoader();
+    private static Custodian create(Settings settings, String scheme, boolean reading) {
+        ClassLoader loader = Custodian.class.getClassLoader();
         try {
-            for (Custodian.Provider found : ServiceLoader.load(Custodian.Provider.class, ours)) {
-                if (found.scheme().equals(scheme)) {
-                    return new Careful(found.custodian(settings.all, reading));
+            for (Custodian.Provider provider :
+                    ServiceLoader.load(Custodian.Provider.class, loader)) {
+                if (provider.scheme().equals(scheme)) {
+                    return new Careful(provider.custodian(settings.all, reading));
                 }
             }
         } catch (LinkageError | ServiceConfigurationError e) {
-            // Its library has come without the others.
+            // The provider's jar is on the class path, but its dependencies are not.
         }
         throw new ConfigException(
                 String.format(

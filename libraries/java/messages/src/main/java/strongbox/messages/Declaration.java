@@ -7,10 +7,10 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 
-/** All settings of one topic, or of all topics of a pattern. */
+/** The resolved settings of one topic, or of all topics of a pattern. */
 final class Declaration {
-    final List<KeyName> keys; // empty when it is not written
-    final Map<String, List<ECPublicKey>> writers; // empty when it is not read
+    final List<KeyName> keys; // empty when the topic is not written
+    final Map<String, List<ECPublicKey>> writers; // empty when the topic is not read
     final LocalDate clearUntil; // or null
     final Set<String> headers;
 
@@ -25,36 +25,42 @@ final class Declaration {
                 keys.isEmpty()
                         ? Map.of()
                         : Objects.requireNonNullElse(settings.writers.of(topic), Map.of());
-        clearUntil = unlessReplaced(settings.clearUntil);
+        clearUntil = unlessOverridden(settings.clearUntil);
         headers =
-                Objects.requireNonNullElse(unlessReplaced(settings.topicHeaders), settings.headers);
+                Objects.requireNonNullElse(
+                        unlessOverridden(settings.topicHeaders), settings.headers);
     }
 
-    /** Names the setting whose absence, or value {@code none}, leaves it without keys. */
+    /** Names the setting whose absence, or value {@code none}, leaves the topic without keys. */
     String whyNotWritten() {
-        return why(PropertyNames.KEYS, settings.keys.closest(topic));
+        return describeMissing(PropertyNames.KEYS, settings.keys.bestMatch(topic));
     }
 
-    /** The same for its writers. */
+    /** Names the setting whose absence, or value {@code none}, leaves the topic without writers. */
     String whyNotRead() {
-        return keys.isEmpty() && settings.keys.closest(topic) != null
+        return keys.isEmpty() && settings.keys.bestMatch(topic) != null
                 ? whyNotWritten()
-                : why(PropertyNames.WRITERS, settings.writers.closest(topic));
+                : describeMissing(PropertyNames.WRITERS, settings.writers.bestMatch(topic));
     }
 
-    private String why(String family, String name) {
+    private String describeMissing(String family, String name) {
         return name == null
                 ? family + topic + " is missing"
                 : "topic " + topic + " is excluded by " + family + name + " = " + Settings.NONE;
     }
 
-    /** A pattern's value does not reach a topic that replaces the pattern's keys or writers. */
-    private <V> V unlessReplaced(ByTopic<V> values) {
-        String name = values.closest(topic);
-        if (name == null || !settings.keys.closest(name).equals(settings.keys.closest(topic))) {
+    /**
+     * Returns the topic's value, or null if that comes from a pattern whose keys or writers the
+     * topic overrides.
+     */
+    private <V> V unlessOverridden(ByTopic<V> values) {
+        String name = values.bestMatch(topic);
+        if (name == null || !settings.keys.bestMatch(name).equals(settings.keys.bestMatch(topic))) {
             return null;
         }
-        String its = settings.writers.closest(name);
-        return its == null || its.equals(settings.writers.closest(topic)) ? values.of(topic) : null;
+        String writersName = settings.writers.bestMatch(name);
+        return writersName == null || writersName.equals(settings.writers.bestMatch(topic))
+                ? values.of(topic)
+                : null;
     }
 }

@@ -12,11 +12,12 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
 /**
- * A {@code value.deserializer}: decrypts for another one, which makes bytes by default.
+ * A {@code value.deserializer} that decrypts values and passes them to an inner deserializer, by
+ * default one for byte arrays.
  *
- * <p>{@code strongbox.deserializer} names the other one, which gets all properties too, but only
- * those record headers that {@code strongbox.headers} lists: some choose a class by one, and
- * brokers can change them.
+ * <p>{@code strongbox.deserializer} names the inner one. It gets all properties, but only the
+ * record headers that {@code strongbox.headers} lists: some deserializers choose a class by a
+ * header, and brokers can change headers.
  */
 public final class DecryptingDeserializer<T> implements Deserializer<T> {
     private static final Logger LOG = LoggerFactory.getLogger(DecryptingDeserializer.class);
@@ -24,13 +25,11 @@ public final class DecryptingDeserializer<T> implements Deserializer<T> {
     private final Waiter waiter = new Waiter();
     private Deserializer<T> inner;
     private Reader reader;
-    private boolean commitsItself;
+    private boolean autoCommits;
 
     public DecryptingDeserializer() {}
 
-    /**
-     * @param inner configured already.
-     */
+    /** Wraps a deserializer that is already configured. */
     public DecryptingDeserializer(Deserializer<T> inner) {
         this.inner = inner;
     }
@@ -40,12 +39,12 @@ public final class DecryptingDeserializer<T> implements Deserializer<T> {
     public void configure(Map<String, ?> properties, boolean isKey) {
         Wrapped.refuseKeys(isKey);
         reader = Reader.of(properties);
-        commitsItself =
+        autoCommits =
                 properties.get("group.id") != null
                         && !"false".equals(String.valueOf(properties.get("enable.auto.commit")));
         if (inner == null) {
             inner =
-                    Wrapped.make(
+                    Wrapped.instantiate(
                             properties,
                             DESERIALIZER,
                             Deserializer.class,
@@ -56,9 +55,7 @@ public final class DecryptingDeserializer<T> implements Deserializer<T> {
 
     @Override
     public T deserialize(String topic, byte[] data) {
-        return data == null
-                ? null
-                : inner.deserialize(topic, decrypted(data, 0, data.length, topic));
+        return data == null ? null : inner.deserialize(topic, decrypt(data, 0, data.length, topic));
     }
 
     @Override
@@ -66,7 +63,7 @@ public final class DecryptingDeserializer<T> implements Deserializer<T> {
         return data == null ? null : deserialize(topic, headers, ByteBuffer.wrap(data));
     }
 
-    /** What newer consumers call; the buffer is a part of a whole batch. */
+    /** The variant that newer consumers call; the buffer is a slice of a whole batch. */
     @Override
     public T deserialize(String topic, Headers headers, ByteBuffer data) {
         if (data == null) {
@@ -78,32 +75,35 @@ public final class DecryptingDeserializer<T> implements Deserializer<T> {
             return deserialize(topic, headers, value);
         }
         int from = data.arrayOffset() + data.position();
-        byte[] message = decrypted(data.array(), from, data.remaining(), topic);
-        return inner.deserialize(topic, reader.listed(topic, headers), message);
+        byte[] message = decrypt(data.array(), from, data.remaining(), topic);
+        return inner.deserialize(topic, reader.filterHeaders(topic, headers), message);
     }
 
     /**
-     * An error leaves the consumer after it has moved on in other partitions. One that commits by
-     * itself would count their records, which nobody got, so it does not get the error.
+     * Decrypts a value. With auto-commit, it blocks forever instead of throwing
+     * {@link StoppedError}.
+     *
+     * <p>The error leaves the consumer after it has advanced in other partitions, so auto-commit
+     * would commit records that were never delivered.
      */
-    private byte[] decrypted(byte[] data, int from, int length, String topic) {
+    private byte[] decrypt(byte[] data, int from, int length, String topic) {
         try {
             return reader.decrypt(data, from, length, topic, waiter);
         } catch (StoppedError e) {
-            if (commitsItself) {
+            if (autoCommits) {
                 LOG.error(
                         "topic {}: {}: this consumer blocks until its process is killed, because "
                                 + "closing it would auto-commit records that were never delivered: "
                                 + "set enable.auto.commit=false",
                         topic,
                         e.getMessage());
-                standStill();
+                blockForever();
             }
             throw e;
         }
     }
 
-    private static void standStill() {
+    private static void blockForever() {
         while (true) {
             LockSupport.park();
             Thread.interrupted(); // or it would not park again

@@ -11,11 +11,11 @@ import org.apache.kafka.connect.data.SchemaAndValue;
 import org.apache.kafka.connect.storage.Converter;
 
 /**
- * A {@code value.converter} for Kafka Connect: encrypts what another one makes, and decrypts for
- * it.
+ * A {@code value.converter} for Kafka Connect that encrypts an inner converter's output and
+ * decrypts its input.
  *
- * <p>{@code strongbox.converter} names the other one, which gets all properties too. Without a key
- * it waits for one, as {@code errors.tolerance} might skip the record.
+ * <p>{@code strongbox.converter} names the inner one, which gets all properties too. Without a key
+ * this converter waits for one, as {@code errors.tolerance} might skip the record.
  */
 public final class EncryptingConverter implements Converter {
     private final Waiter waiter = new Waiter();
@@ -38,7 +38,7 @@ public final class EncryptingConverter implements Converter {
                     "EncryptingConverter needs strongbox.writer for a source connector, or "
                             + "strongbox.writers.TOPIC for a sink connector: set one of them");
         }
-        inner = Wrapped.make(properties, CONVERTER, Converter.class, null);
+        inner = Wrapped.instantiate(properties, CONVERTER, Converter.class, null);
         inner.configure(properties, false);
     }
 
@@ -49,33 +49,33 @@ public final class EncryptingConverter implements Converter {
 
     @Override
     public byte[] fromConnectData(String topic, Schema schema, Object value) {
-        return encrypted(topic, inner.fromConnectData(topic, schema, value));
+        return encrypt(topic, inner.fromConnectData(topic, schema, value));
     }
 
     @Override
     public byte[] fromConnectData(String topic, Headers headers, Schema schema, Object value) {
-        return encrypted(topic, inner.fromConnectData(topic, headers, schema, value));
+        return encrypt(topic, inner.fromConnectData(topic, headers, schema, value));
     }
 
     @Override
     public SchemaAndValue toConnectData(String topic, byte[] value) {
-        return inner.toConnectData(topic, decrypted(topic, value));
+        return inner.toConnectData(topic, decrypt(topic, value));
     }
 
     @Override
     public SchemaAndValue toConnectData(String topic, Headers headers, byte[] value) {
-        byte[] message = decrypted(topic, value);
-        return inner.toConnectData(topic, reader.listed(topic, headers), message);
+        byte[] message = decrypt(topic, value);
+        return inner.toConnectData(topic, reader.filterHeaders(topic, headers), message);
     }
 
-    private byte[] encrypted(String topic, byte[] message) {
+    private byte[] encrypt(String topic, byte[] message) {
         if (writer == null) {
             throw new StoppedError(PropertyNames.WRITER + " is missing");
         }
         return writer.encrypt(message, topic, waiter);
     }
 
-    private byte[] decrypted(String topic, byte[] value) {
+    private byte[] decrypt(String topic, byte[] value) {
         if (reader == null) {
             throw new StoppedError(PropertyNames.WRITERS + topic + " is missing");
         }

@@ -12,9 +12,10 @@ import org.apache.kafka.common.config.ConfigException;
 import org.apache.kafka.tools.api.RecordReader;
 
 /**
- * A {@code --line-reader} for Kafka's console producer: each line is a message, encrypted.
+ * A {@code --line-reader} for Kafka's console producer that encrypts each line as one message.
  *
- * <p>{@code parse.key}, {@code key.separator} and {@code null.marker} are as in Kafka's own.
+ * <p>{@code parse.key}, {@code key.separator} and {@code null.marker} work as in Kafka's own
+ * reader.
  */
 public final class EncryptingLineReader implements RecordReader {
     private Writer writer;
@@ -26,34 +27,34 @@ public final class EncryptingLineReader implements RecordReader {
     @Override
     public void configure(Map<String, ?> properties) {
         writer = Writer.of(properties);
-        topic = text(properties, "topic", null);
-        hasKeys = Boolean.parseBoolean(text(properties, "parse.key", "false"));
-        separator = text(properties, "key.separator", "\t");
-        nullMarker = text(properties, "null.marker", null);
-        for (String unknown : new String[] {"parse.headers", "ignore.error"}) {
-            if (Boolean.parseBoolean(text(properties, unknown, "false"))) {
+        topic = getString(properties, "topic", null);
+        hasKeys = Boolean.parseBoolean(getString(properties, "parse.key", "false"));
+        separator = getString(properties, "key.separator", "\t");
+        nullMarker = getString(properties, "null.marker", null);
+        for (String unsupported : new String[] {"parse.headers", "ignore.error"}) {
+            if (Boolean.parseBoolean(getString(properties, unsupported, "false"))) {
                 throw new ConfigException(
-                        unknown + " is not supported by EncryptingLineReader: remove it");
+                        unsupported + " is not supported by EncryptingLineReader: remove it");
             }
         }
     }
 
-    private static String text(Map<String, ?> properties, String name, String otherwise) {
+    private static String getString(Map<String, ?> properties, String name, String fallback) {
         Object value = properties.get(name);
-        return value == null ? otherwise : value.toString();
+        return value == null ? fallback : value.toString();
     }
 
     @Override
     public Iterator<ProducerRecord<byte[], byte[]>> readRecords(InputStream input) {
         return new BufferedReader(new InputStreamReader(input, UTF_8))
                 .lines()
-                .map(this::record)
+                .map(this::toRecord)
                 .iterator();
     }
 
-    private ProducerRecord<byte[], byte[]> record(String line) {
+    private ProducerRecord<byte[], byte[]> toRecord(String line) {
         if (!hasKeys) {
-            return new ProducerRecord<>(topic, encrypted(line));
+            return new ProducerRecord<>(topic, encrypt(line));
         }
         int end = line.indexOf(separator);
         if (end < 0) {
@@ -63,10 +64,10 @@ public final class EncryptingLineReader implements RecordReader {
         return new ProducerRecord<>(
                 topic,
                 bytes(line.substring(0, end)),
-                encrypted(line.substring(end + separator.length())));
+                encrypt(line.substring(end + separator.length())));
     }
 
-    private byte[] encrypted(String message) {
+    private byte[] encrypt(String message) {
         return writer.encrypt(bytes(message), topic);
     }
 

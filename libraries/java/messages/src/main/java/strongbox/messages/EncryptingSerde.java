@@ -7,8 +7,10 @@ import org.apache.kafka.common.serialization.Serde;
 import org.apache.kafka.common.serialization.Serializer;
 
 /**
- * For Kafka Streams: {@link EncryptingSerializer} and {@link DecryptingDeserializer} in one.
- * Without a key it waits for one, as Streams' handlers might skip the record.
+ * A serde for Kafka Streams that combines {@link EncryptingSerializer} and
+ * {@link DecryptingDeserializer}.
+ *
+ * <p>Without a key it waits for one, as Streams' error handlers might skip the record.
  */
 public final class EncryptingSerde<T> implements Serde<T> {
     private final EncryptingSerializer<T> serializer;
@@ -21,17 +23,17 @@ public final class EncryptingSerde<T> implements Serde<T> {
     }
 
     /**
-     * For {@code Consumed.with} and its kind.
+     * For {@code Consumed.with} and similar methods.
      *
-     * @param inner makes bytes of messages; configured already.
-     * @param properties those of the application, as a {@link java.util.Properties} or another map.
+     * @param inner converts messages to and from bytes; already configured.
+     * @param properties the application's, as a {@link java.util.Properties} or another map.
      */
     public EncryptingSerde(Serde<T> inner, Map<?, ?> properties) {
         serializer = new EncryptingSerializer<>(inner.serializer(), new Waiter());
         deserializer = new DecryptingDeserializer<>(inner.deserializer());
-        Map<String, Object> named = new HashMap<>();
-        properties.forEach((name, value) -> named.put(String.valueOf(name), value));
-        configure(named, false);
+        Map<String, Object> byName = new HashMap<>();
+        properties.forEach((name, value) -> byName.put(String.valueOf(name), value));
+        configure(byName, false);
     }
 
     @Override

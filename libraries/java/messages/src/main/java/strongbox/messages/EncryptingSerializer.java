@@ -8,13 +8,14 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.serialization.Serializer;
 
 /**
- * A {@code value.serializer}: encrypts what another one makes, by default of bytes.
+ * A {@code value.serializer} that encrypts the output of an inner serializer, by default one for
+ * byte arrays.
  *
- * <p>{@code strongbox.serializer} names the other one, which gets all properties too. It never sees
- * null, which deletes on compacted topics and stays so.
+ * <p>{@code strongbox.serializer} names the inner one, which gets all properties too. It never sees
+ * null: a tombstone stays null.
  */
 public final class EncryptingSerializer<T> implements Serializer<T> {
-    private final Waiter waiter; // or null: throws when there is no key
+    private final Waiter waiter; // null: throw instead of waiting when there is no key
     private Serializer<T> inner;
     private Writer writer;
 
@@ -22,9 +23,7 @@ public final class EncryptingSerializer<T> implements Serializer<T> {
         this(null, null);
     }
 
-    /**
-     * @param inner configured already.
-     */
+    /** Wraps a serializer that is already configured. */
     public EncryptingSerializer(Serializer<T> inner) {
         this(inner, null);
     }
@@ -41,7 +40,7 @@ public final class EncryptingSerializer<T> implements Serializer<T> {
         writer = Writer.of(properties);
         if (inner == null) {
             inner =
-                    Wrapped.make(
+                    Wrapped.instantiate(
                             properties, SERIALIZER, Serializer.class, ByteArraySerializer.class);
             inner.configure(properties, false);
         }
@@ -49,15 +48,15 @@ public final class EncryptingSerializer<T> implements Serializer<T> {
 
     @Override
     public byte[] serialize(String topic, T data) {
-        return data == null ? null : encrypted(topic, inner.serialize(topic, data));
+        return data == null ? null : encrypt(topic, inner.serialize(topic, data));
     }
 
     @Override
     public byte[] serialize(String topic, Headers headers, T data) {
-        return data == null ? null : encrypted(topic, inner.serialize(topic, headers, data));
+        return data == null ? null : encrypt(topic, inner.serialize(topic, headers, data));
     }
 
-    private byte[] encrypted(String topic, byte[] message) {
+    private byte[] encrypt(String topic, byte[] message) {
         return waiter == null
                 ? writer.encrypt(message, topic)
                 : writer.encrypt(message, topic, waiter);

@@ -8,8 +8,10 @@ import java.util.regex.Pattern;
 import strongbox.messages.custody.WrappedKey;
 
 /**
- * The head of a record: all that can be read without a key (docs/message-format.md). Nothing of it
- * is true before its signature and commitment were checked.
+ * Encodes and parses the head of an encrypted value: the part that can be read without a key
+ * (docs/message-format.md).
+ *
+ * <p>None of it can be trusted before its signature and commitment are verified.
  */
 final class Head {
     static final int NONCE = 12;
@@ -25,12 +27,12 @@ final class Head {
     static final Pattern KEY_ID = Pattern.compile("[!-+\\--~]{1,255}");
     private static final Pattern KEY_VERSION = Pattern.compile("[!-+\\--~]{0,128}");
 
-    private static final byte[] START = {(byte) 0xF8, 'S', 'B', 1}; // with the version
+    private static final byte[] MAGIC = {(byte) 0xF8, 'S', 'B', 1}; // magic and format version
     private static final int LENGTH_AT = 4;
     private static final int FLAGS_AT = 6;
     private static final int SALT_AT = 7;
-    private static final int LONGEST_WRAPPED = 16_384;
-    private static final int LONGEST = 18_000;
+    private static final int MAX_WRAPPED_BYTES = 16_384;
+    private static final int MAX_HEAD_BYTES = 18_000;
 
     final byte[] salt;
     final String writer;
@@ -45,23 +47,23 @@ final class Head {
     }
 
     /**
-     * All bytes before the commitment.
+     * Returns all bytes of the head before the commitment.
      *
-     * @throws IllegalArgumentException when a field is not as the format allows.
+     * @throws IllegalArgumentException when a field violates the format.
      */
     byte[] pack() {
-        ByteBuffer bytes = ByteBuffer.allocate(LONGEST);
-        bytes.put(START).putShort((short) 0).put((byte) 0).put(salt);
-        put(bytes, NAME, key.domain);
-        put(bytes, TOPIC, key.topic);
-        put(bytes, NAME, writer);
-        put(bytes, SCHEME, scheme);
-        put(bytes, KEY_ID, key.keyId);
-        put(bytes, KEY_VERSION, key.version);
-        if (key.wrapped.length < 1 || key.wrapped.length > LONGEST_WRAPPED) {
+        ByteBuffer bytes = ByteBuffer.allocate(MAX_HEAD_BYTES);
+        bytes.put(MAGIC).putShort((short) 0).put((byte) 0).put(salt);
+        putText(bytes, NAME, key.domain);
+        putText(bytes, TOPIC, key.topic);
+        putText(bytes, NAME, writer);
+        putText(bytes, SCHEME, scheme);
+        putText(bytes, KEY_ID, key.keyId);
+        putText(bytes, KEY_VERSION, key.version);
+        if (key.wrapped.length < 1 || key.wrapped.length > MAX_WRAPPED_BYTES) {
             throw new IllegalArgumentException(
                     "a wrapped key has at most "
-                            + LONGEST_WRAPPED
+                            + MAX_WRAPPED_BYTES
                             + " bytes: list fewer age recipients");
         }
         bytes.putShort((short) key.wrapped.length).put(key.wrapped);
@@ -69,8 +71,8 @@ final class Head {
         return Arrays.copyOf(bytes.array(), bytes.position());
     }
 
-    private static void put(ByteBuffer bytes, Pattern form, String text) {
-        if (!form.matcher(text).matches()) {
+    private static void putText(ByteBuffer bytes, Pattern pattern, String text) {
+        if (!pattern.matcher(text).matches()) {
             throw new IllegalArgumentException(
                     text
                             + " is too long for the record format, or has characters that it does "
@@ -79,37 +81,37 @@ final class Head {
         bytes.put((byte) text.length()).put(text.getBytes(ISO_8859_1));
     }
 
-    /** The head of a record's value, not looked into. */
+    /** Returns the bytes of the head in a record's value, without parsing its fields. */
     static byte[] split(byte[] value, int from, int length) throws Refusal {
-        if (!startsWith(value, from, length, START.length - 1)) {
+        if (!startsWith(value, from, length, MAGIC.length - 1)) {
             throw new Refusal(
                     "clear",
                     "the record is not encrypted: make its producer encrypt or, during a "
                             + "migration, set strongbox.clear.until.TOPIC");
         }
-        if (!startsWith(value, from, length, START.length)) {
+        if (!startsWith(value, from, length, MAGIC.length)) {
             throw new Refusal(
                     "version",
                     "the record is damaged, or has a newer format than version 1: upgrade "
                             + "kafka-strongbox-messages");
         }
-        int head =
+        int headLength =
                 length < SALT_AT
                         ? length
                         : (value[from + LENGTH_AT] & 0xFF) << 8
                                 | value[from + LENGTH_AT + 1] & 0xFF;
-        if (head + NONCE + TAG > length) {
+        if (headLength + NONCE + TAG > length) {
             throw new Refusal(
                     "malformed", "the record's value is truncated, and cannot be decrypted");
         }
-        return Arrays.copyOfRange(value, from, from + head);
+        return Arrays.copyOfRange(value, from, from + headLength);
     }
 
     private static boolean startsWith(byte[] value, int from, int length, int count) {
-        return length >= count && Arrays.equals(value, from, from + count, START, 0, count);
+        return length >= count && Arrays.equals(value, from, from + count, MAGIC, 0, count);
     }
 
-    /** A whole head, taken apart. */
+    /** A parsed head, with all of its bytes. */
     static final class Parsed {
         final Head head;
         final byte[] all;
@@ -119,7 +121,7 @@ final class Head {
             this.all = all;
         }
 
-        /** What the message key is derived with. */
+        /** Returns the bytes before the commitment, to which the message key is bound. */
         byte[] bound() {
             return Arrays.copyOf(all, all.length - SIGNATURE - COMMITMENT);
         }
@@ -130,9 +132,7 @@ final class Head {
         }
     }
 
-    /**
-     * @param data from {@link #split}.
-     */
+    /** Parses the bytes that {@link #split} returned. */
     static Parsed parse(byte[] data) throws Refusal {
         if (data.length <= FLAGS_AT) {
             throw damaged();
@@ -148,34 +148,36 @@ final class Head {
         }
         ByteBuffer fields = ByteBuffer.wrap(data, 0, data.length - COMMITMENT - SIGNATURE);
         fields.position(SALT_AT);
-        byte[] salt = take(fields, SALT);
-        String domain = text(fields, NAME);
-        String topic = text(fields, TOPIC);
-        String writer = text(fields, NAME);
-        String scheme = text(fields, SCHEME);
-        String keyId = text(fields, KEY_ID);
-        String version = text(fields, KEY_VERSION);
-        byte[] wrapped = take(fields, fields.remaining() < 2 ? -1 : fields.getShort() & 0xFFFF);
-        if (fields.hasRemaining() || wrapped.length < 1 || wrapped.length > LONGEST_WRAPPED) {
+        byte[] salt = readBytes(fields, SALT);
+        String domain = readText(fields, NAME);
+        String topic = readText(fields, TOPIC);
+        String writer = readText(fields, NAME);
+        String scheme = readText(fields, SCHEME);
+        String keyId = readText(fields, KEY_ID);
+        String version = readText(fields, KEY_VERSION);
+        byte[] wrapped =
+                readBytes(fields, fields.remaining() < 2 ? -1 : fields.getShort() & 0xFFFF);
+        if (fields.hasRemaining() || wrapped.length < 1 || wrapped.length > MAX_WRAPPED_BYTES) {
             throw damaged();
         }
         WrappedKey key = new WrappedKey(domain, topic, keyId, version, wrapped);
         return new Parsed(new Head(salt, writer, scheme, key), data);
     }
 
-    private static String text(ByteBuffer fields, Pattern form) throws Refusal {
-        byte[] data = take(fields, fields.hasRemaining() ? fields.get() & 0xFF : -1);
+    private static String readText(ByteBuffer fields, Pattern pattern) throws Refusal {
+        byte[] data = readBytes(fields, fields.hasRemaining() ? fields.get() & 0xFF : -1);
         String text = new String(data, ISO_8859_1);
-        if (!form.matcher(text).matches()) {
+        if (!pattern.matcher(text).matches()) {
             throw damaged();
         }
         return text;
     }
 
     /**
-     * @param length below 0 when there is none.
+     * Reads the next {@code length} bytes. A negative length means that the length field itself is
+     * missing.
      */
-    private static byte[] take(ByteBuffer fields, int length) throws Refusal {
+    private static byte[] readBytes(ByteBuffer fields, int length) throws Refusal {
         if (length < 0 || length > fields.remaining()) {
             throw damaged();
         }

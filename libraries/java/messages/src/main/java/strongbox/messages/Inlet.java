@@ -20,29 +20,31 @@ import strongbox.messages.custody.DataKey;
 import strongbox.messages.custody.NotServed;
 
 /**
- * One topic of a reader: what it accepts, in the order of docs/message-format.md, and remembers.
- * Safe for threads.
+ * Validates and decrypts the records of one topic for a reader, and caches their sessions.
+ * Thread-safe.
+ *
+ * <p>The checks run in the order of docs/message-format.md.
  */
 final class Inlet {
-    static final int OPENED = 4096; // heads that are remembered
+    static final int OPENED = 4096; // size of the session cache
     static final int REFUSED = 1024;
     static final long KEEP = 48 * Clock.HOUR;
     static final long KEEP_REFUSED = 300 * Clock.SECOND;
-    private static final String WAY_OUT =
+    private static final String SKIP_ADVICE =
             ". If that cannot be fixed, skip records and restart: for all records of this key, "
                     + "remove it from strongbox.keys.TOPIC; for this writer session only, add %s "
                     + "to strongbox.skip.sessions";
-    private static final long LONGEST_WAIT = 30 * Clock.SECOND;
-    private static final int RECENT = 1024; // a power of 2
+    private static final long MAX_RETRY_DELAY = 30 * Clock.SECOND;
+    private static final int RECENT_SLOTS = 1024; // a power of 2
     private static final int SALT_AT = 7;
 
     private static final Logger LOG = LoggerFactory.getLogger(Inlet.class);
 
-    /** What the settings say of a topic. */
+    /** A reader's settings for one topic. */
     static final class Accepted {
         String domain;
         String topic;
-        String origin; // the topic that it was written for: another one when a mirror renames
+        String origin; // the topic that records were written to; differs if a mirror renames it
         Declaration declared; // of the origin
         Set<String> skipped; // sessions whose records are refused
         Map<String, Custodian> custodians; // by scheme
@@ -53,9 +55,9 @@ final class Inlet {
     private final ReentrantLock lock = new ReentrantLock();
     private final Map<ByteBuffer, Opened> opened = bounded(OPENED);
     private final Map<ByteBuffer, Refused> refused = bounded(REFUSED);
-    private final Map<String, Told> told = bounded(REFUSED);
-    // By a part of the salt: finds most sessions without the lock.
-    private final Opened[] recent = new Opened[RECENT];
+    private final Map<String, Told> keyErrors = bounded(REFUSED);
+    // Indexed by two bytes of the salt, to find most sessions without the lock.
+    private final Opened[] recent = new Opened[RECENT_SLOTS];
     private final AtomicLong clearTaken = new AtomicLong();
 
     Inlet(Accepted accepted, Clock clock) {
@@ -64,14 +66,16 @@ final class Inlet {
     }
 
     /**
-     * @throws RefusedException
-     * @throws StoppedError
+     * Returns the message in a record's value, waiting for the key service if necessary.
+     *
+     * @throws RefusedException when the record fails a check.
+     * @throws StoppedError when the wait ended.
      */
     byte[] decrypt(byte[] value, int from, int length, Waiter waiter) {
         try {
-            Session session = recent(value, from, length);
+            Session session = findRecentSession(value, from, length);
             if (session == null) {
-                session = first(value, from, length, waiter);
+                session = awaitSession(value, from, length, waiter);
             }
             return session == null
                     ? Arrays.copyOfRange(value, from, from + length)
@@ -90,61 +94,65 @@ final class Inlet {
         return clearTaken.get();
     }
 
-    /** Record headers that an inner deserializer gets to see. */
+    /** Returns the names of the record headers that an inner deserializer may see. */
     Set<String> headers() {
         return accepted.declared.headers;
     }
 
-    /** The name of a session in logs and settings: its salt. */
-    private static String sessionName(byte[] head) {
+    /** Returns a session's ID in logs and settings, which is its salt in hexadecimal. */
+    private static String sessionId(byte[] head) {
         return String.format("%032x", new BigInteger(1, head, SALT_AT, Head.SALT));
     }
 
-    private Session recent(byte[] value, int from, int length) {
+    private Session findRecentSession(byte[] value, int from, int length) {
         if (length < SALT_AT + 2) {
             return null;
         }
-        Opened found = recent[slot(value, from)];
-        return found != null
-                        && found.session.isOf(value, from, length)
-                        && clock.now() - found.until < 0
-                ? found.session
+        Opened entry = recent[slot(value, from)];
+        return entry != null
+                        && entry.session.matchesHead(value, from, length)
+                        && clock.now() - entry.until < 0
+                ? entry.session
                 : null;
     }
 
     private static int slot(byte[] value, int from) {
-        return (value[from + SALT_AT] << 8 | value[from + SALT_AT + 1] & 0xFF) & RECENT - 1;
+        return (value[from + SALT_AT] << 8 | value[from + SALT_AT + 1] & 0xFF) & RECENT_SLOTS - 1;
     }
 
-    /** The session of a record, or null for clear text that is accepted. */
-    private Session first(byte[] value, int from, int length, Waiter waiter) throws Refusal {
+    /**
+     * Returns a record's session, retrying until the key service answers; null for accepted
+     * plaintext.
+     */
+    private Session awaitSession(byte[] value, int from, int length, Waiter waiter) throws Refusal {
         byte[] head;
         try {
             head = Head.split(value, from, length);
         } catch (Refusal e) {
-            if (e.reason.equals("clear") && takesClear()) {
+            if (e.reason.equals("clear") && acceptPlaintext()) {
                 return null;
             }
             throw e;
         }
-        for (long delay = Clock.SECOND; ; delay = Math.min(2 * delay, LONGEST_WAIT)) {
+        for (long delay = Clock.SECOND; ; delay = Math.min(2 * delay, MAX_RETRY_DELAY)) {
             try {
-                Opened found = session(head);
-                recent[slot(head, 0)] = found;
-                return found.session;
+                Opened entry = getOrOpenSession(head);
+                recent[slot(head, 0)] = entry;
+                return entry.session;
             } catch (NotServed e) {
-                String more = e.meaning == NotServed.Meaning.DENIED ? WAY_OUT : " (session %s)";
+                String advice =
+                        e.meaning == NotServed.Meaning.DENIED ? SKIP_ADVICE : " (session %s)";
                 LOG.warn(
                         "topic {}: decryption is waiting for the key service: {}{}",
                         accepted.topic,
                         e.getMessage(),
-                        String.format(more, sessionName(head)));
+                        String.format(advice, sessionId(head)));
             }
-            clock.pause(waiter, Clock.part(delay, 0.5, 1));
+            clock.pause(waiter, Clock.jitter(delay, 0.5, 1));
         }
     }
 
-    private boolean takesClear() {
+    private boolean acceptPlaintext() {
         LocalDate until = accepted.declared.clearUntil;
         if (until == null || LocalDate.now(ZoneOffset.UTC).isAfter(until)) {
             return false;
@@ -161,8 +169,11 @@ final class Inlet {
         return true;
     }
 
-    /** Under the lock, so one thread asks a key service and others find what it opened. */
-    private Opened session(byte[] data) throws Refusal, NotServed {
+    /**
+     * Returns the cached session of a head, or opens it. The lock lets one thread call the key
+     * service, and the others use its result.
+     */
+    private Opened getOrOpenSession(byte[] data) throws Refusal, NotServed {
         try {
             lock.lockInterruptibly();
         } catch (InterruptedException e) {
@@ -172,21 +183,21 @@ final class Inlet {
         try {
             ByteBuffer head = ByteBuffer.wrap(data);
             long now = clock.now();
-            Opened known = opened.get(head);
-            if (known != null && now - known.until < 0) {
-                return known;
+            Opened cached = opened.get(head);
+            if (cached != null && now - cached.until < 0) {
+                return cached;
             }
-            Refused before = refused.get(head);
-            if (before != null && now - before.until < 0) {
-                throw before.refusal;
+            Refused previous = refused.get(head);
+            if (previous != null && now - previous.until < 0) {
+                throw previous.refusal;
             }
-            Head.Parsed parsed = Head.parse(data); // not remembered: what is damaged may be long
+            Head.Parsed parsed = Head.parse(data); // not cached: a damaged head may be long
             try {
-                check(parsed);
-                Opened found = new Opened(open(parsed), now + KEEP);
+                checkHead(parsed);
+                Opened entry = new Opened(unwrapSession(parsed), now + KEEP);
                 opened.remove(head);
-                opened.put(head, found);
-                return found;
+                opened.put(head, entry);
+                return entry;
             } catch (Refusal e) {
                 refused.remove(head);
                 refused.put(head, new Refused(e, now + KEEP_REFUSED));
@@ -197,8 +208,8 @@ final class Inlet {
         }
     }
 
-    /** All that can be checked before a key service is asked. */
-    private void check(Head.Parsed parsed) throws Refusal {
+    /** Runs all checks that need no key service. */
+    private void checkHead(Head.Parsed parsed) throws Refusal {
         Head head = parsed.head;
         if (!head.key.topic.equals(accepted.origin)) {
             throw new Refusal(
@@ -237,13 +248,13 @@ final class Inlet {
                             + "record's signature: update this reader's settings, unless the "
                             + "record is forged");
         }
-        String session = sessionName(parsed.all);
+        String session = sessionId(parsed.all);
         if (accepted.skipped.contains(session)) {
             throw new Refusal("skipped", "session " + session + " is in strongbox.skip.sessions");
         }
     }
 
-    private Session open(Head.Parsed parsed) throws Refusal, NotServed {
+    private Session unwrapSession(Head.Parsed parsed) throws Refusal, NotServed {
         Head head = parsed.head;
         String key = head.scheme + "," + head.key.keyId + "," + head.key.version;
         byte[] dataKey;
@@ -251,17 +262,17 @@ final class Inlet {
             dataKey = accepted.custodians.get(head.scheme).unwrap(head.key);
         } catch (NotServed e) {
             long now = clock.now();
-            Told before = told.get(key);
-            if (before == null || before.meaning != e.meaning) {
-                before = new Told(e.meaning, now);
-                told.put(key, before);
+            Told previous = keyErrors.get(key);
+            if (previous == null || previous.meaning != e.meaning) {
+                previous = new Told(e.meaning, now);
+                keyErrors.put(key, previous);
             }
-            if (now - before.since >= e.meaning.readerWaits) {
+            if (now - previous.since >= e.meaning.readerWaits) {
                 throw new Refusal("unwrap", e.getMessage());
             }
             throw e;
         }
-        told.remove(key);
+        keyErrors.remove(key);
         if (dataKey.length != DataKey.LENGTH) {
             throw new Refusal(
                     "unwrap",
@@ -287,6 +298,7 @@ final class Inlet {
         };
     }
 
+    /** A cached session and its expiry. */
     private static final class Opened {
         final Session session;
         final long until;
@@ -297,6 +309,7 @@ final class Inlet {
         }
     }
 
+    /** A cached refusal and its expiry. */
     private static final class Refused {
         final Refusal refusal;
         final long until;
@@ -307,7 +320,7 @@ final class Inlet {
         }
     }
 
-    /** What a key service said of a key, and since when it says so. */
+    /** The kind of error that a key service returns for a key, and since when. */
     private static final class Told {
         final NotServed.Meaning meaning;
         final long since;

@@ -7,20 +7,22 @@ import org.apache.kafka.common.config.ConfigException;
 import strongbox.messages.custody.SecretFile;
 
 /**
- * For foreign-key joins, Kafka Streams compares hashes of what a serializer makes for a topic that
- * does not exist. Ciphertext of the same message always differs, so it gets a keyed hash instead;
+ * Computes the keyed hash that replaces ciphertext in Kafka Streams' foreign-key joins.
+ *
+ * <p>For those joins, Streams compares hashes of a serializer's output for a topic that does not
+ * exist. Ciphertext of the same message always differs, so Streams gets a keyed hash instead;
  * brokers see a hash of that.
  */
 final class JoinHash {
-    private static final String TOPIC = "-topic-vh";
-    private static final int SHORTEST = 32;
+    private static final String TOPIC_SUFFIX = "-topic-vh";
+    private static final int MIN_SECRET_BYTES = 32;
 
     private final byte[] secret; // or null
 
     JoinHash(Settings settings) {
         String file = settings.all.get(PropertyNames.JOIN_SECRET_FILE);
-        secret = file == null ? null : read(Path.of(file));
-        if (secret != null && secret.length < SHORTEST) {
+        secret = file == null ? null : readSecret(Path.of(file));
+        if (secret != null && secret.length < MIN_SECRET_BYTES) {
             throw new ConfigException(
                     "join secret "
                             + file
@@ -29,18 +31,24 @@ final class JoinHash {
         }
     }
 
-    /** Without the line feed at its end, which not all instances may have. */
-    private static byte[] read(Path file) {
+    /**
+     * Reads the secret without surrounding whitespace: not every instance's file may end in a line
+     * feed.
+     */
+    private static byte[] readSecret(Path file) {
         String text = new String(SecretFile.read(file, "join secret"), ISO_8859_1);
         return text.strip().getBytes(ISO_8859_1);
     }
 
-    /** Whether a topic stands for such hashes: one with settings of its own is a real one. */
-    static boolean isMeant(String topic, Settings settings) {
-        return topic.endsWith(TOPIC) && !settings.keys.names(topic);
+    /**
+     * Whether the topic is Streams' pseudo-topic for join hashes. A topic with settings of its own
+     * is a real one.
+     */
+    static boolean isHashTopic(String topic, Settings settings) {
+        return topic.endsWith(TOPIC_SUFFIX) && !settings.keys.hasEntry(topic);
     }
 
-    byte[] of(byte[] message) {
+    byte[] hash(byte[] message) {
         if (secret == null) {
             throw new ConfigException(
                     PropertyNames.JOIN_SECRET_FILE

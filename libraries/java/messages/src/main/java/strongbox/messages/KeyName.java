@@ -2,7 +2,7 @@ package strongbox.messages;
 
 import java.util.Objects;
 
-/** What wraps data keys: a custody scheme and the key's id there. */
+/** Identifies a key that wraps data keys: a provider's scheme and the key's ID there. */
 final class KeyName {
     final String scheme;
     final String id;
@@ -24,7 +24,7 @@ final class KeyName {
         return Objects.hash(scheme, id);
     }
 
-    /** As it stands in the settings. */
+    /** Returns {@code scheme:id}, as in the settings. */
     @Override
     public String toString() {
         return scheme + ":" + id;

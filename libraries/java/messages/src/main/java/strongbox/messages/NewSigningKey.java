@@ -12,13 +12,16 @@ import java.security.spec.ECGenParameterSpec;
 import java.util.Base64;
 import strongbox.messages.custody.NewSecretFile;
 
-/** Makes the key with which a writer signs its sessions. Needs no other library. */
+/**
+ * Command-line tool that creates the key with which a writer signs its sessions. It needs no other
+ * library.
+ */
 public final class NewSigningKey {
     private static final String NAME = "[A-Za-z0-9._-]{1,64}";
 
     private NewSigningKey() {}
 
-    /** Writes the private key to a new file and prints what readers need. */
+    /** Writes the private key to a new file and prints {@code NAME:PUBLICKEY}, for readers. */
     public static void main(String[] arguments) throws GeneralSecurityException {
         if (arguments.length != 2 || !arguments[0].matches(NAME)) {
             fail(
@@ -39,7 +42,9 @@ public final class NewSigningKey {
     }
 
     /**
-     * @return the public key, as it stands in {@code strongbox.writers}.
+     * Writes a new private key to the file.
+     *
+     * @return the public key, in the form for {@code strongbox.writers}.
      * @throws IOException when the file exists or cannot be written.
      */
     public static String create(Path file) throws IOException, GeneralSecurityException {
@@ -54,8 +59,8 @@ public final class NewSigningKey {
         return Base64.getEncoder().encodeToString(pair.getPublic().getEncoded());
     }
 
-    private static void fail(String why) {
-        System.err.println(why);
+    private static void fail(String message) {
+        System.err.println(message);
         System.exit(1);
     }
 }

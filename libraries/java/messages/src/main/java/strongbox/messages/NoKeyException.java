@@ -2,7 +2,7 @@ package strongbox.messages;
 
 import org.apache.kafka.common.KafkaException;
 
-/** A writer has no key that it may use now, so nothing is sent. Trying later may help. */
+/** Thrown when a writer has no usable data key, so nothing is sent. A later retry may succeed. */
 public final class NoKeyException extends KafkaException {
     NoKeyException(String message) {
         super(message);

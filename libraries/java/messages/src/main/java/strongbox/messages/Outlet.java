@@ -11,30 +11,30 @@ import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
 /**
- * One topic of a writer: its session, and what becomes of it when the key service answers. Safe for
- * threads.
+ * Encrypts the records of one topic for a writer, and renews or ends its session as the key service
+ * answers. Thread-safe.
  *
  * <ol>
- *   <li>Without a session, the caller asks for a data key and waits, or is told that there is none.
- *   <li>With one, a thread beside it asks every few minutes. A data key that comes replaces the
- *       session when that is due or its key was rotated. Otherwise it is thrown away: the question
- *       shows that the key may still be used. After a pause the question is long overdue, and the
- *       caller waits for it: the key may have been left or ended meanwhile.
- *   <li>No answer: the session goes on, but not for ever. A refusal: it ends, once that is
- *       believed.
+ *   <li>Without a session, the caller requests a data key and waits, or gets an exception.
+ *   <li>With one, a background thread requests a data key every few minutes. It replaces the
+ *       session if that is due for renewal or its key was rotated. Otherwise it is discarded: the
+ *       request only shows that the key may still be used. After an idle time the request is long
+ *       overdue, and the caller waits for it: the key may have been rotated or disabled meanwhile.
+ *   <li>Without an answer, the session continues for a limited time. After a refusal it ends, once
+ *       the refusal has lasted long enough to be believed.
  * </ol>
  */
 final class Outlet {
-    static final int RECORDS = 1 << 30; // of a session: random nonces stay apart
+    static final int RECORDS = 1 << 30; // per session, so random nonces do not collide
     static final long LIFE = 30 * Clock.HOUR;
-    static final long LONGEST = 48 * Clock.HOUR; // while the service is away
+    static final long LONGEST = 48 * Clock.HOUR; // while the key service is unavailable
     static final long ASK = 300 * Clock.SECOND;
-    static final long ASK_AGAIN = 60 * Clock.SECOND; // after a question that failed
-    static final long REMEMBER = 10 * Clock.SECOND; // nobody asks again, without a session
+    static final long ASK_AGAIN = 60 * Clock.SECOND; // after a failed request
+    static final long REMEMBER = 10 * Clock.SECOND; // no retry this long, without a session
 
     private static final Logger LOG = LoggerFactory.getLogger(Outlet.class);
 
-    /** What the settings say of a topic. */
+    /** A writer's settings for one topic. */
     static final class Written {
         String domain;
         String topic;
@@ -44,28 +44,30 @@ final class Outlet {
         Custodian custodian;
     }
 
-    private final Written written;
+    private final Written config;
     private final Clock clock;
     private volatile Running running;
-    private String lastAnswer;
-    private long quietUntil;
-    private boolean isAway;
+    private String lastError;
+    private long noRetryUntil;
+    private boolean isUnavailable;
 
-    Outlet(Written written, Clock clock) {
-        this.written = written;
+    Outlet(Written config, Clock clock) {
+        this.config = config;
         this.clock = clock;
-        quietUntil = clock.now();
+        noRetryUntil = clock.now();
     }
 
     /**
-     * @throws NoKeyException
+     * Returns the encrypted value for a message.
+     *
+     * @throws NoKeyException when there is no usable data key.
      */
     byte[] encrypt(byte[] message) {
         Running current = running;
         while (current == null
-                || clock.now() - current.askAt >= 0
+                || clock.now() - current.nextRequestAt >= 0
                 || current.records.getAndIncrement() >= RECORDS) {
-            current = attend(current);
+            current = refreshSession(current);
         }
         return current.session.encrypt(message);
     }
@@ -73,142 +75,144 @@ final class Outlet {
     /** Begins a new session under the same data key. */
     synchronized void reset() {
         if (running != null) {
-            Running next = begin(running.key, running.born);
-            next.askAt = running.askAt;
+            Running next = beginSession(running.key, running.createdAt);
+            next.nextRequestAt = running.nextRequestAt;
             running = next;
         }
     }
 
-    /** The session to go on with, after the questions that are due. */
-    private synchronized Running attend(Running seen) {
-        if (running != seen && running != null) {
-            return running; // another thread was here
+    /**
+     * Makes or starts any request to the key service that is due, and returns the session to use.
+     */
+    private synchronized Running refreshSession(Running observed) {
+        if (running != observed && running != null) {
+            return running; // another thread has replaced the session
         }
         long now = clock.now();
-        if (running != null && !running.mayGoOn(now)) {
+        if (running != null && !running.isUsable(now)) {
             running = null;
         }
         Running current = running;
-        if (current != null && now - current.askAt < 0) {
-            return current; // another thread has asked
+        if (current != null && now - current.nextRequestAt < 0) {
+            return current; // another thread has made the request
         }
-        // While the service is away, nobody waits for it again and again.
-        if (current != null && (isAway || now - current.askAt < ASK)) {
-            current.askAt = now + ASK_AGAIN;
-            clock.beside(() -> ask(current));
+        // During an outage the request runs in the background, so callers do not wait repeatedly.
+        if (current != null && (isUnavailable || now - current.nextRequestAt < ASK)) {
+            current.nextRequestAt = now + ASK_AGAIN;
+            clock.beside(() -> requestDataKey(current));
             return current;
         }
-        if (current != null || now - quietUntil >= 0) {
-            ask(current);
+        if (current != null || now - noRetryUntil >= 0) {
+            requestDataKey(current);
         }
         if (running == null) {
             throw new NoKeyException(
                     "topic "
-                            + written.topic
+                            + config.topic
                             + ": the record was not sent, as there is no data key: "
-                            + lastAnswer);
+                            + lastError);
         }
         return running;
     }
 
-    /** Asks for a data key, and does with the session what the answer means for it. */
-    private void ask(Running current) {
+    /** Requests a data key, and renews, keeps or ends the session according to the answer. */
+    private void requestDataKey(Running current) {
         DataKey key;
         try {
-            key = written.custodian.newKey(written.key.id, written.domain, written.topic);
+            key = config.custodian.newKey(config.key.id, config.domain, config.topic);
         } catch (NotServed e) {
-            notServed(current, e);
+            handleFailure(current, e);
             return;
         }
         synchronized (this) {
-            isAway = false;
+            isUnavailable = false;
             if (current != running) {
                 return; // it was reset meanwhile
             }
             long now = clock.now();
-            if (current == null || current.isDue(now, key)) {
-                running = begin(key, now);
+            if (current == null || current.needsRenewal(now, key)) {
+                running = beginSession(key, now);
             } else {
                 current.isRefused = false;
-                current.askAt = now + Clock.part(ASK, 0.8, 1);
+                current.nextRequestAt = now + Clock.jitter(ASK, 0.8, 1);
             }
         }
     }
 
-    private synchronized void notServed(Running current, NotServed answer) {
+    private synchronized void handleFailure(Running current, NotServed failure) {
         long now = clock.now();
-        lastAnswer = answer.getMessage();
-        quietUntil = now + REMEMBER;
-        isAway = answer.meaning == NotServed.Meaning.AWAY;
+        lastError = failure.getMessage();
+        noRetryUntil = now + REMEMBER;
+        isUnavailable = failure.meaning == NotServed.Meaning.AWAY;
         if (current == null || current != running) {
             return;
         }
-        current.askAt = now + ASK_AGAIN;
-        boolean refuses = answer.meaning != NotServed.Meaning.AWAY;
-        if (refuses && !current.isRefused) {
+        current.nextRequestAt = now + ASK_AGAIN;
+        boolean isRefusal = failure.meaning != NotServed.Meaning.AWAY;
+        if (isRefusal && !current.isRefused) {
             current.refusedSince = now;
         }
-        current.isRefused = refuses;
-        if (refuses && now - current.refusedSince >= answer.meaning.writerGoesOn) {
+        current.isRefused = isRefusal;
+        if (isRefusal && now - current.refusedSince >= failure.meaning.writerGoesOn) {
             running = null;
             LOG.error(
                     "topic {}: encryption has stopped, and no records can be sent: {}",
-                    written.topic,
-                    lastAnswer);
+                    config.topic,
+                    lastError);
         } else {
-            long left = (current.born + LONGEST - now) / Clock.HOUR;
+            long hoursLeft = (current.createdAt + LONGEST - now) / Clock.HOUR;
             LOG.warn(
                     "topic {}: the key service failed, so the cached data key is used for up to {} "
                             + "h: {}",
-                    written.topic,
-                    left,
-                    lastAnswer);
+                    config.topic,
+                    hoursLeft,
+                    lastError);
         }
     }
 
-    private Running begin(DataKey key, long born) {
+    private Running beginSession(DataKey key, long createdAt) {
         WrappedKey wrapped =
                 new WrappedKey(
-                        written.domain, written.topic, written.key.id, key.version, key.wrapped);
+                        config.domain, config.topic, config.key.id, key.version, key.wrapped);
         byte[] salt = SystemRandom.unbuffered(Head.SALT);
-        Head head = new Head(salt, written.writer, written.key.scheme, wrapped);
+        Head head = new Head(salt, config.writer, config.key.scheme, wrapped);
         try {
-            Session session = Session.begin(head, key.open, written.signer);
-            long askAt = clock.now() + Clock.part(ASK, 0.8, 1);
-            return new Running(session, key, born, askAt);
+            Session session = Session.begin(head, key.open, config.signer);
+            long nextRequestAt = clock.now() + Clock.jitter(ASK, 0.8, 1);
+            return new Running(session, key, createdAt, nextRequestAt);
         } catch (IllegalArgumentException e) {
             throw new NoKeyException(
                     "topic "
-                            + written.topic
+                            + config.topic
                             + ": the record was not sent, as there is no data key: "
                             + e.getMessage());
         }
     }
 
-    /** A session in use. */
+    /** The active session, with its record count and deadlines. */
     private static final class Running {
         final Session session;
         final DataKey key;
-        final long born;
+        final long createdAt;
         final long renewAt;
         final AtomicInteger records = new AtomicInteger();
-        volatile long askAt;
+        volatile long nextRequestAt;
         boolean isRefused;
         long refusedSince;
 
-        Running(Session session, DataKey key, long born, long askAt) {
+        Running(Session session, DataKey key, long createdAt, long nextRequestAt) {
             this.session = session;
             this.key = key;
-            this.born = born;
-            this.askAt = askAt;
-            renewAt = born + Clock.part(LIFE, 0.8, 0.95);
+            this.createdAt = createdAt;
+            this.nextRequestAt = nextRequestAt;
+            renewAt = createdAt + Clock.jitter(LIFE, 0.8, 0.95);
         }
 
-        boolean mayGoOn(long now) {
-            return now - born < LONGEST && records.get() < RECORDS;
+        boolean isUsable(long now) {
+            return now - createdAt < LONGEST && records.get() < RECORDS;
         }
 
-        boolean isDue(long now, DataKey latest) {
+        boolean needsRenewal(long now, DataKey latest) {
             return now - renewAt >= 0
                     || records.get() >= RECORDS / 2
                     || !latest.version.equals(key.version);

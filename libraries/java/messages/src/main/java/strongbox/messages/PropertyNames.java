@@ -3,7 +3,7 @@ package strongbox.messages;
 import java.util.List;
 import org.apache.kafka.common.config.ConfigException;
 
-/** The settings that there are. What is misspelt is refused, with the name that was meant. */
+/** The names of all settings, and a check that rejects an unknown name and suggests the nearest. */
 final class PropertyNames {
     static final String PREFIX = "strongbox.";
 
@@ -33,8 +33,8 @@ final class PropertyNames {
     static final String TOPIC_HEADERS = "strongbox.headers.";
     static final String AGE_RECIPIENTS = "strongbox.age.recipients.";
 
-    /** What a client is told itself, and not by a file that others read too. */
-    static final List<String> OF_CLIENT =
+    /** Settings that belong in a client's own properties, not in the shared settings file. */
+    static final List<String> CLIENT_ONLY =
             List.of(SERIALIZER, DESERIALIZER, CONVERTER, SETTINGS_FILE);
 
     private static final List<String> PLAIN =
@@ -57,33 +57,35 @@ final class PropertyNames {
     private PropertyNames() {}
 
     /**
-     * @throws ConfigException when there is no such setting.
+     * Checks that a setting of this name exists.
+     *
+     * @throws ConfigException when there is none.
      */
     static void check(String name) {
-        if (OF_CLIENT.contains(name)
+        if (CLIENT_ONLY.contains(name)
                 || PLAIN.contains(name)
                 || FAMILIES.stream().anyMatch(f -> name.startsWith(f) && !name.equals(f))) {
             return;
         }
         String nearest = "";
-        int least = Math.max(2, (name.length() - PREFIX.length()) / 3) + 1;
-        for (List<String> all : List.of(OF_CLIENT, PLAIN)) {
-            for (String known : all) {
+        int minDistance = Math.max(2, (name.length() - PREFIX.length()) / 3) + 1;
+        for (List<String> names : List.of(CLIENT_ONLY, PLAIN)) {
+            for (String known : names) {
                 int distance = distance(name, known);
-                if (distance < least) {
-                    least = distance;
+                if (distance < minDistance) {
+                    minDistance = distance;
                     nearest = known;
                 }
             }
         }
         for (String family : FAMILIES) {
-            String beginning = beginning(name, family);
-            int distance = distance(beginning, family);
-            if (distance < least) {
-                least = distance;
+            String prefix = leadingParts(name, family);
+            int distance = distance(prefix, family);
+            if (distance < minDistance) {
+                minDistance = distance;
                 nearest =
-                        name.length() > beginning.length()
-                                ? family + name.substring(beginning.length())
+                        name.length() > prefix.length()
+                                ? family + name.substring(prefix.length())
                                 : family + (family.equals(AGE_RECIPIENTS) ? "KEY" : "TOPIC");
             }
         }
@@ -93,8 +95,8 @@ final class PropertyNames {
                         + (nearest.isEmpty() ? "" : ": did you mean " + nearest + "?"));
     }
 
-    /** As many parts of a name as a family has. */
-    private static String beginning(String name, String family) {
+    /** Returns as many dot-separated parts of the name as the family's prefix has. */
+    private static String leadingParts(String name, String family) {
         int end = 0;
         for (int dots = family.split("\\.").length; dots > 0; dots--) {
             end = name.indexOf('.', end) + 1;
@@ -105,7 +107,7 @@ final class PropertyNames {
         return name.substring(0, end);
     }
 
-    /** How many characters to put in, take out or change (Levenshtein). */
+    /** Returns the Levenshtein distance between two strings. */
     private static int distance(String one, String other) {
         int[] row = new int[other.length() + 1];
         for (int j = 0; j < row.length; j++) {

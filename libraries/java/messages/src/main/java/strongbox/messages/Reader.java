@@ -12,8 +12,9 @@ import org.apache.kafka.common.header.internals.RecordHeaders;
 import strongbox.messages.custody.Custodian;
 
 /**
- * Decrypts messages, and refuses what its settings do not accept. Safe for threads. While its key
- * service is away it waits, for as long as it takes; interrupt the thread to end that.
+ * Decrypts messages, and refuses records that its settings do not accept. Thread-safe.
+ *
+ * <p>While the key service is unavailable it waits indefinitely; interrupt the thread to end that.
  */
 public final class Reader {
     private static final Shared<Reader> SHARED = new Shared<>(Reader::new);
@@ -24,18 +25,18 @@ public final class Reader {
     private final Map<String, Inlet> inlets = new ConcurrentHashMap<>();
 
     /**
-     * The reader with these settings; one is shared by all of the process, with what it remembers.
+     * Returns the reader for these settings. The whole process shares it and its caches.
      *
      * @param properties see docs/messages.md; those that do not begin with {@code strongbox.} are
-     *     another's.
-     * @throws ConfigException
+     *     ignored.
+     * @throws ConfigException when a setting is missing or invalid.
      */
     public static Reader of(Map<?, ?> properties) {
         return SHARED.of(properties);
     }
 
     private Reader(Settings settings) {
-        this(settings, Custodians.make(settings, accepted(settings), true), new Clock());
+        this(settings, Custodians.create(settings, acceptedKeys(settings), true), new Clock());
     }
 
     Reader(Settings settings, Map<String, Custodian> custodians, Clock clock) {
@@ -44,7 +45,7 @@ public final class Reader {
         this.clock = clock;
     }
 
-    private static List<KeyName> accepted(Settings settings) {
+    private static List<KeyName> acceptedKeys(Settings settings) {
         if (!settings.readsAnyTopic()) {
             throw new ConfigException(
                     PropertyNames.WRITERS
@@ -67,9 +68,9 @@ public final class Reader {
     }
 
     /**
-     * The message in a record's value. Null, which deletes on compacted topics, stays null.
+     * Returns the message in a record's value. Null, a tombstone, stays null.
      *
-     * @throws RefusedException when this record must not be taken, now or later.
+     * @throws RefusedException when this record must not be accepted, now or later.
      * @throws StoppedError when a wait for the key service ended, or this topic has no settings.
      */
     public byte[] decrypt(byte[] value, String topic) {
@@ -83,36 +84,36 @@ public final class Reader {
     byte[] decrypt(byte[] value, int from, int length, String topic, Waiter waiter) {
         Inlet inlet = inlets.get(topic);
         if (inlet == null) {
-            inlet = inlets.computeIfAbsent(topic, this::inlet);
+            inlet = inlets.computeIfAbsent(topic, this::newInlet);
         }
         return inlet.decrypt(value, from, length, waiter);
     }
 
-    /** Those record headers that an inner deserializer gets to see. */
-    Headers listed(String topic, Headers headers) {
+    /** Returns only the record headers that an inner deserializer may see. */
+    Headers filterHeaders(String topic, Headers headers) {
         Inlet inlet = inlets.get(topic); // there is none yet when only tombstones came
-        Headers listed = new RecordHeaders();
-        for (String name : inlet != null ? inlet.headers() : declared(topic).headers) {
-            headers.headers(name).forEach(listed::add);
+        Headers filtered = new RecordHeaders();
+        for (String name : inlet != null ? inlet.headers() : declarationOf(topic).headers) {
+            headers.headers(name).forEach(filtered::add);
         }
-        return listed;
+        return filtered;
     }
 
-    /** How many records were accepted though they were not encrypted, by topic. */
+    /** Returns how many plaintext records were accepted, by topic. */
     public Map<String, Long> clearTaken() {
         Map<String, Long> counts = new TreeMap<>();
         inlets.forEach((topic, inlet) -> counts.put(topic, inlet.clearTaken()));
         return counts;
     }
 
-    private Declaration declared(String topic) {
+    private Declaration declarationOf(String topic) {
         return new Declaration(settings, settings.renamed.getOrDefault(topic, topic));
     }
 
-    private Inlet inlet(String topic) {
+    private Inlet newInlet(String topic) {
         String origin = settings.renamed.getOrDefault(topic, topic);
         Inlet.Accepted accepted = new Inlet.Accepted();
-        accepted.declared = declared(topic);
+        accepted.declared = declarationOf(topic);
         if (accepted.declared.writers.isEmpty()) {
             throw new StoppedError(accepted.declared.whyNotRead());
         }

@@ -1,11 +1,11 @@
 package strongbox.messages;
 
-/** Which check a record failed, and what to do. */
+/** Internal exception for a record that failed a check: names the check, and says what to do. */
 final class Refusal extends Exception {
     final String reason;
 
-    Refusal(String reason, String why) {
-        super(why, null, false, false);
+    Refusal(String reason, String message) {
+        super(message, null, false, false);
         this.reason = reason;
     }
 }

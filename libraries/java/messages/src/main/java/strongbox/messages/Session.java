@@ -16,15 +16,17 @@ import javax.crypto.spec.GCMParameterSpec;
 import javax.crypto.spec.SecretKeySpec;
 import strongbox.messages.custody.SystemRandom;
 
-/** What encrypts and decrypts the records with one head (docs/message-format.md). */
+/**
+ * Encrypts and decrypts the records that share one head and message key (docs/message-format.md).
+ */
 final class Session {
     private static final byte[] LABEL = "strongbox message 1".getBytes(US_ASCII);
-    // With r and s as they are, not in DER.
-    private static final String SIGNED_WITH = "SHA256withECDSAinP1363Format";
+    // Signatures are r and s concatenated, not DER.
+    private static final String SIGNATURE_ALGORITHM = "SHA256withECDSAinP1363Format";
     private static final int TAG_BITS = 8 * Head.TAG;
 
-    // A new one for each record takes longer than the record.
-    private static final ThreadLocal<Cipher> CIPHER = ThreadLocal.withInitial(Session::cipher);
+    // Creating a Cipher for each record would take longer than encrypting the record.
+    private static final ThreadLocal<Cipher> CIPHER = ThreadLocal.withInitial(Session::newCipher);
 
     final byte[] head;
     private final SecretKeySpec key;
@@ -34,22 +36,25 @@ final class Session {
         this.key = new SecretKeySpec(key, "AES");
     }
 
-    /** A new session of a writer. */
+    /** Creates and signs a new session for a writer. */
     static Session begin(Head head, byte[] dataKey, PrivateKey signer) {
         byte[] bound = head.pack();
         byte[] derived = derive(dataKey, head.salt, bound);
-        byte[] signed = joined(bound, Arrays.copyOfRange(derived, 32, 64));
+        byte[] signed = concat(bound, Arrays.copyOfRange(derived, 32, 64));
         try {
-            Signature signature = Signature.getInstance(SIGNED_WITH);
+            Signature signature = Signature.getInstance(SIGNATURE_ALGORITHM);
             signature.initSign(signer, HedgedRandom.forSignature(signer, signed));
             signature.update(signed);
-            return new Session(joined(signed, signature.sign()), Arrays.copyOf(derived, 32));
+            return new Session(concat(signed, signature.sign()), Arrays.copyOf(derived, 32));
         } catch (GeneralSecurityException e) {
-            throw unexpected(e);
+            throw providerFailure(e);
         }
     }
 
-    /** The session of a record that was read, or null when this is not the data key of its head. */
+    /**
+     * Returns the session of a record that was read, or null if the data key does not match the
+     * head's commitment.
+     */
     static Session open(Head.Parsed parsed, byte[] dataKey) {
         byte[] derived = derive(dataKey, parsed.head.salt, parsed.bound());
         byte[] commitment = Arrays.copyOfRange(derived, 32, 64);
@@ -58,28 +63,28 @@ final class Session {
                 : null;
     }
 
-    /** Whether a writer signed this head. */
+    /** Whether the head's signature verifies with this writer's public key. */
     static boolean isSigned(Head.Parsed parsed, ECPublicKey writer) {
         int end = parsed.all.length - Head.SIGNATURE;
         BigInteger order = writer.getParams().getOrder();
-        for (int at = end; at < parsed.all.length; at += Head.SIGNATURE / 2) {
-            // Java 15 to 17.0.2 take a signature of zeros for everybody's.
-            BigInteger number = new BigInteger(1, parsed.all, at, Head.SIGNATURE / 2);
+        for (int offset = end; offset < parsed.all.length; offset += Head.SIGNATURE / 2) {
+            // Java 15 to 17.0.2 accept an all-zero signature for any key.
+            BigInteger number = new BigInteger(1, parsed.all, offset, Head.SIGNATURE / 2);
             if (number.signum() == 0 || number.compareTo(order) >= 0) {
                 return false;
             }
         }
         try {
-            Signature signature = Signature.getInstance(SIGNED_WITH);
+            Signature signature = Signature.getInstance(SIGNATURE_ALGORITHM);
             signature.initVerify(writer);
             signature.update(parsed.all, 0, end);
             return signature.verify(parsed.all, end, Head.SIGNATURE);
         } catch (GeneralSecurityException e) {
-            throw unexpected(e);
+            throw providerFailure(e);
         }
     }
 
-    /** A record's value. */
+    /** Returns a record's value: the head, a nonce and the encrypted message. */
     byte[] encrypt(byte[] message) {
         byte[] nonce = SystemRandom.bytes(Head.NONCE);
         int start = head.length + Head.NONCE;
@@ -91,50 +96,50 @@ final class Session {
             cipher.init(Cipher.ENCRYPT_MODE, key, new GCMParameterSpec(TAG_BITS, nonce));
             cipher.doFinal(message, 0, message.length, value, start);
         } catch (GeneralSecurityException e) {
-            throw unexpected(e);
+            throw providerFailure(e);
         }
         return value;
     }
 
     /** Whether a record's value begins with this session's head and has room for a message. */
-    boolean isOf(byte[] value, int from, int length) {
+    boolean matchesHead(byte[] value, int from, int length) {
         return length >= head.length + Head.NONCE + Head.TAG
                 && Arrays.equals(head, 0, head.length, value, from, from + head.length);
     }
 
-    /** The message in a value that {@link #isOf} this session. */
+    /** Returns the message in a value for which {@link #matchesHead} is true. */
     byte[] decrypt(byte[] value, int from, int length) throws AEADBadTagException {
-        int nonce = from + head.length;
-        int sealed = length - head.length - Head.NONCE;
-        byte[] message = new byte[sealed - Head.TAG];
+        int nonceOffset = from + head.length;
+        int sealedLength = length - head.length - Head.NONCE;
+        byte[] message = new byte[sealedLength - Head.TAG];
         try {
             Cipher cipher = CIPHER.get();
             cipher.init(
                     Cipher.DECRYPT_MODE,
                     key,
-                    new GCMParameterSpec(TAG_BITS, value, nonce, Head.NONCE));
-            cipher.doFinal(value, nonce + Head.NONCE, sealed, message, 0);
+                    new GCMParameterSpec(TAG_BITS, value, nonceOffset, Head.NONCE));
+            cipher.doFinal(value, nonceOffset + Head.NONCE, sealedLength, message, 0);
         } catch (AEADBadTagException e) {
             throw e;
         } catch (GeneralSecurityException e) {
-            throw unexpected(e);
+            throw providerFailure(e);
         }
         return message;
     }
 
     /** HKDF-SHA256 (RFC 5869) for 64 bytes: the message key and the commitment. */
     private static byte[] derive(byte[] dataKey, byte[] salt, byte[] bound) {
-        byte[] info = joined(LABEL, sha256(bound));
+        byte[] info = concat(LABEL, sha256(bound));
         byte[] extracted = hmac(salt, dataKey);
         byte[] first = hmac(extracted, info, new byte[] {1});
-        return joined(first, hmac(extracted, first, info, new byte[] {2}));
+        return concat(first, hmac(extracted, first, info, new byte[] {2}));
     }
 
     private static byte[] sha256(byte[] data) {
         try {
             return MessageDigest.getInstance("SHA-256").digest(data);
         } catch (GeneralSecurityException e) {
-            throw unexpected(e);
+            throw providerFailure(e);
         }
     }
 
@@ -147,26 +152,29 @@ final class Session {
             }
             return mac.doFinal();
         } catch (GeneralSecurityException e) {
-            throw unexpected(e);
+            throw providerFailure(e);
         }
     }
 
-    private static byte[] joined(byte[] first, byte[] second) {
+    private static byte[] concat(byte[] first, byte[] second) {
         byte[] both = Arrays.copyOf(first, first.length + second.length);
         System.arraycopy(second, 0, both, first.length, second.length);
         return both;
     }
 
-    private static Cipher cipher() {
+    private static Cipher newCipher() {
         try {
             return Cipher.getInstance("AES/GCM/NoPadding");
         } catch (GeneralSecurityException e) {
-            throw unexpected(e);
+            throw providerFailure(e);
         }
     }
 
-    /** Java lacks something that we need: no fault of a record, so nobody shall skip it. */
-    private static StoppedError unexpected(GeneralSecurityException e) {
+    /**
+     * Wraps a failure of the JVM's provider in an Error: the record is not at fault, so no handler
+     * may skip it.
+     */
+    private static StoppedError providerFailure(GeneralSecurityException e) {
         return new StoppedError(
                 "a cryptographic operation failed in this JVM's security provider: " + e);
     }

@@ -23,8 +23,9 @@ import java.util.stream.Collectors;
 import org.apache.kafka.common.config.ConfigException;
 
 /**
- * Settings of writers and readers: properties that begin with {@code strongbox.}, the same as for
- * Python (docs/messages.md). Checked as a whole before anything is done with them.
+ * Parses and validates the settings of writers and readers: the properties that begin with
+ * {@code strongbox.}, the same as for Python (docs/messages.md). All are checked before any is
+ * used.
  */
 final class Settings {
     static final String NONE = "none"; // as keys or writers: excludes topics from a pattern
@@ -37,7 +38,7 @@ final class Settings {
                             Pattern.compile(
                                     "arn:aws[a-z-]*:kms:[a-z0-9-]+:[0-9]{12}:key/[A-Za-z0-9-]+"),
                     "vault", Pattern.compile("([A-Za-z0-9._-]+/)+[A-Za-z0-9._-]+"));
-    private static final Map<String, String> WANTED =
+    private static final Map<String, String> KEY_FORMATS =
             Map.of(
                     "age", "age:NAME",
                     "aws-kms", "aws-kms:ARN, with the ARN of the key, not of an alias",
@@ -47,7 +48,7 @@ final class Settings {
 
     final Map<String, String> all;
     final String domain;
-    // By the names that they were given with; a Declaration resolves them for a topic.
+    // Keyed by topic name or pattern; a Declaration resolves them for a topic.
     final ByTopic<List<KeyName>> keys; // writers take the first, readers accept all
     final ByTopic<Map<String, List<ECPublicKey>>> writers;
     final Map<String, String> renamed; // topic that is read -> the one that it mirrors
@@ -57,19 +58,21 @@ final class Settings {
     final Set<String> skipped; // sessions whose records readers refuse
 
     /**
-     * @throws ConfigException for anything that is not a setting or has no such value.
+     * Parses the properties.
+     *
+     * @throws ConfigException for an unknown setting or an invalid value.
      */
     Settings(Map<?, ?> properties) {
-        all = ours(properties);
-        domain = named(all, DOMAIN);
-        keys = byTopic(KEYS, Settings::keys);
-        writers = byTopic(WRITERS, Settings::writers);
-        clearUntil = byTopic(CLEAR_UNTIL, Settings::date);
-        renamed = family(RENAMED);
+        all = collectSettings(properties);
+        domain = requireName(all, DOMAIN);
+        keys = parseByTopic(KEYS, Settings::parseKeys);
+        writers = parseByTopic(WRITERS, Settings::parseWriters);
+        clearUntil = parseByTopic(CLEAR_UNTIL, Settings::parseDate);
+        renamed = withPrefix(RENAMED);
         renamed.forEach(this::checkRenamed);
         checkUrl(AWS_ENDPOINT);
         checkUrl(VAULT_ADDRESS);
-        topicHeaders = byTopic(TOPIC_HEADERS, (setting, value) -> Set.copyOf(items(value)));
+        topicHeaders = parseByTopic(TOPIC_HEADERS, (setting, value) -> Set.copyOf(items(value)));
         headers = Set.copyOf(items(all.getOrDefault(HEADERS, "")));
         skipped = Set.copyOf(items(all.getOrDefault(SKIP_SESSIONS, "")));
         skipped.forEach(Settings::checkSession);
@@ -80,31 +83,30 @@ final class Settings {
     }
 
     /**
-     * Tells apart what was read from files of the same name at different times.
-     *
-     * @return all settings, and when the files with keys were changed.
+     * Returns a cache key: all settings, and the modification times of the key files, so that a
+     * replaced file is read again.
      */
     static Map<String, String> identity(Map<?, ?> properties) {
-        Map<String, String> identity = ours(properties);
+        Map<String, String> identity = collectSettings(properties);
         for (String name :
                 List.of(WRITER_KEY_FILE, AGE_IDENTITY_FILE, JOIN_SECRET_FILE, VAULT_CA_FILE)) {
             if (identity.containsKey(name)) {
-                identity.put(name + " changed", changed(identity.get(name)));
+                identity.put(name + " changed", modificationTime(identity.get(name)));
             }
         }
         return identity;
     }
 
-    private static String changed(String file) {
+    private static String modificationTime(String file) {
         try {
             return Files.getLastModifiedTime(Path.of(file)).toString();
         } catch (IOException e) {
-            return ""; // whoever reads it says so
+            return ""; // the code that reads the file reports the error
         }
     }
 
-    /** The value of a setting that must be there. */
-    static String needed(Map<String, String> settings, String name) {
+    /** Returns the value of a required setting. */
+    static String require(Map<String, String> settings, String name) {
         String value = settings.get(name);
         if (value == null) {
             throw new ConfigException(name + " is missing");
@@ -112,9 +114,9 @@ final class Settings {
         return value;
     }
 
-    /** The same, for one that stands in each record. */
-    static String named(Map<String, String> settings, String name) {
-        String value = needed(settings, name);
+    /** Returns the value of a required setting that is stored as a name in each record's head. */
+    static String requireName(Map<String, String> settings, String name) {
+        String value = require(settings, name);
         if (!Head.NAME.matcher(value).matches()) {
             throw new ConfigException(
                     name + " = " + value + ": must be 1 to 64 letters, digits, '.', '_' or '-'");
@@ -122,34 +124,37 @@ final class Settings {
         return value;
     }
 
-    /** Those that begin with our prefix, and those of {@code strongbox.settings.file}. */
-    private static Map<String, String> ours(Map<?, ?> properties) {
-        Map<String, String> found = new TreeMap<>();
+    /**
+     * Returns the properties that begin with {@code strongbox.}, merged with those in
+     * {@code strongbox.settings.file}.
+     */
+    private static Map<String, String> collectSettings(Map<?, ?> properties) {
+        Map<String, String> settings = new TreeMap<>();
         for (Object key : properties.keySet()) {
             String name = String.valueOf(key);
             if (!name.startsWith(PREFIX)) {
                 continue;
             }
             check(name);
-            Object value = properties.get(name); // Kafka warns of what nobody gets by its name
-            if (OF_CLIENT.contains(name) && !name.equals(SETTINGS_FILE)) {
-                continue; // no concern of a writer or reader
+            Object value = properties.get(name); // Kafka warns of properties never read by name
+            if (CLIENT_ONLY.contains(name) && !name.equals(SETTINGS_FILE)) {
+                continue; // only the serializer, deserializer or converter uses it
             }
             if (!(value instanceof String) || ((String) value).isBlank()) {
                 throw new ConfigException(name + " is empty: leave it out, or give it a value");
             }
-            found.put(name, ((String) value).strip());
+            settings.put(name, ((String) value).strip());
         }
-        String file = found.remove(SETTINGS_FILE);
+        String file = settings.remove(SETTINGS_FILE);
         if (file != null) {
-            ours(SettingsFile.read(file)).forEach(found::putIfAbsent);
+            collectSettings(SettingsFile.read(file)).forEach(settings::putIfAbsent);
         }
-        return found;
+        return settings;
     }
 
-    private <V> ByTopic<V> byTopic(String family, BiFunction<String, String, V> parse) {
-        Map<String, V> found = new HashMap<>();
-        family(family)
+    private <V> ByTopic<V> parseByTopic(String family, BiFunction<String, String, V> parse) {
+        Map<String, V> values = new HashMap<>();
+        withPrefix(family)
                 .forEach(
                         (topic, value) -> {
                             if (!ByTopic.isName(topic)) {
@@ -160,11 +165,11 @@ final class Settings {
                                                 + "'.', '_' or '-'");
                             }
                             if (keys != null) {
-                                declared(family + topic, topic);
+                                requireKeys(family + topic, topic);
                             }
-                            found.put(topic, parse.apply(family + topic, value));
+                            values.put(topic, parse.apply(family + topic, value));
                         });
-        return new ByTopic<>(found);
+        return new ByTopic<>(values);
     }
 
     private void checkRenamed(String mirror, String topic) {
@@ -174,8 +179,8 @@ final class Settings {
                             + mirror
                             + ": not a valid topic name: use letters, digits, '.', '_' or '-'");
         }
-        declared(RENAMED + mirror + " = " + topic, topic);
-        if (writers.names(mirror)) {
+        requireKeys(RENAMED + mirror + " = " + topic, topic);
+        if (writers.hasEntry(mirror)) {
             throw new ConfigException(
                     String.format(
                             "%s%s and %s%s cannot both be set: remove the second, as a mirrored "
@@ -184,13 +189,13 @@ final class Settings {
         }
     }
 
-    private void declared(String setting, String topic) {
+    private void requireKeys(String setting, String topic) {
         if (keys.of(topic) == null || keys.of(topic).isEmpty()) {
             throw new ConfigException(setting + ": " + KEYS + topic + " is missing");
         }
     }
 
-    private Map<String, String> family(String family) {
+    private Map<String, String> withPrefix(String family) {
         return all.entrySet().stream()
                 .filter(setting -> setting.getKey().startsWith(family))
                 .collect(
@@ -199,7 +204,7 @@ final class Settings {
                                 Map.Entry::getValue));
     }
 
-    /** Without TLS only on this machine, where an agent may listen. */
+    /** Requires HTTPS, except on localhost, where an agent may listen. */
     private void checkUrl(String name) {
         if (!all.containsKey(name)) {
             return;
@@ -212,7 +217,7 @@ final class Settings {
                 return;
             }
         } catch (URISyntaxException e) {
-            // Said below.
+            // Reported below.
         }
         throw new ConfigException(
                 name
@@ -243,8 +248,8 @@ final class Settings {
         }
     }
 
-    private static List<KeyName> keys(String setting, String value) {
-        List<KeyName> found = new ArrayList<>();
+    private static List<KeyName> parseKeys(String setting, String value) {
+        List<KeyName> keyNames = new ArrayList<>();
         for (String item : itemsUnlessNone(value)) {
             int colon = item.indexOf(':');
             String scheme = item.substring(0, Math.max(colon, 0));
@@ -258,15 +263,15 @@ final class Settings {
             String id = item.substring(colon + 1);
             if (!SCHEMES.get(scheme).matcher(id).matches() || !Head.KEY_ID.matcher(id).matches()) {
                 throw new ConfigException(
-                        setting + " = " + item + ": must be " + WANTED.get(scheme));
+                        setting + " = " + item + ": must be " + KEY_FORMATS.get(scheme));
             }
-            found.add(new KeyName(scheme, id));
+            keyNames.add(new KeyName(scheme, id));
         }
-        return found;
+        return keyNames;
     }
 
-    private static Map<String, List<ECPublicKey>> writers(String setting, String value) {
-        Map<String, List<ECPublicKey>> found = new HashMap<>();
+    private static Map<String, List<ECPublicKey>> parseWriters(String setting, String value) {
+        Map<String, List<ECPublicKey>> publicKeys = new HashMap<>();
         for (String item : itemsUnlessNone(value)) {
             int colon = item.indexOf(':');
             String name = colon < 0 ? item : item.substring(0, colon);
@@ -285,12 +290,12 @@ final class Settings {
                                 + " has no valid P-256 public key: use NAME:PUBLICKEY as printed "
                                 + "when the signing key was created");
             }
-            found.computeIfAbsent(name, unused -> new ArrayList<>()).add(key);
+            publicKeys.computeIfAbsent(name, unused -> new ArrayList<>()).add(key);
         }
-        return found;
+        return publicKeys;
     }
 
-    private static LocalDate date(String setting, String value) {
+    private static LocalDate parseDate(String setting, String value) {
         try {
             return LocalDate.parse(value);
         } catch (DateTimeParseException e) {

@@ -14,62 +14,69 @@ import java.util.Map;
 import org.apache.kafka.common.config.ConfigException;
 import strongbox.messages.custody.SavedText;
 
-/** Lines {@code name = value}, comments with {@code #}: what the Python library reads too. */
+/**
+ * Parses a settings file, as the Python library does: lines of {@code name = value}, and comments
+ * with {@code #}.
+ */
 final class SettingsFile {
     private static final char NO_BREAK = '\u00A0'; // a blank in text copied from a web page
 
     private SettingsFile() {}
 
-    static Map<String, String> read(String name) {
-        Map<String, String> found = new HashMap<>();
-        int number = 0;
-        for (String line : lines(name)) {
-            number++;
+    static Map<String, String> read(String fileName) {
+        Map<String, String> settings = new HashMap<>();
+        int lineNumber = 0;
+        for (String line : readLines(fileName)) {
+            lineNumber++;
             line = line.strip();
             if (line.isEmpty() || line.startsWith("#") || line.startsWith("!")) {
                 continue;
             }
             int equals = line.indexOf('=');
             if (equals < 1 || line.contains("\\")) {
-                throw wrong(name, number, "expected name = value, without backslashes");
+                throw configError(
+                        fileName, lineNumber, "expected name = value, without backslashes");
             }
             String setting = line.substring(0, equals).strip();
             if (!setting.startsWith(PropertyNames.PREFIX)
-                    || PropertyNames.OF_CLIENT.contains(setting)) {
-                throw wrong(
-                        name,
-                        number,
+                    || PropertyNames.CLIENT_ONLY.contains(setting)) {
+                throw configError(
+                        fileName,
+                        lineNumber,
                         setting
                                 + " is not allowed in strongbox.settings.file: move it to the "
                                 + "client's properties");
             }
-            if (found.put(setting, line.substring(equals + 1).strip()) != null) {
-                throw wrong(name, number, setting + " is set twice: remove one of the lines");
+            if (settings.put(setting, line.substring(equals + 1).strip()) != null) {
+                throw configError(
+                        fileName, lineNumber, setting + " is set twice: remove one of the lines");
             }
         }
-        return found;
+        return settings;
     }
 
-    private static List<String> lines(String name) {
+    private static List<String> readLines(String fileName) {
         try {
-            ByteBuffer data = ByteBuffer.wrap(SavedText.utf8(Files.readAllBytes(Path.of(name))));
+            ByteBuffer data =
+                    ByteBuffer.wrap(SavedText.utf8(Files.readAllBytes(Path.of(fileName))));
             String text = UTF_8.newDecoder().decode(data).toString();
-            if (text.indexOf('\0') < 0) { // as in UTF-16 without a mark
+            if (text.indexOf('\0') < 0) { // NUL indicates UTF-16 without a byte-order mark
                 return text.replace(NO_BREAK, ' ').lines().collect(toList());
             }
         } catch (CharacterCodingException e) {
-            // Said below.
+            // Reported below.
         } catch (IOException e) {
             throw new ConfigException(
                     PropertyNames.SETTINGS_FILE
                             + " = "
-                            + name
+                            + fileName
                             + ": cannot be read: check the path and the file's permissions");
         }
-        throw new ConfigException(name + " is not UTF-8 text: save it again with that encoding");
+        throw new ConfigException(
+                fileName + " is not UTF-8 text: save it again with that encoding");
     }
 
-    private static ConfigException wrong(String name, int number, String why) {
-        return new ConfigException(name + ", line " + number + ": " + why);
+    private static ConfigException configError(String fileName, int lineNumber, String problem) {
+        return new ConfigException(fileName + ", line " + lineNumber + ": " + problem);
     }
 }

@@ -8,35 +8,37 @@ import java.util.Map;
 import java.util.function.Function;
 
 /**
- * One writer or reader for all that have the same settings, while one of them is in use. Kafka
- * makes many serializers in a process: each with keys of its own would flood the key service.
+ * Caches one writer or reader for each set of settings, while it is in use.
+ *
+ * <p>Kafka creates many serializers in a process; if each had its own data keys, they would flood
+ * the key service.
  */
 final class Shared<T> {
-    private final Function<Settings, T> make;
-    private final Map<Map<String, String>, WeakReference<T>> made = new HashMap<>();
+    private final Function<Settings, T> factory;
+    private final Map<Map<String, String>, WeakReference<T>> instances = new HashMap<>();
 
-    Shared(Function<Settings, T> make) {
-        this.make = make;
+    Shared(Function<Settings, T> factory) {
+        this.factory = factory;
     }
 
     synchronized T of(Map<?, ?> properties) {
-        made.values().removeIf(item -> item.get() == null);
+        instances.values().removeIf(reference -> reference.get() == null);
         Map<String, String> identity = Settings.identity(properties);
-        WeakReference<T> known = made.get(identity);
-        T found = known == null ? null : known.get();
-        if (found == null) {
-            found = make.apply(new Settings(properties));
-            made.put(identity, new WeakReference<>(found));
+        WeakReference<T> cached = instances.get(identity);
+        T instance = cached == null ? null : cached.get();
+        if (instance == null) {
+            instance = factory.apply(new Settings(properties));
+            instances.put(identity, new WeakReference<>(instance));
         }
-        return found;
+        return instance;
     }
 
     synchronized List<T> all() {
         List<T> all = new ArrayList<>();
-        for (WeakReference<T> item : made.values()) {
-            T found = item.get();
-            if (found != null) {
-                all.add(found);
+        for (WeakReference<T> reference : instances.values()) {
+            T instance = reference.get();
+            if (instance != null) {
+                all.add(instance);
             }
         }
         return all;

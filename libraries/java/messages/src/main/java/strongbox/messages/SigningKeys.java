@@ -18,7 +18,7 @@ import java.util.Base64;
 import org.apache.kafka.common.config.ConfigException;
 import strongbox.messages.custody.SecretFile;
 
-/** The keys with which writers sign their sessions: ECDSA on P-256. */
+/** Parses the ECDSA P-256 keys with which writers sign their sessions. */
 final class SigningKeys {
     private static final ECGenParameterSpec P256 = new ECGenParameterSpec("secp256r1");
     private static final String BEGIN = "-----BEGIN PRIVATE KEY-----";
@@ -26,7 +26,9 @@ final class SigningKeys {
 
     private SigningKeys() {}
 
-    /** The key in {@code strongbox.writers}, or null when it is none. */
+    /**
+     * Parses a public key from {@code strongbox.writers}; returns null if it is no valid P-256 key.
+     */
     static ECPublicKey publicKey(String text) {
         try {
             X509EncodedKeySpec data = new X509EncodedKeySpec(Base64.getDecoder().decode(text));
@@ -37,9 +39,7 @@ final class SigningKeys {
         }
     }
 
-    /**
-     * @param file in PEM, PKCS#8, without a password.
-     */
+    /** Reads a private key from an unencrypted PKCS#8 PEM file. */
     static PrivateKey privateKey(Path file) {
         String text = new String(SecretFile.read(file, "signing key"), US_ASCII);
         int begin = text.indexOf(BEGIN);
@@ -56,7 +56,7 @@ final class SigningKeys {
                     return key;
                 }
             } catch (GeneralSecurityException | IllegalArgumentException e) {
-                // Said below, without what the file has.
+                // Reported below, without quoting the file.
             }
         }
         throw new ConfigException(
@@ -69,10 +69,10 @@ final class SigningKeys {
     private static boolean isP256(ECKey key) throws GeneralSecurityException {
         AlgorithmParameters parameters = AlgorithmParameters.getInstance("EC");
         parameters.init(P256);
-        ECParameterSpec wanted = parameters.getParameterSpec(ECParameterSpec.class);
-        ECParameterSpec is = key.getParams();
-        return is.getCurve().equals(wanted.getCurve())
-                && is.getGenerator().equals(wanted.getGenerator())
-                && is.getOrder().equals(wanted.getOrder());
+        ECParameterSpec expected = parameters.getParameterSpec(ECParameterSpec.class);
+        ECParameterSpec actual = key.getParams();
+        return actual.getCurve().equals(expected.getCurve())
+                && actual.getGenerator().equals(expected.getGenerator())
+                && actual.getOrder().equals(expected.getOrder());
     }
 }

@@ -1,12 +1,12 @@
 package strongbox.messages;
 
 /**
- * Work cannot go on, and no record is to blame: whoever waited for a key service was closed or
- * interrupted, the process ends, or a setting or a cipher is missing.
+ * Thrown when work cannot continue although no record is at fault: a wait for the key service was
+ * ended by a close, an interrupt or shutdown, or a setting or a cipher is missing.
  *
- * <p>No exception: handlers that skip bad records would skip good ones. After it neither poll nor
- * commit a consumer's position, which is ahead of the records that it gave. What was not committed
- * is read by the next consumer.
+ * <p>It is an Error, as handlers that skip bad records on an exception would skip good ones.
+ * Afterwards, neither poll the consumer nor commit its position, which is ahead of the records that
+ * it delivered. The next consumer reads what was not committed.
  */
 public final class StoppedError extends Error {
     StoppedError(String message) {

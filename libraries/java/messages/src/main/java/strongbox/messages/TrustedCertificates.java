@@ -15,7 +15,10 @@ import javax.net.ssl.TrustManagerFactory;
 import org.apache.kafka.common.config.ConfigException;
 import strongbox.messages.custody.SavedText;
 
-/** What Vault's certificate is checked with, when not with Java's own. */
+/**
+ * Builds a TLS context that verifies Vault's certificate with a CA file instead of Java's
+ * truststore.
+ */
 final class TrustedCertificates {
     private TrustedCertificates() {}
 
@@ -38,14 +41,14 @@ final class TrustedCertificates {
                 return context;
             }
         } catch (IOException e) {
-            throw wrong(file, "cannot be read");
+            throw configError(file, "cannot be read");
         } catch (GeneralSecurityException e) {
-            // Said below.
+            // Reported below.
         }
-        throw wrong(file, "contains no PEM certificates");
+        throw configError(file, "contains no PEM certificates");
     }
 
-    private static ConfigException wrong(String file, String why) {
-        return new ConfigException(VAULT_CA_FILE + " = " + file + ": it " + why);
+    private static ConfigException configError(String file, String problem) {
+        return new ConfigException(VAULT_CA_FILE + " = " + file + ": it " + problem);
     }
 }

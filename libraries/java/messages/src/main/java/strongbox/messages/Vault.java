@@ -17,11 +17,11 @@ import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
 /**
- * Custody {@code vault}: the transit engine of HashiCorp Vault or OpenBao wraps and opens data
- * keys.
+ * The key provider {@code vault}: the transit engine of HashiCorp Vault or OpenBao wraps and
+ * unwraps data keys.
  *
- * <p>Data keys are made here, as the engine binds only what it encrypts to a domain and topic, not
- * the data keys that it makes itself.
+ * <p>Data keys are generated here: the engine can bind what it encrypts to a domain and topic, but
+ * not the data keys that it generates itself.
  */
 final class Vault implements Custodian {
     private static final Duration TIMEOUT = Duration.ofSeconds(10);
@@ -31,7 +31,7 @@ final class Vault implements Custodian {
     private static final Pattern PLAINTEXT =
             Pattern.compile("\"plaintext\"\\s*:\\s*\"([A-Za-z0-9+/=]*)\"");
 
-    /** Found by {@link java.util.ServiceLoader}. */
+    /** Creates the {@code vault} key provider. Found by {@link java.util.ServiceLoader}. */
     public static final class Provider implements Custodian.Provider {
         @Override
         public String scheme() {
@@ -53,18 +53,26 @@ final class Vault implements Custodian {
     @Override
     public DataKey newKey(String keyId, String domain, String topic) throws NotServed {
         byte[] key = SystemRandom.unbuffered(DataKey.LENGTH);
-        Matcher answer = ask("encrypt", keyId, "plaintext", text(key), domain, topic, CIPHERTEXT);
-        return new DataKey(key, answer.group(1), binary(answer.group(2), "encrypt", keyId));
+        Matcher match =
+                callTransit(
+                        "encrypt",
+                        keyId,
+                        "plaintext",
+                        encodeBase64(key),
+                        domain,
+                        topic,
+                        CIPHERTEXT);
+        return new DataKey(key, match.group(1), decodeBase64(match.group(2), "encrypt", keyId));
     }
 
     @Override
     public byte[] unwrap(WrappedKey key) throws NotServed {
-        if (!VERSION.matcher(key.version).matches()) { // it is put into JSON as it is
-            throw notIts("decrypt with Vault key " + key.keyId);
+        if (!VERSION.matcher(key.version).matches()) { // it goes into JSON unescaped
+            throw wrongKeyError("decrypt with Vault key " + key.keyId);
         }
-        String ciphertext = "vault:v" + key.version + ":" + text(key.wrapped);
-        Matcher answer =
-                ask(
+        String ciphertext = "vault:v" + key.version + ":" + encodeBase64(key.wrapped);
+        Matcher match =
+                callTransit(
                         "decrypt",
                         key.keyId,
                         "ciphertext",
@@ -72,101 +80,102 @@ final class Vault implements Custodian {
                         key.domain,
                         key.topic,
                         PLAINTEXT);
-        return binary(answer.group(1), "decrypt", key.keyId);
+        return decodeBase64(match.group(1), "decrypt", key.keyId);
     }
 
-    private Matcher ask(
+    private Matcher callTransit(
             String action,
             String keyId,
             String field,
             String value,
             String domain,
             String topic,
-            Pattern wanted)
+            Pattern expected)
             throws NotServed {
-        String what = action + " with Vault key " + keyId;
+        String description = action + " with Vault key " + keyId;
         int slash = keyId.lastIndexOf('/');
         String path = keyId.substring(0, slash) + "/" + action + keyId.substring(slash);
-        String context = text((domain + "/" + topic).getBytes(US_ASCII));
+        String context = encodeBase64((domain + "/" + topic).getBytes(US_ASCII));
         String body =
                 String.format("{\"%s\":\"%s\",\"associated_data\":\"%s\"}", field, value, context);
-        HttpResponse<String> response = server.post(path, body, what);
+        HttpResponse<String> response = server.post(path, body, description);
         if (response.statusCode() != 200) {
-            throw refusal(response.statusCode(), response.body(), what);
+            throw classifyError(response.statusCode(), response.body(), description);
         }
-        Matcher found = wanted.matcher(response.body());
-        if (!found.find()) {
-            throw odd(what);
+        Matcher match = expected.matcher(response.body());
+        if (!match.find()) {
+            throw notVaultError(description);
         }
-        return found;
+        return match;
     }
 
-    /** What an answer with an error means; its texts are those of the transit engine. */
-    private static NotServed refusal(int status, String answer, String what) {
+    /** Classifies an error response by its status and the transit engine's message. */
+    private static NotServed classifyError(int status, String body, String description) {
         if (status == 404) {
             return new NotServed(
                     Meaning.DENIED,
-                    what
+                    description
                             + ": Vault has no such mount: correct strongbox.keys.TOPIC or "
                             + "strongbox.vault.namespace");
         }
         if (status != 400) {
             return new NotServed(
                     Meaning.AWAY,
-                    what + ": Vault is temporarily unavailable (HTTP " + status + ")");
+                    description + ": Vault is temporarily unavailable (HTTP " + status + ")");
         }
-        if (answer.contains("encryption key not found") || answer.contains("version is too new")) {
+        if (body.contains("encryption key not found") || body.contains("version is too new")) {
             return new NotServed(
                     Meaning.DENIED,
-                    what
+                    description
                             + ": Vault does not know the key or this version of it: correct "
                             + "strongbox.keys.TOPIC, strongbox.vault.address or "
                             + "strongbox.vault.namespace");
         }
-        if (answer.contains("(too old)")) {
+        if (body.contains("(too old)")) {
             return new NotServed(
                     Meaning.DISABLED,
-                    what
+                    description
                             + ": this key version is disabled: to read the record, lower the key's "
                             + "min_decryption_version in Vault");
         }
-        if (answer.contains("soft-deleted")) {
+        if (body.contains("soft-deleted")) {
             return new NotServed(
-                    Meaning.DISABLED, what + ": the key is soft-deleted: restore it in Vault");
+                    Meaning.DISABLED,
+                    description + ": the key is soft-deleted: restore it in Vault");
         }
-        if (answer.contains("invalid ciphertext")
-                || answer.contains("message authentication failed")) {
-            return notIts(what);
+        if (body.contains("invalid ciphertext") || body.contains("message authentication failed")) {
+            return wrongKeyError(description);
         }
         return new NotServed(
                 Meaning.DENIED,
-                what
+                description
                         + ": Vault refuses the request: the key must be of type aes256-gcm96, with "
                         + "derived=false");
     }
 
-    private static NotServed notIts(String what) {
+    private static NotServed wrongKeyError(String description) {
         return new NotServed(
                 Meaning.CLOSED,
-                what
+                description
                         + ": the record's data key is damaged, or was wrapped for another key, "
                         + "domain or topic");
     }
 
-    private static NotServed odd(String what) {
+    private static NotServed notVaultError(String description) {
         return new NotServed(
-                Meaning.AWAY, what + ": the response is not from Vault: check " + VAULT_ADDRESS);
+                Meaning.AWAY,
+                description + ": the response is not from Vault: check " + VAULT_ADDRESS);
     }
 
-    private static String text(byte[] data) {
+    private static String encodeBase64(byte[] data) {
         return Base64.getEncoder().encodeToString(data);
     }
 
-    private static byte[] binary(String text, String action, String keyId) throws NotServed {
+    private static byte[] decodeBase64(String text, String action, String keyId) throws NotServed {
         try {
             return Base64.getDecoder().decode(text);
         } catch (IllegalArgumentException e) {
-            throw odd(action + " with Vault key " + keyId);
+            throw notVaultError(action + " with Vault key " + keyId);
         }
     }
 }

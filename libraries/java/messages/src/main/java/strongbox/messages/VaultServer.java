@@ -26,26 +26,27 @@ import strongbox.messages.custody.NotServed.Meaning;
 import strongbox.messages.custody.SecretFile;
 
 /**
- * Asks Vault or OpenBao, with the token in a file that is read each time, as an agent renews it.
+ * HTTP client for Vault or OpenBao. It reads the token file for each request, as an agent renews
+ * the token.
  *
  * <p>An expired token is refused with the same status as a revoked one and as one whose policy
- * lacks a path. So a token that is new here is looked up, to know when it runs out.
+ * lacks a path. So each new token is looked up, to learn when it expires.
  */
 final class VaultServer {
     private static final Pattern EXPIRES = Pattern.compile("\"creation_ttl\"\\s*:\\s*[1-9]");
-    private static final Pattern SECONDS = Pattern.compile("\"ttl\"\\s*:\\s*([0-9]{1,10})\\b");
+    private static final Pattern TTL = Pattern.compile("\"ttl\"\\s*:\\s*([0-9]{1,10})\\b");
 
     private final String address;
     private final Path tokenFile;
     private final String namespace;
-    private final Duration timeout; // for all that one question takes
+    private final Duration timeout; // for all HTTP requests of one Question
     private final HttpClient client;
-    private volatile Token known = new Token("", null);
+    private volatile Token lastToken = new Token("", null);
 
     VaultServer(Map<String, String> settings, Duration timeout) {
         this.timeout = timeout;
-        address = Settings.needed(settings, VAULT_ADDRESS).replaceAll("/+$", "");
-        tokenFile = Path.of(Settings.needed(settings, VAULT_TOKEN_FILE));
+        address = Settings.require(settings, VAULT_ADDRESS).replaceAll("/+$", "");
+        tokenFile = Path.of(Settings.require(settings, VAULT_TOKEN_FILE));
         namespace = settings.getOrDefault(VAULT_NAMESPACE, "");
         HttpClient.Builder builder =
                 HttpClient.newBuilder()
@@ -60,83 +61,92 @@ final class VaultServer {
     }
 
     /**
-     * @param what is asked, for messages.
-     * @return an answer for which the token was good enough, by a server that serves.
+     * Sends a POST request.
+     *
+     * @param description names the request in error messages.
+     * @return the response, unless it rejects the token or shows that the server is unavailable.
      */
-    HttpResponse<String> post(String path, String body, String what) throws NotServed {
-        Question question = new Question(what);
-        if (!question.token.equals(known.text) || known.isOver()) { // an agent may have renewed it
+    HttpResponse<String> post(String path, String body, String description) throws NotServed {
+        Question question = new Question(description);
+        if (!question.token.equals(lastToken.text)
+                || lastToken.isExpired()) { // an agent may have renewed it
             question.isTokenAlive();
         }
-        HttpResponse<String> answer =
+        HttpResponse<String> response =
                 question.send(
                         question.request(path)
                                 .header("Content-Type", "application/json")
                                 .POST(HttpRequest.BodyPublishers.ofString(body, US_ASCII)));
-        if (answer.statusCode() == 403) {
-            throw question.refusal();
+        if (response.statusCode() == 403) {
+            throw question.explainForbidden();
         }
-        return answer;
+        return response;
     }
 
-    /** A token, and when it runs out by the JVM's clock: null when it does not, or nobody said. */
+    /**
+     * A token and its expiry by {@code System.nanoTime}: null if it never expires or that is
+     * unknown.
+     */
     private static final class Token {
         final String text;
-        private final Long end;
+        private final Long expiresAt;
 
-        Token(String text, Long end) {
+        Token(String text, Long expiresAt) {
             this.text = text;
-            this.end = end;
+            this.expiresAt = expiresAt;
         }
 
-        boolean isOver() {
-            return end != null && System.nanoTime() - end > 0;
+        boolean isExpired() {
+            return expiresAt != null && System.nanoTime() - expiresAt > 0;
         }
     }
 
-    /** All that is sent for one answer: with one token, and within one timeout. */
+    /** The HTTP requests for one operation, which share one token and one timeout. */
     private final class Question {
         final String token;
-        private final String what;
-        private final long end = System.nanoTime() + timeout.toNanos();
+        private final String description;
+        private final long deadline = System.nanoTime() + timeout.toNanos();
 
-        Question(String what) throws NotServed {
-            this.what = what;
+        Question(String description) throws NotServed {
+            this.description = description;
             try {
                 token = new String(SecretFile.read(tokenFile, "Vault token"), US_ASCII).strip();
             } catch (ConfigException e) {
                 throw new NotServed(Meaning.AWAY, e.getMessage());
             }
-            if (!token.matches("[!-~]+")) { // an exception of the client's would show it
-                throw away(
+            if (!token.matches("[!-~]+")) { // HttpClient's exception would quote the token
+                throw unavailable(
                         "%s = %s: the file must hold one line with the token",
-                        VAULT_TOKEN_FILE,
-                        tokenFile);
+                        VAULT_TOKEN_FILE, tokenFile);
             }
         }
 
-        /** Vault says when a token runs out, as long as it lives and may ask that. */
+        /**
+         * Looks up the token and caches its expiry. That succeeds only while the token is valid and
+         * may look itself up.
+         */
         boolean isTokenAlive() throws NotServed {
             long now = System.nanoTime();
-            HttpResponse<String> answer = send(request("auth/token/lookup-self").GET());
-            boolean isAlive = answer.statusCode() == 200;
-            if (isAlive || !token.equals(known.text)) {
-                Matcher left = SECONDS.matcher(answer.body());
-                boolean ends = isAlive && EXPIRES.matcher(answer.body()).find() && left.find();
-                // Vault tells whole seconds, which can be more than the token has left.
-                long seconds = ends ? Long.parseLong(left.group(1)) - 1 : 0;
-                known = new Token(token, ends ? now + TimeUnit.SECONDS.toNanos(seconds) : null);
+            HttpResponse<String> response = send(request("auth/token/lookup-self").GET());
+            boolean isAlive = response.statusCode() == 200;
+            if (isAlive || !token.equals(lastToken.text)) {
+                Matcher ttl = TTL.matcher(response.body());
+                boolean expires = isAlive && EXPIRES.matcher(response.body()).find() && ttl.find();
+                // Vault reports whole seconds, which can be more than the token has left.
+                long seconds = expires ? Long.parseLong(ttl.group(1)) - 1 : 0;
+                lastToken =
+                        new Token(token, expires ? now + TimeUnit.SECONDS.toNanos(seconds) : null);
             }
             return isAlive;
         }
 
-        /** What it means that Vault forbids what was asked. */
-        NotServed refusal() throws NotServed {
+        /** Returns the error for an HTTP 403, after finding out whether the token has expired. */
+        NotServed explainForbidden() throws NotServed {
             if (isTokenAlive()) {
                 return denied("the token's policy lacks this path, or there is no such key");
             }
-            if (known.isOver()) {
-                return away("the token has expired: renew %s", VAULT_TOKEN_FILE);
+            if (lastToken.isExpired()) {
+                return unavailable("the token has expired: renew %s", VAULT_TOKEN_FILE);
             }
             return denied(
                     "the token was revoked or is wrong, or its policy lacks this path: check %s",
@@ -152,59 +162,62 @@ final class VaultServer {
         }
 
         HttpResponse<String> send(HttpRequest.Builder request) throws NotServed {
-            CompletableFuture<HttpResponse<String>> coming =
+            CompletableFuture<HttpResponse<String>> future =
                     client.sendAsync(request.build(), HttpResponse.BodyHandlers.ofString(US_ASCII));
             try {
-                // A request's own timeout ends when the first bytes of its answer are there.
-                HttpResponse<String> answer =
-                        coming.get(end - System.nanoTime(), TimeUnit.NANOSECONDS);
-                checkServes(answer.statusCode(), answer.body());
-                return answer;
+                // HttpRequest's own timeout covers only the time until the response begins.
+                HttpResponse<String> response =
+                        future.get(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
+                checkAvailable(response.statusCode(), response.body());
+                return response;
             } catch (InterruptedException e) {
                 Thread.currentThread().interrupt();
-                throw away("interrupted");
+                throw unavailable("interrupted");
             } catch (ExecutionException e) {
-                throw away(
+                throw unavailable(
                         "no answer (%s): check %s",
                         e.getCause().getClass().getSimpleName(),
                         e.getCause() instanceof SSLException
                                 ? VAULT_CA_FILE
                                 : "the network and " + VAULT_ADDRESS);
             } catch (TimeoutException e) {
-                throw away("no answer in time: check the network and %s", VAULT_ADDRESS);
+                throw unavailable("no answer in time: check the network and %s", VAULT_ADDRESS);
             } finally {
-                coming.cancel(true);
+                future.cancel(true);
             }
         }
 
-        private void checkServes(int status, String answer) throws NotServed {
+        private void checkAvailable(int status, String body) throws NotServed {
             if (status == 503) {
-                throw away("Vault is sealed or down: unseal it (HTTP 503)");
+                throw unavailable("Vault is sealed or down: unseal it (HTTP 503)");
             }
-            if (answer.contains("node not active")) {
-                throw away("this Vault node is a standby, and there is no active node: start one");
+            if (body.contains("node not active")) {
+                throw unavailable(
+                        "this Vault node is a standby, and there is no active node: start one");
             }
             if (status >= 300 && status < 400) {
-                throw away(
+                throw unavailable(
                         "Vault answered with a redirect (HTTP %d), which is not followed: set %s "
                                 + "to the active node or a load balancer",
                         status, VAULT_ADDRESS);
             }
             if (status == 429 || status >= 500) {
-                throw away("Vault is temporarily unavailable (HTTP %d)", status);
+                throw unavailable("Vault is temporarily unavailable (HTTP %d)", status);
             }
-            if (status != 200 && !answer.contains("\"errors\"")) {
-                throw away("the response is not from Vault: check %s", VAULT_ADDRESS);
+            if (status != 200 && !body.contains("\"errors\"")) {
+                throw unavailable("the response is not from Vault: check %s", VAULT_ADDRESS);
             }
         }
 
-        private NotServed away(String why, Object... parts) {
-            return new NotServed(Meaning.AWAY, what + ": " + String.format(why, parts));
-        }
-
-        private NotServed denied(String why, Object... parts) {
+        private NotServed unavailable(String format, Object... arguments) {
             return new NotServed(
-                    Meaning.DENIED, what + ": Vault denies access: " + String.format(why, parts));
+                    Meaning.AWAY, description + ": " + String.format(format, arguments));
+        }
+
+        private NotServed denied(String format, Object... arguments) {
+            return new NotServed(
+                    Meaning.DENIED,
+                    description + ": Vault denies access: " + String.format(format, arguments));
         }
     }
 }

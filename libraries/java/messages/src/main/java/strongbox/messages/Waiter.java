@@ -5,13 +5,11 @@ import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.concurrent.TimeUnit;
 
-/**
- * One who may have to wait for a key service: until it is closed, interrupted or the process ends.
- */
+/** A client's wait for a key service, which ends early on close, interrupt or JVM shutdown. */
 final class Waiter {
     private static final Set<Waiter> ALL = Collections.newSetFromMap(new WeakHashMap<>());
-    private static boolean watches;
-    private static boolean ends;
+    private static boolean hasShutdownHook;
+    private static boolean isShuttingDown;
 
     private boolean closed;
 
@@ -21,15 +19,19 @@ final class Waiter {
     }
 
     /**
-     * @throws StoppedError
+     * Waits for {@code time} nanoseconds.
+     *
+     * @throws StoppedError when the wait ends early.
      */
     void pause(long time) {
-        watch(this);
-        long end = System.nanoTime() + time;
+        closeAtShutdown(this);
+        long deadline = System.nanoTime() + time;
         synchronized (this) {
-            for (long left = time; left > 0 && !closed; left = end - System.nanoTime()) {
+            for (long remaining = time;
+                    remaining > 0 && !closed;
+                    remaining = deadline - System.nanoTime()) {
                 try {
-                    TimeUnit.NANOSECONDS.timedWait(this, left);
+                    TimeUnit.NANOSECONDS.timedWait(this, remaining);
                 } catch (InterruptedException e) {
                     Thread.currentThread().interrupt();
                     throw new StoppedError(
@@ -42,28 +44,31 @@ final class Waiter {
         }
     }
 
-    /** An application that closes its consumer when the process ends would hang without this. */
-    private static void watch(Waiter waiter) {
+    /**
+     * Registers the waiter to be closed at JVM shutdown. An application that closes its consumer at
+     * shutdown would hang without this.
+     */
+    private static void closeAtShutdown(Waiter waiter) {
         synchronized (ALL) {
-            if (!watches) {
-                watches = true;
+            if (!hasShutdownHook) {
+                hasShutdownHook = true;
                 try {
-                    Runtime.getRuntime().addShutdownHook(new Thread(Waiter::end));
+                    Runtime.getRuntime().addShutdownHook(new Thread(Waiter::closeAll));
                 } catch (IllegalStateException e) {
-                    ends = true;
+                    isShuttingDown = true;
                 }
             }
             ALL.add(waiter);
-            if (!ends) {
+            if (!isShuttingDown) {
                 return;
             }
         }
         waiter.close();
     }
 
-    private static void end() {
+    private static void closeAll() {
         synchronized (ALL) {
-            ends = true;
+            isShuttingDown = true;
             ALL.forEach(Waiter::close);
         }
     }

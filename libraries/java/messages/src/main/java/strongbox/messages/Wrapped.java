@@ -3,26 +3,28 @@ package strongbox.messages;
 import java.util.Map;
 import org.apache.kafka.common.config.ConfigException;
 
-/** The class that a serializer, deserializer or converter of ours wraps. */
+/** Instantiates the inner serializer, deserializer or converter that an encrypting one wraps. */
 final class Wrapped {
     private Wrapped() {}
 
     /**
-     * @param setting its name or class stands there.
-     * @param otherwise the class when the setting is left out; null when it must not be.
+     * Returns a new instance of the class that a setting names.
+     *
+     * @param setting the property whose value is the class or its name.
+     * @param fallback the class if the setting is absent; null if the setting is required.
      */
-    static <T> T make(
-            Map<String, ?> properties, String setting, Class<T> type, Class<?> otherwise) {
+    static <T> T instantiate(
+            Map<String, ?> properties, String setting, Class<T> type, Class<?> fallback) {
         Object value = properties.get(setting);
-        if (value == null && otherwise == null) {
+        if (value == null && fallback == null) {
             throw new ConfigException(
                     setting
                             + " is missing: set it to the class that converts messages to and from "
                             + "bytes");
         }
         try {
-            Class<?> found = value == null ? otherwise : classOf(value);
-            return type.cast(found.getDeclaredConstructor().newInstance());
+            Class<?> innerClass = value == null ? fallback : classOf(value);
+            return type.cast(innerClass.getDeclaredConstructor().newInstance());
         } catch (ReflectiveOperationException | ClassCastException | LinkageError e) {
             throw new ConfigException(
                     setting
@@ -39,18 +41,21 @@ final class Wrapped {
             return (Class<?>) value;
         }
         String name = value.toString().strip();
-        ClassLoader ofApplication = Thread.currentThread().getContextClassLoader();
-        if (ofApplication != null) {
+        ClassLoader contextLoader = Thread.currentThread().getContextClassLoader();
+        if (contextLoader != null) {
             try {
-                return Class.forName(name, true, ofApplication);
+                return Class.forName(name, true, contextLoader);
             } catch (ClassNotFoundException e) {
-                // Beside us then.
+                // Fall back to this library's class loader.
             }
         }
         return Class.forName(name);
     }
 
-    /** Record keys decide partitions and compaction, which ciphertext would break. */
+    /**
+     * Rejects use for record keys: they decide partitioning and compaction, which ciphertext would
+     * break.
+     */
     static void refuseKeys(boolean isKey) {
         if (isKey) {
             throw new ConfigException(

@@ -13,11 +13,11 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import strongbox.messages.custody.Custodian;
 
-/** Encrypts messages for their topics. Safe for threads. */
+/** Encrypts messages with the keys of their topics. Thread-safe. */
 public final class Writer {
     private static final Logger LOG = LoggerFactory.getLogger(Writer.class);
     private static final Shared<Writer> SHARED = new Shared<>(Writer::new);
-    private static final long LONGEST_WAIT = 30 * Clock.SECOND;
+    private static final long MAX_RETRY_DELAY = 30 * Clock.SECOND;
 
     private final Settings settings;
     private final Clock clock;
@@ -28,11 +28,11 @@ public final class Writer {
     private final Map<String, Outlet> outlets = new ConcurrentHashMap<>();
 
     /**
-     * The writer with these settings; one is shared by all of the process.
+     * Returns the writer for these settings. The whole process shares it.
      *
      * @param properties see docs/messages.md; those that do not begin with {@code strongbox.} are
-     *     another's.
-     * @throws ConfigException
+     *     ignored.
+     * @throws ConfigException when a setting is missing or invalid.
      */
     public static Writer of(Map<?, ?> properties) {
         return SHARED.of(properties);
@@ -44,33 +44,36 @@ public final class Writer {
     }
 
     private Writer(Settings settings) {
-        this(settings, Custodians.make(settings, used(settings), false), new Clock());
+        this(settings, Custodians.create(settings, keysForWriting(settings), false), new Clock());
     }
 
     Writer(Settings settings, Map<String, Custodian> custodians, Clock clock) {
         this.settings = settings;
         this.custodians = custodians;
         this.clock = clock;
-        name = Settings.named(settings.all, WRITER);
-        signer = SigningKeys.privateKey(Path.of(Settings.needed(settings.all, WRITER_KEY_FILE)));
+        name = Settings.requireName(settings.all, WRITER);
+        signer = SigningKeys.privateKey(Path.of(Settings.require(settings.all, WRITER_KEY_FILE)));
         joinHash = new JoinHash(settings);
     }
 
-    private static List<KeyName> used(Settings settings) {
+    private static List<KeyName> keysForWriting(Settings settings) {
         return settings.keys.topics().stream()
                 .flatMap(topic -> settings.keys.of(topic).stream().limit(1))
                 .filter(key -> mayWrite(key, settings))
                 .collect(Collectors.toList());
     }
 
-    /** Whoever only reads a topic has no recipients for it. */
+    /**
+     * Whether the settings allow writing with this key. A client that only reads a topic has no age
+     * recipients for it.
+     */
     private static boolean mayWrite(KeyName key, Settings settings) {
         return !key.scheme.equals("age") || settings.all.containsKey(AGE_RECIPIENTS + key.id);
     }
 
     /**
-     * A record's value for this topic. Null, which deletes on compacted topics, stays null. The
-     * first message of a topic waits for its key service.
+     * Returns the encrypted value for a message. Null, a tombstone, stays null. The first message
+     * of a topic waits for its key service.
      *
      * @throws NoKeyException when there is no key to encrypt with; nothing was sent.
      * @throws ConfigException for a topic without {@code strongbox.keys}.
@@ -79,20 +82,20 @@ public final class Writer {
         if (message == null) {
             return null;
         }
-        if (JoinHash.isMeant(topic, settings)) {
-            return joinHash.of(message);
+        if (JoinHash.isHashTopic(topic, settings)) {
+            return joinHash.hash(message);
         }
         return outlet(topic).encrypt(message);
     }
 
     /**
-     * The same, but waits until there is a key: for Kafka Streams and Connect, whose handlers would
-     * skip the record.
+     * Encrypts a message, waiting until there is a key: for Kafka Streams and Connect, whose error
+     * handlers would skip the record.
      *
      * @throws StoppedError when the wait ended, or this topic has no settings.
      */
     byte[] encrypt(byte[] message, String topic, Waiter waiter) {
-        for (long delay = Clock.SECOND; ; delay = Math.min(2 * delay, LONGEST_WAIT)) {
+        for (long delay = Clock.SECOND; ; delay = Math.min(2 * delay, MAX_RETRY_DELAY)) {
             try {
                 return encrypt(message, topic);
             } catch (NoKeyException e) {
@@ -100,7 +103,7 @@ public final class Writer {
             } catch (ConfigException e) {
                 throw new StoppedError(e.getMessage());
             }
-            clock.pause(waiter, Clock.part(delay, 0.5, 1));
+            clock.pause(waiter, Clock.jitter(delay, 0.5, 1));
         }
     }
 
@@ -113,19 +116,20 @@ public final class Writer {
         Declaration declared = new Declaration(settings, topic);
         List<KeyName> keys = declared.keys;
         if (keys.isEmpty() || !mayWrite(keys.get(0), settings)) {
-            String why =
+            String problem =
                     keys.isEmpty()
                             ? declared.whyNotWritten()
                             : AGE_RECIPIENTS + keys.get(0).id + " is missing";
-            throw new ConfigException(why + ": the record was not sent, as it cannot be encrypted");
+            throw new ConfigException(
+                    problem + ": the record was not sent, as it cannot be encrypted");
         }
-        Outlet.Written written = new Outlet.Written();
-        written.domain = settings.domain;
-        written.topic = topic;
-        written.writer = name;
-        written.signer = signer;
-        written.key = keys.get(0);
-        written.custodian = custodians.get(written.key.scheme);
-        return new Outlet(written, clock);
+        Outlet.Written config = new Outlet.Written();
+        config.domain = settings.domain;
+        config.topic = topic;
+        config.writer = name;
+        config.signer = signer;
+        config.key = keys.get(0);
+        config.custodian = custodians.get(config.key.scheme);
+        return new Outlet(config, clock);
     }
 }

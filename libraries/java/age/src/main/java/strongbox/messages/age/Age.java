@@ -18,11 +18,13 @@ import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
 /**
- * Custody {@code age}: writers have public recipients, readers identities. No service is asked. One
- * thread at a time, as Jagged does not say whether more may use its keys.
+ * The key provider {@code age}: writers wrap data keys to public recipients, and readers unwrap
+ * them with identities. It needs no key service.
+ *
+ * <p>Calls are synchronized, as Jagged does not document its keys as thread-safe.
  */
 final class Age implements Custodian {
-    /** Whoever may read. */
+    /** The public keys of the readers of one age key. */
     static final class Recipients {
         final String version;
         final List<byte[]> publicKeys;
@@ -32,11 +34,11 @@ final class Age implements Custodian {
             this.publicKeys = publicKeys;
         }
 
-        /** Tells sets of recipients apart, in any order and however often each is listed. */
+        /** Returns a hash of the set of recipients, regardless of order and duplicates. */
         private static String version(List<String> texts) {
-            byte[] all = String.join("\n", new TreeSet<>(texts)).getBytes(US_ASCII);
+            byte[] joined = String.join("\n", new TreeSet<>(texts)).getBytes(US_ASCII);
             try {
-                byte[] hash = MessageDigest.getInstance("SHA-256").digest(all);
+                byte[] hash = MessageDigest.getInstance("SHA-256").digest(joined);
                 return String.format("%064x", new BigInteger(1, hash)).substring(0, 16);
             } catch (GeneralSecurityException e) {
                 throw new IllegalStateException(
@@ -67,23 +69,24 @@ final class Age implements Custodian {
 
     @Override
     public synchronized byte[] unwrap(WrappedKey key) throws NotServed {
-        String what = "age key " + key.keyId + " (" + key.version + ")";
+        String description = "age key " + key.keyId + " (" + key.version + ")";
         try {
             return AgeFile.open(key.wrapped, identities);
         } catch (GeneralSecurityException | IOException | RuntimeException e) {
-            if (!AgeFile.works()) {
-                throw new NotServed(NotServed.Meaning.AWAY, what + ": " + AgeFile.LACKING);
+            if (!AgeFile.isSupported()) {
+                throw new NotServed(
+                        NotServed.Meaning.AWAY, description + ": " + AgeFile.UNSUPPORTED_JVM);
             }
             if (e instanceof UnsupportedRecipientStanzaException) {
                 throw new NotServed(
                         NotServed.Meaning.DENIED,
-                        what
+                        description
                                 + ": no identity matches the recipients of the data key: add the "
                                 + "identity of one of them to strongbox.age.identity.file and "
                                 + "restart");
             }
             throw new NotServed(
-                    NotServed.Meaning.CLOSED, what + ": the wrapped data key is damaged");
+                    NotServed.Meaning.CLOSED, description + ": the wrapped data key is damaged");
         }
     }
 }

@@ -14,7 +14,7 @@ import org.apache.kafka.common.config.ConfigException;
 import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.SecretFile;
 
-/** Reads the recipients of writers, and the identities of readers. */
+/** Creates the {@code age} key provider from a writer's recipients or a reader's identities. */
 public final class AgeProvider implements Custodian.Provider {
     private static final String RECIPIENTS = "strongbox.age.recipients.";
     private static final String IDENTITY_FILE = "strongbox.age.identity.file";
@@ -26,32 +26,34 @@ public final class AgeProvider implements Custodian.Provider {
 
     @Override
     public Custodian custodian(Map<String, String> settings, boolean reading) {
-        if (!AgeFile.works()) {
-            throw new ConfigException(AgeFile.LACKING);
+        if (!AgeFile.isSupported()) {
+            throw new ConfigException(AgeFile.UNSUPPORTED_JVM);
         }
         return reading
-                ? new Age(Map.of(), identities(settings.get(IDENTITY_FILE)))
-                : new Age(recipients(settings), List.of());
+                ? new Age(Map.of(), readIdentities(settings.get(IDENTITY_FILE)))
+                : new Age(readRecipients(settings), List.of());
     }
 
-    private static Map<String, Age.Recipients> recipients(Map<String, String> settings) {
-        Map<String, Age.Recipients> found = new HashMap<>();
+    private static Map<String, Age.Recipients> readRecipients(Map<String, String> settings) {
+        Map<String, Age.Recipients> byKeyId = new HashMap<>();
         settings.forEach(
                 (setting, value) -> {
                     if (setting.startsWith(RECIPIENTS)) {
-                        found.put(setting.substring(RECIPIENTS.length()), of(setting, value));
+                        byKeyId.put(
+                                setting.substring(RECIPIENTS.length()),
+                                parseRecipients(setting, value));
                     }
                 });
-        return found;
+        return byKeyId;
     }
 
-    private static Age.Recipients of(String setting, String value) {
+    private static Age.Recipients parseRecipients(String setting, String value) {
         List<String> texts = new ArrayList<>();
         List<byte[]> publicKeys = new ArrayList<>();
         for (String item : value.split(",", -1)) {
             String text = item.strip();
             try {
-                publicKeys.add(X25519.ofRecipient(text));
+                publicKeys.add(X25519.parseRecipient(text));
             } catch (GeneralSecurityException | IllegalArgumentException e) {
                 throw new ConfigException(
                         setting
@@ -63,31 +65,31 @@ public final class AgeProvider implements Custodian.Provider {
         return new Age.Recipients(texts, publicKeys);
     }
 
-    private static List<RecipientStanzaReader> identities(String file) {
+    private static List<RecipientStanzaReader> readIdentities(String file) {
         if (file == null) {
             throw new ConfigException(
                     IDENTITY_FILE + " is missing: a reader needs it for topics with an age key");
         }
-        List<RecipientStanzaReader> found = new ArrayList<>();
+        List<RecipientStanzaReader> identities = new ArrayList<>();
         String text = new String(SecretFile.read(Path.of(file), "age identity"), US_ASCII);
         try {
             for (String line : text.split("\\R")) {
                 String identity = line.strip();
                 if (!identity.isEmpty() && !identity.startsWith("#")) {
-                    found.add(
+                    identities.add(
                             X25519RecipientStanzaReaderFactory.newRecipientStanzaReader(identity));
                 }
             }
         } catch (GeneralSecurityException | IllegalArgumentException e) {
-            found.clear(); // its text could show the line
+            identities.clear(); // the exception's message could quote the secret line
         }
-        if (found.isEmpty()) {
+        if (identities.isEmpty()) {
             throw new ConfigException(
                     "age identity "
                             + file
                             + " is not valid: it must contain only AGE-SECRET-KEY-1… lines and "
                             + "comments (#)");
         }
-        return found;
+        return identities;
     }
 }

@@ -11,72 +11,78 @@ import java.util.NoSuchElementException;
 import java.util.regex.Pattern;
 
 /**
- * Tells a damaged age file from a well-formed one, without any identity.
+ * Checks that an age file is well-formed, without any identity.
  *
- * <p>Libraries for age differ in what they call damaged and what they call another recipient's. A
- * reader refuses the first and waits for the second, so docs/message-format.md has the rule.
+ * <p>Libraries for age differ in which files they report as damaged and which as meant for another
+ * recipient. A reader refuses the former and waits on the latter, so docs/message-format.md defines
+ * the rule.
  */
 final class AgeSyntax {
-    private static final int PAYLOAD = 64; // bytes: a nonce, the data key and a tag
+    private static final int PAYLOAD_BYTES = 64; // bytes: a nonce, the data key and a tag
     private static final Pattern ARGUMENT = Pattern.compile("[!-~]+");
     private static final int COLUMNS = 64;
-    private static final int KEY = 32; // bytes of a share, of a wrapped file key and of the MAC
+    private static final int KEY_BYTES =
+            32; // bytes of a share, of a wrapped file key and of the MAC
 
     private AgeSyntax() {}
 
     /**
-     * Whether this can be a data key that was wrapped to some recipients.
+     * Whether the file has the form of a data key that was wrapped to some recipients.
      *
      * @throws GeneralSecurityException for a share of low order, or when Java lacks X25519.
      */
     static boolean isWellFormed(byte[] file) throws GeneralSecurityException {
-        String header = new String(file, 0, Math.max(file.length - PAYLOAD, 0), ISO_8859_1);
+        String header = new String(file, 0, Math.max(file.length - PAYLOAD_BYTES, 0), ISO_8859_1);
         List<String> lines = Arrays.asList(header.split("\n", -1));
-        int mac = lines.size() - 2;
-        if (mac < 2
+        int macLine = lines.size() - 2;
+        if (macLine < 2
                 || !lines.get(0).equals(AgeFile.VERSION)
-                || !lines.get(mac).startsWith("--- ")
-                || !lines.get(mac + 1).isEmpty()) {
+                || !lines.get(macLine).startsWith("--- ")
+                || !lines.get(macLine + 1).isEmpty()) {
             return false;
         }
         try {
-            for (Iterator<String> rest = lines.subList(1, mac).iterator(); rest.hasNext(); ) {
-                String[] words = rest.next().split(" ", -1);
+            for (Iterator<String> rest = lines.subList(1, macLine).iterator(); rest.hasNext(); ) {
+                String[] fields = rest.next().split(" ", -1);
                 StringBuilder body = new StringBuilder();
                 String line;
                 do {
                     line = rest.next();
                     body.append(line);
                 } while (line.length() == COLUMNS);
-                if (line.length() > COLUMNS || !isStanza(words, decode(body.toString()))) {
+                if (line.length() > COLUMNS || !isStanza(fields, decode(body.toString()))) {
                     return false;
                 }
             }
-            return decode(lines.get(mac).substring(4)).length == KEY;
+            return decode(lines.get(macLine).substring(4)).length == KEY_BYTES;
         } catch (NoSuchElementException | IllegalArgumentException e) {
             return false;
         }
     }
 
-    private static boolean isStanza(String[] words, byte[] body) throws GeneralSecurityException {
-        if (words.length < 2
-                || !words[0].equals("->")
-                || !Arrays.stream(words).allMatch(ARGUMENT.asMatchPredicate())) {
+    private static boolean isStanza(String[] fields, byte[] body) throws GeneralSecurityException {
+        if (fields.length < 2
+                || !fields[0].equals("->")
+                || !Arrays.stream(fields).allMatch(ARGUMENT.asMatchPredicate())) {
             return false;
         }
-        if (!words[1].equals("X25519")) {
-            return !words[1].equals("scrypt");
+        if (!fields[1].equals("X25519")) {
+            return !fields[1].equals("scrypt");
         }
-        if (words.length != 3 || body.length != KEY || decode(words[2]).length != KEY) {
+        if (fields.length != 3
+                || body.length != KEY_BYTES
+                || decode(fields[2]).length != KEY_BYTES) {
             return false;
         }
         // With a point of low order the exchange fails, whatever the private key is.
-        X25519.sharedSecret(new byte[KEY], decode(words[2]));
+        X25519.sharedSecret(new byte[KEY_BYTES], decode(fields[2]));
         return true;
     }
 
     /**
-     * @throws IllegalArgumentException unless it is canonical base64 without padding.
+     * Decodes base64.
+     *
+     * @throws IllegalArgumentException unless the text is canonical and has no padding.
      */
     private static byte[] decode(String text) {
         byte[] data = Base64.getDecoder().decode(text);

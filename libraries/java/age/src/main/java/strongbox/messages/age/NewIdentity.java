@@ -9,7 +9,7 @@ import java.security.GeneralSecurityException;
 import strongbox.messages.custody.NewSecretFile;
 import strongbox.messages.custody.SystemRandom;
 
-/** Makes a reader's identity. */
+/** Command-line tool that creates a reader's age identity. */
 public final class NewIdentity {
     private NewIdentity() {}
 
@@ -21,8 +21,8 @@ public final class NewIdentity {
                             + "age identity");
             return;
         }
-        if (!AgeFile.works()) {
-            fail(AgeFile.LACKING);
+        if (!AgeFile.isSupported()) {
+            fail(AgeFile.UNSUPPORTED_JVM);
             return;
         }
         try {
@@ -45,8 +45,8 @@ public final class NewIdentity {
         return recipient;
     }
 
-    private static void fail(String why) {
-        System.err.println(why);
+    private static void fail(String message) {
+        System.err.println(message);
         System.exit(1);
     }
 }

@@ -12,7 +12,7 @@ import java.security.spec.XECPublicKeySpec;
 import java.util.Arrays;
 import javax.crypto.KeyAgreement;
 
-/** The JDK's X25519, on keys as age writes them: 32 bytes, or Bech32. */
+/** X25519 operations of the JDK, on keys in age's encodings: 32 bytes, or Bech32. */
 final class X25519 {
     static final int LENGTH = 32;
     private static final String RECIPIENT = "age";
@@ -21,13 +21,15 @@ final class X25519 {
     private X25519() {}
 
     /**
+     * Returns the result of the key agreement.
+     *
      * @throws InvalidKeyException when the public key is a point of low order.
      */
     static byte[] sharedSecret(byte[] privateKey, byte[] publicKey)
             throws GeneralSecurityException {
         byte[] bigEndian = new byte[LENGTH];
-        for (int at = 0; at < LENGTH; at++) {
-            bigEndian[at] = publicKey[LENGTH - 1 - at];
+        for (int index = 0; index < LENGTH; index++) {
+            bigEndian[index] = publicKey[LENGTH - 1 - index];
         }
         BigInteger u = new BigInteger(1, bigEndian).clearBit(255); // as RFC 7748 asks
         NamedParameterSpec curve = NamedParameterSpec.X25519;
@@ -42,8 +44,8 @@ final class X25519 {
         return sharedSecret(privateKey, BASE_POINT);
     }
 
-    /** The public key in {@code age1…}. */
-    static byte[] ofRecipient(String text) throws InvalidKeyException {
+    /** Returns the public key that a recipient ({@code age1…}) encodes. */
+    static byte[] parseRecipient(String text) throws InvalidKeyException {
         Bech32Address address = Bech32.getDecoder().decode(text);
         if (!RECIPIENT.contentEquals(address.getHumanReadablePart())
                 || address.getData().length != LENGTH) {

@@ -2,22 +2,31 @@ package strongbox.messages.custody;
 
 import java.util.Map;
 
-/** Makes and opens data keys. Each call may ask a service, for some seconds, from any thread. */
+/**
+ * A key provider, which creates and unwraps data keys. Each call may come from any thread, and may
+ * wait some seconds for a key service.
+ */
 public interface Custodian {
     DataKey newKey(String keyId, String domain, String topic) throws NotServed;
 
-    /** Called only for a key id that the settings accept, in a head that its writer signed. */
+    /**
+     * Returns the plaintext of a data key. Called only for a key ID that the settings accept, from
+     * a head with a valid signature.
+     */
     byte[] unwrap(WrappedKey key) throws NotServed;
 
-    /** Makes custodians of one scheme. Found by {@link java.util.ServiceLoader}. */
+    /** Creates the key providers of one scheme. Found by {@link java.util.ServiceLoader}. */
     interface Provider {
-        /** As it stands in a record's head. */
+        /** Returns the scheme's name, as stored in a record's head. */
         String scheme();
 
         /**
-         * @param settings all that begin with {@code strongbox.}
-         * @param reading whether it shall open data keys, not make them.
-         * @throws org.apache.kafka.common.config.ConfigException when one is missing or wrong.
+         * Creates a key provider.
+         *
+         * @param settings all properties that begin with {@code strongbox.}
+         * @param reading whether it will unwrap data keys rather than create them.
+         * @throws org.apache.kafka.common.config.ConfigException when a setting is missing or
+         *     invalid.
          */
         Custodian custodian(Map<String, String> settings, boolean reading);
     }

@@ -1,6 +1,6 @@
 package strongbox.messages.custody;
 
-/** A new data key, open and wrapped. */
+/** A new data key, in plaintext ({@code open}) and wrapped. */
 public final class DataKey {
     public static final int LENGTH = 32;
 
@@ -9,7 +9,9 @@ public final class DataKey {
     public final byte[] wrapped;
 
     /**
-     * @param version of the key that wraps it; may be empty.
+     * Holds both forms of a data key.
+     *
+     * @param version the version of the wrapping key; may be empty.
      */
     public DataKey(byte[] open, String version, byte[] wrapped) {
         this.open = open;

@@ -11,6 +11,8 @@ public final class NewSecretFile {
     private NewSecretFile() {}
 
     /**
+     * Creates the file with this content.
+     *
      * @throws IOException when the file exists or cannot be written.
      */
     public static void create(Path path, byte[] data) throws IOException {

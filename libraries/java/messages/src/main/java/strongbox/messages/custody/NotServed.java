@@ -2,30 +2,38 @@ package strongbox.messages.custody;
 
 import java.util.concurrent.TimeUnit;
 
-/** A key service gave no data key; one line with what to do, never the service's own text. */
+/**
+ * Thrown when a key service returns no data key. The message is one line that says what to do, and
+ * never quotes the service.
+ */
 public final class NotServed extends Exception {
     private static final long VISIBLE_WITHIN = TimeUnit.MINUTES.toNanos(5);
     // A consumer that waits for 5 minutes, Kafka's max.poll.interval.ms, leaves its group.
-    private static final long IN_A_POLL = TimeUnit.MINUTES.toNanos(3);
-    private static final long EVER = Long.MAX_VALUE;
+    private static final long WITHIN_POLL_INTERVAL = TimeUnit.MINUTES.toNanos(3);
+    private static final long FOREVER = Long.MAX_VALUE;
 
-    /** What its answer means. */
+    /** The kind of failure, which decides how long readers wait and writers continue. */
     public enum Meaning {
-        /** It did not answer, cannot serve now, or takes no credentials. */
-        AWAY(EVER, EVER),
+        /** The service did not answer, is temporarily unavailable, or accepts no credentials. */
+        AWAY(FOREVER, FOREVER),
         /**
-         * It does not let us use this key, or knows no such key or version. A wrong policy,
-         * namespace or endpoint says the same: no fault of a record, so readers never skip it.
+         * The service denies access to the key, or knows no such key or version. A wrong policy,
+         * namespace or endpoint looks the same, so the record is not at fault and readers never
+         * skip it.
          */
-        DENIED(EVER, VISIBLE_WITHIN),
-        /** Someone decided that the key, or this version, is not to be used, and may undo that. */
-        DISABLED(IN_A_POLL, 0),
-        /** The key does not open this: it was not made by it, or for something else. */
+        DENIED(FOREVER, VISIBLE_WITHIN),
+        /** The key or this version was disabled on purpose, which may be undone. */
+        DISABLED(WITHIN_POLL_INTERVAL, 0),
+        /**
+         * The key cannot unwrap this data key, which was wrapped by another key or for another
+         * context.
+         */
         CLOSED(0, 0);
 
-        /** For how many nanoseconds the service has to say the same until it is believed. */
+        /** How many nanoseconds the failure must persist before a reader refuses the record. */
         public final long readerWaits;
 
+        /** How many nanoseconds the failure must persist before a writer ends its session. */
         public final long writerGoesOn;
 
         Meaning(long readerWaits, long writerGoesOn) {

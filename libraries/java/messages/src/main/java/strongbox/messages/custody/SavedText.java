@@ -5,21 +5,21 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.util.Arrays;
 
-/** Files as people save them: some editors begin with a byte-order mark, or write UTF-16. */
+/** Normalizes text files to UTF-8: some editors add a byte-order mark, or write UTF-16. */
 public final class SavedText {
     private SavedText() {}
 
-    /** The same text in UTF-8 without a mark. */
+    /** Returns the text in UTF-8 without a byte-order mark. */
     public static byte[] utf8(byte[] data) {
-        if (begins(data, 0xFF, 0xFE) || begins(data, 0xFE, 0xFF)) {
+        if (startsWith(data, 0xFF, 0xFE) || startsWith(data, 0xFE, 0xFF)) {
             return new String(data, UTF_16).getBytes(UTF_8);
         }
-        return begins(data, 0xEF, 0xBB, 0xBF) ? Arrays.copyOfRange(data, 3, data.length) : data;
+        return startsWith(data, 0xEF, 0xBB, 0xBF) ? Arrays.copyOfRange(data, 3, data.length) : data;
     }
 
-    private static boolean begins(byte[] data, int... mark) {
-        for (int at = 0; at < mark.length; at++) {
-            if (at == data.length || data[at] != (byte) mark[at]) {
+    private static boolean startsWith(byte[] data, int... mark) {
+        for (int index = 0; index < mark.length; index++) {
+            if (index == data.length || data[index] != (byte) mark[index]) {
                 return false;
             }
         }

@@ -9,44 +9,50 @@ import java.nio.file.attribute.PosixFilePermission;
 import java.util.Set;
 import org.apache.kafka.common.config.ConfigException;
 
-/** Files with secrets: not read when everyone can. */
+/** Reads files with secrets, and refuses those that all users can access. */
 public final class SecretFile {
-    private static final int LONGEST = 64 * 1024; // more is the wrong file
+    private static final int MAX_BYTES = 64 * 1024; // a larger file is the wrong one
 
     private SecretFile() {}
 
     /**
-     * @param what it is, for messages.
-     * @throws ConfigException when it cannot be read, or everyone can read it.
+     * Returns the file's text in UTF-8.
+     *
+     * @param description names the kind of file in error messages.
+     * @throws ConfigException when the file cannot be read, is too large, or is accessible to all
+     *     users.
      */
-    public static byte[] read(Path path, String what) {
+    public static byte[] read(Path path, String description) {
         byte[] data;
         try (InputStream file = Files.newInputStream(path)) {
-            if (isOpenToAll(path)) {
+            if (isWorldAccessible(path)) {
                 throw new ConfigException(
-                        what + " " + path + " is world-readable: run chmod o= " + path);
+                        description + " " + path + " is world-readable: run chmod o= " + path);
             }
-            data = file.readNBytes(LONGEST + 1);
+            data = file.readNBytes(MAX_BYTES + 1);
         } catch (NoSuchFileException e) {
-            throw new ConfigException(what + " " + path + " does not exist");
+            throw new ConfigException(description + " " + path + " does not exist");
         } catch (IOException e) {
             throw new ConfigException(
-                    what + " " + path + " cannot be read: check its owner and permissions");
+                    description + " " + path + " cannot be read: check its owner and permissions");
         }
-        if (data.length > LONGEST) {
+        if (data.length > MAX_BYTES) {
             throw new ConfigException(
-                    what + " " + path + " is too large for a key or token file: check the path");
+                    description
+                            + " "
+                            + path
+                            + " is too large for a key or token file: check the path");
         }
         return SavedText.utf8(data);
     }
 
-    private static boolean isOpenToAll(Path path) throws IOException {
+    private static boolean isWorldAccessible(Path path) throws IOException {
         if (!path.getFileSystem().supportedFileAttributeViews().contains("posix")) {
             return false;
         }
-        Set<PosixFilePermission> may = Files.getPosixFilePermissions(path);
-        return may.contains(PosixFilePermission.OTHERS_READ)
-                || may.contains(PosixFilePermission.OTHERS_WRITE)
-                || may.contains(PosixFilePermission.OTHERS_EXECUTE);
+        Set<PosixFilePermission> permissions = Files.getPosixFilePermissions(path);
+        return permissions.contains(PosixFilePermission.OTHERS_READ)
+                || permissions.contains(PosixFilePermission.OTHERS_WRITE)
+                || permissions.contains(PosixFilePermission.OTHERS_EXECUTE);
     }
 }

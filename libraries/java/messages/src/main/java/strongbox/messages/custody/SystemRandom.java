@@ -3,15 +3,15 @@ package strongbox.messages.custody;
 import java.security.NoSuchAlgorithmException;
 import java.security.SecureRandom;
 
-/** Random bytes of the operating system, where Java offers them. */
+/** Provides random bytes from the operating system's generator, where Java offers it. */
 public final class SystemRandom {
     private static final SecureRandom SOURCE = source();
 
     private SystemRandom() {}
 
     /**
-     * Bytes from Java's buffer, which a snapshot copies. Only for the nonces of records: a restored
-     * process begins a new session, and so has another key for them.
+     * Returns bytes from Java's buffer, which a snapshot copies. Only for the nonces of records: a
+     * restored process begins a new session, and so uses them with another key.
      */
     public static byte[] bytes(int count) {
         byte[] bytes = new byte[count];
@@ -20,8 +20,8 @@ public final class SystemRandom {
     }
 
     /**
-     * Bytes that no other process has, even when both were restored from one snapshot: Java keeps
-     * some of those above for a moment, and none of these.
+     * Returns bytes that no other process has, even one restored from the same snapshot: unlike
+     * those of {@link #bytes}, Java never buffers them.
      */
     public static byte[] unbuffered(int count) {
         return SOURCE.generateSeed(count);
@@ -32,7 +32,7 @@ public final class SystemRandom {
             try {
                 return SecureRandom.getInstance(name);
             } catch (NoSuchAlgorithmException e) {
-                // Another operating system's.
+                // This algorithm belongs to another operating system.
             }
         }
         return new SecureRandom(); // such as that of a FIPS provider

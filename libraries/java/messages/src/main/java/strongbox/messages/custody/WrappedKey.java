@@ -1,6 +1,9 @@
 package strongbox.messages.custody;
 
-/** A data key as it stands in a record's head, with all that it is bound to. */
+/**
+ * A wrapped data key as stored in a record's head, with the domain, topic and key that it is bound
+ * to.
+ */
 public final class WrappedKey {
     public final String domain;
     public final String topic;

@@ -9,22 +9,25 @@ import org.apache.logging.log4j.core.appender.AbstractAppender;
 import org.apache.logging.log4j.core.config.Configurator;
 import org.apache.logging.log4j.core.config.Property;
 
-/** Receives the lines of a logger, for events that Kafka reports in no other way. */
-final class Logged extends AbstractAppender {
-    private final Consumer<String> hears;
+/**
+ * A log4j 2 appender that passes a logger's messages to a callback, for events that Kafka reports
+ * in no other way.
+ */
+final class LogTap extends AbstractAppender {
+    private final Consumer<String> consumer;
 
-    private Logged(String logger, Consumer<String> hears) {
+    private LogTap(String logger, Consumer<String> consumer) {
         super("strongbox-" + logger, null, null, true, Property.EMPTY_ARRAY);
-        this.hears = hears;
+        this.consumer = consumer;
     }
 
-    static void hear(String logger, Consumer<String> hears) {
-        Logged made = new Logged(logger, hears);
-        made.start();
-        ((Logger) LogManager.getLogger(logger)).addAppender(made);
+    static void attach(String logger, Consumer<String> consumer) {
+        LogTap tap = new LogTap(logger, consumer);
+        tap.start();
+        ((Logger) LogManager.getLogger(logger)).addAppender(tap);
     }
 
-    /** Makes a logger include INFO. Since {@link #hear} it has a level of its own. */
+    /** Makes a logger include INFO. After {@link #attach} it has a level of its own. */
     static void pinAtInfo(String name) {
         if (!LogManager.getLogger(name).isInfoEnabled()) {
             Configurator.setLevel(name, Level.INFO);
@@ -33,6 +36,6 @@ final class Logged extends AbstractAppender {
 
     @Override
     public void append(LogEvent event) {
-        hears.accept(event.getMessage().getFormattedMessage());
+        consumer.accept(event.getMessage().getFormattedMessage());
     }
 }
