@@ -96,6 +96,7 @@ nav:
   - Reference:
       - settings.md
       - commands.md
+      - python-api.md
       - glossary.md
       - benchmarks.md
   - Development:
