@@ -1,6 +1,7 @@
 """The module paths and names of earlier releases, each with its current one.
 
-Only `importer` reads this table. Paths are relative to the package ``strongbox``.
+Only `importer` reads this table. Paths are relative to the package ``strongbox``. A few internal
+helpers of the audit role map to their successors, which take other arguments.
 """
 
 #: A name in the same module, or ``MODULE:NAME``; a function and its first argument; or None for a
@@ -255,7 +256,6 @@ NAMES: dict[str, dict[str, Target]] = {
         "remedies": "list_remedies", "table": "build_certificate_table",
         "write": "write_metrics_file",
     },
-    "cli.command_reference": {"HelpEntry.searched": "search_text"},
     "cli.common": {
         "COULD_NOT_TELL": "EXIT_UNKNOWN", "Commands": "CliGroup", "DRIFTED": "EXIT_FINDINGS",
         "IN_STEP": "EXIT_OK", "OneLine": "CliError", "declared": "load_cluster_for_cli",
@@ -285,12 +285,9 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "cli.new_project": {"manual": "cli.manual:show_manual"},
     "cli.reference": {
-        "Row": "SettingRow", "SettingRow.is_called": "has_name",
-        "SettingRow.renamed": "name_changes", "SettingRow.searched": "search_text",
-        "SettingRow.text": "format_for_terminal", "SettingRow.with_nested": "flatten",
-        "claims_markdown": "render_checks_table", "markdown": "render_settings_page",
-        "refusals": "list_disk_refusals", "refusals_markdown": "render_refusals_page",
-        "rows": "list_setting_rows",
+        "Row": "SettingRow", "claims_markdown": "render_checks_table",
+        "markdown": "render_settings_page", "refusals": "list_disk_refusals",
+        "refusals_markdown": "render_refusals_page", "rows": "list_setting_rows",
     },
     "cli.revocation": {
         "Revoked": "RevocationResult", "advice": "list_replacement_steps",
@@ -300,11 +297,6 @@ NAMES: dict[str, dict[str, Target]] = {
     "compliance.checks": {
         "CouldNotLook": "InspectionError", "Judgement": "CheckResult",
         "RoleCheck.judged": "evaluate", "RoleClaim": "RoleCheck",
-    },
-    "compliance.cryptoperiods": {
-        "Cryptoperiods.created": "creation_date", "Cryptoperiods.due_from": "rotation_due_date",
-        "Cryptoperiods.is_due": "is_rotation_due", "Cryptoperiods.limit": "max_age_days",
-        "Cryptoperiods.without_refuted": "drop_disproved_dates",
     },
     "engine.bundler": {"command": "bundled_program_command", "program": "bundle_program"},
     "engine.fact_cache": {
@@ -363,12 +355,10 @@ NAMES: dict[str, dict[str, Target]] = {
         "options": "get_run_options", "resume": "relock_after_reboot",
         "tune": "tune_ssh_connection",
     },
-    "engine.setting_aliases": {"RenamedValue.shown": "current_name"},
     "engine.settings": {
-        "RoleSettings.as_written": "with_user_spelling",
-        "RoleSettings.spelling": "former_keys_used", "absolute": "validate_absolute_path",
-        "client_name": "validate_principal_name", "disagreements": "find_differing_settings",
-        "duplicates": "find_duplicate_values", "unknown_keys": "find_unknown_keys",
+        "absolute": "validate_absolute_path", "client_name": "validate_principal_name",
+        "disagreements": "find_differing_settings", "duplicates": "find_duplicate_values",
+        "unknown_keys": "find_unknown_keys",
     },
     "inventory": {
         "declared_cluster": "inventory.loader:cluster_from_inventory",
@@ -376,8 +366,8 @@ NAMES: dict[str, dict[str, Target]] = {
         "read_cluster": "inventory.loader:read_cluster",
     },
     "inventory.cluster": {
-        "Cluster.absent": "absent_hosts", "Cluster.as_written": "with_user_spelling",
-        "Cluster.authority_folder": "ca_folder", "Cluster.broker_names": "broker_hosts_by_id",
+        "Cluster.absent": "absent_hosts", "Cluster.authority_folder": "ca_folder",
+        "Cluster.broker_names": "broker_hosts_by_id",
         "Cluster.controllers_wait": "are_controllers_idle",
         "Cluster.leaves_zookeeper": "is_migrating_to_kraft",
         "Cluster.named": "named_hosts_by_setting", "Cluster.names_on_workers": "connect_principals",
@@ -496,14 +486,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "no_acls": "delete_acls_request", "no_topics": "delete_topics_request",
         "quotas": "fetch_quotas", "topic_settings": "alter_topic_configs_request",
     },
-    "roles.access.revocation_sync": {"RevocationContext.ineffective": "describe_ineffective"},
-    "roles.access.revocations": {
-        "RevocationList.unenforced": "find_unenforced", "RevocationList.unlisted": "find_unlisted",
-    },
-    "roles.access.role": {
-        "Access": "AccessRole", "AccessRole.in_force": "desired_state",
-        "wanted": "build_desired_access",
-    },
+    "roles.access.role": {"Access": "AccessRole", "wanted": "build_desired_access"},
     "roles.access.settings": {
         "Application": "PrincipalAcls", "PrincipalAcls.also": "with_more_acls",
         "settings_of_topic": "validate_topic_properties",
@@ -540,8 +523,7 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "roles.audit.host.forwarder_status": {"sends": "is_forwarder_current"},
     "roles.audit.host.journal": {
-        "Chain": "roles.audit.host.writer:HashChainWriter", "UserLogBudgets.admits": "try_charge",
-        "UserLogBudgets.take_notices": "take_loss_events", "after": "entries_after_cursor",
+        "Chain": "roles.audit.host.writer:HashChainWriter", "after": "entries_after_cursor",
         "compiled": "roles.audit.host.journal_entries:compile_redaction_rule",
         "entry_of": "normalize_cursor", "event": "roles.audit.host.journal_entries:base_event",
         "follow": "follow_journal", "gathered": "batch_journal_events",
@@ -586,19 +568,16 @@ NAMES: dict[str, dict[str, Target]] = {
         "BundleClient.spec": "certificate_spec", "Client": "BundleClient",
         "ClientCertIssuer.authority": "issuing_ca",
         "ClientCertIssuer.hand_over": "record_and_write", "ClientCertIssuer.of": "from_settings",
-        "ClientCertIssuer.proven": "verified_manifest",
-        "ClientCertIssuer.trusted": "trusted_certificates", "Issuer": "ClientCertIssuer",
-        "Login": "ScramLogin", "More": "ExtraBundleFiles", "check_name": "validate_client_name",
-        "create": "create_bundle", "doubt": "uncertain_location_hint",
-        "for_prometheus": "write_prometheus_bundle", "for_spring": "to_spring_properties",
-        "java_properties": "render_java_properties", "place_before": "previous_bundle_location",
-        "place_of": "resolve_bundle_location", "render": "render_bundle_files",
-        "uncompressed": "remove_compression_property",
+        "Issuer": "ClientCertIssuer", "Login": "ScramLogin", "More": "ExtraBundleFiles",
+        "check_name": "validate_client_name", "create": "create_bundle",
+        "doubt": "uncertain_location_hint", "for_prometheus": "write_prometheus_bundle",
+        "for_spring": "to_spring_properties", "java_properties": "render_java_properties",
+        "place_before": "previous_bundle_location", "place_of": "resolve_bundle_location",
+        "render": "render_bundle_files", "uncompressed": "remove_compression_property",
     },
     "roles.clients.oauth_config": {
         "Bearer": "OAuthClientConfig", "OAuthClientConfig.files": "extra_files",
         "OAuthClientConfig.filled_in": "with_credentials_from",
-        "OAuthClientConfig.librdkafka_since": "min_librdkafka_version",
         "OAuthClientConfig.to_do": "next_step_hint", "quoted": "escape_jaas_value",
     },
     "roles.clients.standalone.check_connection": {
@@ -632,10 +611,9 @@ NAMES: dict[str, dict[str, Target]] = {
         "Login": "UserLoginSession", "UserLoginSession.ask": "request_tokens",
         "UserLoginSession.by_browser": "log_in_with_browser",
         "UserLoginSession.by_code": "log_in_with_device_code",
-        "UserLoginSession.endpoint": "endpoint_url",
         "UserLoginSession.token": "current_token_response",
-        "UserLoginSession.warnings": "token_warnings", "for_clients": "write_session_properties",
-        "run": "log_in_and_run_command", "server": "start_local_server",
+        "for_clients": "write_session_properties", "run": "log_in_and_run_command",
+        "server": "start_local_server",
     },
     "roles.common.base_roles": {"RunningService": "ServiceRole", "Software": "BaseSoftwareRole"},
     "roles.common.deploy": {"HostBase": "HostPrerequisites", "make_folders": "create_host_folders"},
@@ -804,21 +782,18 @@ NAMES: dict[str, dict[str, Target]] = {
         "KeyBackupStore.open_header": "decrypt_header",
         "KeyBackupStore.put_header": "save_header_backup",
         "KeyBackupStore.put_recovery": "save_recovery_key",
-        "KeyBackupStore.recoveries": "list_recovery_keys",
-        "KeyBackupStore.set_aside": "mark_unused", "Records": "KeyBackupStore",
+        "KeyBackupStore.recoveries": "list_recovery_keys", "Records": "KeyBackupStore",
     },
-    "roles.custody.kmip.custody": {
-        "KmipCustody.key_date": "fetch_key_date", "tls": "make_kmip_tls_context",
-    },
+    "roles.custody.kmip.custody": {"tls": "make_kmip_tls_context"},
     "roles.custody.kmip.settings": {"Kmip": "KmipSettings"},
     "roles.custody.kmip.wire": {
         "Attributes": "KmipKeyAttributes", "Away": "KmipUnavailableError", "Item": "TtlvItem",
         "KmipClient.ask": "send_request", "KmipClient.attributes": "get_attributes",
-        "KmipClient.created": "get_creation_time", "KmipClient.crypt": "encrypt_or_decrypt",
-        "KmipClient.locate": "locate_by_name", "KmipRefusal": "KmipRefusedError",
-        "LONGEST": "MAX_KMIP_RESPONSE_BYTES", "decode": "decode_ttlv", "encode": "encode_ttlv",
-        "enumeration": "ttlv_enumeration", "integer": "ttlv_integer", "server": "parse_kmip_server",
-        "structure": "ttlv_structure", "text": "ttlv_text",
+        "KmipClient.crypt": "encrypt_or_decrypt", "KmipClient.locate": "locate_by_name",
+        "KmipRefusal": "KmipRefusedError", "LONGEST": "MAX_KMIP_RESPONSE_BYTES",
+        "decode": "decode_ttlv", "encode": "encode_ttlv", "enumeration": "ttlv_enumeration",
+        "integer": "ttlv_integer", "server": "parse_kmip_server", "structure": "ttlv_structure",
+        "text": "ttlv_text",
     },
     "roles.custody.kms": {
         "Kms": "KmsCustodyBase", "as_option": "format_kms_cli_options",
@@ -943,7 +918,6 @@ NAMES: dict[str, dict[str, Target]] = {
     "roles.evidence.crash_test": {
         "Crashing": "CrashTestBroker", "prove": "run_crash_tests", "run": "run_test_step",
     },
-    "roles.evidence.crypto_inventory": {"CryptoInventory.of": "from_listings"},
     "roles.evidence.deploy": {"prove": "crash_test_and_verify", "verify": "verify_cluster"},
     "roles.evidence.evaluate": {
         "ASKERS": "REJECTION_TESTERS", "Judge": "roles.evidence.check_registry:CheckFunction",
@@ -975,7 +949,6 @@ NAMES: dict[str, dict[str, Target]] = {
         "files_below": "walk_regular_files", "network": "search_network_traffic",
         "occurrences": "count_canaries", "trace": "try_ptrace_attach",
     },
-    "roles.evidence.host.cipher_suites": {"ClientHelloSender.server_hello": "request_server_hello"},
     "roles.evidence.host.collect_state": {
         "account_state": "read_group_memberships", "answered": "call_or_report_error",
         "below": "find_tree_anomalies", "guard": "run_start_guard", "in_force": None,
@@ -1015,11 +988,10 @@ NAMES: dict[str, dict[str, Target]] = {
         "writes": "check_write_locations",
     },
     "roles.evidence.report": {
-        "CheckSummary.ran": "has_run", "Claim": "CheckSummary", "Line": "EvidenceLine",
-        "Report": "VerificationReport", "VerificationReport.lines": "group_evidence",
-        "VerificationReport.of": "from_results", "VerificationReport.verdict": "exit_code",
-        "page": "render_html_page", "show": "print_report", "visible": "escape_unprintable",
-        "write": "store_report",
+        "Claim": "CheckSummary", "Line": "EvidenceLine", "Report": "VerificationReport",
+        "VerificationReport.lines": "group_evidence", "VerificationReport.of": "from_results",
+        "VerificationReport.verdict": "exit_code", "page": "render_html_page",
+        "show": "print_report", "visible": "escape_unprintable", "write": "store_report",
     },
     "roles.evidence.settings": {
         "Accepted": "AcceptedRisk", "AcceptedRisk.has_ended": "has_expired",
@@ -1108,8 +1080,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "Application": "ExternalApplication", "listed": "render_principal_mapping",
     },
     "roles.kafka.facts": {
-        "ClusterReport.in_sync_on": "partitions_by_isr_member", "KafkaState": None,
-        "Observed": "roles.kafka.host.broker:ObservedBroker",
+        "KafkaState": None, "Observed": "roles.kafka.host.broker:ObservedBroker",
         "SeenBroker": "roles.kafka.host.broker:ObservedBroker", "Told": "ClusterReport",
         "broker_question": "make_broker_probe", "joined_question": "make_join_date_probe",
     },
@@ -1152,10 +1123,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "BrokerHost.tools": "cli_tools", "Layout": "BrokerLayout", "Stores": "ListenerStores",
         "directories": "broker_directories",
     },
-    "roles.kafka.oidc": {
-        "OidcProvider.of_broker": "broker_properties", "OidcProvider.proof": "effective_proof",
-        "Provider": "OidcProvider",
-    },
+    "roles.kafka.oidc": {"OidcProvider.of_broker": "broker_properties", "Provider": "OidcProvider"},
     "roles.kafka.operations": {
         "Differs": "services.lifecycle:Differs", "SETTLES_S": "services.lifecycle:SETTLES_S",
         "TAKES_OVER_S": "services.lifecycle:RELOAD_TIMEOUT_S", "as_planned": "get_planning_report",
@@ -1196,7 +1164,6 @@ NAMES: dict[str, dict[str, Target]] = {
         "AddedListener": "ListenerSettings", "ClientListener.reached": "advertised_address",
         "Entrance": "ClientListener", "KafkaSettings.asked_port": "query_port",
         "KafkaSettings.domains": "all_user_domains", "KafkaSettings.entrances": "client_listeners",
-        "KafkaSettings.unproven_applications": "oidc_proof_warnings",
         "KafkaSettings.ways_in": "shared_listener_settings",
         "KafkaSettings.with_passwords": "scram_listeners", "checked": "validate_kafka_config",
     },
@@ -1217,8 +1184,7 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "roles.messages.role": {"Messages": "MessageEncryptionRole"},
     "roles.messages.settings": {
-        "MessagesSettings.of": "find_declaration", "MessagesSettings.origin": "source_topic",
-        "key_name": "validate_message_key_name",
+        "MessagesSettings.of": "find_declaration", "key_name": "validate_message_key_name",
     },
     "roles.messages.signing_keys": {
         "accepted": "list_accepted_public_keys", "new": "generate_signing_key",
@@ -1341,9 +1307,8 @@ NAMES: dict[str, dict[str, Target]] = {
         "marked": "parse_marked_example", "redact": "redact_log_text",
     },
     "roles.tls.certificates": {
-        "HostCertificates.paths": "get_store_paths",
-        "HostCertificates.signed_outside": "is_externally_signed",
-        "HostCertificates.type_of": "get_store_type", "Store": "StoreSpec",
+        "HostCertificates.paths": "get_store_paths", "HostCertificates.type_of": "get_store_type",
+        "Store": "StoreSpec",
     },
     "roles.tls.csr": {
         "all_are_signed": "fail_on_unsigned_csrs", "ask": "create_host_csr",
@@ -1391,10 +1356,6 @@ NAMES: dict[str, dict[str, Target]] = {
         "openssl": "run_openssl_or_empty", "public": "extract_public_key", "store": "inspect_store",
         "stores": "probe_stores",
     },
-    "roles.tls.key_services.reference": {
-        "KeyReference.open": "open_key", "KeyReference.place": "describe_location",
-        "KeyReference.services": "candidate_services",
-    },
     "roles.tls.operations": {
         "Part": None, "Reading": "roles.tls.store_state:HostStorePlan",
         "keyring": "get_run_keyring", "loose": "find_wrong_store_permissions",
@@ -1405,8 +1366,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "AlreadyThere": "CaExistsError", "Authorities": "ClusterCas",
         "Authority": "CertificateAuthority", "AuthorityError": "CaError",
         "AuthorityMissing": "CaMissingError", "CaKeyring.issue": "issue_certificate",
-        "CaKeyring.key": "get_private_key", "CaKeyring.label": "get_key_label",
-        "CaKeyring.of": "from_settings", "CaKeyring.passphrase": "get_passphrase",
+        "CaKeyring.key": "get_private_key", "CaKeyring.passphrase": "get_passphrase",
         "CertificateAuthority.valid": "require_valid", "ClusterCas.all": "all_generations",
         "ClusterCas.current": "get_host_issuer", "ClusterCas.expired": "is_issuer_expired",
         "ClusterCas.for_clients": "get_client_issuer", "ClusterCas.generation": "get_generation",
@@ -1464,23 +1424,13 @@ NAMES: dict[str, dict[str, Target]] = {
         "read_pkcs12": "parse_pkcs12_certificates", "trust_command": "truststore_import_command",
         "truststore": "encode_truststore_for_upload",
     },
-    "roles.tls.pki.manifest": {
-        "CaManifest.contents": "required_entries",
-        "CaManifest.foreign_keys": "external_key_entries",
-        "CaManifest.lost": "lost_key_generations", "CaManifest.outputs": "load_output_entries",
-        "CaManifest.prove": "authenticate", "CaManifest.prove_key": "authenticate_generation",
-        "CaManifest.require": "require_entries", "CaManifest.roots": "external_roots",
-        "CaManifest.signers": "signing_generations", "CaManifest.trusted": "trusted_generations",
-        "CaManifest.unproven": "list_unauthenticated", "CaManifest.unsigned": "describe_unsigned",
-        "CaManifest.write": "sign_and_write",
-    },
     "roles.tls.pki.passphrase": {
         "read": "read_ca_passphrase", "require_strong": "require_strong_passphrase",
         "take": "capture_passphrase_variable",
     },
     "roles.tls.pki.profiles": {
         "AuthorityName": "CaName", "Leaf": "IssuedLeaf", "LeafError": "CertificateIssueError",
-        "LeafSpec.succeeding": "for_renewal_of", "authority_subject": "build_ca_subject",
+        "authority_subject": "build_ca_subject",
         "broker_zookeeper_client": "zookeeper_client_cert_spec",
         "certificate": "make_certificate_builder", "common_name": "get_common_name",
         "expiry": "compute_leaf_expiry", "exporter": "node_exporter_cert_spec",
@@ -1554,10 +1504,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "Rotate": "CertRotationMode", "RotateSettings.fresh": "min_rotation_age",
         "RotateSettings.left_alone": "skipped_recent_note",
     },
-    "roles.tls.settings": {
-        "TlsSettings.external_days": "external_lifetime_days",
-        "TlsSettings.signed_outside": "uses_external_ca",
-    },
+    "roles.tls.settings": {"TlsSettings.signed_outside": "uses_external_ca"},
     "roles.tls.store_diff": {
         "DesiredStore.trusts_outside": "trusts_external_cas", "Finding": "StoreDifference",
         "IN_TIME": "EARLY_RENEWAL_REASONS", "ObservedStore.asked": "pending_key_sha256",
@@ -1619,8 +1566,8 @@ NAMES: dict[str, dict[str, Target]] = {
         "Disk.file": "read_descriptor", "Disk.header": "read_luks_header",
         "Disk.image": "stream_header_backup", "Disk.inside": "list_sysfs_directory",
         "Disk.is_free": "can_open_exclusively", "Disk.is_there": "exists", "Disk.look": "inspect",
-        "Disk.metadata": "dump_luks_metadata", "Disk.mounts": "list_mount_points",
-        "Disk.probe": "run_blkid", "Disk.refuse": "exit_with_refusal", "Disk.run": "run_command",
+        "Disk.mounts": "list_mount_points", "Disk.probe": "run_blkid",
+        "Disk.refuse": "exit_with_refusal", "Disk.run": "run_command",
         "Disk.says": "read_sysfs_value", "Disk.signatures": "list_signatures",
         "Disk.tables": "find_referencing_files", "Disk.whole": "read_exactly",
         "Disk.write": "write_or_exit", "HEAD": "LUKS_DATA_OFFSET", "Looked": "ObservedVolumes",
@@ -1663,14 +1610,9 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "roles.volumes.keys.executor": {
         "ERRORS": "KEY_STEP_ERRORS", "HostKeys": "roles.volumes.files:VolumesHost",
-        "KeyExecutor.authenticate": "fetch_and_pin_header",
-        "KeyExecutor.authenticated": "authenticate_and_pin",
         "KeyExecutor.backup": "fetch_header_backup", "KeyExecutor.key_of": "unwrap_token_key",
         "KeyExecutor.look": "fetch_header_and_keys", "KeyExecutor.opens": "can_key_open_keyslot",
-        "KeyExecutor.pin": "get_stored_pin", "KeyExecutor.pinned_key": "unwrap_verified_key",
-        "KeyExecutor.prove": "check_key_opens_keyslot",
-        "KeyExecutor.proven": "verify_keys_for_backup",
-        "KeyExecutor.put_backup": "store_header_backup", "KeyExecutor.reach": "run_steps_to_goal",
+        "KeyExecutor.prove": "check_key_opens_keyslot", "KeyExecutor.reach": "run_steps_to_goal",
         "KeyExecutor.run": "run_host_script", "Life": "KeyExecutor",
         "VolumeKeys": "roles.volumes.files:LuksVolume", "check": "check_header_changeable",
         "check_disk": "check_disk_identity", "formatted": "predict_keys_after_format",
@@ -1723,12 +1665,6 @@ NAMES: dict[str, dict[str, Target]] = {
         "planned": "plan_volumes_or_stop", "question": "make_volume_state_probe",
         "refuse_while_locked": "check_all_volumes_unlocked", "was_closed": "had_closed_volume",
     },
-    "roles.volumes.pin": {
-        "Pin.adding": "with_entries", "Pin.backed_up": "get_backed_up_digests",
-        "Pin.dating": "with_keys_dated_today", "Pin.entry": "find_entry",
-        "Pin.newest": "get_newest_epoch", "Pin.of": "list_entries",
-        "Pin.without": "without_entries",
-    },
     "roles.volumes.plan": {
         "Action": "VolumeAction", "DesiredVolume.confirmation": "format_wipe_confirmation",
         "MountPoint": "roles.volumes.host.disk:MountPoint", "Reason": "VolumeRefusalReason",
@@ -1746,10 +1682,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "guard": "read_start_guard_script", "key_line": "encode_key_for_stdin",
         "run": "run_script_checked", "text": "get_step_program_source",
     },
-    "roles.volumes.settings": {
-        "VolumesSettings.extra_keyslots_of": "get_extra_keyslots",
-        "VolumesSettings.mount_problems": "find_nested_mount_points",
-    },
+    "roles.volumes.settings": {"VolumesSettings.mount_problems": "find_nested_mount_points"},
     "roles.volumes.token": {
         "KeysSeen": "ObservedVolumeKeys", "ObservedVolumeKeys.current": "get_current_token",
         "ObservedVolumeKeys.machine": "machine_key_token",
@@ -1841,10 +1774,6 @@ NAMES: dict[str, dict[str, Target]] = {
         "progress": "show_progress", "say": "print_message", "say_folded": "print_wrapped_step",
         "styled": "style_text", "wipe_line_above": "erase_previous_line",
     },
-    "runtime.wait_reporter": {
-        "WaitTracker.current": "list_current_waits", "WaitTracker.due": "take_waits_to_report",
-        "WaitTracker.install": "patch_host_methods",
-    },
     "services.advisories": {
         "Advisory.is_in": "affects_version", "Fault": "Advisory", "KNOWN": "ADVISORIES",
         "opened": "list_unmitigated_cves",
@@ -1896,7 +1825,6 @@ NAMES: dict[str, dict[str, Target]] = {
         "identity": "store_credentials", "reference": "password_reference",
         "rule": "principal_mapping_rule",
     },
-    "services.key_exchange_plan": {"HybridListeners.of": "from_peers"},
     "services.lifecycle": {
         "Lifecycle": "ServiceLifecycle", "ServiceLifecycle.come_up": "start_and_wait",
         "ServiceLifecycle.gate": "require_safe_to_stop",
@@ -1906,7 +1834,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "ServiceLifecycle.nearly_full": "list_nearly_full_volumes",
         "ServiceLifecycle.next": "host_for_turn", "ServiceLifecycle.order": "restart_order",
         "ServiceLifecycle.outdated": "needs_restart", "ServiceLifecycle.roll": "rolling_restart",
-        "ServiceLifecycle.rounds": "get_batches", "ServiceLifecycle.settled": "observe_confirmed",
+        "ServiceLifecycle.settled": "observe_confirmed",
         "ServiceLifecycle.start_down": "start_stopped",
         "ServiceLifecycle.start_here": "start_on_current_host",
         "ServiceLifecycle.take_over": "reload_certificates",
@@ -1924,10 +1852,7 @@ NAMES: dict[str, dict[str, Target]] = {
     "services.restart_order": {
         "Server": "TurnCandidate", "foretold": "predict_turns", "next_turn": "choose_next_servers",
     },
-    "services.restart_rounds": {
-        "BatchSchedule.batch": "hosts_in_step", "BatchSchedule.gate": "require_safe_to_stop",
-        "BatchSchedule.label": "step_label", "BatchSchedule.parallel": "parallelism",
-    },
+    "services.restart_rounds": {"BatchSchedule.gate": "require_safe_to_stop"},
     "services.systemd": {
         "BESIDE_S": "HELPER_START_TIMEOUT_S", "Service": "services.host.service_state:ServiceState",
         "parse_service": None, "renewed_command": "wait_for_reload_command", "service_script": None,

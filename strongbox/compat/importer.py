@@ -82,6 +82,8 @@ def _resolve_former_name(module: ModuleType, name: str) -> Any:
     """Return what `name` meant in the module or package in an earlier release."""
     if name in (names := _former_names_of(module)):
         return _resolve_target(module, names[name])
+    if name == "__all__" and names:  # for `from module import *`
+        return [key for key in (*vars(module), *names) if key[0] != "_" and "." not in key]
     if not name.startswith("_"):  # Python and debuggers ask for many of those
         if submodule := _find_former_submodule(module, name):
             return import_module(_PREFIX + submodule)

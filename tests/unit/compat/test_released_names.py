@@ -1,5 +1,6 @@
 """No module, setting, command, flag, check ID or alert of a release may disappear."""
 
+import ast
 import re
 import subprocess
 import sys
@@ -7,7 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.cli import main, reference
+from strongbox.cli import drift_check, main, reference
+from strongbox.compat.former_names import MODULES, NAMES
+from strongbox.engine import operations
+from strongbox.roles.redaction.rules import RedactionRule
 from strongbox.wiring.evidence import list_all_checks
 
 PROJECT = Path(__file__).parents[3]
@@ -18,6 +22,14 @@ import sys
 import pyinfra_cli
 from importlib import import_module
 
+def has(module, path):
+    name, _, member = path.partition(".")
+    if not hasattr(module, name):
+        return False
+    owner = getattr(module, name)
+    # A property may have become a field.
+    return not member or hasattr(owner, member) or member in owner.__annotations__
+
 for line in sys.stdin:
     module, *names = line.split()
     try:
@@ -25,7 +37,7 @@ for line in sys.stdin:
     except ImportError as error:
         print(module, error)
         continue
-    missing = [name for name in names if not hasattr(found, name)]
+    missing = [name for name in names if not has(found, name)]
     again = found if module == "roles" else import_module(found.__name__)
     if missing or again is not found:
         print(module, found.__name__, *missing)
@@ -53,8 +65,74 @@ def test_each_module_can_be_imported():
     assert not_importable(modules) == ""
 
 
-def test_the_modules_of_the_first_release_have_their_names():
-    assert not_importable((RELEASED / "names.txt").read_text().splitlines()) == ""
+@pytest.mark.parametrize("file", ["names.txt", "names-8726355.txt"])
+def test_the_modules_of_a_release_have_their_names(file):
+    assert not_importable((RELEASED / file).read_text().splitlines()) == ""
+
+
+def test_a_missing_name_or_member_is_noticed():
+    lines = ["strongbox.site HostSite.nothing nothing", "strongbox.site.nothing"]
+    assert not_importable(lines).splitlines() == [
+        "strongbox.site strongbox.wiring HostSite.nothing nothing",
+        "strongbox.site.nothing No module named 'strongbox.site.nothing'",
+    ]
+
+
+def test_each_entry_of_the_table_resolves():
+    lines = [f"strongbox.{path}" for path in MODULES]
+    lines += [" ".join((f"strongbox.{path}", *names)) for path, names in NAMES.items()]
+    assert not_importable(lines) == ""
+
+
+def test_no_former_name_is_in_use_again():
+    """An importer of the former name would silently get the new object."""
+    sources = {
+        ".".join(path.relative_to(PROJECT / "strongbox").with_suffix("").parts).removesuffix(
+            ".__init__"
+        ): path
+        for path in (PROJECT / "strongbox").rglob("*.py")
+    }
+    assert sources.keys() & MODULES.keys() == set()
+    for module, former in NAMES.items():
+        assert {*bound_names(ast.parse(sources[module].read_text()))} & former.keys() == set()
+
+
+def bound_names(scope):
+    for node in scope.body:
+        if isinstance(node, ast.ImportFrom):
+            yield from (alias.asname or alias.name for alias in node.names)
+        elif isinstance(node, ast.Assign | ast.AnnAssign):
+            for target in node.targets if isinstance(node, ast.Assign) else [node.target]:
+                yield from (it.id for it in ast.walk(target) if isinstance(it, ast.Name))
+        elif isinstance(node, ast.FunctionDef | ast.ClassDef):
+            yield node.name
+            if isinstance(node, ast.ClassDef):
+                yield from (f"{node.name}.{name}" for name in bound_names(node))
+
+
+def test_a_former_name_is_the_current_object():
+    from strongbox.roles.common import operations as former_module
+    from strongbox.roles.common.operations import once
+    from strongbox.roles.tls.operations import once as imported_there
+    from strongbox.running import drift
+
+    assert former_module is operations
+    assert once is imported_there is operations.once_per_run
+    assert drift is drift_check
+
+
+def test_a_wildcard_import_has_former_and_current_names():
+    imported = {}
+    exec("from strongbox.roles.common.operations import *", imported)
+    assert imported["once"] is imported["once_per_run"] is operations.once_per_run
+
+
+def test_a_former_member_name_follows_overrides():
+    class Own(RedactionRule):
+        def find_problem(self):
+            return "overridden"
+
+    assert Own(name="a", pattern="b", hides=(), spares=()).problem() == "overridden"
 
 
 def commands(command=main, path="strongbox"):
