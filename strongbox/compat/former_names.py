@@ -1921,7 +1921,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "HostContext.asks_zookeeper": "migration_ensemble", "HostContext.base": "base_setup",
         "HostContext.idle": "idle_controllers", "HostContext.part": "get_role",
         "HostContext.running": "service_host", "HostContext.said_before": "previous_evidence",
-        "HostSite": "HostContext", "Service": "ServiceWiring",
+        "HostSite": "HostContext", "PARTS": "HOST_ROLES", "Service": "ServiceWiring",
         "Store": "roles.tls.certificates:StoreSpec", "ebs_hosts": "build_ebs_hosts",
         "exporters": "metrics_scrape_targets", "fleet": "build_rotation_hosts",
         "hardened": "hardening_by_host", "in_turn": "hosts_in_restart_order",

@@ -283,7 +283,7 @@ def build_connector_configs(
     """Return the Kafka Connect configuration of each declared connector, by name.
 
     :param numbers: the number of each connector's secrets. A caller that does not know them
-        compares with `plan.without_numbers`.
+        compares with `plan.strip_secret_versions`.
     :param signing: the connectors' signing keys, whether recorded yet or not.
     :param proven: see `ApplicationEncryption`.
     """

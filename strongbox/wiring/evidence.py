@@ -36,7 +36,7 @@ from strongbox.roles.tls.pki.authority import CaError
 from strongbox.roles.tls.pki.keystores import encode_pem_certificates
 from strongbox.roles.tls.store_state import jitter_renew_fraction
 from strongbox.roles.volumes import scripts
-from strongbox.wiring.hosts import PARTS, HostContext, get_host_context
+from strongbox.wiring.hosts import HOST_ROLES, HostContext, get_host_context
 
 ACCEPTED = Check(
     "settings.accepted",
@@ -47,7 +47,7 @@ ACCEPTED = Check(
 
 def list_all_checks() -> list[Check]:
     """Return every check that a verification or crash test can run, sorted by ID."""
-    role_checks = (check for part in PARTS for check in part.checks)
+    role_checks = (check for part in HOST_ROLES for check in part.checks)
     checks = (*evaluate.ALL, *role_checks, ACCEPTED, *crash_test.CHECKS)
     return sorted(checks, key=lambda check: check.id)
 

@@ -103,7 +103,7 @@ def find_service_wiring(node: DeclaredHost) -> ServiceWiring:
 
 #: The roles that contribute to a host, in the order in which their files are written. Add a new
 #: role's ``role.py`` here.
-PARTS: tuple[type[HostRole], ...] = (
+HOST_ROLES: tuple[type[HostRole], ...] = (
     BaseSoftwareRole, HardeningRole, ServiceRole, MetadataLagRole, RestApiCheckRole, VolumesRole,
     BootUnlockRole, MetricsRole,
     AuditRole,
@@ -122,7 +122,7 @@ class HostContext:
         self.of, self.cluster, self.name, self.node = of, of.cluster, name, of.cluster.nodes[name]
         self.service, self.java = find_service_wiring(self.node), self.node.common.java
         self.is_first_broker = name == next(iter(self.cluster.brokers), "")
-        self.parts = [part(self) for part in PARTS]
+        self.parts = [part(self) for part in HOST_ROLES]
 
     def get_role(self, kind: type[P]) -> P:
         """Return this host's instance of the given `HostRole` class."""

@@ -180,7 +180,7 @@ def fetch_connector_findings(
 ) -> dict[str, Any]:
     """Have worker *name* report the connectors' drift and plaintext secrets.
 
-    See `host.change.deviations` and `host.change.in_clear`.
+    See `host.reconcile.find_connector_drift` and `host.reconcile.find_plaintext_secrets`.
     """
     sent = json.dumps({"connectors": connectors})
     return run_json_program(inventory.get_host(name), connectors_command(question, "verify"), sent)

@@ -231,7 +231,8 @@ def choose_secret_version(kept: Iterable[Mapping[str, Collection[int]]]) -> int:
     """Return the version number for a connector's secrets: the latest if they are unchanged, else
     the next.
 
-    :param kept: from each worker, the connector's entry in the result of `host.keep.look`.
+    :param kept: from each worker, the connector's entry in the result of
+        `host.secret_files.match_secret_versions`.
     """
     per_worker = [*kept]
     latest = max((version for item in per_worker for version in item["all"]), default=0)

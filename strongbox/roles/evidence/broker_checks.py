@@ -38,7 +38,7 @@ _LEVELS = ("OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE", "ALL")
 
 
 def build_broker_query(declared: ExpectedHost) -> dict[str, Any] | None:
-    """Return the requests that `probes/look.py` sends to the host's broker; None without
+    """Return the requests that `host/collect_state.py` sends to the host's broker; None without
     a broker.
     """
     broker = declared.broker
@@ -58,7 +58,9 @@ def build_broker_query(declared: ExpectedHost) -> dict[str, Any] | None:
 
 
 def build_znode_acl_query(declared: ExpectedHost) -> dict[str, Any] | None:
-    """Return the query with which `probes/look.py` reads znode ACLs; None on all but one broker."""
+    """Return the query with which `host/collect_state.py` reads znode ACLs; None on all but one
+    broker.
+    """
     broker = declared.broker
     if broker is None or broker.zookeeper is None:
         return None

@@ -196,7 +196,9 @@ def _probe_port_assets(declared: ExpectedHost) -> AssetListing:
 
 
 def _probe_paths(name: str, paths: Sequence[str]) -> Mapping[str, Any]:
-    """Return the state of each path on a host, or an ``error`` entry as `probes/look.py` does."""
+    """Return the state of each path on a host, or an ``error`` entry as `host/collect_state.py`
+    does.
+    """
     try:
         return observe_paths(paths, name=name)
     except PyinfraError as error:

@@ -27,13 +27,15 @@ _AS_DECLARED = (
 
 
 class _HostStateResponse(TypedDict):
-    """The part of the response of `probes/look.py` that a report needs. Checks handle the rest."""
+    """The part of the response of `host/collect_state.py` that a report needs. Checks handle the
+    rest.
+    """
 
     versions: dict[str, str]
 
 
 class _PortScanResponse(TypedDict):
-    """The part of the response of `probes/ask.py` that a report needs."""
+    """The part of the response of `host/port_scan.py` that a report needs."""
 
     answers: list[dict[str, Any]]
 
@@ -70,7 +72,9 @@ def validate_probe_response(
 
 
 def build_host_state_query(declared: ExpectedHost) -> dict[str, Any]:
-    """Return the input for `probes/look.py`: the unit, paths and services to inspect on a host."""
+    """Return the input for `host/collect_state.py`: the unit, paths and services to inspect on a
+    host.
+    """
     user = declared.user
     service = {"users": [user], "groups": [user], "closed": 0o077}
     return {
@@ -99,7 +103,7 @@ def build_host_state_query(declared: ExpectedHost) -> dict[str, Any]:
 
 
 def build_port_scan_query(declared: ExpectedHost, targets: Sequence[ScanTarget]) -> dict[str, Any]:
-    """Return the input for `probes/ask.py`: the host's keystores and the ports to scan."""
+    """Return the input for `host/port_scan.py`: the host's keystores and the ports to scan."""
     return {
         "identities": {name: asdict(item) for name, item in declared.identities.items()},
         "targets": [asdict(item) for item in targets],

@@ -91,7 +91,7 @@ def check_file_modes(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
 def _make_anomaly_check(kind: str, words: str) -> CheckFunction:
     """Return a check function that reports one kind of anomaly in the service's folders.
 
-    :param kind: the anomaly as `probes/look.py` names it, such as ``link`` or ``setid``.
+    :param kind: the anomaly as `host/collect_state.py` names it, such as ``link`` or ``setid``.
     :param words: the text of the finding.
     """
 

@@ -1,4 +1,4 @@
-"""Converts the cipher suite scan of `probes/suites.py` into cryptographic inventory
+"""Converts the cipher suite scan of `host/cipher_suites.py` into cryptographic inventory
 entries. Pure.
 """
 
@@ -33,7 +33,7 @@ class _PortScanResult(BaseModel):
 
 
 def build_cipher_scan_query(declared: ExpectedHost) -> dict[str, Any]:
-    """Return the input for `probes/suites.py`: the host's own ports."""
+    """Return the input for `host/cipher_suites.py`: the host's own ports."""
     return {
         "ports": [
             {"name": declared.hostname, "port": item.port, "protocol": item.protocol}

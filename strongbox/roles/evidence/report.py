@@ -120,7 +120,8 @@ class VerificationReport:
     :param versions: the hosts that run each version, by software name and version.
     :param weaker: each weaker setting in use, with its hosts.
     :param accepted: the reason and expiry date of each accepted weaker setting, by its name.
-    :param texts: the compliance frameworks to group by, as keys of `requirements.TEXTS`.
+    :param texts: the compliance frameworks to group by, as keys of
+        `compliance_controls.FRAMEWORKS`.
     :param manifest: the hosts that have each managed file, by path and observed SHA-256.
     :param left_out: hosts of the cluster that the report does not cover.
     :param uninspected: those of ``hosts`` that could not be inspected.

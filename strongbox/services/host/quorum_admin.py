@@ -1,7 +1,7 @@
 """Queries and changes the KRaft controller quorum.
 
 Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `engine.bundler`. QUESTION
-is JSON, see `services.kafka_node.Quorum`. STEP is one of:
+is JSON, see `services.kafka_node.QuorumAccess`. STEP is one of:
 
 - ``look``: print one line of JSON. ``answers`` says whether this host's controller, if it has one,
   responds and takes part. ``quorum`` is the active controller's view of the nodes that follow it,

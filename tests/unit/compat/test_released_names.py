@@ -111,10 +111,11 @@ def bound_names(scope):
 
 
 def test_a_former_name_is_the_current_object():
-    from strongbox.roles.common import operations as former_module
     from strongbox.roles.common.operations import once
-    from strongbox.roles.tls.operations import once as imported_there
     from strongbox.running import drift
+
+    from strongbox.roles.common import operations as former_module
+    from strongbox.roles.tls.operations import once as imported_there
 
     assert former_module is operations
     assert once is imported_there is operations.once_per_run

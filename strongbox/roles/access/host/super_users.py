@@ -15,7 +15,8 @@ from strongbox.engine.host.paths import sha256_of_file
 from strongbox.engine.host.text_files import probe_properties
 from strongbox.services.host.service_state import read_startup_digests, read_unit_properties
 
-# What a unit hashes when it starts: see `services.java_service.Rendered.service`.
+# What a unit hashes when it starts: see
+# `services.java_service.ServiceFileRenderer.render_with_unit`.
 _HASHED = re.compile(r"echo (unit [0-9a-f]{64}); sha256sum ([^;]+);")
 
 

@@ -131,7 +131,7 @@ def is_broker_in_sync(known: ClusterMetadata, broker: int) -> bool:
 
 
 def is_out_of_all_isrs(known: ClusterMetadata, broker: int) -> bool:
-    """Return whether no partition counts the broker as in sync; see `plan.counted_on`."""
+    """Return whether no partition counts the broker as in sync; see `plan.find_isr_memberships`."""
     return not any(broker in (item.isr or item.replicas) for item in known.partitions)
 
 

@@ -1,6 +1,6 @@
 """Has an external CA sign a CSR during a run, through a command or Vault's PKI engine.
 
-`plan.judged` validates the response before it is saved.
+`plan.validate_signed_response` validates the response before it is saved.
 """
 
 from __future__ import annotations

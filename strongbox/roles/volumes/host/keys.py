@@ -54,7 +54,7 @@ _KDF = {
 
 
 def print_luks_headers(*devices: str) -> None:
-    """Print the `Header` of each device as JSON.
+    """Print the `LuksHeader` of each device as JSON.
 
     It is read without cryptsetup, which would repair a damaged header on reading it.
     """

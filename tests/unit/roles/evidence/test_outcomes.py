@@ -19,7 +19,7 @@ from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.pki.keystores import encode_pem_keystore
 from strongbox.services import advisories
 from strongbox.wiring import evidence
-from strongbox.wiring.hosts import PARTS
+from strongbox.wiring.hosts import HOST_ROLES
 from tests import signing_ca
 from tests.unit.roles.evidence.test_checks import seen
 from tests.unit.wiring.test_sidecar_certificates import issued
@@ -144,7 +144,9 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
         if claim.check is not evidence.ACCEPTED  # about the declaration, not about a host
         for answer in evaluate.evaluate_check(claim.check, name, claim.evaluate)
     ]
-    assert {item.check for item in answers} == {check for part in PARTS for check in part.checks}
+    assert {item.check for item in answers} == {
+        check for part in HOST_ROLES for check in part.checks
+    }
     # The forwarder's certificate is a file on this machine, which was really examined.
     assert passed(answers) <= {"audit.identity"}
 
