@@ -88,11 +88,11 @@ class _Cluster:
             now["boots"][name] = now["boots"].get(name, 0) + 1
         elif "boot_id" in text:
             return [str(now["boots"].get(name, 0))]
-        elif "newer_kernel" in text:
+        elif "find_newer_kernel" in text:
             return [json.dumps({"packages": ["vim"] if " apt " in text[-80:] else []}), END]
         elif "broker.probe_broker" in text or "member.probe_zookeeper" in text:
             return answer(self.service(name, here))
-        elif "at_leaders" in text:
+        elif "fetch_leader_sizes" in text:
             return [json.dumps({"free": 1, "topics": {}})]
         elif '"servers"' in text:
             now["events"].append("ask")
@@ -119,7 +119,7 @@ class _Cluster:
 
     def service(self, name, here):
         old = {"config": "1" * 64} if name in self.now["outdated"] else {}
-        started = {**here.service.life.started_with(here.running), "stores": STORES} | old
+        started = {**here.service.life.started_with(here.service_host), "stores": STORES} | old
         shared = {
             "running": name not in self.now["down"], "enabled": True, "has_data": True,
             "started_with": started, "stores": STORES,

@@ -26,7 +26,7 @@ def answer(inventory, **changed):
     inventory.data("kafka1")["fake_responses"] = {
         "}' compare": json.dumps(said | changed),
         "}' look": json.dumps({"rights": [], "quotas": [], "logins": []}),
-        "Looks at a host": f"{{}}\n{END}",
+        "def collect_host_state(": f"{{}}\n{END}",
     }
 
 

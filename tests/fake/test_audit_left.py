@@ -14,7 +14,8 @@ from strongbox.engine.session import begin_run
 from strongbox.wiring import get_host_context
 
 begin_run()
-remove_unused_tls_files(node=get_host_context(state.strongbox_cluster, host.name).part(Audit).host)
+here = get_host_context(state.strongbox_cluster, host.name)
+remove_unused_tls_files(node=here.get_role(AuditRole).host)
 """
 KEYS = "/srv/strongbox/kafka/host-audit-tls"
 
@@ -22,7 +23,7 @@ KEYS = "/srv/strongbox/kafka/host-audit-tls"
 def test_keys_that_no_setting_names_are_removed(inventory, pyinfra, tmp_path):
     for name, kind in (("kafka1", PathKind.DIRECTORY), ("kafka2", PathKind.ABSENT)):
         said = answer({KEYS: PathState(kind), TRUSTED: PathState(PathKind.ABSENT)})
-        inventory.data(name).update(fake_responses={"path_states": said})
+        inventory.data(name).update(fake_responses={"paths.probe_paths": said})
     deploy = tmp_path / "remove.py"
     deploy.write_text(REMOVE)
     hosts = ("--limit", "@fake/kafka1", "--limit", "@fake/kafka2")

@@ -33,16 +33,16 @@ from types import SimpleNamespace
 from strongbox.roles.tls.rotation.plan import RotationStep
 
 settings = RotateSettings.load({"rotate": "ca", "rotate_again_after_minutes": 0})
-service = lambda _: SimpleNamespace(uses_stores=True)
-fleet = Fleet({"@local": host}, {}, settings, service, lambda _: False)
-plan = deploy.outlook(fleet)
-deploy.announce(fleet, plan)
+service = lambda _: SimpleNamespace(has_current_stores=True)
+fleet = RotationHosts({"@local": host}, {}, settings, service, lambda _: False)
+plan = deploy.plan_cert_rotation(fleet)
+deploy.run_create_cas_step(fleet, plan)
 for step in (RotationStep.TRUST, RotationStep.ISSUE, RotationStep.DROP):
     if step is RotationStep.ISSUE:
-        deploy.issue(fleet, plan)
+        deploy.run_issue_step(fleet, plan)
     else:
-        deploy.write_trust(fleet, plan, step)
-    deploy.advance(fleet, step)
+        deploy.run_truststore_step(fleet, plan, step)
+    deploy.run_advance_cas_step(fleet, step)
 """
 )
 

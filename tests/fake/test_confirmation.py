@@ -86,6 +86,8 @@ def test_one_confirmation_covers_the_rest_of_the_run(run, step):
 
 
 def test_a_failed_check_is_no_change(run):
-    result, _ = run("late(name='Late', command=FunctionCommand(stop_run, ('too few',), {}))", "")
+    result, _ = run(
+        "late(name='Late', command=FunctionCommand(fail_operation, ('too few',), {}))", ""
+    )
     output = ended(result, 1)
     assert "too few" in output and "Press Enter" not in output

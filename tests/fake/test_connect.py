@@ -45,7 +45,7 @@ from strongbox.roles.connectors.role import ConnectorsRole
 from strongbox.runtime.session import begin_deploy
 from strongbox.wiring import get_host_context
 
-for check in get_host_context(begin_deploy(), host.name).part(Connectors).obstacles:
+for check in get_host_context(begin_deploy(), host.name).get_role(ConnectorsRole).obstacles:
     check()
 """
 OLD_LIBS = "/opt/strongbox/dist/old/libs"
@@ -78,7 +78,7 @@ def test_a_plugin_that_cannot_run_is_named_first(
         "fake_responses": {
             "libs.probe_kafka_libs_folder": answers.answer(libs),
             "libs.find_classes_in_jars": answers.answer(had),
-            ".path_states": answers.answer({held: PathState(PathKind.ABSENT)}),
+            "paths.probe_paths": answers.answer({held: PathState(PathKind.ABSENT)}),
         },
     }
     inventory.groups["connect"] = [("@fake/connect1", worker)]

@@ -106,7 +106,7 @@ class OnAws:
         self.inventory.data(host)["fake_responses"] = {
             "look.sh": [*lines, *more, END],
             "if {": ["yes", END],
-            "path_states": answer({"/etc/strongbox": folder, path: there}),
+            "paths.probe_paths": answer({"/etc/strongbox": folder, path: there}),
         }
 
     def zone(self, name):

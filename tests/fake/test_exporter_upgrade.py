@@ -22,7 +22,7 @@ from strongbox.runtime.session import begin_deploy
 from strongbox.wiring import get_host_context
 here = get_host_context(begin_deploy(), host.name)
 distribute_stores(here.certificates)
-here.part(Metrics).start()
+here.get_role(MetricsRole).start()
 """
 
 
@@ -44,7 +44,7 @@ def upgraded(inventory, tmp_path):
 def test_a_verification_reports_the_host_sans(upgraded, pyinfra):
     for members in upgraded.groups.values():
         for _, data in members:
-            data["fake_responses"]["Looks at a host"] = ["{}", END]
+            data["fake_responses"]["def collect_host_state("] = ["{}", END]
     claims = json.loads(pyinfra(upgraded, "deploys/verify.py", "--json").stdout)["claims"]
     (claim,) = (item for item in claims if item["id"] == "metrics.identity")
     (line,) = (it["evidence"][0] for it in claim["answers"] if it["outcome"] != "holds")

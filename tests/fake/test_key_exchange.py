@@ -14,7 +14,7 @@ from strongbox.wiring import key_exchange, get_host_context
 begin_run()
 here = get_host_context(state.strongbox_cluster, host.name)
 once_per_run("lockouts", lambda: key_exchange.refuse_key_exchange_lockouts(here))
-here.part(key_exchange.HybridKeyExchangeRole).install()
+here.get_role(key_exchange.HybridKeyExchangeRole).install()
 """
 ALL = ClientHybridSupport(True, True, True)
 

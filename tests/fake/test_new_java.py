@@ -13,7 +13,7 @@ from strongbox.engine.session import begin_run
 from strongbox.wiring import java_change, get_host_context
 
 begin_run()
-part = get_host_context(state.strongbox_cluster, host.name).part(java_change.JavaChangeRole)
+part = get_host_context(state.strongbox_cluster, host.name).get_role(java_change.JavaChangeRole)
 for obstacle in part.obstacles:
     obstacle()
 part.install()

@@ -21,7 +21,7 @@ def declare(inventory, listed, **provider):
         data = inventory.data(name)
         data["kafka_listeners"] = {"STAFF": staff(provider=PROVIDER | provider)}
         data["fake_responses"] = {
-            "Looks at a host": f"{{}}\n{END}",
+            "def collect_host_state(": f"{{}}\n{END}",
             "commands.read_file_lines": answer(listed),
         }
 

@@ -273,7 +273,7 @@ def wait():
 @operation()
 def start():
     if host.name == "@fake/kafka2":
-        yield FunctionCommand(stop_run, ("no space left",), {})
+        yield FunctionCommand(fail_operation, ("no space left",), {})
     yield FunctionCommand(wait, (), {})
 
 begin_run()

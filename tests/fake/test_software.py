@@ -25,7 +25,7 @@ def test_an_old_zookeeper_is_told_with_the_remedy(inventory, pyinfra, tmp_path, 
     for name, jar in (("zk1", PathKind.FILE), ("zk2", PathKind.ABSENT)):
         said = answer({ARCHIVE.libs: libs, ARCHIVE.old_zookeeper_jar: PathState(jar)})
         inventory.data(name).update(
-            zookeeper_archive=ARCHIVE.source, fake_responses={"path_states": said}
+            zookeeper_archive=ARCHIVE.source, fake_responses={"paths.probe_paths": said}
         )
     deploy = tmp_path / "install.py"
     deploy.write_text(INSTALL)

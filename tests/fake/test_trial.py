@@ -23,7 +23,7 @@ def run(inventory, pyinfra, tmp_path, **responses):
     there, absent = PathState(PathKind.FILE), PathState(PathKind.ABSENT)
     states = {"kafka1": (absent, absent), "kafka2": (absent, there), "kafka3": (there, absent)}
     for name, (root, unit) in states.items():
-        said = {"path_states": answer({ROOT: root, UNIT: unit})}
+        said = {"paths.probe_paths": answer({ROOT: root, UNIT: unit})}
         inventory.data(name).update(fake_responses=responses | said)
     (tmp_path / "try.py").write_text(TRY)
     hosts = [word for name in states for word in ("--limit", f"@fake/{name}")]

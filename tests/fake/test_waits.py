@@ -23,10 +23,9 @@ from pyinfra.facts.server import Command
 from strongbox.services.lifecycle import poll_until_clear
 from strongbox.services.systemd import wait_for_reload_command, start_unit_commands
 from strongbox.engine.session import begin_run
-from strongbox.runtime import output
+from strongbox.runtime import wait_reporter
 
-if waits := getattr(output, "waits", None):
-    wait_reporter.FIRST_S, wait_reporter.WORK_S = 0, 0.5
+wait_reporter.FIRST_S, wait_reporter.WORK_S = 0, 0.5
 
 def is_silent():
     return b"kafka2: waiting" not in Path(os.environ["SEEN"]).read_bytes()
@@ -108,7 +107,7 @@ if host.name == "@fake/kafka1":
     wait_reporter.WAITS = [ActiveWait(f"k{second}", "Kafka", began=second) for second in range(6)]
     for second in range(20):
         wait_reporter.time = SimpleNamespace(monotonic=lambda at=second: at)
-        for line in wait_reporter.format_waits(reporter.due(with_work=False)):
+        for line in wait_reporter.format_waits(reporter.take_waits_to_report(with_work=False)):
             print(line)
     wait_reporter.WAITS, wait_reporter.time = before
 """
