@@ -29,7 +29,15 @@ _SHELL = {
 }  # fmt: skip
 #: What follows their options is another command.
 _WRAPPERS = {"stdbuf", "timeout", "setpriv", "systemd-run", "xargs", "unshare", "env", "nice"}
-_RUNNERS = {"run", "Popen", "check_output", "printed", "said", "_asked", "attempt"}
+_RUNNERS = {
+    "run", "Popen", "check_output", "command_stdout", "try_command", "run_package_tool",
+    "run_command", "_run_inspection_command", "run_host_script", "run_script_checked",
+}  # fmt: skip
+_OPERATOR_ONLY = ("cli/", "compat/", "inventory/", "project/", "version.py")
+_SCANNED_ANYWAY = re.compile(
+    r"cli/(\w+_query|adopt_compatibility|drift_check|evidence_git_history|revocation)\.py"
+    r"|compat/arguments\.py"
+)
 _DIRECTIVE = r"(?m)^([A-Z]+[a-z][A-Za-z]*)="
 _UNKNOWN = "\0"
 
@@ -136,9 +144,8 @@ def directives_in_python(source: str) -> set[str]:
 def sources(package: Path) -> Iterator[Path]:
     """The files that can have a host run something."""
     for file in sorted(package.rglob("*")):
-        folder = file.relative_to(package).parts[0]
-        is_query = file.stem.endswith("_query") or file.stem == "revocation"
-        if folder in ("cli", "compat", "inventory", "project", "version.py") and not is_query:
+        name = file.relative_to(package).as_posix()
+        if name.startswith(_OPERATOR_ONLY) and not _SCANNED_ANYWAY.fullmatch(name):
             continue
         if file.suffix in (".py", ".sh") or UNITS.fullmatch(file.name):
             yield file
@@ -151,6 +158,6 @@ def scan(file: Path, known: Container[str]) -> tuple[set[Use], set[str]]:
         shell = re.sub(_DIRECTIVE + ".*", "", text)
         return {*in_shell(shell, known, is_script=True), *in_unit(text, known)}, directives(text)
     if file.suffix == ".py":
-        on_hosts = "subprocess" in text or "printed(" in text or file.parent.name == "host"
+        on_hosts = "subprocess" in text or "command_stdout(" in text or file.parent.name == "host"
         return set(in_python(text, known, on_hosts)), directives_in_python(text)
     return set(in_unit(text, known)), directives(text)

@@ -82,7 +82,7 @@ def test_a_remedy_is_told_once():
 
 def test_names_are_shown_as_they_are(monkeypatch):
     # The module itself would change threads for all tests after this.
-    looks = SimpleNamespace(look=lambda *_: overview("Bank [/root] :key:"))
+    looks = SimpleNamespace(collect_certificates=lambda *_: overview("Bank [/root] :key:"))
     monkeypatch.setitem(sys.modules, "strongbox.cli.certs_query", looks)
     assert "Bank [/root] :key:" in CliRunner().invoke(main, ["certs", "any.py"]).output
 

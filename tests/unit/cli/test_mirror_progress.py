@@ -73,19 +73,19 @@ class Kept:
         self.name, self.kind, self.policy = name, kind, policy
         self.messages, self.end = messages, messages[-1][0] + 1 if messages else 0
 
-    def parts(self, _):
+    def fetch_offset_ranges(self, _):
         return [PartitionRange(0, 0, self.end)]
 
-    def setting(self, *_):
+    def fetch_topic_config(self, *_):
         return self.policy
 
-    def since(self, _, parts, times):
+    def narrow_ranges_by_time(self, _, parts, times):
         if 0 not in times:
             return parts
         first = min((it[0] for it in self.messages if it[3] >= times[0]), default=self.end)
         return [parts[0]._replace(first=first)]
 
-    def read(self, _, parts, done):
+    def read_ranges(self, _, parts, done):
         for offset, key, value, time in self.messages:
             if parts[0].first <= offset and 0 not in done:
                 told = {"partition": 0, "offset": offset, "key": key, "value": value,

@@ -18,7 +18,7 @@ ME = pwd.getpwuid(os.getuid()).pw_name, grp.getgrgid(os.getgid()).gr_name
 def commands(wanted):
     """On a host that has none of it."""
     nothing = answer({item.path: PathState(PathKind.ABSENT) for item in wanted})
-    with Run({NAMES[0]: {"path_states": nothing}}) as made:
+    with Run({NAMES[0]: {"probe_paths": nothing}}) as made:
         found = made.commands(NAMES[0], ensure_paths, wanted=wanted)
         assert len(made.asked(NAMES[0])) == 1
         return found

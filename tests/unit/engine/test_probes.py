@@ -86,7 +86,7 @@ def test_all_that_is_expected_is_answered_by_one_process(here, monkeypatch):
 
 
 def test_what_cannot_be_read_says_why_and_is_no_answer(here):
-    why = r"@local: .*kernel failed: PermissionError: .* denied: '/proc/sys/net/ipv4"
+    why = r"@local: .*kernel_state failed: PermissionError: .* denied: '/proc/sys/net/ipv4"
     with pytest.raises(OperationError, match=why):
         query_uncached(BROKEN, "@local")
 

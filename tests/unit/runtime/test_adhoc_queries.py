@@ -17,8 +17,8 @@ for error in (EOFError(), OSError("Bad file"), SSHException("not active")):
     host = SimpleNamespace(connected=True, error=error)
     state = SimpleNamespace(inventory=SimpleNamespace(get_host=lambda _: host))
     try:
-        HostConnections(None, state).ask("kafka1", lose)
-    except Unanswered as reason:
+        HostConnections(None, state).query("kafka1", lose)
+    except NoResponseError as reason:
         print(reason)
 """
 

@@ -45,7 +45,7 @@ def test_other_ways_to_import(text, tmp_path):
 
 def test_what_only_shares_a_word_is_no_copy(tmp_path):
     (tmp_path / "ours.py").write_text(
-        "from strongbox.wiring import build_rotation_hosts\nfleet(None)"
+        "from strongbox.wiring.hosts import build_rotation_hosts\nbuild_rotation_hosts(None)"
     )
     assert command_line.identify_deploys([str(tmp_path / "ours.py")]) == [""]
 

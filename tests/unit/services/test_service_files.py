@@ -40,6 +40,7 @@ class Service(NamedTuple):
     """:param restarts: hosts that differ from the usual one in what the process reads."""
 
     files: Any
+    render: Any
     host: Any
     settings: str
     heap: str
@@ -50,6 +51,7 @@ class Service(NamedTuple):
 SERVICES = {
     "zookeeper": Service(
         zookeeper_files,
+        zookeeper_files.render_zookeeper_files,
         zookeeper,
         "zookeeper",
         "512m",
@@ -64,6 +66,7 @@ SERVICES = {
     ),
     "kafka": Service(
         kafka_files,
+        kafka_files.render_broker_files,
         broker,
         "kafka",
         "1g",
@@ -78,6 +81,7 @@ SERVICES = {
     ),
     "kafka-controller": Service(
         controller_files,
+        controller_files.render_controller_files,
         controller_test_files.host,
         "controller",
         "512m",
@@ -89,6 +93,7 @@ SERVICES = {
     ),
     "kafka-connect": Service(
         connect_files,
+        connect_files.render_worker_files,
         test_files.host,
         "connect",
         "1g",
@@ -109,7 +114,7 @@ of_each_service = pytest.mark.parametrize("name", SERVICES)
 
 def unit(name, host=None):
     service = SERVICES[name]
-    items = service.files.render_zookeeper_files(host or service.host())
+    items = service.render(host or service.host())
     return written(items, f"{name}.service").content.decode()
 
 
@@ -171,9 +176,7 @@ def test_systemd_finds_little_exposed(name, tmp_path):
 @of_each_service
 def test_logs_are_redacted_bounded_files_on_the_encrypted_volume(name):
     service = SERVICES[name]
-    logging = properties(
-        written(service.files.render_zookeeper_files(service.host()), "log4j.properties").content
-    )
+    logging = properties(written(service.render(service.host()), "log4j.properties").content)
     assert logging["log4j.logger.a.b"] == "WARN"
     appenders = {key.split(".")[2] for key in logging if key.startswith("log4j.appender.")}
     assert appenders
@@ -189,7 +192,7 @@ def test_logs_are_redacted_bounded_files_on_the_encrypted_volume(name):
 @of_each_service
 def test_the_service_writes_to_its_own_folders_alone(name):
     service = SERVICES[name]
-    for item in service.files.render_zookeeper_files(service.host()):
+    for item in service.render(service.host()):
         seen = (item.owner, item.group, item.mode)
         if item.path.startswith(f"/etc/strongbox/{name}/"):
             assert seen == ("root", name, "640")
@@ -207,7 +210,7 @@ def test_the_service_writes_to_its_own_folders_alone(name):
 @of_each_service
 def test_folders_come_before_what_is_in_them_and_the_unit_last(name):
     service = SERVICES[name]
-    items = service.files.render_zookeeper_files(service.host())
+    items = service.render(service.host())
     there = {"/", "/srv", "/etc", "/etc/systemd/system", "/usr/local/bin"}
     for item in items:
         assert str(Path(item.path).parent) in there
@@ -246,7 +249,7 @@ def run_below(root, script):
 
 
 def install(name, host, root):
-    for item in SERVICES[name].files.render_zookeeper_files(host):
+    for item in SERVICES[name].render(host):
         target = root / item.path.lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True)
         if isinstance(item, ManagedDirectory):
@@ -301,7 +304,7 @@ def test_a_start_with_files_that_were_altered_by_hand_is_noticed(name, tmp_path)
 
 @of_each_service
 def test_what_needs_a_restart_changes_the_record(name):
-    files, host, *_, restarts = SERVICES[name]
+    files, _, host, *_, restarts = SERVICES[name]
     same, usual = host(), host()
     others = [*restarts, host(StoreType.PKCS12), replace(usual, software=OTHER_SOFTWARE)]
     assert files.expected_start_digests(same) == files.expected_start_digests(usual)

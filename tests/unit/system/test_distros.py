@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 from pyinfra.api.exceptions import OperationError
 
+import strongbox
 from strongbox.engine import operations, session
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.hardening.facts import make_kernel_probe
@@ -26,7 +27,7 @@ from tests.unit.roles.kafka.test_operations import NAMES, Run
 from tests.unit.runtime.test_reach_hosts import HOST
 
 SETTINGS = HardeningSettings()
-STRONGBOX = Path(operations.__file__).parents[2]
+STRONGBOX = Path(strongbox.__file__).parent
 
 
 def runs(run, **systems):

@@ -84,7 +84,7 @@ def test_only_the_run_that_upgrades_warns(
             get_fact=lambda fact, **_: noted if fact is ClientUsageFact else runs_kafka_3
         )
 
-    def look(_self, hosts):
+    def observe_all(_self, hosts):
         return dict.fromkeys(hosts, ObservedBroker(running=True))
 
     monkeypatch.setattr(kafka_upgrade, "host", SimpleNamespace(name="brokers1"))
@@ -92,7 +92,7 @@ def test_only_the_run_that_upgrades_warns(
     monkeypatch.setattr(kafka_upgrade, "is_in_limit", lambda _: True)
     monkeypatch.setattr(kafka_upgrade, "once_per_run", lambda _, compute: compute())
     monkeypatch.setattr(kafka_upgrade, "logger", logging.getLogger(__name__))
-    monkeypatch.setattr(type(kafka_upgrade.KAFKA), "look", look)
+    monkeypatch.setattr(type(kafka_upgrade.KAFKA), "observe_all", observe_all)
     kafka_upgrade.warn_of_incompatible_clients(cluster)
     assert (LOCKED_OUT in caplog.messages) is warns
     assert ("brokers3: has no record of its clients" in caplog.text) is warns

@@ -359,7 +359,7 @@ def test_brokers_that_delete_no_topics_are_told_before_one_is_made(
             return cluster_answer(ClusterMetadata({1: "old1:9092"}, 1, states))
         return answered(admin_client._REASSIGN, 0, None, [])
 
-    relay = SimpleNamespace(to=lambda _: answer)
+    relay = SimpleNamespace(transport_to=lambda _: answer)
     monkeypatch.setattr(
         connectivity, "fetch_assignment", lambda _: replace(seen({}, {}), tries=left)
     )

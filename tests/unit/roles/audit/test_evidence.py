@@ -53,7 +53,7 @@ def results(monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), **sett
         settings=AuditSettings(**settings), service="kafka", root="/srv/s/kafka"
     )
     node = SimpleNamespace(audit=audit.settings)
-    part = AuditRole(SimpleNamespace(name="a", node=node, said_before=lambda _: before))
+    part = AuditRole(SimpleNamespace(name="a", node=node, previous_evidence=lambda _: before))
     part.host = audit
     found = {item.check.id: item.evaluate() for item in part.claims}
     assert {name for name, item in found.items() if not item.off} == {

@@ -34,10 +34,12 @@ def run(tmp_path, monkeypatch, files):
         folders = [str(tmp_path / name) for name in logs]
         # The module itself would patch the standard library under the tests' own processes.
         asked = SimpleNamespace(
-            found=lambda _, wanted, most: {
+            search_host_logs=lambda _, wanted, most: {
                 "a": search.search_audit_logs(folders, asdict(wanted), most)
             },
-            checked=lambda _, checkpoints: {"a": search.verify_log_folders(folders, checkpoints)},
+            check_host_chains=lambda _, checkpoints: {
+                "a": search.verify_log_folders(folders, checkpoints)
+            },
         )
         monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", asked)
         monkeypatch.setattr("strongbox.cli.audit_query", asked, raising=False)

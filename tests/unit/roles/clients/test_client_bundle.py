@@ -316,7 +316,7 @@ def test_a_fault_at_any_moment_leaves_all_or_nothing(
     tmp_path: Path, existing: bool, error: BaseException, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A full disk undoes itself at once; a kill is undone by the next run."""
-    for name in ("pkcs12_keystore", "pkcs12_truststore"):  # a hundred are made
+    for name in ("encode_pkcs12_keystore", "encode_pkcs12_truststore"):  # a hundred are made
         monkeypatch.setattr(keystores, name, lambda *_: b"encrypted")
     at, finished = 0, False
     while not finished:

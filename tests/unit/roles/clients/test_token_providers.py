@@ -202,7 +202,7 @@ def test_the_provider_is_trusted_alike_on_every_python(provider, monkeypatch):
         return made
 
     monkeypatch.setattr(ssl, "create_default_context", as_in_3_13)
-    monkeypatch.setattr("tests.unit.test_tls_external.LONG_AGO", NOW - 2 * signing_ca.DAY)
+    monkeypatch.setattr("tests.unit.roles.tls.test_external_ca.LONG_AGO", NOW - 2 * signing_ca.DAY)
     assert serve_with(provider, _plain(None))()
 
 

@@ -40,7 +40,7 @@ class Rest:
             for name, (config, state) in self.connectors.items()
         }
 
-    def living(self):
+    def reachable_workers(self):
         return {"w1:8083"}
 
 
@@ -91,7 +91,7 @@ def test_another_worker_answers_for_one_that_is_down(monkeypatch):
         def __init__(self):
             self.question = workers.WorkerConnection("w1:8083", ["w1:8083", "w2:8083"], "", "")
 
-        def once(self, at, *_):
+        def request_once(self, at, *_):
             if at == "w1:8083":
                 raise ConnectionRefusedError
             return at

@@ -194,7 +194,7 @@ def test_brokers_are_in_sync_before_more_copies_are_asked_for(monkeypatch):
             monkeypatch.setattr(site, name, getattr(steps, name))
     site.site()
     order = [name for name, *_ in steps.mock_calls]
-    assert order.index("kafka.roll") < order.index("controller.settle_min_isr")
+    assert order.index("kafka.roll_brokers") < order.index("controller.finish_quorum_changes")
 
 
 def test_another_id_or_port_than_the_hosts_is_refused():

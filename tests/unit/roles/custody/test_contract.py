@@ -202,8 +202,10 @@ def test_a_host_needs_nothing_but_what_is_sent_to_it(service):
     program = (
         "import importlib, sys\n"
         f"sys.modules |= dict.fromkeys({absent})\n"
+        "import strongbox\n"
+        "before = {*sys.modules}\n"  # on a host, the package itself imports nothing
         f"importlib.import_module({at_boot.modules[0]!r})\n"
-        "ours = {name for name in sys.modules if name.startswith('strongbox.roles.')}\n"
+        "ours = {name for name in sys.modules.keys() - before if name.startswith('strongbox.')}\n"
         "print(*(name for name in ours if not hasattr(sys.modules[name], '__path__')))\n"
     )
     run = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)

@@ -370,14 +370,14 @@ def test_records_under_gevent(custody, folder):
         "monkey.patch_all()\n"
         "import gevent\n"
         "gevent.get_hub()\n"
-        "from roles.custody.protocol import KeyContext\n"
-        "from roles.custody.records import Records\n"
-        "from roles.custody.settings import CustodySettings\n"
+        "from strongbox.roles.custody.protocol import KeyContext\n"
+        "from strongbox.roles.custody.key_backups import KeyBackupStore\n"
+        "from strongbox.roles.custody.settings import CustodySettings\n"
         f"settings = CustodySettings(recipients={custody._recipients!r})\n"
-        f"records = Records({str(folder)!r}, settings.custody())\n"
+        f"records = KeyBackupStore({str(folder)!r}, settings.custody())\n"
         "for epoch in (1, 2):\n"
-        f"    records.put_recovery({CONTEXT!r}, {UUID!r}, epoch, b'k' * 32)\n"
-        f"print(len(records.recoveries({CONTEXT!r})), 'boto3' in sys.modules)\n"
+        f"    records.save_recovery_key({CONTEXT!r}, {UUID!r}, epoch, b'k' * 32)\n"
+        f"print(len(records.list_recovery_keys({CONTEXT!r})), 'boto3' in sys.modules)\n"
     )
     result = subprocess.run(
         [sys.executable, "-c", program],

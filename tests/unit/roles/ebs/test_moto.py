@@ -206,7 +206,7 @@ class MortalAws(EbsAwsClient):
         self.given = clients
         vars(self).update(vars(self.new_run(clients=clients)))
 
-    def call(self, service, operation, **arguments):
+    def send_request(self, service, operation, **arguments):
         answer = super().send_request(service, operation, **arguments)
         if operation.startswith(("describe_", "get_")):
             return answer
@@ -235,7 +235,7 @@ def test_killed_after_each_change_no_second_key_or_volume_is_made(clients, node)
             aws, host, "main", key, quiet).id)  # fmt: skip
         assert aws.changes == 5
         assert len(kms.list_keys()["Keys"]) == before + 1
-        (disk,) = aws.list_volumes(host.cluster)[host.place("main")]
+        (disk,) = aws.list_volumes(host.cluster)[host.volume_ref("main")]
         assert disk.is_encrypted_with(key)
         assert disk.attached_to == (node.settings.instance,)
 

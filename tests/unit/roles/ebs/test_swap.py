@@ -270,7 +270,7 @@ def test_other_volumes_stay_recorded_under_the_key_they_have():
         disk("vol-1", key=ARN), disk("vol-2", key="old"), disk("vol-3", key="new"), disk("vol-4"),
         disk("vol-5", key="old", attached=False), disk("vol-6", key="old"),
     ]  # fmt: skip
-    aws = SimpleNamespace(volumes=lambda _cluster: {PLACE: others})
+    aws = SimpleNamespace(list_volumes=lambda _cluster: {PLACE: others})
     recorded = {"vol-1": ARN} | dict.fromkeys(("vol-2", "vol-3", "vol-4", "vol-5"), "old")
     found = operations._still_verified_volumes(aws, World().look(), recorded)
     assert found == {"vol-1": ARN, "vol-2": "old"}

@@ -48,7 +48,9 @@ def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatc
 def begin(told, **seen):
     nodes = brokers()
     state = answer(observed(nodes[NAMES[0]], **seen))
-    with Run({NAMES[0]: {"at_leaders": json.dumps(told), "broker.probe_broker": state}}) as run:
+    with Run(
+        {NAMES[0]: {"fetch_leader_sizes": json.dumps(told), "broker.probe_broker": state}}
+    ) as run:
         return run.commands(NAMES[0], ensure_service_started, service=KAFKA, hosts=nodes)
 
 

@@ -196,7 +196,10 @@ def test_an_application_of_a_listener_called_metrics_is_one(site):
 def test_the_exporter_s_store_says_nothing_of_the_service(monkeypatch):
     """Before the first run it is missing, and brokers are asked all the same."""
     certificates = MagicMock(pem=("exporter",))
-    there, missing = MagicMock(writes=False, usable=True), MagicMock(writes=True, usable=False)
+    there, missing = (
+        MagicMock(writes_truststore=False, is_usable=True),
+        MagicMock(writes_truststore=True, is_usable=False),
+    )
     found = MagicMock(decisions={"internal": there, "exporter": missing})
     monkeypatch.setattr(store_state, "get_host_store_plan", lambda *_: found)
     assert store_state.has_usable_stores(certificates)

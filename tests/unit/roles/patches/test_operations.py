@@ -30,7 +30,7 @@ def done(monkeypatch, found, after=QUIET, reboot=False, executing=True):
     )  # fmt: skip
     answers = {
         "kafka apt /usr/bin/java": f"{json.dumps(found)}\n--end--",
-        "newer_kernel": f"{json.dumps(after)}\n--end--",
+        "find_newer_kernel": f"{json.dumps(after)}\n--end--",
     }
     with Run({NAMES[0]: answers}, executing=executing) as run, run.on(NAMES[0]):
         check_patching_is_safe(node)

@@ -145,11 +145,11 @@ def test_an_unreachable_service_changes_nothing(tmp_path, service, away, monkeyp
 @EVERYWHERE
 def test_a_killed_command_is_finished(tmp_path, service, monkeypatch, caplog):
     ca = Ca(tmp_path, service)
-    killed(monkeypatch, ca_lifecycle, "self_signed", ca.init)
+    killed(monkeypatch, ca_lifecycle, "build_ca_certificate", ca.init)
     left = reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER)
     assert ca.init().current.reference == left
     # A rotation takes no key that someone may have signed with beforehand.
-    killed(monkeypatch, ca_lifecycle, "self_signed", ca.announce)
+    killed(monkeypatch, ca_lifecycle, "build_ca_certificate", ca.announce)
     left = reference.read_key_reference(ca.folder / "cluster-g2.key.json", CLUSTER)
     assert ca.announce().reference != left
     assert ca.service.destroy_command(left.name, unfinished=True) in caplog.text
@@ -217,10 +217,10 @@ def test_a_ca_goes_on_issuing_if_its_lost_successor_cannot_be_replaced(tmp_path,
     options = {"lost": [lost.id], "anchors": [old.certificate]}
     killed(monkeypatch, ca.service, "create", lambda: ca.announce(**options))
     ca.issue()
-    killed(monkeypatch, ca_lifecycle, "advance", lambda: ca.announce(**options))
+    killed(monkeypatch, ca_lifecycle, "set_rotation_stage", lambda: ca.announce(**options))
     ca.issue()
     new = ca.announce(**options)
-    assert ca.manifest().prove(ca.keyring(), [old.certificate]).signing_generations == [new]
+    assert ca.manifest().authenticate(ca.keyring(), [old.certificate]).signing_generations == [new]
 
 
 def test_a_second_loss_before_any_host_trusts_the_successor(tmp_path, hsm):
@@ -329,9 +329,9 @@ def test_the_vault_policies_as_printed(tmp_path, transit, bao):
         allowed("sign").announce,
         allowed("read").issue,
         lambda: creator.service.create("strongbox_other_cluster-g1_0", KeyType.EC_P256),
-        lambda: creator.service._ask("keys", f"{key}/config", {"exportable": "true"}),
-        lambda: creator.service._ask("keys", f"{key}0/import", {"ciphertext": "AAAA"}),
-        lambda: creator.service._ask("sign", key, {"input": "AAAA", "prehashed": "true"}),
+        lambda: creator.service._call_vault("keys", f"{key}/config", {"exportable": "true"}),
+        lambda: creator.service._call_vault("keys", f"{key}0/import", {"ciphertext": "AAAA"}),
+        lambda: creator.service._call_vault("sign", key, {"input": "AAAA", "prehashed": "true"}),
     ):
         with refused("HTTP 403"):
             denied()

@@ -191,7 +191,7 @@ def asked(*bases, store_type):
     def paths(base):
         return keystores.build_store_paths(base, store_type)
 
-    of = SimpleNamespace(stores=bases, type_of=lambda _: store_type, paths=paths)
+    of = SimpleNamespace(stores=bases, get_store_type=lambda _: store_type, get_store_paths=paths)
     return make_stores_probe(of).arguments["asked"].arguments
 
 
@@ -215,7 +215,7 @@ def test_a_host_says_what_its_stores_hold_and_no_secret(tmp_path, store_type):
     assert store.chain == (files.leaf.certificate,)
     assert store.trusted == (trusted,)
     assert store.key_spki_sha256 == keys.spki_sha256(files.leaf.key)
-    assert store.asked == keys.spki_sha256(new)
+    assert store.pending_key_sha256 == keys.spki_sha256(new)
     assert not store.left_over
     assert seen.stores[absent] == ObservedStore()
     assert set(seen.files) == set(files.paths.all_paths())

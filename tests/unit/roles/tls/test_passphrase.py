@@ -141,10 +141,10 @@ def test_variable_is_not_inherited_nor_shown_by_the_kernel():
     program = (
         "import os, subprocess, sys\n"
         "from pathlib import Path\n"
-        "from roles.tls.passphrase import read, PassphraseSource\n"
+        "from strongbox.roles.tls.pki.passphrase import read_ca_passphrase, PassphraseSource\n"
         "before = Path('/proc/self/environ').read_bytes()\n"
         "os.environ['CA_WORD'] = os.environ['CA_WORD']\n"  # as an inventory may
-        "value = read(PassphraseSource(variable='CA_WORD')).reveal()\n"
+        "value = read_ca_passphrase(PassphraseSource(variable='CA_WORD')).reveal()\n"
         "after = Path('/proc/self/environ').read_bytes()\n"
         "child = subprocess.run(['env'], stdout=subprocess.PIPE).stdout\n"
         "print(value.encode() in before, value.encode() in after, value.encode() in child,\n"

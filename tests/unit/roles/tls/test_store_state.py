@@ -59,7 +59,7 @@ def test_a_clock_for_which_new_certificates_would_be_invalid_is_refused(monkeypa
 
 def test_stores_are_due_of_their_own(monkeypatch):
     writes = {"/tls/internal": False, "/tls/client": True}
-    decisions = {base: SimpleNamespace(writes=due) for base, due in writes.items()}
+    decisions = {base: SimpleNamespace(writes_truststore=due) for base, due in writes.items()}
     monkeypatch.setattr(
         store_state, "get_host_store_plan", lambda *_: SimpleNamespace(decisions=decisions)
     )
@@ -89,7 +89,10 @@ def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age,
         ObservedHostStores({base: seen}, {}),
         {base: decide_store_action(seen, wanted, NOW + age * day)},
     )
-    for name, value in (("now", lambda: NOW), ("keyring", lambda _settings: keyring)):
+    for name, value in (
+        ("get_run_time", lambda: NOW),
+        ("get_run_keyring", lambda _settings: keyring),
+    ):
         monkeypatch.setattr(operations, name, value)
     monkeypatch.setattr(authority, "load_cluster_cas", lambda *_: authorities)
     with Run({}) as run:
@@ -110,7 +113,7 @@ def test_hosts_are_renewed_up_to_a_tenth_later_and_not_on_one_day():
 @pytest.mark.parametrize("given", [(HOST,), (HOST.settings, "payments")])
 def test_keys_are_opened_for_a_host_as_for_its_settings(monkeypatch, given):
     authorities, opened = make_cluster()[0], []
-    keys = SimpleNamespace(key=lambda issuer: opened.append(issuer.name))
+    keys = SimpleNamespace(get_private_key=lambda issuer: opened.append(issuer.name))
     monkeypatch.setattr(deploy, "get_run_options", RunOptions)
     monkeypatch.setattr(deploy, "get_run_time", lambda: NOW)
     monkeypatch.setattr(
@@ -133,7 +136,7 @@ def test_files_of_another_kind_are_removed_and_stores_that_nobody_uses():
     host = replace(
         HOST, stores={"/tls/client": StoreSpec(profiles.broker_internal("payments", "kafka1"))}
     )
-    left = SimpleNamespace(remove_left_over=True)
+    left = SimpleNamespace(has_other_type_files=True)
     before = HostStorePlan(ObservedHostStores({}, {}, ["/tls/old"]), {"/tls/client": left})
     kind = host.get_store_type("/tls/client")
     named = {"bases": ["/tls/client"], "store_type": kind, "unused": ["/tls/old"]}
