@@ -30,10 +30,6 @@ _LAB = "first"
 _LOAD = "Load average before"
 _INVENTORY = "inventories/lab.py"
 _PREPARE = "from lab import lifecycle, state; lifecycle.driver(state.current()).prepare(print)"
-_IDENTITY = (
-    "from lab import state; from strongbox.roles.custody import identity; "
-    "identity.create(state.current().identity)"
-)
 # sudo logs every command of a run, a long one in several lines.
 _COMMANDS = "sudo journalctl --quiet --output cat --identifier sudo"
 
@@ -119,7 +115,7 @@ def measure(tree: Tree, size: Sequence[str]) -> dict[str, float]:
     try:
         tree.python("-m", "lab", "down")
         tree.python("-m", "lab", "up", *size)
-        tree.python("-c", _IDENTITY)
+        tree.python("-m", "strongbox", "custody", "init", "--identity", str(lab.identity))
         tree.python("-m", "strongbox", "ca", "init", "-i", _INVENTORY)
         processes, load = _processes(lab), os.getloadavg()[0]
         hosts_s, own_s, began = _hosts_cpu_s(lab), _own_cpu_s(), time.monotonic()

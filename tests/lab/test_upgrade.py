@@ -34,6 +34,13 @@ HOST, DISK = "kafka2", "/dev/disk/by-id/lab-main"
 RATE = 50
 
 
+def drop_driver_import(inventory):
+    """The lab's drivers import strongbox by names that `RELEASE` lacks. Its inventory only asks
+    them whether hosts have their own kernel, which these do."""
+    text = inventory.read_text().replace("from lab.lifecycle import driver as _driver\n", "")
+    inventory.write_text(text.replace("_driver(_lab).own_kernel", "True"))
+
+
 @pytest.fixture(scope="module")
 def upgraded(ready, tmp_path_factory, request):
     """Hosts, ca/, custody/ and client bundles as `RELEASE` leaves them."""
@@ -46,6 +53,7 @@ def upgraded(ready, tmp_path_factory, request):
         check=True,
     )
     (tree / "lab").symlink_to(PROJECT / "lab")
+    drop_driver_import(tree / INVENTORY)
     cluster = Cluster(lab_beside("u"), ready=ready)
     request.addfinalizer(cluster.down)
     cluster.resize("--driver", "uml", "--zookeepers", "1", "--brokers", "2")

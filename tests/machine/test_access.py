@@ -220,8 +220,13 @@ def stored(
     found = build_store_paths(base, kind)
     if found.password:
         Path(found.password).write_text(generate_store_password())
-    write_key(found, keyring.issue(spec, authorities.current(spec.authority, now), YEAR, now))
-    write_trust(found, authorities.trusted(spec.authority, now))
+    write_key(
+        found,
+        keyring.issue_certificate(
+            spec, authorities.get_host_issuer(spec.authority, now), YEAR, now
+        ),
+    )
+    write_trust(found, authorities.trusted_certificates(spec.authority, now))
     return found
 
 
@@ -560,8 +565,8 @@ def _stranger() -> bytes:
     """Of an authority that no broker trusts."""
     now, spec = datetime.datetime.now(datetime.UTC), profiles.broker_internal(CLUSTER, NAME)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.current(spec.authority, now)
-    return encode_pem_keystore(keyring.issue(spec, issuer, YEAR, now))
+    issuer = authorities.get_host_issuer(spec.authority, now)
+    return encode_pem_keystore(keyring.issue_certificate(spec, issuer, YEAR, now))
 
 
 @pytest.mark.parametrize(
@@ -1002,7 +1007,9 @@ def test_who_is_revoked_may_do_nothing_though_connected(broker: Running, tmp_pat
     assert not access(broker, "change", declared_access(delete_topics="seen"))["changes"]
 
 
-@pytest.mark.parametrize("kind", ["broker_internal", "exporter", "sender", "worker"])
+@pytest.mark.parametrize(
+    "kind", ["broker_internal", "node_exporter_cert_spec", "audit_forwarder_cert_spec", "worker"]
+)
 def test_only_a_brokers_certificate_passes_as_one(
     broker: Running, tmp_path: Path, kind: str
 ) -> None:
@@ -1375,11 +1382,11 @@ def test_new_stores_are_used_once_nothing_stands_in_the_way(ours: Ours, tmp_path
     """As a clock that is behind; and a password that was lost is no hindrance."""
     now, spec = datetime.datetime.now(datetime.UTC), profiles.broker_internal(CLUSTER, NAME)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.current(spec.authority, now)
+    issuer = authorities.get_host_issuer(spec.authority, now)
     store = build_store_paths(str(tmp_path / "internal"), StoreType.PKCS12)
 
     def write(issued: datetime.datetime) -> str:
-        password, made = canary(), keyring.issue(spec, issuer, YEAR, issued)
+        password, made = canary(), keyring.issue_certificate(spec, issuer, YEAR, issued)
         Path(store.password).write_text(password)
         Path(store.keystore).write_bytes(encode_pkcs12_keystore(made, password))
         Path(store.truststore).write_bytes(encode_pkcs12_truststore([issuer.certificate], password))
@@ -1443,12 +1450,14 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
             CLUSTER, NAME
         )
     old, new = (
-        (made.current(CaName.CLUSTER, now), keyring)
+        (made.get_host_issuer(CaName.CLUSTER, now), keyring)
         for made, keyring in (broker.authorities, make_cluster(now))
     )
     operator = folder / "operator.pem"
     operator.write_bytes(
-        encode_pem_keystore(old[1].issue(profiles.operator(CLUSTER, "admin"), old[0], YEAR, now))
+        encode_pem_keystore(
+            old[1].issue_certificate(profiles.operator(CLUSTER, "admin"), old[0], YEAR, now)
+        )
     )
 
     def rotate(source: Any, target: Any, before_each_step: Any = lambda: None) -> None:
@@ -1459,7 +1468,7 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
                 write_trust(store, [item.certificate for item, _ in trusted])
             _everybody_uses_what_is_there(folder)
             for store, spec in specs.items():
-                write_key(store, keyring.issue(spec, authority, YEAR, now))
+                write_key(store, keyring.issue_certificate(spec, authority, YEAR, now))
             _everybody_uses_what_is_there(folder)
 
     half_open = HalfOpen(port, str(operator))

@@ -43,7 +43,9 @@ class Trial:
         self.out, self.records = folder / "out", folder / "audit"
         for made in (self.records, folder / "own"):
             made.mkdir(exist_ok=True)
-        trusted = self.authorities.trusted(CaName.CLUSTER, datetime.datetime.now(datetime.UTC))
+        trusted = self.authorities.trusted_certificates(
+            CaName.CLUSTER, datetime.datetime.now(datetime.UTC)
+        )
         (folder / "trusted").write_bytes(pem(*trusted))
         self.identity("siem", profiles.controller(CLUSTER, "localhost"))
         self.identity("host", profiles.controller(CLUSTER, HOST))
@@ -64,8 +66,8 @@ class Trial:
     def identity(self, name, spec):
         """Shown from now on, by whoever reads it again."""
         now = datetime.datetime.now(datetime.UTC)
-        issuer = self.authorities.current(spec.authority, now)
-        made = self.keyring.issue(spec, issuer, datetime.timedelta(days=9), now)
+        issuer = self.authorities.get_host_issuer(spec.authority, now)
+        made = self.keyring.issue_certificate(spec, issuer, datetime.timedelta(days=9), now)
         new = self.folder / f"{name}.new"
         new.write_bytes(keystores.encode_pem_keystore(made))
         new.replace(self.folder / name)

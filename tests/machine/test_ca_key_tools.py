@@ -22,19 +22,20 @@ from tests.unit.conftest import credentials  # noqa: F401
 
 pytestmark = takes_long
 RELEASE = "87263551"
-# Every command and deploy of that release reads the directory with one of these.
+# Every command and deploy of that release reads the directory with one of these. The names
+# are that release's.
 AS_RELEASED = """
 import datetime, sys
-from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.pki import authority, ca_lifecycle
-from strongbox.roles.tls.pki.passphrase import Passphrase
+from strongbox.roles.common.errors import OperatorError
+from strongbox.roles.tls import authority, new_authority
+from strongbox.roles.tls.passphrase import Passphrase
 
 assert authority.__file__.startswith(sys.argv[1])
 now, secret = datetime.datetime.now(datetime.UTC), Passphrase(sys.argv[3])
-names = [authority.CaName.CLUSTER, authority.CaName.CLIENTS]
+names = [authority.AuthorityName.CLUSTER, authority.AuthorityName.CLIENTS]
 for work in (
-    lambda: authority.load_cluster_cas(sys.argv[2], "payments"),
-    lambda: ca_lifecycle.create_initial_cas(sys.argv[2], "payments", secret, now, names=names),
+    lambda: authority.load(sys.argv[2], "payments"),
+    lambda: new_authority.create(sys.argv[2], "payments", secret, now, names=names),
 ):
     try:
         work()

@@ -107,7 +107,7 @@ def installed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathF
             "-c",
             redactor.build_install_command("java", str(libs)).replace("/opt/", f"{folder}/"),
         ],
-        input=base64.b64encode(redactor.archive()),
+        input=base64.b64encode(redactor.build_source_archive()),
         check=True,
     )
     subprocess.run(

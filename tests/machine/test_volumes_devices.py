@@ -442,7 +442,7 @@ def test_a_disk_stays_locked_while_a_command_changes_it(disk: MakeDisk) -> None:
     made = disk(SIZE)
     program = (
         "import sys; from strongbox.roles.volumes.host.disk import lock_disk;"
-        "lock_disk(sys.argv[1]).run('sh', '-c', 'echo $$ >&2; exec sleep 60')"
+        "lock_disk(sys.argv[1]).run_command('sh', '-c', 'echo $$ >&2; exec sleep 60')"
     )
     words = [sys.executable, "-c", program, made.path]
     with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as step:

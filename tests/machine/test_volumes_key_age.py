@@ -166,10 +166,11 @@ def assert_only_the_declared_custody_is_needed(controller):
         controller.volume, custody=custody, records=KeyBackupStore(settings.records_dir, custody)
     )
     assert all(opens(volume.device, volume.key(purpose)) for purpose in Purpose)
-    context = volume.keys.context("")
+    context = volume.keys.make_key_context("")
     assert volume.records.is_current(context)
     assert all(
-        volume.records.decrypt_header(context, it.path) for it in volume.records.headers(context)
+        volume.records.decrypt_header(context, it.path)
+        for it in volume.records.list_header_backups(context)
     )
     assert wrapping(controller).outcome is CheckOutcome.HOLDS
 

@@ -95,7 +95,7 @@ def controller(
     }
     inventory = tmp_path / "cluster.py"
     inventory.write_text(f"zookeepers = [('@local', {data!r})]\n")
-    deploy = tmp_path / "complete_volume_keys.py"
+    deploy = tmp_path / "complete.py"
     deploy.write_text(_COMPLETE)
     tools = tmp_path / "tools"
     tools.mkdir()

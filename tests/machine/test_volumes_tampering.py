@@ -102,7 +102,7 @@ class Host(LocalVolume):
     def unlock_plan(self):
         """Returns the steps that open the volume, or the line that refuses it."""
         declared = self.declared()
-        (wanted,) = declared.wanted
+        (wanted,) = declared.desired_volumes
         seen = probe_volumes([("main", self.device, wanted.mapping, wanted.mount)]).get_disk("main")
         seen = replace(seen, header=fetch_luks_header(local, self.keys))
         answer = _plan_or_refuse_volumes(declared, ObservedVolumes({"main": seen}))["main"]
@@ -197,12 +197,12 @@ def add_keyslot(host, slot, key):
 
 # With a key service nobody can wrap without permission, and these stand for replayed ones.
 def strangers_token(host, _):
-    wrapped = host.custody.wrap(STRANGERS, host.keys.context("volume"))
+    wrapped = host.custody.wrap(STRANGERS, host.keys.make_key_context("volume"))
     put_token(host, json.loads(Token(5, 3, wrapped, staged=True).to_json()))
 
 
 def strangers_record(host, _, epoch=3):
-    host.records.save_recovery_key(host.keys.context(""), host.keys.uuid, epoch, STRANGERS)
+    host.records.save_recovery_key(host.keys.make_key_context(""), host.keys.uuid, epoch, STRANGERS)
 
 
 def retired_token(host, template):
@@ -248,7 +248,7 @@ def strangers_header(host, _):
         host.keys.uuid, "--label", "strongbox-main", *PBKDF2, "--key-file", "-", host.device,
         key=STRANGERS,
     )  # fmt: skip
-    wrapped = host.custody.wrap(STRANGERS, host.keys.context("volume"))
+    wrapped = host.custody.wrap(STRANGERS, host.keys.make_key_context("volume"))
     put_token(host, machine | {"keyslots": ["0"]} | wrapped.as_dict())
 
 
@@ -328,7 +328,7 @@ def assert_refused(host, said):
     before = host.stored()
     for attempt in (
         lambda: host.site(BOTH),
-        lambda: list(host.life().reach()),
+        lambda: list(host.life().run_steps_to_goal()),
         lambda: list(Reencryption(host.life(), offline=True).run_to_completion()),
     ):
         with pytest.raises(trust.NotAuthenticError) as refused:
@@ -366,7 +366,7 @@ def test_no_confirmation_accepts_what_strongbox_never_writes(host, template, att
 
 
 def test_a_swapped_recovery_key_is_refused_and_a_rewrapped_one_is_not(host):
-    (record,) = host.records.list_recovery_keys(host.keys.context(""))
+    (record,) = host.records.list_recovery_keys(host.keys.make_key_context(""))
     key = host.key(Purpose.RECOVERY)
     strangers_record(host, None, epoch=2)
     before = host.stored()
@@ -378,7 +378,7 @@ def test_a_swapped_recovery_key_is_refused_and_a_rewrapped_one_is_not(host):
         with pytest.raises(trust.NotAuthenticError, match="it holds another key"):
             attempt()
     assert host.stored() == before
-    host.records.save_recovery_key(host.keys.context(""), host.keys.uuid, 2, key)
+    host.records.save_recovery_key(host.keys.make_key_context(""), host.keys.uuid, 2, key)
     assert host.site() == [f"done: {record.path} holds the pinned key"]
     assert host.findings() == []
 
@@ -427,7 +427,7 @@ def test_a_token_does_not_decide_what_is_backed_up(host):
 
 @pytest.mark.parametrize("change", [{"uuid": str(uuid.UUID(int=0))}, {"epoch": 999_999_999}])
 def test_a_relabelled_backup_is_refused(host, change):
-    (backup,) = host.records.headers(host.keys.context(""))
+    (backup,) = host.records.list_header_backups(host.keys.make_key_context(""))
     line, _, body = backup.path.read_bytes().partition(b"\n")
     head = json.loads(line) | {"epoch": 99} | change
     planted = host.folder / f"header-{head['epoch']}.sealed"
@@ -450,7 +450,7 @@ def test_a_mistaken_confirmation_deletes_no_backup(host, template):
 
 def test_a_planted_header_backup_is_not_restored(host, template):
     image = template.old_header.ljust(LUKS_DATA_OFFSET, b"\0")
-    host.records.save_header_backup(host.keys.context(""), host.keys.uuid, 99, image)
+    host.records.save_header_backup(host.keys.make_key_context(""), host.keys.uuid, 99, image)
     assert_refused(host, "header-99.sealed is not authentic")
     write_start(host.device, bytes(MIB))
     with pytest.raises(trust.NotAuthenticError, match="is not the header backup that the host"):
@@ -532,7 +532,7 @@ def test_a_token_that_makes_no_sense_is_reported(host, token):
 def test_a_rotation_does_not_use_the_key_of_an_interrupted_one(host):
     life, rotate = host.life(), frozenset({Purpose.RECOVERY})
     next(
-        life.reach(
+        life.run_steps_to_goal(
             plan_volume_keys(
                 host.keys, fetch_luks_header(local, host.keys), host.declared(), rotate
             )[1]
@@ -655,7 +655,9 @@ def test_adoption_enrols_no_key(host, template, attack):
     assert "cannot be authenticated" in host.site()[0]
     assert [host.key(purpose) for purpose in Purpose] == keys
     assert len(metadata(host.device)["keyslots"]) == 2
-    assert [item.epoch for item in host.records.list_recovery_keys(host.keys.context(""))] == [2]
+    assert [
+        item.epoch for item in host.records.list_recovery_keys(host.keys.make_key_context(""))
+    ] == [2]
     assert host.findings() == []
 
 
@@ -698,7 +700,7 @@ def test_a_retired_recovery_key_does_not_pass_as_the_adopted_one(host, template)
         fetch_luks_header(local, host.keys).keys.get_current_token(Purpose.RECOVERY).slot,
     )
     old = template.old_keys[Purpose.RECOVERY]
-    host.records.save_recovery_key(host.keys.context(""), host.keys.uuid, 2, old)
+    host.records.save_recovery_key(host.keys.make_key_context(""), host.keys.uuid, 2, old)
     assert opens(host.device, old)
     with pytest.raises(trust.NotAuthenticError, match=r"recovery-2\.json is not authentic"):
         host.site()
@@ -710,7 +712,7 @@ def test_an_adopted_recovery_key_can_be_rewrapped(host):
     host.as_released()
     host.site()
     host.records.save_recovery_key(
-        host.keys.context(""), host.keys.uuid, 2, host.key(Purpose.RECOVERY)
+        host.keys.make_key_context(""), host.keys.uuid, 2, host.key(Purpose.RECOVERY)
     )
     assert "holds the pinned key" in host.site()[0]
     assert host.findings() == []

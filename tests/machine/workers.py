@@ -80,7 +80,9 @@ class Worker:
     def identity(self, spec: LeafSpec) -> profiles.IssuedLeaf:
         authorities, keyring = self.authorities
         now = datetime.datetime.now(datetime.UTC)
-        return keyring.issue(spec, authorities.current(spec.authority, now), YEAR, now)
+        return keyring.issue_certificate(
+            spec, authorities.get_host_issuer(spec.authority, now), YEAR, now
+        )
 
     def rest_store(self) -> None:
         """Writes a new certificate for the REST port, as a run does."""
@@ -89,7 +91,7 @@ class Worker:
             password.write_text(keystores.generate_store_password())
         authorities, _ = self.authorities
         now = datetime.datetime.now(datetime.UTC)
-        trusted = authorities.trusted(profiles.CaName.CLUSTER, now)
+        trusted = authorities.trusted_certificates(profiles.CaName.CLUSTER, now)
         secret = password.read_text()
         written = {
             "rest-trust.p12": keystores.encode_pkcs12_truststore(trusted, secret),
@@ -101,7 +103,7 @@ class Worker:
 
     def context(self, who: str) -> ssl.SSLContext:
         """:param who: one of `SHOWN`, or nobody."""
-        trusted = self.authorities[0].trusted(
+        trusted = self.authorities[0].trusted_certificates(
             profiles.CaName.CLUSTER, datetime.datetime.now(datetime.UTC)
         )
         made = ssl.create_default_context(
