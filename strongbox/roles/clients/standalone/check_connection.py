@@ -318,10 +318,10 @@ def load_client_certificate(made: ssl.SSLContext, settings: Mapping[str, str]) -
             what = f"the key in {key_name} is not encrypted, but ssl.key.password is set"
             raise ClientSetupError(what, "remove ssl.key.password")
     try:
-        with (
-            in_memory_pem_path(chain.encode(), name) as chain_file,
-            in_memory_pem_path(key.encode(), key_name) as key_file,
-        ):
+        # Python 3.8 has no parenthesized `with`.
+        chain_pem = in_memory_pem_path(chain.encode(), name)
+        key_pem = in_memory_pem_path(key.encode(), key_name)
+        with chain_pem as chain_file, key_pem as key_file:
             # Without a password Python would prompt for one.
             made.load_cert_chain(chain_file, key_file, password)
     except ssl.SSLError as error:

@@ -8,7 +8,6 @@ from datetime import date
 from pathlib import Path
 
 from strongbox.engine.host.commands import read_file_lines
-from strongbox.engine.host.text_files import probe_properties
 from strongbox.protocol.connection import make_client_context, open_transport
 from strongbox.services.host.service_state import (
     ServiceState,
@@ -67,7 +66,7 @@ def probe_broker(
     )
     port = re.search(r"^listeners=INTERNAL://:(\d+)", text, re.MULTILINE)
     unit_fields = read_service_fields(unit, declared_dirs, stores)
-    names = probe_properties(configuration, ["zookeeper.connect", "zookeeper.ssl.client.enable"])
+    names = {line.partition("=")[0] for line in config_lines}
     has_plaintext_zookeeper = (
         "zookeeper.connect" in names and "zookeeper.ssl.client.enable" not in names
     )

@@ -175,7 +175,7 @@ controller = partial(_host_cert_spec, CaName.CLUSTER, "controllers")
 # A Kafka Connect worker, for operators and the other workers. No principal mapping rule matches its
 # OU.
 worker = partial(_host_cert_spec, CaName.CLUSTER, "workers")
-# A broker on a client listener. `can_log_in` adds clientAuth, as when the listener requires a
+# A broker on a client listener. `logs_in` adds clientAuth, as when the listener requires a
 # certificate and the broker logs in to it to test users' passwords.
 broker_client_listener = partial(_host_cert_spec, CaName.CLIENTS, "brokers", logs_in=False)
 
