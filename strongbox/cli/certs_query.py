@@ -1,5 +1,6 @@
-"""Collects all certificates of a cluster for ``strongbox certs``, with two read-only commands a
-host.
+"""Collects all certificates of a cluster for ``strongbox certs``.
+
+It runs two read-only commands on each host.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""``strongbox client``: issues a bundle of credentials and settings for an application or
-operator.
-"""
+"""``strongbox client``: issues an application's or operator's credentials and settings bundle."""
 
 from __future__ import annotations
 

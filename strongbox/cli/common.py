@@ -1,6 +1,4 @@
-"""Helpers shared by the ``strongbox`` subcommands: inventory options, errors, exit codes and
-tables.
-"""
+"""Helpers shared by the subcommands: inventory options, errors, exit codes and tables."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""``strongbox messages``: manages the settings, policies and keys of end-to-end message
-encryption.
-"""
+"""``strongbox messages``: manages settings, policies and keys of end-to-end message encryption."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""``strongbox metrics``: writes the Prometheus configuration and a Grafana dashboard for
-a cluster.
-"""
+"""``strongbox metrics``: writes a cluster's Prometheus configuration and Grafana dashboard."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""``strongbox mirror``: configures MirrorMaker 2 to mirror topics between two clusters,
-both ways.
-"""
+"""``strongbox mirror``: configures MirrorMaker 2 to mirror topics both ways between clusters."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Generates the references of settings, checks and disk refusals from the roles' own
-definitions.
-"""
+"""Generates the references of settings, checks and disk refusals from the roles' definitions."""
 
 from __future__ import annotations
 

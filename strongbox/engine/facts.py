@@ -1,5 +1,4 @@
-"""pyinfra facts that tell a failed read from an empty result, and the facts about packages and
-accounts.
+"""pyinfra facts that tell a failed read from an empty result, and package and account facts.
 
 Every fact ends its output with a sentinel. Without it the result is `None`, which means "unknown"
 and never "absent": pyinfra returns a fact's default when the connection or sudo failed.

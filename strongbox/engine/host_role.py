@@ -34,13 +34,13 @@ class HostRole:
         self.here = here
 
     def install(self) -> None:
-        """Do the role's work that comes after the volumes are unlocked and before certificates are
+        """Add the role's operations that run after volumes are unlocked and before certificates are
         written.
         """
 
     def start(self) -> None:
-        """Do the role's work that comes after certificates are written and before
-        services start.
+        """Add the role's operations that run after certificates are written and before services
+        start.
         """
 
     @property

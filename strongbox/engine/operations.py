@@ -120,11 +120,11 @@ def require_fact(value: T | None, what: str) -> T:
 
 
 def read_confirmed(question: HostQuery[T], what: str, due: Callable[[T], bool]) -> T:
-    """Return the current host's cached result of a query, but read it again if it calls for a
-    change.
+    """Return the current host's cached result of a query. Query the host again if that result would
+    lead to a change.
 
     :param what: describes the query, for an error.
-    :param due: says whether a result calls for a change.
+    :param due: says whether a result would lead to a change.
     """
     cached = peek_cached(question)
     return (

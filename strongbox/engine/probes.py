@@ -102,8 +102,9 @@ class ProbePayload:
 
 
 def build_probe_command(asked: Sequence[Probe[Any]]) -> StringCommand:
-    """Return the command that runs the probes and prints a line for each; a new host prints one in
-    all.
+    """Return the command that runs the probes and prints a line for each.
+
+    A new host, which has no Python yet, prints a single line instead.
     """
     names = quote_shell_words([str(item) for item in asked])
     return StringCommand(

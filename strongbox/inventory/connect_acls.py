@@ -1,5 +1,4 @@
-"""Adds DENY ACLs so that wildcard ACLs do not reach the internal topics and group of Connect
-workers.
+"""Adds DENY ACLs that keep wildcard ACLs away from Connect workers' internal topics and group.
 
 Anyone who writes to the workers' configuration topic can declare connectors, and anyone who joins
 their group or uses their transactional ID can stop them all.

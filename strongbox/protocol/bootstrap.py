@@ -1,9 +1,8 @@
-"""Connects to a cluster's servers with a node's own certificate, and queries the first that
-responds.
+"""Connects to a cluster's servers with a node's certificate and queries the first that responds.
 
-Runs on hosts, see `engine.bundler`. Brokers are reached on their INTERNAL listener. The
-*question* argument names the ``servers``, this host's own first, and for TLS the keystore and
-truststore: see `roles.kafka.commands.build_connection_query`.
+Runs on hosts, see `engine.bundler`. Brokers are reached on their INTERNAL listener. The *question*
+argument names the ``servers``, this host's own first, and for TLS the keystore and truststore: see
+`roles.kafka.commands.build_connection_query`.
 """
 
 from __future__ import annotations

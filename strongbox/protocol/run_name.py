@@ -1,7 +1,8 @@
-"""Names the operator and the deploy behind a run's requests to Kafka. Runs on hosts too.
+"""Holds the ``OPERATOR:DEPLOY`` tag that attributes Kafka requests and sudo commands to a run.
 
-A run authenticates as a broker, so the name travels in the client ID, from which `AuditFiles.java`
-copies it into audit events. Programs on hosts inherit it through `bundler.bundled_program_command`.
+Runs on hosts too. A run authenticates as a broker, so the tag travels in the client ID, from which
+`AuditFiles.java` copies it into audit events. Programs on hosts inherit it through
+`bundler.bundled_program_command`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Runs probes on a host: loads the modules it is sent, calls each function, and prints a line for
-each.
+"""Runs probes on a host: loads the modules it is sent, calls each function, prints each result.
 
 Runs on hosts, as root: ``python3 -I -c THIS FUNCTION…``, see `engine.probes`. The functions'
-arguments and the modules' source come on stdin, in JSON. Each module gets its own namespace.
+arguments and the modules' source come on stdin, in JSON. Each module gets its own namespace, and
+each result is one line.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""pyinfra operations that apply the declared topics, ACLs and quotas, and report the
-differences.
-"""
+"""pyinfra operations that apply the declared topics, ACLs and quotas, and report differences."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Plans the changes that bring topics, ACLs and quotas to the declared state. Pure; runs on hosts
-too.
+"""Plans the changes that bring topics, ACLs and quotas to the declared state.
 
-Undeclared items are removed only where the declaration is marked as complete.
+Undeclared items are removed only where the declaration is marked as complete. Pure; runs on hosts
+too.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""Builds the admin requests for topics, ACLs and quotas, and reads the errors in their
-responses.
-"""
+"""Builds admin requests for topics, ACLs and quotas, and reads the errors in their responses."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Parses the client usage that servers record (`UsageTracker.java`), and derives the ACLs that it
-needs. Pure.
+"""Parses the client usage that servers record, and derives the ACLs that the clients need. Pure.
+
+`UsageTracker.java` writes the records.
 """
 
 from __future__ import annotations

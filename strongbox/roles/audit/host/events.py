@@ -1,5 +1,6 @@
-"""Parses an audit event and reads its fields. `roles/audit/event_format.py` describes the
-format.
+"""Parses an audit event and reads its fields.
+
+`roles/audit/event_format.py` describes the format.
 """
 
 from __future__ import annotations
