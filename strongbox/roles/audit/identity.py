@@ -1,5 +1,6 @@
-"""Finds out whether the client certificate in ``audit_identity`` is also a valid server
-certificate.
+"""Checks whether the audit forwarder's client certificate could also impersonate a server.
+
+That certificate is the one in ``audit_identity``.
 """
 
 from __future__ import annotations

@@ -224,12 +224,11 @@ class ClientCertIssuer:
             )
 
     def record_and_write(self, identity: ClientIdentity, write: Callable[[], None]) -> None:
-        """Record an issued identity and call *write*, in the order that is safe if the second step
-        fails.
+        """Record an issued certificate and call *write*, in the order that is safe if the second
+        step fails.
 
-        A new identity is recorded first, so that none exists unrecorded. A renewal is written
-        first, so that none is recorded that the client does not have.
-        . Issuer.hand_over
+        A new client is recorded first, so that no certificate exists unrecorded. A renewal is
+        written first, so that none is recorded that the client does not have.
         """
         folder, who = self.authorities.folder, (identity.name, identity.operator, identity.listener)
         if not self.unanchored:

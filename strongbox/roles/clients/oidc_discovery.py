@@ -51,7 +51,7 @@ def fetch_discovery_document(issuer: str, tokens: str, ca_file: str) -> dict[str
 
 
 def require_response_field(answer: Mapping[str, Any], name: str, what: str) -> str:
-    """Return a field of the provider's answer, or raise Problem.
+    """Return a field of the provider's answer, or raise `ClientSetupError`.
 
     :param what: the kind of answer, for the message.
     """

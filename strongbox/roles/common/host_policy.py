@@ -1,5 +1,6 @@
-"""Refuses hosts whose security policy would keep a service from working, and says how to fix each
-rule.
+"""Refuses hosts on which firewalld, fapolicyd, SELinux or FIPS mode would block the service.
+
+Each message says how to lift the restriction.
 """
 
 from __future__ import annotations

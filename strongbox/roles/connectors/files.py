@@ -1,6 +1,4 @@
-"""Renders a declared connector as a Connect configuration, and lists the ACLs that it
-needs. Pure.
-"""
+"""Renders a declared connector's Connect configuration, and lists the ACLs it needs. Pure."""
 
 from __future__ import annotations
 

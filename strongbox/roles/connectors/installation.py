@@ -1,5 +1,6 @@
-"""Checks plugin archives before a run changes anything, and installs the message encryption
-converter.
+"""Checks plugin archives, and installs the message encryption converter on workers.
+
+The checks run before anything is changed.
 """
 
 from __future__ import annotations

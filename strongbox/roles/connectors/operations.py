@@ -67,7 +67,7 @@ def secret_files_command(step: str, folder: str, group: str) -> str:
 
 
 def connectors_command(question: WorkerConnection, step: str, holder: str = "") -> str:
-    """Return the shell command that runs one step of `host.change` on a worker, as root."""
+    """Return the shell command that runs one step of `host.reconcile` on a worker, as root."""
     return bundler.bundled_program_command(
         _HERE / "reconcile.py", _LIMIT_S, json.dumps(question._asdict()), step, holder
     )
@@ -163,7 +163,10 @@ def remove_unused_secrets(
 def fetch_connector_diff(
     name: str, question: WorkerConnection, declared: DeclaredConnectors
 ) -> dict[str, Any]:
-    """Have worker *name* compare the connectors with the declaration. See `host.change.compare`."""
+    """Have worker *name* compare the connectors with the declaration.
+
+    See `host.reconcile.compare_connectors`.
+    """
     try:
         return run_json_program(
             inventory.get_host(name), connectors_command(question, "compare"), declared.to_json()

@@ -31,9 +31,9 @@ class BootUnwrapConfig:
     """The modules, settings and packages that a host needs to unwrap its own keys at boot.
 
     :param scheme: the scheme of the keys that the host unwraps.
-    :param modules: see `modules`. The first defines ``at_boot(settings, identity)``, which creates
-        the custody for one attempt. *identity* is the path of the host's credential for the key
-        service, and the custody's ``try_out(context)`` tests that credential.
+    :param modules: see `list_boot_modules`. The first defines ``at_boot(settings, identity)``,
+        which creates the custody for one attempt. *identity* is the path of the host's credential
+        for the key service, and the custody's ``try_out(context)`` tests that credential.
     :param settings: the JSON-serializable argument for that function.
     :param packages: the packages needed besides Python's standard library.
     :param by_identity: False if the key service authenticates the host without a credential file.

@@ -28,7 +28,7 @@ def read_drill_dates(folder: str | Path, holder: str) -> Mapping[str, datetime.d
     """Return the date on which a holder last unwrapped each volume's keys, by ``HOST/VOLUME``.
 
     :param folder: custody_records_dir.
-    :raises RecordError: if the holder's file cannot be read.
+    :raises KeyBackupError: if the holder's file cannot be read.
     """
     path = _drill_log_path(folder, holder)
     with translate_backup_os_errors(path):
@@ -50,7 +50,7 @@ def record_drill_date(
     """Record that the holders unwrapped a volume's keys on the given day.
 
     :param volume: ``HOST/VOLUME``
-    :raises RecordError: if a file cannot be written.
+    :raises KeyBackupError: if a file cannot be written.
     """
     for holder in holders:
         path = _drill_log_path(folder, holder)

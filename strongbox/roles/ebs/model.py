@@ -1,6 +1,4 @@
-"""Data types for the AWS resources that plans work on: KMS keys, volumes, snapshots and
-instances.
-"""
+"""Data types for AWS resources: KMS keys, EBS volumes, snapshots and EC2 instances."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Follows a host's journal, and logs SSH logins, sudo commands, starts and stops of services, uses
-of machine keys, and lines that the journal dropped.
+"""Follows a host's systemd journal, and writes its security events to the host's audit log.
 
-Each event holds the journal's cursor, so after a restart or a failed write the reader resumes
-behind the last event.
+These are SSH logins, sudo commands, starts and stops of services, uses of machine keys, and lines
+that the journal dropped. Each event holds the journal's cursor, so after a restart or a failed
+write the reader resumes behind the last event.
 """
 
 from __future__ import annotations

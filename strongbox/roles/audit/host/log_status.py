@@ -1,6 +1,4 @@
-"""Probes for the checks: whether a host's audit logs are written, intact, delivered and
-retained.
-"""
+"""Probes whether a host's audit logs are written, intact, delivered and retained."""
 
 from __future__ import annotations
 

@@ -103,7 +103,9 @@ Found = TypeVar("Found")
 
 
 def read_or_explain(path: Path) -> bytes:
-    """Return a file's content, or raise Problem with a hint at what is wrong with its path."""
+    """Return a file's content, or raise `ClientSetupError` with a hint at what is wrong with its
+    path.
+    """
     try:
         return path.read_bytes()
     except OSError as error:
@@ -180,7 +182,7 @@ def load_configured_pem(settings: Mapping[str, str], name: str) -> str:
     """Return the PEM text that the properties configure, inline, as a file or as PKCS#12; "" if
     none.
 
-    Raises Problem for a format that the client could not read.
+    Raises `ClientSetupError` for a format that the client could not read.
 
     :param name: `ca`, `certificate` or `key`.
     """
@@ -298,8 +300,8 @@ def load_client_config(path: Path) -> tuple[dict[str, str], ssl.SSLContext]:
 
 
 def load_client_certificate(made: ssl.SSLContext, settings: Mapping[str, str]) -> None:
-    """Load the client's certificate and key into a TLS context; raise Problem if they are
-    unusable.
+    """Load the client's certificate and key into a TLS context; raise `ClientSetupError` if they
+    are unusable.
     """
     chain, key = load_configured_pem(settings, "certificate"), load_configured_pem(settings, "key")
     name = settings.get("ssl.certificate.location", "the properties")
@@ -333,7 +335,7 @@ def load_client_certificate(made: ssl.SSLContext, settings: Mapping[str, str]) -
 
 
 def check_not_expired(name: str, chain: str) -> None:
-    """Raise Problem if *chain* has no certificate, or if its first one has expired."""
+    """Raise `ClientSetupError` if *chain* has no certificate, or if its first one has expired."""
     first = re.search("-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----", chain)
     if not first:
         remedy = (
@@ -364,7 +366,7 @@ def parse_bootstrap_servers(settings: Mapping[str, str]) -> list[str]:
 
 def open_tls_connection(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
     """Open a TLS connection to a broker. Failures other than certificate verification raise
-    Problem.
+    `ClientSetupError`.
     """
     name, _, port = server.rpartition(":")
     name = name.strip("[]")
@@ -414,7 +416,7 @@ def fetch_broker_sans(server: str, settings: Mapping[str, str]) -> str:
 
 
 def check_token_settings(settings: Mapping[str, str]) -> None:
-    """Raise Problem if the client would not ask the provider for a token."""
+    """Raise `ClientSetupError` if the client would not ask the provider for a token."""
     needed = ["sasl.oauthbearer.token.endpoint.url"]
     if is_java_config(settings):
         needed.append("sasl.login.callback.handler.class")
@@ -479,7 +481,9 @@ def fetch_and_check_token(
 
 
 def raise_if_user_token(settings: Mapping[str, str]) -> None:
-    """Raise Problem if the token's claims are the likely reason why a broker has refused it."""
+    """Raise `ClientSetupError` if the token's claims are the likely reason why a broker has refused
+    it.
+    """
     if found := settings.get("token.user.claims"):
         raise ClientSetupError(
             f"it refuses the token, which looks like a user's because it has the claims {found}",
@@ -533,7 +537,7 @@ def send_as_client(
 ) -> bytes:
     """Connect and authenticate as the client, send one request, and return the response.
 
-    Raises Problem with the likely cause of any TLS or connection failure.
+    Raises `ClientSetupError` with the likely cause of any TLS or connection failure.
     """
     try:
         with open_tls_connection(server, using) as secure:
@@ -586,8 +590,8 @@ def suggest_acl_fix(talk: Callable[[bytes], bytes], name: str, rights: object) -
 def check_topic_access(
     talk: Callable[[bytes], bytes], topic: str, in_group: bool, allow: Callable[[], str]
 ) -> str:
-    """Return whether the client may read or write a topic, as text; raise Problem if it cannot use
-    it.
+    """Return whether the client may read or write a topic, as text; raise `ClientSetupError` if it
+    cannot use it.
 
     :param allow: returns the advice for a missing ACL.
     """

@@ -40,8 +40,8 @@ def requires_hybrid_key_exchange(server: str) -> bool:
 
 
 def python_lacks_hybrid_error() -> ClientSetupError:
-    """Return the Problem for a Python whose OpenSSL lacks the hybrid key exchange that a listener
-    requires.
+    """Return the `ClientSetupError` for a Python whose OpenSSL lacks the hybrid key exchange that a
+    listener requires.
     """
     return ClientSetupError(
         f"it {_HYBRID_ONLY}, which this Python's {ssl.OPENSSL_VERSION} does not offer",

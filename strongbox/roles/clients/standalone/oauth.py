@@ -1,5 +1,4 @@
-"""An OAuth client: fetches tokens from an OIDC provider, decodes them and presents them to a
-broker.
+"""Fetches OAuth tokens from an OIDC provider, decodes them and presents them to a broker.
 
 Runs on applications' machines too, see `engine.bundler`: Python's standard library only.
 """
@@ -48,7 +47,7 @@ class OAuthProviderError(ClientSetupError):
 def authenticate_with_token(ask: Transport, token: str) -> None:
     """Authenticate to a broker with SASL/OAUTHBEARER (RFC 7628).
 
-    :raises OSError, FrameError: if the broker rejects the token.
+    :raises OSError, ProtocolError: if the broker rejects the token.
     """
     sasl_handshake(ask, MECHANISM)
     if why := AUTHENTICATE(ask, f"n,,\1auth=Bearer {token}\1\1")["login"]:
@@ -58,7 +57,8 @@ def authenticate_with_token(ask: Transport, token: str) -> None:
 def call_oidc_provider(
     url: str, authorities: str, form: Mapping[str, str] | None = None, login: str = ""
 ) -> dict[str, Any]:
-    """Send a request to the identity provider and return its JSON response, or raise Problem.
+    """Send a request to the identity provider and return its JSON response, or raise
+    `ClientSetupError`.
 
     :param authorities: a file with the CAs that verify the provider; empty for the system's.
     :param form: the fields to POST; without any, the request is a GET.

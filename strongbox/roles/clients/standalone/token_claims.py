@@ -28,7 +28,8 @@ def format_current_utc() -> str:
 def check_client_accepts_token(
     claims: Mapping[str, Any], settings: Mapping[str, str], claim: str
 ) -> None:
-    """Raise Problem if a Java or librdkafka client would reject the token before it connects.
+    """Raise `ClientSetupError` if a Java or librdkafka client would reject the token before it
+    connects.
 
     :param claim: the claim that identifies the client to brokers.
     """
@@ -52,8 +53,8 @@ def _require_time_claim(claims: Mapping[str, Any], name: str) -> float:
 def check_broker_accepts_token(
     claims: Mapping[str, Any], issuer: str, audience: str, claim: str, values: list[str]
 ) -> str:
-    """Raise Problem if brokers would reject a token's claims; otherwise return a line saying whose
-    it is.
+    """Raise `ClientSetupError` if brokers would reject a token's claims; otherwise return a line
+    saying whose it is.
 
     The arguments after *claims* are those that `oauth.parse_token_requirements` returns.
     """
@@ -116,7 +117,10 @@ def _matches_claim_value(said: object, value: str) -> bool:
 
 
 def check_scopes_and_proof(claims: Mapping[str, Any], properties: str) -> None:
-    """Raise Problem if the token lacks a scope or the proof that a bundle's comments name."""
+    """Raise `ClientSetupError` if a token lacks a scope or claim value that brokers require.
+
+    The requirements are read from the comments in *properties*, the text of a client bundle's file.
+    """
     for scope in _read_note(properties, SCOPE_NOTE).split():
         if scope not in str(claims.get("scope", "")).split():
             what = f"its tokens lack the scope {scope}, which brokers require"

@@ -1,5 +1,4 @@
-"""Probes the host's security policy (firewalld, fapolicyd, SELinux, FIPS) for rules that block a
-service.
+"""Probes firewalld, fapolicyd, SELinux and FIPS mode for restrictions that block a service.
 
 A rule that cannot be read for certain counts as permissive, because a refused run renews no
 certificates.

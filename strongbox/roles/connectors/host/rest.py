@@ -60,7 +60,8 @@ class RetryingRestClient:
     ) -> Any:
         """Send one request to the worker *at*, without retries, and return the response body.
 
-        :raises OSError, Refused: if the worker cannot be reached, or responds with an error.
+        :raises OSError, ConnectRestError: if the worker cannot be reached, or responds with an
+            error.
         """
         status, response = self._caller.request(at, method, path, within_s, body)
         if status >= 300:

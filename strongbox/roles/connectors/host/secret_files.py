@@ -1,9 +1,10 @@
-"""Stores connectors' secrets as files on a worker, for the worker and
-`roles.connectors.host.reconcile`.
+"""Stores connectors' secrets as versioned files on a Connect worker.
+
+The worker and `roles.connectors.host.reconcile` read them.
 
 Runs on each worker, as root: ``python3 -I -c THIS look|held|write|old|clean FOLDER GROUP``, see
-`engine.bundler`. Secrets come on stdin, as ``{CONNECTOR: {FILE: TEXT}}``; bytes that are not
-UTF-8 are lone surrogates in TEXT.
+`engine.bundler`. Secrets come on stdin, as ``{CONNECTOR: {FILE: TEXT}}``; bytes that are not UTF-8
+are lone surrogates in TEXT.
 
 They are stored in ``FOLDER/CONNECTOR/NUMBER/FILE`` and never modified. Changed secrets get a new
 version number, which changes the connector's configuration and so restarts it.

@@ -345,9 +345,9 @@ class KmipClient:
         """Send a KMIP request to the first server that responds, and return the response payload.
 
         :param payload: with any attributes in both forms, KMIP 1.x and 2.0.
-        :raises KmipRefusal: if a server refuses. After a refusal without a specific reason, the
-            other servers are tried first.
-        :raises Away: if no server succeeded and at least one was unavailable.
+        :raises KmipRefusedError: if a server refuses. After a refusal without a specific reason,
+            the other servers are tried first.
+        :raises KmipUnavailableError: if no server succeeded and at least one was unavailable.
         :raises KmipError: if no server is usable, with the reason for each.
         """
         if self._context is None:
