@@ -38,7 +38,7 @@ class EbsRefusedError(OperatorError):
 def plan_all_or_refuse(items: Iterable[K], plan: Callable[[K], V]) -> dict[K, V]:
     """Call *plan* for every item, and return the results by item.
 
-    :raises EbsRefusal: if any item is refused, with the reasons for all refused items.
+    :raises EbsRefusedError: if any item is refused, with the reasons for all refused items.
     """
     plans, refused = {}, []
     for item in items:
@@ -90,7 +90,7 @@ def plan_kms_key(
     """Return the ordered steps that give the cluster an enabled KMS key with its alias and
     rotation.
 
-    :raises EbsRefusal: if the key must not be used, or it is unclear which key is meant.
+    :raises EbsRefusedError: if the key must not be used, or it is unclear which key is meant.
     """
     chosen, aliased = seen.found, seen.by_alias
     if settings.kms_key and aliased is not None and aliased.arn != settings.kms_key:
@@ -181,7 +181,8 @@ def find_usable_volume(
 
     :param key: the ARN of the KMS key, or None if that does not exist yet.
     :param volumes: all tagged volumes in any state, grouped by host and volume name.
-    :raises EbsRefusal: if the existing volume must not be used, or the host's instance is gone.
+    :raises EbsRefusedError: if the existing volume must not be used, or the host's instance is
+        gone.
     """
     instance, tagged = instances.get(settings.instance), volumes.get(place, [])
     if instance is None:
@@ -221,7 +222,7 @@ def find_volume_in_stage(
 ) -> EbsDisk | None:
     """Return the one volume that is in any of the given stages, or None.
 
-    :raises EbsRefusal: if there are several.
+    :raises EbsRefusedError: if there are several.
     """
     matches = [disk for disk in tagged if disk.stage in stages]
     if len(matches) > 1:

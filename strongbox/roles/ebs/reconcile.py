@@ -47,7 +47,7 @@ class KmsKeyPlan:
 def inspect_kms_key(aws: EbsAwsClient, host: EbsHost) -> KmsKeyPlan:
     """Read the KMS key from AWS and return it with the steps that it needs.
 
-    :raises EbsRefusal: if the key must not be used.
+    :raises EbsRefusedError: if the key must not be used.
     """
     settings, (account, partition) = host.settings, aws.get_caller_account()
     alias, pinned = settings.resolve_kms_alias(host.cluster), settings.kms_key
@@ -135,7 +135,7 @@ def inspect_ebs_volume(
 ) -> tuple[EbsDisk | None, Ec2Instance]:
     """Return a declared volume's EBS volume, or None if it is missing, and the host's instance.
 
-    :raises EbsRefusal: if the volume cannot be used as it is.
+    :raises EbsRefusedError: if the volume cannot be used as it is.
     """
     instances, volumes = (
         aws.describe_instances([host.settings.instance]),

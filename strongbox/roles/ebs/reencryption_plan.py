@@ -1,5 +1,6 @@
-"""Plans the replacement of an unencrypted EBS volume, or one under another key, by an encrypted
-copy.
+"""Plans the replacement of an EBS volume by a copy that is encrypted under the KMS key.
+
+This applies to an unencrypted volume, and to one under another key.
 
 Pure. `plan_reencryption_steps` derives the outstanding steps from the observed state, so a run that
 was killed at any point is finished by running it again. The old volume is detached before it is
@@ -137,7 +138,7 @@ def plan_reencryption_steps(now: ReencryptionState) -> Iterator[ReencryptionStep
     """Yield the outstanding steps of a volume's re-encryption in order, assuming that each
     succeeds.
 
-    :raises EbsRefusal: if the state needs an operator's attention first.
+    :raises EbsRefusedError: if the state needs an operator's attention first.
     """
     if refused := _find_blocking_problem(now):
         raise EbsRefusedError(f"{now.place}: {refused}")

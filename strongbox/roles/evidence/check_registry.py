@@ -42,7 +42,7 @@ def collect_checks(*modules: Mapping[str, object]) -> tuple[HostCheck, ...]:
 def require_probe_value(value: Any) -> Any:
     """Return one value of a probe's result.
 
-    :raises CouldNotLook: if the probe reported an error in its place.
+    :raises InspectionError: if the probe reported an error in its place.
     """
     if isinstance(value, dict) and "error" in value:
         raise InspectionError(str(value["error"]))

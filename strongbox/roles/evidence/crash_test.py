@@ -121,7 +121,7 @@ def run_test_step(
 def _run_canary_probe(
     of: str, mode: str, question: Mapping[str, Any], canary: str
 ) -> dict[str, Any]:
-    """Run `probes/prove.py` in the given mode on the host `of`, and return its result."""
+    """Run `host/canary_search.py` in the given mode on the host `of`, and return its result."""
     argv = ["python3", "-I", "-c", _PROGRAM, mode, json.dumps(question)]
     step, hint = _MODES[mode]
     return dict(json.loads(run_test_step(of, step, shlex.join(argv), canary, hint)[-1]))
@@ -134,8 +134,8 @@ def run_crash_tests(
 
     Brokers crash one at a time, each after a health check. The canary topic is deleted afterwards.
 
-    :raises CouldNotLook: if a broker must not be crashed, or the canaries did not get through the
-        cluster.
+    :raises InspectionError: if a broker must not be crashed, or the canaries did not get through
+        the cluster.
     """
     # Checked again here, as a custom deploy can call this without the checks before the run.
     forbidden = [line for broker in brokers.values() for line in broker.forbidden]

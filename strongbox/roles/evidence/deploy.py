@@ -208,7 +208,7 @@ def _probe_paths(name: str, paths: Sequence[str]) -> Mapping[str, Any]:
 def _run_probe(name: str, program: str, asked: Mapping[str, Any]) -> Mapping[str, Any]:
     """Run a program of ``host/`` on a host with `asked` as its input, and return its response.
 
-    :raises CouldNotLook: if the connection is lost or the program fails.
+    :raises InspectionError: if the connection is lost or the program fails.
     """
     # A host that fails here gets a line in the report and does not end the run.
     reply = inventory.get_host(name).get_fact(

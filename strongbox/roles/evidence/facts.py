@@ -52,7 +52,7 @@ def validate_probe_response(
     """Return a probe's response after validating its structure, since hosts are not trusted.
 
     :param answers: the number of ports that the port scan must report on.
-    :raises CouldNotLook: if the response is invalid.
+    :raises InspectionError: if the response is invalid.
     """
     try:
         _RESPONSE_SCHEMAS[program].validate_python(said, strict=True)

@@ -1,5 +1,6 @@
-"""Converts the cipher suite scan of `host/cipher_suites.py` into cryptographic inventory
-entries. Pure.
+"""Converts the scan of a host's TLS ports into cryptographic inventory entries. Pure.
+
+`host/cipher_suites.py` does the scan.
 """
 
 from __future__ import annotations

@@ -257,7 +257,7 @@ def _check_hybrid_key_exchange(declared: ExpectedHost, ports: Sequence[ScannedPo
 def _parse_presented_certificate(answer: Mapping[str, Any]) -> x509.Certificate:
     """Return the certificate that a port presented in a scan.
 
-    :raises CouldNotLook: if it presented none, or one that cannot be parsed.
+    :raises InspectionError: if it presented none, or one that cannot be parsed.
     """
     encoded = answer["met"].get("certificate")
     if not encoded:
@@ -365,7 +365,7 @@ def _was_client_rejected(answer: Mapping[str, Any], what: str) -> bool:
     """Return whether the port rejected a connection attempt.
 
     :param what: describes the attempt, for the error.
-    :raises CouldNotLook: if the port neither accepted nor rejected it.
+    :raises InspectionError: if the port neither accepted nor rejected it.
     """
     if answer["let_in"] not in (True, False):
         raise InspectionError(

@@ -1,3 +1,4 @@
-"""Host hardening: keeps memory off the disks (swap, core dumps, hibernation) and service files
-private.
+"""Host hardening: keeps memory off the disks, and service files private.
+
+Memory could reach a disk through swap, core dumps or hibernation.
 """

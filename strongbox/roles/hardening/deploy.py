@@ -1,6 +1,4 @@
-"""Deploy steps that harden the kernel, restrict file permissions, record installed software and
-dump heaps.
-"""
+"""Deploy steps for kernel hardening, file permissions, software manifests and heap dumps."""
 
 from __future__ import annotations
 

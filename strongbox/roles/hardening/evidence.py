@@ -82,7 +82,7 @@ def find_memory_dump_risks(name: str, settings: HardeningSettings) -> list[str]:
 def _get_time_source(name: str) -> TimeSource:
     """Return the named host's time synchronization service and its NTP server.
 
-    :raises CouldNotLook: if neither chronyd nor systemd-timesyncd runs.
+    :raises InspectionError: if neither chronyd nor systemd-timesyncd runs.
     """
     probe = make_probe(probe_time_source, blank=TimeSource("", []))
     source = require_fact(get_cached(probe, name), f"the time source of {name}")

@@ -1,5 +1,6 @@
-"""Builds the probes and `find` expressions for a host's kernel settings, file permissions and heap
-dumps.
+"""Builds the probes for a host's kernel settings, file permissions and heap dumps.
+
+Also builds the `find` expressions that match files with wrong owners or permissions.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""Installs, configures and starts node_exporter on a host, or removes it if metrics are
-disabled.
-"""
+"""Installs, configures and starts node_exporter, or removes it if metrics are disabled."""
 
 from __future__ import annotations
 

@@ -115,7 +115,7 @@ class BrokerRelay:
     def require_responses(self, frames: Mapping[str, Sequence[bytes]]) -> list[bytes]:
         """Send the request frames, and return the responses of all servers as one list.
 
-        :raises FrameError: if a server does not respond.
+        :raises ProtocolError: if a server does not respond.
         """
         results = self.send_requests(frames).values()
         if problems := [item for item in results if isinstance(item, str)]:
@@ -127,7 +127,7 @@ class BrokerRelay:
     def fetch_log_dirs(self, servers: Iterable[str]) -> dict[str, list[LogDir]]:
         """Return each server's log directories with their partitions.
 
-        :raises FrameError: if a server does not report them.
+        :raises ProtocolError: if a server does not report them.
         """
         responses = self.send_requests(
             {server: [describe_log_dirs_request()] for server in servers}
@@ -204,7 +204,7 @@ def _make_no_response_error(reasons: Iterable[object]) -> ProtocolError:
 def fetch_assignment(relay: BrokerRelay) -> ObservedAssignment:
     """Query the brokers for the replica assignment, partition sizes and running reassignments.
 
-    :raises FrameError: if the brokers could not report them.
+    :raises ProtocolError: if the brokers could not report them.
     """
     responses = relay.send_requests(
         {server: [metadata_request([])] for server in relay.servers}
@@ -292,7 +292,7 @@ def alter_reassignments(
 ) -> None:
     """Start reassigning partitions to the given replicas; None cancels a partition's reassignment.
 
-    :raises FrameError: if the controller refuses one.
+    :raises ProtocolError: if the controller refuses one.
     """
     for topics in _batch_partitions_by_topic(goal):
         assignments = [
@@ -311,7 +311,7 @@ def alter_replica_log_dirs(
 
     A broker remembers the directory for a replica that it does not have yet.
 
-    :raises FrameError: if a broker refuses one.
+    :raises ProtocolError: if a broker refuses one.
     """
     frames = {}
     for broker, places in goal.items():
@@ -354,7 +354,7 @@ def _split_into_batches(
 
 
 def _raise_unless_tolerated(found: Mapping[str, Any], of: str, *passing: int) -> None:
-    """Raise FrameError for a response's error, unless it is in *passing* or the topic was
+    """Raise ProtocolError for a response's error, unless it is in *passing* or the topic was
     deleted.
     """
     problem = response_error(found, f" for {of}")
@@ -365,7 +365,7 @@ def _raise_unless_tolerated(found: Mapping[str, Any], of: str, *passing: int) ->
 def alter_topic_configs(ask: Transport, changes: Mapping[str, Settings]) -> None:
     """Change topic settings; a value of None resets a setting to the broker default.
 
-    :raises FrameError: if a change is refused.
+    :raises ProtocolError: if a change is refused.
     """
     for batch in _split_into_batches([*changes.items()]):
         for item in ALTER_CONFIGS.parse_response(ask(alter_configs_request(TOPIC, dict(batch))))[
@@ -414,7 +414,7 @@ def _resources_with_override(answers: Iterable[bytes], source: int) -> list[str]
 def _parse_config_responses(answers: Iterable[bytes]) -> Iterator[tuple[str, list[ConfigEntry]]]:
     """Yield each broker or topic with its settings, skipping topics that were deleted meanwhile.
 
-    :raises FrameError: for any other error in the responses.
+    :raises ProtocolError: for any other error in the responses.
     """
     for answer in answers:
         for name, settings in parse_configs_by_resource(answer).items():

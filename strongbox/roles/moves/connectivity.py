@@ -40,7 +40,7 @@ _DELETE = KafkaApi(
 def replicate_test_topic(relay: BrokerRelay, wanted: DesiredPlacement) -> Iterator[str]:
     """Have every broker replicate an empty test partition from every other broker.
 
-    :raises FrameError: naming the brokers that cannot reach each other.
+    :raises ProtocolError: naming the brokers that cannot reach each other.
     """
     observed = retry_broker_request(partial(fetch_assignment, relay))
     ask, addresses, ids = (

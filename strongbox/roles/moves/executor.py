@@ -49,9 +49,9 @@ FAILURE_DETECTION_S = 30.0  # until the cluster notices that a broker has crashe
 
 
 def retry_broker_request(act: Callable[[], T], for_s: float = _PATIENCE_S) -> T:
-    """Call *act* until it raises no FrameError, and return its result.
+    """Call *act* until it raises no ProtocolError, and return its result.
 
-    :raises FrameError: if it still fails after *for_s* seconds.
+    :raises ProtocolError: if it still fails after *for_s* seconds.
     """
     deadline = time.monotonic() + for_s
     with waiting_for("the brokers to answer") as wait:
@@ -68,7 +68,7 @@ def retry_broker_request(act: Callable[[], T], for_s: float = _PATIENCE_S) -> T:
 def execute_reassignment(relay: BrokerRelay, found: MoveAssessment) -> Iterator[str]:
     """Throttle and reassign the partitions, then lift the throttle, yielding progress messages.
 
-    :raises FrameError: if brokers refuse, or there is no progress for minutes.
+    :raises ProtocolError: if brokers refuse, or there is no progress for minutes.
     """
     desired = found.wanted
 
@@ -162,7 +162,9 @@ def _run_reassignments(relay: BrokerRelay, found: MoveAssessment) -> Iterator[st
 def _check_moves_can_finish(
     ask: Transport, wanted: DesiredPlacement, moving: Mapping[TopicPartition, Sequence[int]]
 ) -> None:
-    """Raise FrameError if a receiving broker has stopped, or a moving partition has no leader."""
+    """Raise ProtocolError if a receiving broker has stopped, or a moving partition has no
+    leader.
+    """
     cluster_metadata = parse_metadata(
         ask(metadata_request(sorted({name.topic for name in moving})))
     )

@@ -1,3 +1,1 @@
-"""Probes of the hardening role that run on hosts: kernel, clock, file permissions and
-heap dumps.
-"""
+"""Hardening probes that run on hosts: kernel, clock, file permissions and heap dumps."""

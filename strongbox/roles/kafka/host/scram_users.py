@@ -71,7 +71,7 @@ def diff_scram_credentials(
 ) -> tuple[list[ScramUserKey], list[ScramUserKey]]:
     """Return the SCRAM credentials to set and those to remove, as (user, mechanism) pairs.
 
-    :raises OSError, FrameError: if the broker cannot be queried.
+    :raises OSError, ProtocolError: if the broker cannot be queried.
     """
     with make_connector(question)(question["servers"][0]) as ask:
         existing = fetch_scram_users(ask)
@@ -97,7 +97,7 @@ def alter_scram_credentials(
 ) -> None:
     """Remove and set SCRAM credentials, trying each broker until the active controller accepts.
 
-    :raises OSError, FrameError: if the controller refuses, or none is found in time.
+    :raises OSError, ProtocolError: if the controller refuses, or none is found in time.
     """
     deadline = time.monotonic() + _SETTLES_S
     while True:
@@ -130,7 +130,7 @@ def batch_credentials_by_user(slots: Iterable[ScramUserKey]) -> list[list[ScramU
 def apply_scram_passwords(question: dict[str, Any], wanted: Passwords) -> None:
     """Set and remove SCRAM credentials as declared, and wait until this broker reflects that.
 
-    :raises OSError, FrameError: if the broker refuses.
+    :raises OSError, ProtocolError: if the broker refuses.
     """
     to_set, to_remove = diff_scram_credentials(question, wanted)
     new = {}
