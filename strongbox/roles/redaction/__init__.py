@@ -1,3 +1,1 @@
-"""Log redaction: masks secrets in the services' logs with a log4j layout, and checks log
-retention.
-"""
+"""Masks secrets in the services' logs with a log4j layout, and checks log retention."""

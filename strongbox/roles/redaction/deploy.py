@@ -1,5 +1,6 @@
-"""Deploy step that installs the log redactor: after the software, whose log4j it extends, and
-before the services.
+"""Deploy step that installs the log redactor on a host.
+
+It runs after the software is installed, whose log4j it extends, and before the services.
 """
 
 from __future__ import annotations

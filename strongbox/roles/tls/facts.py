@@ -1,5 +1,4 @@
-"""Probes a host's keystores and truststores, its clock, and the certificates that its ports
-present.
+"""Probes a host's keystores, truststores and clock, and the certificates on its ports.
 
 The ports may present something other than the files on disk. No private key leaves the host.
 """

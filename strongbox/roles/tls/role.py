@@ -1,5 +1,6 @@
-"""The tls role's probes and checks for a host: certificates, CA keys, file permissions
-and clock.
+"""Declares the checks of a host's certificates, CA keys, key file permissions and clock.
+
+The probes that these checks need are declared here too.
 """
 
 from __future__ import annotations

@@ -1,3 +1,1 @@
-"""Encryption at rest: formats, unlocks and mounts a host's LUKS2 and EBS volumes, and manages LUKS
-keys.
-"""
+"""Encryption at rest: formats, unlocks and mounts LUKS2 and EBS volumes, and manages LUKS keys."""

@@ -1,6 +1,4 @@
-"""Describes a host's volumes, and renders their start guard and fstab and crypttab
-entries. Pure.
-"""
+"""Describes a host's volumes, and renders their start guard, fstab and crypttab entries. Pure."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Generates and encodes private keys, and computes the digest that matches a key to a
-certificate.
-"""
+"""Generates and encodes private keys, and computes the digest that ties one to a certificate."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Encodes and parses keystores and truststores in PEM and PKCS#12, for Java, OpenSSL and
-librdkafka.
+"""Encodes and parses keystores and truststores in PEM and PKCS#12.
 
-PEM stores have no password. PKCS#12 stores use PBES2 with AES-256, and their key has the store's
-password, as ZooKeeper accepts only one. Java sees a PKCS#12 file of plain certificates as an empty
-truststore, so each certificate carries the attribute that makes it a trusted entry.
+The stores are for Java, OpenSSL and librdkafka. PEM stores have no password. PKCS#12 stores use
+PBES2 with AES-256, and their key has the store's password, as ZooKeeper accepts only one. Java sees
+a PKCS#12 file of plain certificates as an empty truststore, so each certificate carries the
+attribute that makes it a trusted entry.
 """
 
 from __future__ import annotations

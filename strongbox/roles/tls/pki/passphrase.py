@@ -1,7 +1,7 @@
-"""Reads the passphrase of the CA keys from a file, a command or the environment, never from an
-argument.
+"""Reads the passphrase of the CA keys from a file, a command or the environment.
 
-No error message includes the passphrase, a command's output, or a command's arguments.
+It is never taken from an argument. No error message includes the passphrase, a command's output, or
+a command's arguments.
 """
 
 from __future__ import annotations

@@ -68,8 +68,8 @@ class RotationPlan:
 
 
 def plan_cert_rotation(fleet: RotationHosts) -> RotationPlan:
-    """Read all hosts' stores and return the rotation's plan, printing its changes and obstacles
-    once per run.
+    """Read all hosts' stores and return the rotation's plan. Print its changes, and whatever blocks
+    it, once per run.
     """
     # All hosts read their own stores in parallel; then one of them combines the results.
     get_host_store_plan(fleet.hosts[host.name])

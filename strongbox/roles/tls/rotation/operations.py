@@ -1,6 +1,4 @@
-"""The parts of a CA rotation that run on the operator's machine: creating and advancing CA
-generations.
-"""
+"""Creates CA generations and advances their rotation stages, on the operator's machine."""
 
 from __future__ import annotations
 

@@ -1,3 +1,1 @@
-"""Unattended unlocking of LUKS volumes at boot, with keys that a key service unwraps for
-the host.
-"""
+"""Unlocks LUKS volumes unattended at boot, with keys that a key service unwraps for the host."""

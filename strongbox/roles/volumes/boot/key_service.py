@@ -1,12 +1,12 @@
 #!/usr/bin/python3 -I
-"""strongbox-key-service: unwraps a volume's machine key at boot and passes it to
-systemd-cryptsetup.
+"""Unwraps a volume's machine key at boot and passes it to systemd-cryptsetup.
 
-Runs on hosts, as root, with Python's standard library. systemd starts one instance for each
-connection to /run/strongbox/key.sock and passes the connection as standard input. The peer's
-address ends with the name of the mapping to open (crypttab(5)). The wrapped key is in a LUKS2 token
-on the disk itself. Each kind of key service (custody) provides modules that unwrap it for this
-host. No key is unwrapped for a header that does not match its pin (`strongbox.roles.volumes.pin`).
+Installed as strongbox-key-service. Runs on hosts, as root, with Python's standard library. systemd
+starts one instance for each connection to /run/strongbox/key.sock and passes the connection as
+standard input. The peer's address ends with the name of the mapping to open (crypttab(5)). The
+wrapped key is in a LUKS2 token on the disk itself. Each kind of key service (custody) provides
+modules that unwrap it for this host. No key is unwrapped for a header that does not match its pin
+(`strongbox.roles.volumes.pin`).
 
 While the key service is unreachable, denies access or cannot use its key, this program retries and
 lets systemd-cryptsetup wait: exiting without a key would fail the mount, and nothing would start it

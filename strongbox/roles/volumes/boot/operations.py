@@ -1,6 +1,4 @@
-"""pyinfra operations that install the host credential, and enable or remove the boot unlock
-service.
-"""
+"""Installs a host's key service credential, and enables or removes the boot unlock service."""
 
 from __future__ import annotations
 

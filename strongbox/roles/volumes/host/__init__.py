@@ -1,3 +1,1 @@
-"""Code of the volumes role that runs on hosts: disk probes, formatting, mounting and key
-changes.
-"""
+"""Code that runs on hosts to probe, format and mount disks, and to change LUKS keys."""

@@ -1,3 +1,1 @@
-"""Key management for LUKS volumes: rotation, header backup and restore, re-encryption and
-crypto-erase.
-"""
+"""Manages LUKS keys: rotation, header backup and restore, re-encryption and crypto-erase."""
