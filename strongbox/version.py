@@ -1,5 +1,4 @@
-"""Computes strongbox's version from the time (UTC) and hash of the last commit that changed its
-code.
+"""Computes strongbox's version from the time (UTC) and hash of its last code commit.
 
 A version such as ``2026.12.22.104205+gd65b259`` needs neither a tag nor a manual increment, and
 differs for two commits of the same second. The builds of strongbox and of the applications' library

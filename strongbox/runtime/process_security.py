@@ -1,5 +1,6 @@
-"""Keeps the CA passphrase and keys out of core dumps and child processes, and exits forked
-processes.
+"""Keeps the CA passphrase and keys out of core dumps and child processes.
+
+It also provides the quick exit of a forked process.
 """
 
 from __future__ import annotations

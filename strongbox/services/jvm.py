@@ -1,8 +1,7 @@
-"""Validates the heap size and extra JVM options of Java services, and locates their shared
-templates.
+"""Validates the heap size and the extra JVM options of Java services.
 
 Options are refused if they open a port, write memory to disk, change TLS behind the configuration,
-or duplicate what the service's unit sets.
+or duplicate what the service's unit sets. The module also locates the services' shared templates.
 """
 
 from __future__ import annotations

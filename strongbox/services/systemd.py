@@ -1,6 +1,4 @@
-"""Shell commands that start a systemd service, and wait until it is ready or has loaded
-new stores.
-"""
+"""Shell commands that start a systemd service and wait for readiness or new keystores."""
 
 from __future__ import annotations
 
@@ -87,9 +85,11 @@ HELPER_START_TIMEOUT_S = 120
 
 
 def reload_command(unit: str) -> str:
-    """Has systemd read the unit's changed files. One that is neither enabled nor active can do
-    without: the run goes on to `start_unit_commands`, whose ``systemctl enable`` reloads all
-    units."""
+    """Return a command that makes systemd reread its unit files, if this unit is enabled or active.
+
+    Any other unit needs no reload here: the run goes on to `start_unit_commands`, whose ``systemctl
+    enable`` reloads all units.
+    """
     return (
         f"if systemctl is-enabled --quiet {unit}.service 2>/dev/null || "
         f"systemctl is-active --quiet {unit}.service; then systemctl daemon-reload; fi"

@@ -1,7 +1,7 @@
-"""The supported Linux distributions: their package names, package managers, and defaults that break
-a check.
+"""The supported Linux distributions, with their package names and package managers.
 
-Pure, and the only module that tells distributions apart.
+It also lists their defaults that break a check. Pure, and the only module that tells distributions
+apart.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""Builds an application's message encryption files from the declaration and recorded
-signing keys.
-"""
+"""Builds an application's message encryption files from the declaration and signing keys."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""pyinfra operations that format, open and mount volumes by running the plan's steps on
-the host.
-"""
+"""pyinfra operations that format, open and mount volumes by running the plan's steps."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Declares the packages, files, probes, checks and keys of encrypted volumes and of boot
-unlocking.
-"""
+"""Declares the packages, files, probes, checks and keys of volumes and of boot unlocking."""
 
 from __future__ import annotations
 

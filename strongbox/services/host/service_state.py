@@ -1,6 +1,4 @@
-"""Probes a systemd service: its state, its disk usage, and the configuration and stores it has
-loaded.
-"""
+"""Probes a systemd service: its state, disk usage, and loaded configuration and keystores."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Updates a volume's pin (its header's trusted digests): adopts unpinned volumes and verifies
-rewrapped keys.
+"""Updates the pin of a LUKS header, the host's file of that header's trusted digests.
+
+It gives a volume without a pin its first one, and verifies key backups that were rewrapped.
 """
 
 from __future__ import annotations
