@@ -11,4 +11,4 @@ config.SUDO = True
 config.FAIL_PERCENT = 0
 config.CONNECT_TIMEOUT = 20
 
-preflight.install()
+preflight.install_pyinfra_hooks()

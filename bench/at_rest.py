@@ -148,7 +148,7 @@ def _set_flags(flags: str) -> None:
     wrapped = next(item.wrapped for item in tokens if item is not None and item.wrapped)
     settings = CustodySettings(recipients=(lab.recipient,), identity_file=str(lab.identity))
     context = KeyContext("lab", lab.host(HOST).fqdn, "data1", "volume")
-    key = settings.custody().unwrap(wrapped, context)
+    key = settings.create_key_wrapper().unwrap(wrapped, context)
     _ssh(
         "head -n 1 | base64 -d | cryptsetup refresh --key-file - "
         f"--keyfile-size {len(key)} {flags} {MAPPING}",

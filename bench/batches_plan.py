@@ -13,8 +13,11 @@ import time
 
 from bench.figures import options, table
 from strongbox.roles.kafka.facts import ClusterState
-from strongbox.roles.kafka.host.partition_state import encode_output_line
-from strongbox.roles.kafka.placement import explain_unsafe_batch, find_batch_conflicts
+from strongbox.roles.kafka.host.partition_state import encode_as_compressed_json
+from strongbox.roles.kafka.placement import (
+    explain_unsafe_restart_batch,
+    find_restart_batch_conflicts,
+)
 from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.restart_order import TurnCandidate, plan_restart_batches
 
@@ -33,14 +36,14 @@ def main() -> None:
     def done(step: str) -> None:
         marks.append((step, time.process_time()))
 
-    line = encode_output_line(answer)
+    line = encode_as_compressed_json(answer)
     done("Encode the answer, on a broker")
     found = ClusterState().read([line]).partitions or ()
     done("Read the answer")
-    placement = ReplicaPlacement(find_batch_conflicts(found, ids, 2), leader="kafka0")
+    placement = ReplicaPlacement(find_restart_batch_conflicts(found, ids, 2), leader="kafka0")
     batches = plan_restart_batches(map(TurnCandidate, ids), placement, asked.brokers // 2)
     done(f"Plan {len(batches)} batches, without rack labels")
-    if refusal := explain_unsafe_batch(found, {name: ids[name] for name in batches[0]}, 2):
+    if refusal := explain_unsafe_restart_batch(found, {name: ids[name] for name in batches[0]}, 2):
         raise SystemExit(refusal)
     done("Check one batch")
     rows = [(step, f"{end - marks[at][1]:.1f} s") for at, (step, end) in enumerate(marks[1:])]

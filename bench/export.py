@@ -19,7 +19,7 @@ from strongbox.roles.tls.operations import MODE as STORE_MODE
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.store_state import build_desired_stores
 from strongbox.roles.zookeeper.files import four_letter_command
-from strongbox.services.java_service import stores_digest_command
+from strongbox.services.java_service import keystores_digest_command
 from strongbox.system.distros import DEBIAN
 from strongbox.wiring import HostContext, get_host_context
 
@@ -40,7 +40,7 @@ def export(lab: Lab, cluster: Cluster, folder: Path) -> Path:
 
 
 def _host(lab: Lab, here: HostContext, name: str, folder: Path) -> dict[str, Any]:
-    life, running = here.service.life, here.service_host
+    life, running = here.service.life, here.service_role_input
     wanted = life.wanted(running)
     files = [item for item in wanted if isinstance(item, ManagedFile)]
     trusted = _stores(here)
@@ -59,9 +59,9 @@ def _host(lab: Lab, here: HostContext, name: str, folder: Path) -> dict[str, Any
         # Ansible knows no alternatives; the first is of the release that hosts here have.
         "packages": [
             name.partition("|")[0]
-            for name in DEBIAN.resolve_package_names(here.base_setup.packages)
+            for name in DEBIAN.resolve_package_names(here.host_prerequisites.packages)
         ],
-        "account": here.base_setup.accounts[0],
+        "account": here.host_prerequisites.accounts[0],
         "software": here.archive.directory,
         "directories": [_attributes(item) for item in wanted if isinstance(item, ManagedDirectory)],
         "files": [_attributes(item) for item in files],
@@ -71,7 +71,7 @@ def _host(lab: Lab, here: HostContext, name: str, folder: Path) -> dict[str, Any
         **(
             {"four_letter": four_letter_command(here.zookeeper, "srvr", "mntr")}
             if here.zookeeper
-            else {"stores_digest": stores_digest_command(running)}
+            else {"stores_digest": keystores_digest_command(running)}
         ),
     }
 

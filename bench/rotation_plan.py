@@ -16,7 +16,7 @@ from strongbox.roles.tls.pki import ca_lifecycle, keys, profiles
 from strongbox.roles.tls.pki.authority import CertificateAuthority, ClusterCas
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.plan import decide_store_action
+from strongbox.roles.tls.plan import decide_keystore_action
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
 from strongbox.roles.tls.rotation.plan import simulate_ca_rotation
 from strongbox.roles.tls.settings import TlsSettings
@@ -77,10 +77,10 @@ def plan(
         for base, store in item.stores.items():
             spec = store.spec
             wanted = DesiredStore(
-                spec, authorities.get_host_issuer(spec.authority, now).certificate, authorities.all_certificates(),
+                spec, authorities.get_host_cert_issuer(spec.authority, now).certificate, authorities.all_certificates(),
                 authorities.trusted_certificates(spec.authority, now), YEAR, 1 / 3,
             )  # fmt: skip
-            if decide_store_action(seen[name][base], wanted, now).issue:
+            if decide_keystore_action(seen[name][base], wanted, now).issue:
                 due.add((name, base))
     found = build_ca_rotation_states(authorities, hosts, seen, [], now)
     forecasts = [

@@ -307,7 +307,7 @@ def _is_newest(lab: Lab, name: str, operator: bool) -> bool:
     who = issued_certificates.format_client_principal(name, operator)
     issued = {
         item.principal: item
-        for item in issued_certificates.load_identity_records(lab.authority_dir / "lab")
+        for item in issued_certificates.load_issued_cert_records(lab.authority_dir / "lab")
     }
     if who not in issued:
         return True  # forgotten on purpose

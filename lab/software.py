@@ -55,7 +55,7 @@ def name() -> str:
     pinned = f"{dist.KAFKA_3.pinned()}{ZOOKEEPER}"
     redactor = Redactor(load_redaction_rules(None))
     install = redactor.build_install_command(_JAVA, "")
-    recipe = f"{pinned}{redactor.digest}{install}{_SCRIPT}{classes.read()}"
+    recipe = f"{pinned}{redactor.sources_and_rules_digest}{install}{_SCRIPT}{classes.read()}"
     return f"{image.key()}-{hashlib.sha256(recipe.encode()).hexdigest()[:12]}"
 
 
@@ -91,12 +91,13 @@ def _make(base: Path, software: Archive, work: Path) -> None:
     redactor = Redactor(load_redaction_rules(None))
     for folder in ("root", "work"):
         (work / folder).mkdir(parents=True)
-    install = redactor.build_install_command(_JAVA, software.libs)
+    install = redactor.build_install_command(_JAVA, software.libs_directory)
     (work / "classes").write_text(classes.read())
     (work / "jars").write_text(software.packed_zookeeper_jars)
     image.by_script(
         "Kafka could not be put into the image", _SCRIPT,
-        str(base), str(work), software.source, software.directory, software.replace_jars_command,
+        str(base), str(work), software.source, software.directory,
+        software.replace_zookeeper_jars_command,
         install, classes.ARCHIVES[UML], classes.ARCHIVES[NSPAWN],
         stdin=base64.b64encode(redactor.build_source_archive()).decode(),
     )  # fmt: skip

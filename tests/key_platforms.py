@@ -43,7 +43,7 @@ def main(folder: Path, host: str) -> None:
             "custody_vault_token_command": f"echo {ROOT}",
         }
         settings = CustodySettings.load(transit | {"custody_kind": "vault"})
-        as_printed(vault, settings.permissions("lab", [host]), folder)
+        as_printed(vault, settings.render_key_service_setup("lab", [host]), folder)
         (folder / "secrets" / host).rename(folder / "vault.identity")
         print(json.dumps({"kmip": kmip, "vault": transit}), flush=True)
         signal.pause()

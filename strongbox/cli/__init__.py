@@ -40,7 +40,7 @@ from strongbox.cli.messages import messages as messages_commands
 from strongbox.cli.metrics import metrics
 from strongbox.cli.mirror import mirror
 from strongbox.cli.new_project import new
-from strongbox.protocol.run_name import set_run_name
+from strongbox.protocol.run_name import set_operator_deploy_tag
 from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, passphrase
 from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.roles.tls.settings import TlsSettings
@@ -81,7 +81,7 @@ def main() -> None:
     """
     disable_core_dumps()
     context = click.get_current_context()
-    context.with_resource(set_run_name(context.invoked_subcommand or ""))
+    context.with_resource(set_operator_deploy_tag(context.invoked_subcommand or ""))
 
 
 for _command in (new, show_manual, access, adopt, audit, certs_command, client, connectors,
@@ -301,10 +301,10 @@ def refusals(markdown: bool, words: Sequence[str]) -> None:
 
     rows = [
         (problem, remedy or "declare another disk, or confirm that it may be wiped")
-        for _, problem, remedy in reference.list_disk_refusals()
+        for _, problem, remedy in reference.list_disk_refusal_reasons()
     ]
     _print_matching_rows(
-        markdown, reference.render_refusals_page, ("problem", "remedy"), rows, words
+        markdown, reference.render_disk_refusals_page, ("problem", "remedy"), rows, words
     )
 
 

@@ -75,7 +75,7 @@ def print_acl_usage(inventory: str, plaintext: bool = False) -> None:
         (
             name,
             *map(
-                _format_short_list,
+                _format_truncated_list,
                 (
                     {use.address for use in uses},
                     {use.client for use in uses},
@@ -107,7 +107,7 @@ def _make_console(to: TextIO) -> Console:
     return Console(file=to, highlight=False, markup=False, emoji=False, width=width)
 
 
-def _format_short_list(texts: set[str]) -> str:
+def _format_truncated_list(texts: set[str]) -> str:
     """Return the first few non-empty `texts`, sorted and one per line, followed by a count of the
     rest.
     """

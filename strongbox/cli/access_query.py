@@ -17,7 +17,7 @@ import pyinfra_cli  # noqa: F401
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import acl_format, revocations
-from strongbox.roles.access.operations import ClientUsageFact, query_permissions
+from strongbox.roles.access.operations import ClientUsageFact, query_acls_quotas_scram_users
 from strongbox.roles.access.plan import find_revocation_acls
 from strongbox.roles.access.usage import (
     ANONYMOUS,
@@ -26,13 +26,21 @@ from strongbox.roles.access.usage import (
     filter_application_usage,
     merge_usage_logs,
 )
-from strongbox.roles.kafka.facts import make_kafka_3_probe
+from strongbox.roles.kafka.facts import make_is_running_kafka_3_probe
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.tls.pki import issued_certificates
 from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
-from strongbox.runtime.adhoc_queries import HostConnections, NoResponseError, open_inventory
+from strongbox.runtime.adhoc_queries import (
+    HostConnections,
+    NoResponseError,
+    open_inventory_connections,
+)
 from strongbox.services.kafka_node import BROKER_PRINCIPAL
-from strongbox.wiring.access import broker_admin_inputs, declared_super_users, usage_record_paths
+from strongbox.wiring.access import (
+    admin_connection_by_broker,
+    client_usage_log_paths,
+    declared_super_users,
+)
 from strongbox.wiring.hosts import get_host_context
 from strongbox.wiring.kafka_upgrade import find_incompatible_clients
 
@@ -69,7 +77,7 @@ class PrincipalAccess:
 
 def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[PrincipalAccess]]:
     """Return the cluster's name, and all principals with their access, sorted by name."""
-    with open_inventory(inventory) as hosts:
+    with open_inventory_connections(inventory) as hosts:
         cluster = hosts.cluster
         _, broker_state = query_broker_access(hosts, "no broker listed its ACLs")
     kafka = cluster.kafka
@@ -81,7 +89,7 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
 
     for name, method in _list_auth_methods(
         kafka,
-        issued_certificates.load_identity_records(cluster.ca_folder),
+        issued_certificates.load_issued_cert_records(cluster.ca_folder),
         broker_state["logins"],
         now,
     ):
@@ -99,14 +107,16 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
     for name, method in _list_oidc_users(kafka, [*principals]):
         get_principal(name).ways_in.append(method)
     denied = {acl.principal for acl in find_revocation_acls(acls)}
-    unenforced = revocations.load(cluster.ca_folder).find_unenforced(acls)
+    unenforced = revocations.load(cluster.ca_folder).find_principals_lacking_deny_acls(acls)
     for name in unenforced:
         get_principal(name)
-    if kafka.plain:  # ACLs are not enforced while the old plaintext ports are open
+    if (
+        kafka.plaintext_listener_ports
+    ):  # ACLs are not enforced while the old plaintext ports are open
         denied.clear()
         for principal in principals.values():
             principal.rights[:] = [_STILL] if principal.ways_in else principal.rights
-    for domain in kafka.all_user_domains:
+    for domain in kafka.all_oidc_email_domains:
         get_principal(f"*@{domain}").rights[:] = [_EACH]
     for name in kafka.super_user_names:
         get_principal(name).rights[:] = [_EVERYTHING]
@@ -145,14 +155,14 @@ def fetch_usage_report(inventory: str, plaintext: bool) -> UsageReport:
     :param plaintext: include only applications whose connections are not encrypted.
     :raises OperatorError: if no server reported any usage.
     """
-    with open_inventory(inventory) as hosts:
-        files = usage_record_paths(hosts.cluster)
+    with open_inventory_connections(inventory) as hosts:
+        files = client_usage_log_paths(hosts.cluster)
         responses = hosts.query_all(
             files,
             lambda host: host.get_fact(ClientUsageFact, file=files[host.name], _ignore_errors=True),
         )
         super_user_names, settings = declared_super_users(hosts.cluster), hosts.cluster.kafka
-        key = hosts.cluster.with_user_spelling("access_acls")
+        key = hosts.cluster.restore_former_keys_in_message("access_acls")
         lockout_warnings = [] if plaintext else _find_kafka_4_lockouts(hosts, responses)
     usage_records = [item for item in responses.values() if isinstance(item, UsageLog)]
     unknown = [
@@ -188,7 +198,7 @@ def _find_kafka_4_lockouts(hosts: HostConnections, notes: Mapping[str, object]) 
     ):
         return []
     runs_kafka_3 = hosts.query_all(
-        noted, lambda host: make_kafka_3_probe(brokers[host.name]).run_on(host)
+        noted, lambda host: make_is_running_kafka_3_probe(brokers[host.name]).run_on(host)
     )
     return [] if all(item is False for item in runs_kafka_3.values()) else warnings
 
@@ -199,10 +209,10 @@ def query_broker_access(hosts: HostConnections, without: str) -> tuple[str, dict
 
     :param without: the first line of the error that is raised if no broker responds.
     """
-    by_name = broker_admin_inputs(hosts.cluster)
+    by_name = admin_connection_by_broker(hosts.cluster)
     try:
         return hosts.query_first_available(
-            by_name, lambda host: query_permissions(host, by_name[host.name])
+            by_name, lambda host: query_acls_quotas_scram_users(host, by_name[host.name])
         )
     except NoResponseError as reasons:
         raise OperatorError(f"{without}:\n{reasons}") from None
@@ -218,7 +228,10 @@ def _list_auth_methods(
     OIDC logins.
     """
     yield BROKER_PRINCIPAL, AuthMethod("certificate of each broker", "INTERNAL")
-    for listener in (*kafka.plain, *(["CLIENT"] if kafka.client_auth == "none" else [])):
+    for listener in (
+        *kafka.plaintext_listener_ports,
+        *(["CLIENT"] if kafka.client_auth == "none" else []),
+    ):
         yield ANONYMOUS, AuthMethod("nothing", listener)
     for identity in issued:
         if identity.has_certificate and not identity.is_expired(now) and not identity.is_prometheus:
@@ -230,7 +243,7 @@ def _list_auth_methods(
                 identity.certificate.not_valid_after_utc,
             )
             yield identity.principal, AuthMethod("certificate", listener_name, *dates)
-    for listener, applications in kafka.outside.items():
+    for listener, applications in kafka.external_apps_by_listener.items():
         for name, application in applications.items():
             for subject in application.subject:
                 yield name, AuthMethod(f"certificate of {subject}", listener)
@@ -247,7 +260,7 @@ def _list_oidc_users(
     """Yield the OIDC login of each e-mail address in `names`, and of ``*@DOMAIN`` for all other
     users.
     """
-    for listener, domains in kafka.people.items():
+    for listener, domains in kafka.oidc_email_domains_by_listener.items():
         for domain in domains:
             for name in (f"*@{domain}", *(name for name in names if name.endswith(f"@{domain}"))):
                 yield name, AuthMethod("login with the company's account", listener)

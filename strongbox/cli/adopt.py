@@ -9,8 +9,8 @@ import click
 from strongbox.cli import adopt_query
 from strongbox.cli.access import print_acl_usage
 from strongbox.cli.adopt_compatibility import (
-    derive_join_settings,
-    find_join_obstacles,
+    derive_new_broker_settings,
+    find_cluster_join_problems,
     find_old_broker_cves,
     find_plugin_warnings,
 )
@@ -55,23 +55,23 @@ def adopt(servers: str, topics: bool, applications: str | None) -> None:
             "give HOST:PORT of a broker of the existing cluster, such as kafka1.example:9092"
         )
     old = adopt_query.inspect_existing_cluster(servers)
-    mib = old.unreplicated_bytes / (1 << 20)
+    mib = old.single_replica_total_bytes / (1 << 20)
     click.echo(
         f"{format_count(len(old.brokers), 'broker')}, {format_count(len(old.settings), 'topic')} "
         f"with {mib / 1024:.1f} GiB, before replication",
         err=True,
     )
     if topics:
-        text, notes = old.render_access_topics()
-        notes += filter(None, [old.hidden_topics_problem])
+        text, notes = old.render_access_topics_setting()
+        notes += filter(None, [old.unreadable_topics_message])
     elif problems := [
-        *find_join_obstacles(old.brokers),
-        *filter(None, [old.refused, old.hidden_topics_problem]),
+        *find_cluster_join_problems(old.brokers),
+        *filter(None, [old.refused, old.unreadable_topics_message]),
     ]:
         raise OperatorError("\n".join(problems))
     else:
         settings, senders = (
-            derive_join_settings(old.brokers).items(),
+            derive_new_broker_settings(old.brokers).items(),
             min(_ASSUMED_NEW_BROKERS, len(old.brokers)),
         )
         text = "".join(f"{name} = {_format_python_literal(value)}\n" for name, value in settings)

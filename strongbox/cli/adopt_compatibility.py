@@ -102,13 +102,13 @@ def _parse_listeners(told: str) -> dict[str, tuple[str, str]]:
     return {name.upper(): (host, port) for name, host, port in found}
 
 
-def find_join_obstacles(members: Mapping[int, ExistingBroker]) -> list[str]:
+def find_cluster_join_problems(members: Mapping[int, ExistingBroker]) -> list[str]:
     """Return the problems that prevent new brokers from joining the existing cluster, each with its
     fix.
     """
     ids_by_problem: dict[str, list[int]] = {}
     for id_, member in sorted(members.items()):
-        for problem in _find_broker_obstacles(member):
+        for problem in _find_broker_join_problems(member):
             ids_by_problem.setdefault(problem, []).append(id_)
     lines = [
         f"broker {', '.join(map(str, ids))}: {problem}" for problem, ids in ids_by_problem.items()
@@ -118,7 +118,7 @@ def find_join_obstacles(members: Mapping[int, ExistingBroker]) -> list[str]:
     return lines
 
 
-def _find_broker_obstacles(member: ExistingBroker) -> list[str]:
+def _find_broker_join_problems(member: ExistingBroker) -> list[str]:
     lines, listeners, between = [], member.listeners, member.between
     if any(
         name.startswith("confluent.") and item.source == BY_DEFAULT
@@ -193,7 +193,7 @@ def _find_broker_obstacles(member: ExistingBroker) -> list[str]:
     return lines
 
 
-def derive_join_settings(members: Mapping[int, ExistingBroker]) -> dict[str, Any]:
+def derive_new_broker_settings(members: Mapping[int, ExistingBroker]) -> dict[str, Any]:
     """Return the settings with which new brokers join the existing cluster.
 
     They are ``kafka_joins`` and, where needed, ``controller_listener`` and a ``kafka_config`` with

@@ -38,7 +38,7 @@ from strongbox.protocol.kafka_api import (
 from strongbox.roles.access.host.reconcile import split_into_requests
 from strongbox.roles.access.plan import INTERNAL
 from strongbox.roles.access.settings import validate_topic_properties
-from strongbox.roles.adoption.plan import explain_hidden_topics
+from strongbox.roles.adoption.plan import describe_unlisted_disk_topics
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.admin_client import DURABILITY_SETTINGS, largest_replica_sizes
 from strongbox.services import kafka_configs
@@ -72,13 +72,15 @@ class ExistingCluster:
     refused: str = ""
 
     @property
-    def hidden_topics_problem(self) -> str:
+    def unreadable_topics_message(self) -> str:
         """A message about topics that exist but whose settings the brokers do not reveal; empty if
         none.
         """
         on_disk = {topic for broker in self.brokers.values() for topic, _ in broker.sizes}
         listed = {item.topic for item in self.known.partitions}
-        return explain_hidden_topics(on_disk | listed, self.settings.keys() | (listed & INTERNAL))
+        return describe_unlisted_disk_topics(
+            on_disk | listed, self.settings.keys() | (listed & INTERNAL)
+        )
 
     @property
     def down_broker_warnings(self) -> list[str]:
@@ -91,11 +93,11 @@ class ExistingCluster:
         ]
 
     @property
-    def unreplicated_bytes(self) -> int:
+    def single_replica_total_bytes(self) -> int:
         """The total size of all partitions in bytes, counting one replica of each."""
         return sum(largest_replica_sizes(broker.sizes for broker in self.brokers.values()).values())
 
-    def render_access_topics(self) -> tuple[str, list[str]]:
+    def render_access_topics_setting(self) -> tuple[str, list[str]]:
         """Return the topics as an ``access_topics`` setting in Python, and notes on settings that
         it omits.
         """
@@ -113,7 +115,7 @@ class ExistingCluster:
                 ).append(topic)
             for setting in filter(_is_explicit_setting, settings):
                 value = setting.value or ""
-                if problem := _find_setting_problem(setting.name, value):
+                if problem := _find_topic_setting_problem(setting.name, value):
                     omitted.setdefault(problem, []).append(topic)
                 else:
                     declared[setting.name] = int(value) if re.fullmatch(r"-?\d+", value) else value
@@ -153,7 +155,7 @@ def _is_explicit_setting(setting: ConfigEntry) -> bool:
     return setting.source == OF_TOPIC or setting.name not in DURABILITY_SETTINGS
 
 
-def _find_setting_problem(name: str, value: str) -> str:
+def _find_topic_setting_problem(name: str, value: str) -> str:
     """Return the reason why a topic setting cannot go into ``access_topics``, or an empty
     string.
     """
@@ -186,11 +188,11 @@ def inspect_existing_cluster(servers: str) -> ExistingCluster:
     for server in servers.split(","):
         try:
             with _connect_to_broker(server) as ask:
-                _fetch_metadata_level(ask)
+                _fetch_max_metadata_version(ask)
                 cluster_metadata = parse_metadata(ask(metadata_request()))
                 topics = sorted({item.topic for item in cluster_metadata.partitions} - INTERNAL)
                 settings = dict(_fetch_topic_settings(ask, topics))
-                refused = _find_new_voter_problem(ask)
+                refused = _explain_new_voter_rejection(ask)
             break
         except BrokerQueryError as error:
             problems.append(str(error))
@@ -241,10 +243,10 @@ def _inspect_broker(any_topic: Sequence[str], id_: int, server: str) -> Existing
             ask(describe_configs_request(BROKER, str(id_), synonyms=True))
         )
         by_name = {item.name: item for item in settings}
-        return ExistingBroker(server, by_name, _fetch_metadata_level(ask), sizes, defaults)
+        return ExistingBroker(server, by_name, _fetch_max_metadata_version(ask), sizes, defaults)
 
 
-def _fetch_metadata_level(ask: Transport) -> int:
+def _fetch_max_metadata_version(ask: Transport) -> int:
     """Return the highest ``metadata.version`` level that a broker supports; 0 with ZooKeeper.
 
     :raises FrameError: if the broker is older than Kafka 2.4.
@@ -258,12 +260,12 @@ def _fetch_metadata_level(ask: Transport) -> int:
     return api_versions.newest.get(METADATA, 0)
 
 
-def _find_new_voter_problem(ask: Transport) -> str:
+def _explain_new_voter_rejection(ask: Transport) -> str:
     """Return the reason why the old controllers would reject new voters, or an empty string.
 
     Controllers older than Kafka 4.4 are not tested.
     """
-    if _fetch_metadata_level(ask) >= UNREGISTER_MIN_LEVEL:
+    if _fetch_max_metadata_version(ask) >= UNREGISTER_MIN_LEVEL:
         try:
             upgrade_kraft_version(ask, only_tries=True)
         except ProtocolError as error:

@@ -30,7 +30,7 @@ from strongbox.roles.audit.checkpoints import (
     format_checkpoint,
     parse_checkpoints,
 )
-from strongbox.roles.audit.exports import ORIGINAL_FIELDS, read_exports
+from strongbox.roles.audit.exports import ORIGINAL_FIELDS, read_exported_events
 from strongbox.roles.audit.host.chain import (
     BEGINS_AFTER,
     ChainReport,
@@ -124,7 +124,7 @@ def audit(
     event_filter = EventFilter(who, what, start, until or EventFilter.until, refused, changes)
     results, all_answered = _query_files_or_hosts(
         files, inventory,
-        lambda: filter_events(read_exports(files), asdict(event_filter), most),
+        lambda: filter_events(read_exported_events(files), asdict(event_filter), most),
         lambda query, inventory: query.search_host_logs(inventory, event_filter, most),
     )  # fmt: skip
     events = [line for result in results.values() for line in result.lines]
@@ -156,7 +156,9 @@ def audit(
         for folder in result.empty:
             _print_warning(_format_no_events_warning(name, folder))
         for loss in (*result.losses, *result.deleted):
-            _print_warning(f"the result may be incomplete: {event_format.describe_loss(loss)}")
+            _print_warning(
+                f"the result may be incomplete: {event_format.describe_event_loss(loss)}"
+            )
     is_partial = not all_answered or any(result.empty for result in results.values())
     if is_partial or (not events and any(result.strange for result in results.values())):
         sys.exit(EXIT_UNKNOWN)
@@ -220,7 +222,7 @@ def check_(
     checkpoints = _read_checkpoints(against) if against else {}
     results, all_answered = _query_files_or_hosts(
         files, inventory or context.parent.params["inventory"],
-        lambda: verify_export_chains(read_exports(files), checkpoints),
+        lambda: verify_export_chains(read_exported_events(files), checkpoints),
         lambda query, inventory: query.check_host_chains(inventory, checkpoints),
     )  # fmt: skip
     servers = [server for result in results.values() for server in result.servers]

@@ -10,16 +10,16 @@ from typing import Any, TypeVar
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.engine.fact_cache import make_probe
+from strongbox.engine.fact_cache import make_probe_query
 from strongbox.roles.audit.host.chain import ChainReport, Checkpoints
 from strongbox.roles.audit.host.search import (
     AuditSearchResult,
     EventFilter,
     search_audit_logs,
-    verify_log_folders,
+    verify_folder_hash_chains,
 )
-from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory
-from strongbox.wiring.audit import audit_dirs_by_host, idle_controller_names
+from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory_connections
+from strongbox.wiring.audit import audit_dirs_by_host, controllers_awaiting_migration
 
 T = TypeVar("T", AuditSearchResult, ChainReport)
 
@@ -38,7 +38,7 @@ def check_host_chains(
 ) -> Mapping[str, ChainReport | NoResponseError]:
     """Verify the audit log's hash chains on each host, and return the results by host name."""
     return _probe_audit_folders(
-        inventory, verify_log_folders, checkpoints, blank=ChainReport([], 0)
+        inventory, verify_folder_hash_chains, checkpoints, blank=ChainReport([], 0)
     )
 
 
@@ -50,13 +50,13 @@ def _probe_audit_folders(
 
     Idle controllers that have no audit events are left out.
     """
-    with open_inventory(inventory) as hosts:
+    with open_inventory_connections(inventory) as hosts:
         audit_folders = audit_dirs_by_host(hosts.cluster)
 
         def probe_host(host: Any) -> T:
-            answer = make_probe(function, audit_folders[host.name], *arguments, blank=blank).run_on(
-                host
-            )
+            answer = make_probe_query(
+                function, audit_folders[host.name], *arguments, blank=blank
+            ).run_on(host)
             if answer is None:
                 raise NoResponseError(
                     "the host did not respond: check that SSH and sudo work there, then run again"
@@ -65,7 +65,7 @@ def _probe_audit_folders(
 
         answers, idle_hosts = (
             hosts.query_all(audit_folders, probe_host),
-            idle_controller_names(hosts.cluster),
+            controllers_awaiting_migration(hosts.cluster),
         )
         return {
             name: result

@@ -30,7 +30,7 @@ def ca_sign(inventory: str, yes: bool) -> None:
     issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     manifests = [_read_manifest(issuer, name) for name in issuer.authorities.generations]
     listed = [
-        (ca_manifest, ca_manifest.required_entries | ca_manifest.load_output_entries())
+        (ca_manifest, ca_manifest.required_entries | ca_manifest.load_bundle_folder_entries())
         for ca_manifest in manifests
     ]
     outdated = [
@@ -45,12 +45,12 @@ def ca_sign(inventory: str, yes: bool) -> None:
         added = [
             it
             for it in ca_manifest.trusted_generations
-            if ca_manifest.describe_unsigned(manifest.make_generation_entries(it))
+            if ca_manifest.describe_unsigned_entries(manifest.make_ca_generation_entries(it))
         ]
-        for generation in (*ca_manifest.signing_generations, *added):
+        for generation in (*ca_manifest.generations_that_must_sign, *added):
             ca_manifest.authenticate_generation(generation, issuer.keyring)
         click.echo(f"{ca_manifest.path}:")
-        for text in ca_manifest.describe_unsigned(entries):
+        for text in ca_manifest.describe_unsigned_entries(entries):
             click.echo(f"  + {text}")
         for entry in sorted(
             ca_manifest.signed.entries - entries.keys() if ca_manifest.signed else ()
@@ -62,7 +62,7 @@ def ca_sign(inventory: str, yes: bool) -> None:
         )
     for ca_manifest, entries in outdated:
         ca_manifest.sign_and_write(
-            entries, map(issuer.keyring.get_private_key, ca_manifest.signing_generations)
+            entries, map(issuer.keyring.get_private_key, ca_manifest.generations_that_must_sign)
         )
     click.echo(f"signed: commit {issuer.authorities.folder}")
 
@@ -71,7 +71,7 @@ def _read_manifest(issuer: ClientCertIssuer, name: CaName) -> CaManifest:
     """Return a CA's manifest. An invalid one is treated as unsigned, so that all entries are
     listed.
     """
-    manifest.reject_impossible_generations(issuer.authorities, name)
+    manifest.reject_inconsistent_ca_stages(issuer.authorities, name)
     try:
         return manifest.read_ca_manifest(issuer.authorities, name, issuer.now)
     except ManifestError:

@@ -15,9 +15,9 @@ from strongbox.cli.common import (
     EXIT_UNKNOWN,
     CliError,
     InventoryFirstCommand,
-    fill_in_inventory,
     inventory_argument,
     inventory_option,
+    replace_inventory_placeholder,
 )
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.access.revocations import FILE
@@ -76,7 +76,7 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
         else EXIT_OK
     )
     if as_json:
-        click.echo(fill_in_inventory(certs_report.format_overview_json(overview)))
+        click.echo(replace_inventory_placeholder(certs_report.format_overview_json(overview)))
     elif code != EXIT_OK or not quiet:
         # No markup: the name of an external CA can contain any character.
         console = Console(
@@ -84,8 +84,8 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
             width=None if sys.stdout.isatty() else 160,  # for example in cron mail
         )  # fmt: skip
         console.print(certs_report.build_certificate_table(overview))
-        for remedy in certs_report.list_remedies(overview):
-            console.print(f"to do: {fill_in_inventory(remedy)}")
+        for remedy in certs_report.list_certificate_fixes(overview):
+            console.print(f"to do: {replace_inventory_placeholder(remedy)}")
     for host, reason in overview.unknown.items():
         click.echo(f"strongbox: could not check certificates: {host}: {reason}", err=True)
     sys.exit(code)
@@ -147,5 +147,5 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
     if not dry:
         click.echo(f"commit the revocation list, {FILE} in the cluster's CA folder")
     click.echo("next, to give its owner new credentials:")
-    for line in revocation.list_replacement_steps(done):
-        click.echo(f"  {fill_in_inventory(line)}")
+    for line in revocation.list_credential_reissue_steps(done):
+        click.echo(f"  {replace_inventory_placeholder(line)}")

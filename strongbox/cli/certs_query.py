@@ -19,13 +19,13 @@ from strongbox.roles.tls.facts import (
     ObservedHostStores,
     PortHandshake,
     make_handshake_probe,
-    make_stores_probe,
-    parse_stores_report,
+    make_keystores_probe,
+    parse_host_keystore_report,
 )
 from strongbox.roles.tls.pki import authority, external_ca, issued_certificates
 from strongbox.roles.tls.pki.authority import ClusterCas
-from strongbox.roles.tls.store_state import find_ca_mismatches, jitter_renew_fraction
-from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory
+from strongbox.roles.tls.store_state import find_ca_directory_mismatches, jitter_renew_fraction
+from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory_connections
 from strongbox.wiring import build_rotation_hosts
 
 #: A host's stores, and the certificates that its ports present. None if they could not be read.
@@ -36,12 +36,12 @@ def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateR
     """Return an overview of the CAs, the issued client certificates, and all hosts' stores and
     ports.
     """
-    with open_inventory(inventory) as hosts:
+    with open_inventory_connections(inventory) as hosts:
         all_hosts = build_rotation_hosts(hosts.cluster)
         desired = {**all_hosts.hosts, **all_hosts.absent}
         settings = hosts.cluster.any_host.tls
         authorities = authority.load_cluster_cas(settings.authority_dir, hosts.cluster.name)
-        issued = issued_certificates.load_identity_records(authorities.folder)
+        issued = issued_certificates.load_issued_cert_records(authorities.folder)
         stores = [store for item in desired.values() for store in item.stores.values()]
         files = sorted({store.issuers for store in stores if store.issuers})
         external_issuers = {file: external_ca.read_external_client_cas(file) for file in files}
@@ -53,7 +53,7 @@ def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateR
         *(
             entry
             for file, issuers in external_issuers.items()
-            for entry in expiry_report.report_external_client_cas(file, issuers, settings, now)
+            for entry in expiry_report.report_trusted_external_cas(file, issuers, settings, now)
         ),
         *expiry_report.report_client_certificates(
             issued, authorities, settings.renew_fraction, now
@@ -64,7 +64,9 @@ def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateR
         if isinstance(answer, NoResponseError):
             unknown[name] = str(answer).removeprefix(f"{name}: ")
             continue
-        host_entries, problem = _build_host_entries(name, desired[name], answer, authorities, now)
+        host_entries, problem = _build_host_certificate_entries(
+            name, desired[name], answer, authorities, now
+        )
         entries += host_entries
         if problem:
             unknown[name] = problem
@@ -72,12 +74,12 @@ def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateR
 
 
 def _read_host_certificates(host: Any, certificates: HostCertificates) -> _ObservedCertificates:
-    raw_stores = make_stores_probe(certificates).run_on(host, _ignore_errors=True)
-    disk = parse_stores_report(raw_stores) if raw_stores else None
+    raw_stores = make_keystores_probe(certificates).run_on(host, _ignore_errors=True)
+    disk = parse_host_keystore_report(raw_stores) if raw_stores else None
     return disk, make_handshake_probe(certificates).run_on(host, _ignore_errors=True)
 
 
-def _build_host_entries(
+def _build_host_certificate_entries(
     name: str,
     certificates: HostCertificates,
     answer: _ObservedCertificates,
@@ -90,7 +92,7 @@ def _build_host_entries(
         return [], "its certificates could not be read, see above"
     observed = disk.stores
     fraction = jitter_renew_fraction(certificates.settings.renew_fraction, certificates.hostname)
-    foreign = find_ca_mismatches(certificates, observed, authorities, now)
+    foreign = find_ca_directory_mismatches(certificates, observed, authorities, now)
     silent_ports = expiry_report.find_unresponsive_ports(certificates.listeners, ports)
     return [
         *expiry_report.report_keystore_certificates(

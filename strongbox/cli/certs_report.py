@@ -39,7 +39,7 @@ def build_certificate_table(overview: CertificateReport) -> Table:
     return result
 
 
-def list_remedies(overview: CertificateReport) -> list[str]:
+def list_certificate_fixes(overview: CertificateReport) -> list[str]:
     """Return the fixes for all certificate problems in `overview`, without duplicates."""
     return list(dict.fromkeys(entry.remedy for entry in overview.entries_with_problems))
 
@@ -53,14 +53,18 @@ def format_overview_json(overview: CertificateReport) -> str:
         {
             "cluster": overview.cluster,
             "at": overview.at.isoformat(timespec="seconds"),
-            "certificates": [_entry_to_dict(entry, overview) for entry in overview.entries],
+            "certificates": [
+                _certificate_entry_to_dict(entry, overview) for entry in overview.entries
+            ],
             "unknown": dict(overview.unknown),
         },
         indent=2,
     )
 
 
-def _entry_to_dict(entry: CertificateStatus, overview: CertificateReport) -> dict[str, Any]:
+def _certificate_entry_to_dict(
+    entry: CertificateStatus, overview: CertificateReport
+) -> dict[str, Any]:
     details: dict[str, Any] = {}
     if certificate := entry.certificate:
         details = {

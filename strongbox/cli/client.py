@@ -10,14 +10,14 @@ from pathlib import Path
 import click
 
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
-from strongbox.cli.messages import list_signing_key_steps, warn_if_unsigned
+from strongbox.cli.messages import list_signing_key_setup_steps, warn_of_unsigned_roots_and_keys
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import BundleClient, ClientCertIssuer, ScramLogin
 from strongbox.roles.clients.oauth_config import OAuthClientConfig
 from strongbox.roles.kafka.scram_passwords import MECHANISMS, read_scram_password
 from strongbox.roles.tls.pki import issued_certificates
-from strongbox.roles.tls.pki.authority import can_open_ca_keys
+from strongbox.roles.tls.pki.authority import has_passphrase_or_key_service
 from strongbox.roles.tls.pki.issued_certificates import (
     ClientIdentity,
     IssuedRecordError,
@@ -28,7 +28,7 @@ from strongbox.roles.tls.store_diff import summarize_certificate
 from strongbox.wiring import (
     build_oauth_client_config,
     choose_bundle_compression,
-    external_applications,
+    external_auth_apps_by_listener,
     listener_addresses,
     principal_clash_problem,
 )
@@ -110,19 +110,21 @@ def client(
     cluster = load_cluster_for_cli(inventory)
     folder = cluster.ca_folder
     if forget:
-        _forget_client(folder, name, operator, listener, external_applications(cluster))
+        _remove_from_issued_list(
+            folder, name, operator, listener, external_auth_apps_by_listener(cluster)
+        )
         return
     previous = _find_client_to_renew(folder, name, operator, listener) if renew else None
     saved_options = previous.told if previous else RecordedBundleOptions()
     is_out_given, out = bool(out), out or Path(saved_options.out or "clients")
     is_location_unknown = renew and not (saved_options.out or location or (out / name).exists())
-    login = _resolve_listener_login(cluster, name, listener, mechanism) if listener else None
+    login = _resolve_sasl_credentials(cluster, name, listener, mechanism) if listener else None
     own_key = not login and _uses_external_certificate(cluster, name, listener)
     if not (operator or login or own_key) and (problem := principal_clash_problem(cluster, name)):
         raise CliError(problem)
     issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     has_certificate = not own_key and (not login or login.certificate)
-    if not (has_certificate or can_open_ca_keys(cluster.any_host.tls)):
+    if not (has_certificate or has_passphrase_or_key_service(cluster.any_host.tls)):
         issuer = replace(issuer, unanchored=True)
         click.echo(
             "strongbox: the CA certificates in this bundle are not proven, as the CA passphrase is "
@@ -130,12 +132,12 @@ def client(
             err=True,
         )
     if previous and not is_out_given:
-        issuer.require_signed_output(previous)
-    proven = partial(issuer.verified_manifest, CaName.CLIENTS)
+        issuer.require_signed_output_folder(previous)
+    proven = partial(issuer.load_verified_ca_manifest, CaName.CLIENTS)
     application = ApplicationEncryption(
         cluster, issued_certificates.format_client_principal(name, operator), proven=proven
     )
-    signing_keys = application.signing_keys()
+    signing_keys = application.list_public_signing_keys()
     bundle = client_bundle.create_bundle(
         out,
         BundleClient(
@@ -154,13 +156,13 @@ def client(
         more=partial(application.build_bundle_files, issuer),
     )
     if application.reads or not operator:
-        warn_if_unsigned(proven())
-    notes = list_signing_key_steps(application, inventory, signing_keys)
+        warn_of_unsigned_roots_and_keys(proven())
+    notes = list_signing_key_setup_steps(application, inventory, signing_keys)
     click.echo(f"{bundle.folder}: {bundle.principal}")
     if bundle.place != str(bundle.folder):
         click.echo(f"  for use in {bundle.place}")
         if bundle.in_doubt:
-            click.echo(f"  {client_bundle.uncertain_location_hint(bundle.folder)}")
+            click.echo(f"  {client_bundle.guessed_install_path_warning(bundle.folder)}")
     elif is_location_unknown:
         click.echo(
             "  for use in that folder, as the previous bundle's location was not recorded: if it "
@@ -177,7 +179,7 @@ def client(
         click.echo(f"  {line}")
 
 
-def _resolve_listener_login(
+def _resolve_sasl_credentials(
     cluster: Cluster, name: str, listener: str, mechanism: str | None
 ) -> ScramLogin | OAuthClientConfig | None:
     """Return the SCRAM or OIDC credentials with which `name` authenticates on `listener`.
@@ -223,7 +225,7 @@ def _uses_external_certificate(cluster: Cluster, name: str, listener: str) -> bo
 
     :raises OneLine: if the listener declares its applications, and `name` is not among them.
     """
-    applications = external_applications(cluster).get(listener)
+    applications = external_auth_apps_by_listener(cluster).get(listener)
     if applications is not None and name not in applications:
         raise CliError(
             f"{name} is not among the applications of {listener} in kafka_listeners, so it would "
@@ -242,7 +244,7 @@ def _find_client_to_renew(
     would wait for, and a different listener would change how an application connects.
     """
     try:
-        (identity,) = issued_certificates.load_principal_records(
+        (identity,) = issued_certificates.load_certs_issued_to_principal(
             folder, issued_certificates.format_client_principal(name, operator), listener
         )
         return identity
@@ -250,7 +252,7 @@ def _find_client_to_renew(
         raise CliError(f"{error} (for a new or forgotten client, leave out --renew)") from None
 
 
-def _forget_client(
+def _remove_from_issued_list(
     folder: Path, name: str, operator: bool, listener: str = "", outside: Collection[str] = ()
 ) -> None:
     """Remove a client from the list of issued certificates, and print which credentials stay valid.
@@ -260,9 +262,9 @@ def _forget_client(
     """
     principal = issued_certificates.format_client_principal(name, operator)
     listener_filter = {"": None, "CLIENT": ""}.get(listener, listener)
-    removed = issued_certificates.load_principal_records(folder, principal, listener_filter)
+    removed = issued_certificates.load_certs_issued_to_principal(folder, principal, listener_filter)
     try:
-        issued_certificates.delete_identity_records(folder, name, operator, listener_filter)
+        issued_certificates.delete_issued_cert_records(folder, name, operator, listener_filter)
     except OSError as error:
         raise CliError(
             f"{error.filename}: {error.strerror}; the client's record was not removed: make the CA "

@@ -23,18 +23,18 @@ _INVENTORY = "strongbox.inventory"
 _F = TypeVar("_F", bound=Callable[..., Any])
 
 
-def _remember_inventory(
+def _store_inventory_path(
     context: click.Context, _: click.Parameter, inventory: str | None
 ) -> str | None:
-    """Store the inventory's path in the click context for `fill_in_inventory`. A parameter
-    callback.
+    """Store the inventory's path in the click context for `replace_inventory_placeholder`. A
+    parameter callback.
     """
     if inventory:
         context.meta[_INVENTORY] = shlex.quote(inventory)
     return inventory
 
 
-def fill_in_inventory(text: str) -> str:
+def replace_inventory_placeholder(text: str) -> str:
     """Replace the placeholder ``INVENTORY`` in a message with the path given on the
     command line.
     """
@@ -42,14 +42,14 @@ def fill_in_inventory(text: str) -> str:
     return text.replace("INVENTORY", context.meta.get(_INVENTORY, "INVENTORY")) if context else text
 
 
-inventory_argument = click.argument("inventory", callback=_remember_inventory)
+inventory_argument = click.argument("inventory", callback=_store_inventory_path)
 optional_inventory, inventory_option = (
     click.option(
         "-i",
         "--inventory",
         envvar="STRONGBOX_INVENTORY",
         required=required,
-        callback=_remember_inventory,
+        callback=_store_inventory_path,
         help="Inventory file of the cluster. Default: $STRONGBOX_INVENTORY.",
     )
     for required in (False, True)
@@ -60,7 +60,7 @@ class CliError(click.ClickException):
     """An error that is printed with ``strongbox:`` before each line and exits with code 1."""
 
     def __init__(self, message: str) -> None:
-        super().__init__(fill_in_inventory(message))
+        super().__init__(replace_inventory_placeholder(message))
 
     def show(self, file: object = None) -> None:
         for line in self.message.splitlines():

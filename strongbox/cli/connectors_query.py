@@ -6,12 +6,12 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from strongbox.engine.operations import run_json_program
+from strongbox.engine.operations import run_and_parse_json
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.connectors.operations import connectors_command
-from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory
-from strongbox.wiring.connectors import worker_rest_inputs
+from strongbox.roles.connectors.operations import reconcile_script_command
+from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory_connections
+from strongbox.wiring.connectors import rest_connection_by_worker
 
 
 def run_connector_action(inventory: str, step: str, names: Sequence[str] = ()) -> dict[str, Any]:
@@ -21,8 +21,8 @@ def run_connector_action(inventory: str, step: str, names: Sequence[str] = ()) -
         `names`.
     :raises OperatorError: if there are no workers, none responds, or the action is refused.
     """
-    with open_inventory(inventory) as hosts:
-        workers = worker_rest_inputs(hosts.cluster)
+    with open_inventory_connections(inventory) as hosts:
+        workers = rest_connection_by_worker(hosts.cluster)
         if not workers:
             raise SettingsError(
                 "the inventory has no Kafka Connect workers: see `strongbox help connect`"
@@ -31,8 +31,8 @@ def run_connector_action(inventory: str, step: str, names: Sequence[str] = ()) -
         try:
             _, response = hosts.query_first_available(
                 workers,
-                lambda host: run_json_program(
-                    host, connectors_command(workers[host.name], step), request
+                lambda host: run_and_parse_json(
+                    host, reconcile_script_command(workers[host.name], step), request
                 ),
             )
         except NoResponseError as reason:

@@ -110,10 +110,10 @@ def show(inventory: str) -> None:
     """
     cluster = load_cluster_for_cli(inventory)
     settings = cluster.any_host.custody
-    backend = settings.custody()
+    backend = settings.create_key_wrapper()
     records = KeyBackupStore(settings.records_dir, backend)
     rows = []
-    for context in _list_volume_contexts(cluster, records):
+    for context in _list_volume_key_contexts(cluster, records):
         recoveries, headers = (
             records.list_recovery_keys(context),
             records.list_header_backups(context),
@@ -162,7 +162,7 @@ def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print
             "the output is not a terminal, and anyone who reads the recovery key can open the "
             "volume: add --yes-print to print it anyway"
         )
-    backend = settings.custody()
+    backend = settings.create_key_wrapper()
     context = KeyContext(cluster.name, _resolve_hostname(cluster, host), volume, "recovery")
     backups = KeyBackupStore(settings.records_dir, backend).list_recovery_keys(context)
     matches = [item for item in backups if epoch in (None, item.epoch)]
@@ -201,9 +201,9 @@ def rewrap(inventory: str) -> None:
     """
     cluster = load_cluster_for_cli(inventory)
     settings = cluster.any_host.custody
-    records = KeyBackupStore(settings.records_dir, settings.custody())
+    records = KeyBackupStore(settings.records_dir, settings.create_key_wrapper())
     changed, failed, is_unreachable = 0, [], False
-    for context in records.list_volume_contexts(cluster.name):
+    for context in records.list_backed_up_volumes(cluster.name):
         try:
             count = records.rewrap(context)
         except (KeyBackupError, CustodyError) as error:
@@ -262,7 +262,7 @@ def policy(
         if node.volumes.unlock == "boot" and not node.volumes.unencrypted
     ]
     if settings.kind != "aws-kms":
-        text = settings.permissions(cluster.name, boot_unlock_hosts)
+        text = settings.render_key_service_setup(cluster.name, boot_unlock_hosts)
         if not text:
             raise CliError(
                 f"custody_kind is {settings.kind!r}: it uses no key service, so there is no policy "
@@ -271,7 +271,7 @@ def policy(
         click.echo(text)
         return
     arn = settings.kms_key
-    role = partial(kms_policy.fill_role_account, arn)
+    role = partial(kms_policy.fill_account_in_role_arn, arn)
     hosts = {name: role(host_role).replace("{host}", name) for name in boot_unlock_hosts}
     principals = KmsKeyPrincipals(role(admin_role), role(controller_role), hosts)
     host_policies = {
@@ -304,7 +304,7 @@ def _resolve_hostname(cluster: Cluster, host: str) -> str:
     return node.common.hostname if node else host
 
 
-def _list_volume_contexts(cluster: Cluster, records: KeyBackupStore) -> list[KeyContext]:
+def _list_volume_key_contexts(cluster: Cluster, records: KeyBackupStore) -> list[KeyContext]:
     """Return the key context of each LUKS volume that is declared or has key backups."""
     declared_volumes = {
         KeyContext(cluster.name, node.common.hostname, volume, "")
@@ -312,5 +312,5 @@ def _list_volume_contexts(cluster: Cluster, records: KeyBackupStore) -> list[Key
         for volume, item in node.volumes.layout.items()
         if item.encryption == "luks"
     }
-    all_volumes = declared_volumes | set(records.list_volume_contexts(cluster.name))
+    all_volumes = declared_volumes | set(records.list_backed_up_volumes(cluster.name))
     return sorted(all_volumes, key=lambda item: (item.host, item.volume))

@@ -36,7 +36,7 @@ class Drift:
     hosts: tuple[str, ...]
 
 
-def parse_plan(text: str) -> list[Drift]:
+def parse_dry_run_changes(text: str) -> list[Drift]:
     """Return the operations that would change something, from pyinfra's ``--dry --json`` output.
 
     :raises DriftUnknown: if `text` is not a complete plan. The exit code does not show that, as an
@@ -88,7 +88,7 @@ def dry_run_deploy(inventory: str, deploy: str) -> tuple[list[Drift], str]:
                 f"the dry run failed with exit code {code}, see above for the cause; fix that, "
                 "then run again"
             )
-        return parse_plan(plan), messages
+        return parse_dry_run_changes(plan), messages
     except DriftUnknownError:
         sys.stderr.write(messages)
         raise

@@ -89,7 +89,9 @@ def evidence(
         )
     history = ReportHistory(reports, stored.unread, first, last, renamed=FORMER_KEYS)
     try:
-        commits = find_setting_commits(Path(inventory), {item.setting for item in history.choices})
+        commits = find_setting_commits(
+            Path(inventory), {item.setting for item in history.weaker_setting_periods}
+        )
         history = replace(history, commits=commits)
     except GitHistoryError as error:
         history = replace(history, uncommitted=str(error))
@@ -104,16 +106,22 @@ def evidence(
                 f"{output}: {error.strerror}; the history was not written: give --output a "
                 "writable file"
             ) from None
-        _print_history(history)
+        _print_compliance_history(history)
         click.echo(f"page: {output}")
     for name, reason in stored.unread.items():
         click.echo(f"strongbox: invalid report, not counted: {root / name}: {reason}", err=True)
     if stored.unread:
         sys.exit(EXIT_UNKNOWN)
-    sys.exit(EXIT_FINDINGS if history.open else EXIT_UNKNOWN if history.is_unknown else EXIT_OK)
+    sys.exit(
+        EXIT_FINDINGS
+        if history.unresolved_failures
+        else EXIT_UNKNOWN
+        if history.has_unknown_check_outcome
+        else EXIT_OK
+    )
 
 
-def _print_history(history: ReportHistory) -> None:
+def _print_compliance_history(history: ReportHistory) -> None:
     from strongbox.roles.evidence.history import format_failure_duration
 
     console = Console(
@@ -126,12 +134,13 @@ def _print_history(history: ReportHistory) -> None:
                 failure.id, f"{failure.found:%Y-%m-%d %H:%M}",
                 "exempted" if failure.is_exempted
                 else f"{failure.mended:%Y-%m-%d %H:%M}" if failure.mended else "not fixed",
-                format_failure_duration(failure.lasted(history.newest)), " ".join(failure.hosts),
+                format_failure_duration(failure.duration(history.latest_report_time)),
+                " ".join(failure.hosts),
             )
             for failure in history.failures
         ]  # fmt: skip
         console.print(build_table(("check", "found", "fixed", "duration", "hosts"), rows))
     console.print(
-        f"{history.cluster}, {history.begins} to {history.ends}, "
-        f"{count_with_noun(len(history.shown), 'report')}: {history.headline}"
+        f"{history.cluster_name}, {history.begins} to {history.ends}, "
+        f"{count_with_noun(len(history.reports_in_date_range), 'report')}: {history.headline}"
     )

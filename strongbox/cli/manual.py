@@ -97,7 +97,7 @@ def show_manual(words: Sequence[str], searches: bool) -> None:
     examples = {f"examples/{path.name}": path for path in sorted(_MANUAL.glob("examples/*"))}
     name = _resolve_page_name(words, [*pages, *examples])
     if not words:
-        _print_contents(pages, examples)
+        _print_table_of_contents(pages, examples)
     elif searches:
         if not (results := _search_pages(pages, words)):
             raise CliError(
@@ -137,7 +137,7 @@ def _read_page_title(path: Path) -> str:
     return _read_text(path).partition("\n")[0].removeprefix("# ")
 
 
-def _print_contents(pages: Mapping[str, Path], examples: Mapping[str, Path]) -> None:
+def _print_table_of_contents(pages: Mapping[str, Path], examples: Mapping[str, Path]) -> None:
     width = max(map(len, pages))
     click.echo("Pages (`strongbox help PAGE` shows one, `strongbox help -s WORD` searches all):")
     for name, path in pages.items():

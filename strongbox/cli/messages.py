@@ -18,7 +18,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import MESSAGES, ClientCertIssuer
-from strongbox.roles.custody.kms_policy import LIMIT, fill_role_account, format_policy_json
+from strongbox.roles.custody.kms_policy import LIMIT, fill_account_in_role_arn, format_policy_json
 from strongbox.roles.messages.policy import (
     build_message_kms_statements,
     build_message_vault_policies,
@@ -30,7 +30,7 @@ from strongbox.roles.tls.pki.manifest import CaManifest
 from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.wiring.messages import (
     ApplicationEncryption,
-    find_volume_key_setting,
+    find_volume_setting_using_key,
     read_bundle_location,
 )
 
@@ -84,14 +84,14 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
     # The entry for the CLIENT listener comes first.
     issued = (
         it
-        for it in issued_certificates.load_identity_records(cluster.ca_folder)
+        for it in issued_certificates.load_issued_cert_records(cluster.ca_folder)
         if it.principal == name
     )
     identity = next(issued, None)
     saved_options = identity.told if identity and not out else RecordedBundleOptions()
     folder = (out or Path(saved_options.out or "clients")) / (identity.name if identity else name)
     bundle_path = location or read_bundle_location(folder) or saved_options.location
-    signing_keys = application.signing_keys()
+    signing_keys = application.list_public_signing_keys()
     if application.writes and not signing_keys:
         raise CliError(
             f"{name} has no signing key yet: run `strongbox client -i {inventory} {name}`, with "
@@ -100,10 +100,12 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
     if application.writes and not bundle_path:
         raise CliError(f"no bundle in {folder}: pass --location with its path on {name}'s machine")
     click.echo(
-        application.render_properties(client_bundle.resolve_bundle_location(folder, bundle_path)),
+        application.render_properties(
+            client_bundle.resolve_bundle_install_path(folder, bundle_path)
+        ),
         nl=False,
     )
-    for line in list_signing_key_steps(application, inventory, signing_keys):
+    for line in list_signing_key_setup_steps(application, inventory, signing_keys):
         click.echo(f"strongbox: {line}", err=True)
 
 
@@ -114,24 +116,28 @@ def _load_clients_manifest(cluster: Cluster) -> CaManifest:
     """
     issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     try:
-        loaded = issuer.verified_manifest(CaName.CLIENTS)
+        loaded = issuer.load_verified_ca_manifest(CaName.CLIENTS)
     except SecretError:
-        loaded = manifest.load_checked_manifest(issuer.authorities, CaName.CLIENTS, issuer.now)
+        loaded = manifest.load_manifest_covering_ca_dir(
+            issuer.authorities, CaName.CLIENTS, issuer.now
+        )
         click.echo(
             "strongbox: the writers' public keys could not be authenticated, as the CA "
             "passphrase is not available: provide it, or run deploys/verify.py before you hand "
             "over these settings",
             err=True,
         )
-    warn_if_unsigned(loaded)
+    warn_of_unsigned_roots_and_keys(loaded)
     return loaded
 
 
-def warn_if_unsigned(found: CaManifest) -> None:
+def warn_of_unsigned_roots_and_keys(found: CaManifest) -> None:
     """Print a warning that lists the external roots and writers' keys that no signed manifest
     covers.
     """
-    if not found.signed and (unsigned := found.describe_unsigned(found.external_key_entries)):
+    if not found.signed and (
+        unsigned := found.describe_unsigned_entries(found.external_root_and_writer_entries)
+    ):
         warning = (
             f"strongbox: {found.path} does not exist, so these are used without authentication: "
             f"{'; '.join(unsigned)}. To sign them, run deploys/site.py with the CA passphrase"
@@ -155,9 +161,10 @@ def policy(inventory: str, role: str) -> None:
     Example:
       strongbox messages policy -i inventories/prod.py
     """
-    declared_topics = load_cluster_for_cli(inventory).messages
+    declared_topics = load_cluster_for_cli(inventory).message_encryption_settings
     statements = build_message_kms_statements(
-        declared_topics, lambda arn, name: fill_role_account(arn, role).replace("{name}", name)
+        declared_topics,
+        lambda arn, name: fill_account_in_role_arn(arn, role).replace("{name}", name),
     )
     policies = build_message_vault_policies(declared_topics)
     if not (statements or policies):
@@ -197,7 +204,7 @@ def keys(inventory: str, topics: Sequence[str], client: Path) -> None:
       strongbox messages keys -i inventories/prod.py
       strongbox messages keys -i inventories/prod.py '*'
     """
-    message_settings = load_cluster_for_cli(inventory).messages
+    message_settings = load_cluster_for_cli(inventory).message_encryption_settings
     names = topics or [*message_settings.topics]
     if not names:
         raise CliError("messages_topics is empty: name a topic, or '*' for all topics")
@@ -249,7 +256,7 @@ def disable(
         raise CliError(
             f"--erase must repeat the key {key}, to confirm that its records become unreadable"
         )
-    if user := find_volume_key_setting(cluster, key):
+    if user := find_volume_setting_using_key(cluster, key):
         raise CliError(
             f"{key} is also used by {user}: disabling it would prevent unlocking volumes, so "
             "nothing was disabled. Use separate keys for volumes and messages"
@@ -258,7 +265,7 @@ def disable(
         "messages_disable_key",
         inventory,
         client,
-        cluster.messages,
+        cluster.message_encryption_settings,
         key=key,
         version=version or 0,
         token_file=token_file,
@@ -299,7 +306,7 @@ def run_module_and_exit(module: str, files: Mapping[Path, str], **asked: object)
     sys.exit(subprocess.run(argv, input=json.dumps(asked), text=True).returncode)
 
 
-def list_signing_key_steps(
+def list_signing_key_setup_steps(
     application: ApplicationEncryption, inventory: str, before: Sequence[str]
 ) -> list[str]:
     """Return the steps that the operator must still take so that readers accept the writers'
@@ -316,9 +323,9 @@ def list_signing_key_steps(
     lines = [
         f"{writer} has no signing key yet, so {name} would refuse its messages: create the "
         f"bundle of {writer}, then {replace_step(name)}"
-        for writer in application.writers_without_keys()
+        for writer in application.writers_without_signing_keys()
     ]
-    if application.signing_keys() != before:
+    if application.list_public_signing_keys() != before:
         lines += [
             f"the signing key is new: before {name} uses it, {replace_step(reader)}"
             for reader in application.readers_with_bundles()

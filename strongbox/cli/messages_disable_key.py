@@ -47,7 +47,7 @@ def disable_message_key(
     :raises OneLine: if nothing was disabled.
     """
     try:
-        served = key_disabling.find_key_to_disable(declared, key, version, token_file)
+        served = key_disabling.make_message_key_disabler(declared, key, version, token_file)
         writing = [name for name, topic in declared.topics.items() if topic.keys[0] == key]
         if served.newest and writing:
             raise CliError(

@@ -47,7 +47,7 @@ def report_key_usage(
             continue
         try:
             yield from _describe_topic_keys(
-                admin, settings, topic, declared.find_declaration(topic)
+                admin, settings, topic, declared.find_topic_settings(topic)
             )
         except ERRORS as error:
             failed.append(format_client_error(error))
@@ -78,14 +78,14 @@ def _describe_topic_keys(
     scan_result = topic_scan.scan(topic, settings)
     yield f"{topic}:"
     for key, line in topic_scan.lines(scan_result):
-        yield f"  {line}{'' if _is_accepted_by_readers(declared, key) else '; readers refuse them'}"
+        yield f"  {line}{'' if _is_key_accepted_by_consumers(declared, key) else '; readers refuse them'}"
     resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
     (future,) = admin.describe_configs([resource], request_timeout=TIMEOUT).values()
     if "compact" in future.result()["cleanup.policy"].value:
         yield "  compacted topic: old records can stay, and need their keys, indefinitely"
 
 
-def _is_accepted_by_readers(topic: EncryptedTopic | None, key: Needed) -> bool:
+def _is_key_accepted_by_consumers(topic: EncryptedTopic | None, key: Needed) -> bool:
     if topic is None or key.key_id == "null":
         return True
     if key.key_id == "clear":

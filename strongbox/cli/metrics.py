@@ -55,7 +55,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
     issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     record = (issuer.authorities.folder, "prometheus", True, issued_certificates.METRICS)
     if forget:
-        issued_certificates.delete_identity_records(*record)
+        issued_certificates.delete_issued_cert_records(*record)
         click.echo("CA rotations no longer wait for Prometheus")
         return
     if not (hosts := metrics_scrape_targets(cluster)):
@@ -63,17 +63,17 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
             "no host serves metrics: set metrics_port in group_data/all.py, such as 9100, and run "
             "deploys/site.py"
         )
-    previous = issued_certificates.find_identity_record(*record)
+    previous = issued_certificates.find_issued_cert_record(*record)
     saved_options = previous.told if previous else RecordedBundleOptions()
     is_out_given, out = bool(out), out or Path(saved_options.out or "metrics")
     folder = out / cluster.name
     needs_certificate = renew or not (previous and (folder / client_bundle.IDENTITY).exists())
     if needs_certificate and previous and not is_out_given:
-        issuer.require_signed_output(previous)
-    location, in_doubt = client_bundle.previous_bundle_location(
+        issuer.require_signed_output_folder(previous)
+    location, in_doubt = client_bundle.previous_bundle_install_path(
         location, saved_options, folder / "prometheus.yml", _LOCATION_PATTERN
     )
-    target_dir = client_bundle.resolve_bundle_location(folder, location)
+    target_dir = client_bundle.resolve_bundle_install_path(folder, location)
     config = folder / "prometheus.yml"
     try:
         had_server_name = config.exists() and EXPORTER_NAME.encode() in config.read_bytes()
@@ -85,13 +85,15 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
         ).items():
             atomic_write.write_atomically(folder / name, content, 0o644)
         new_options = RecordedBundleOptions(str(out), location and target_dir)
-        current = issued_certificates.find_identity_record(*record)
+        current = issued_certificates.find_issued_cert_record(*record)
         if current and needs_certificate:
             issuer.sign(
-                current.ca_name, manifest.make_output_folder_entry(current, new_options.out)
+                current.ca_name, manifest.make_bundle_folder_entry(current, new_options.out)
             )
         if current and current.told != new_options:
-            issued_certificates.save_identity_record(record[0], replace(current, told=new_options))
+            issued_certificates.save_issued_cert_record(
+                record[0], replace(current, told=new_options)
+            )
     except OSError as error:
         raise CliError(
             f"{error.filename or folder}: {error.strerror}: check that this path is writable, then "
@@ -99,7 +101,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
         ) from None
     click.echo(f"{folder}: {len(hosts)} hosts; copy it to {target_dir} on the Prometheus server")
     if in_doubt:
-        click.echo(f"  {client_bundle.uncertain_location_hint(folder)}")
+        click.echo(f"  {client_bundle.guessed_install_path_warning(folder)}")
     if previous and not had_server_name:
         click.echo(
             f"  The scrape job checks server_name {EXPORTER_NAME}. After an upgrade of strongbox, "

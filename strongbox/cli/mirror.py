@@ -102,56 +102,58 @@ def mirror(
             f"both inventories have common_cluster = {names[0]!r}: mirroring needs two clusters "
             "with different names"
         )
-    if both := {*clusters[0].access.topics} & {*clusters[1].access.topics}:
+    if both := {*clusters[0].access_settings.topics} & {*clusters[1].access_settings.topics}:
         raise CliError(
             f"access_topics: both clusters have {', '.join(sorted(both))}: declare a topic only "
             "in the cluster where applications write to it"
         )
     for line in _find_mirroring_warnings(clusters):
         click.echo(line, err=True)
-    location = location and client_bundle.resolve_bundle_location(out, location)
+    location = location and client_bundle.resolve_bundle_install_path(out, location)
     if renew + left + resume > 1:
         raise CliError(
             "--renew, --lag and --resume cannot be combined: use one at a time (--renew replaces "
             "the bundles, --lag shows the lag, --resume sets MirrorMaker's offsets)"
         )
     if left or resume:
-        _run_lag_or_resume(
+        _run_mirror_progress_and_exit(
             clusters,
             out,
             resume,
-            _prepare_offset_files(clusters, (inventory, other), out) if resume else {},
+            _reset_resume_offset_files(clusters, (inventory, other), out) if resume else {},
         )
     lines: list[str] = []
     for cluster in clusters:
-        bundle = _create_mirror_bundle(cluster, out, location, renew)
+        bundle = _create_mirror_client_bundle(cluster, out, location, renew)
         lines += _render_cluster_properties(cluster, bundle)
     target_dir = bundle.place.removesuffix(f"/{cluster.name}/{_NAME}")
     atomic_write.write_atomically(
-        out / _FILE, "\n".join([*_render_flow_properties(clusters), *lines, ""]).encode()
+        out / _FILE, "\n".join([*_render_replication_flows(clusters), *lines, ""]).encode()
     )
     click.echo(f"{out}: copy it to {target_dir} on the MirrorMaker machine, and run there")
     click.echo(f"  bin/connect-mirror-maker.sh {target_dir}/{_FILE}")
     if bundle.in_doubt:
-        click.echo(f"  {client_bundle.uncertain_location_hint(out)}")
+        click.echo(f"  {client_bundle.guessed_install_path_warning(out)}")
     if lacking_acls := [cluster for cluster in clusters if not _has_mirror_acls(cluster)]:
         have = "have" if lacking_acls[1:] else "has"
         cluster_names = " and ".join(cluster.name for cluster in lacking_acls)
         click.echo(f"  {cluster_names} {have} to grant MirrorMaker these ACLs in access_acls:")
-        denied = [*chain(*map(_worker_topic_denials, lacking_acls))]
+        denied = [*chain(*map(_connect_topic_deny_rules, lacking_acls))]
         more = f', "may_not": {denied}' if denied else ""
         click.echo(f'  "{_NAME}": {{"may": {[*MIRROR_ACLS]}{more}}}')
 
 
 def _has_mirror_acls(cluster: Cluster) -> bool:
-    allowed = cluster.access.rights.get(_NAME, PrincipalAcls()).rights(_NAME)
+    allowed = cluster.access_settings.rights.get(_NAME, PrincipalAcls()).to_kafka_acls(_NAME)
     return (
-        PrincipalAcls(may=MIRROR_ACLS, may_not=_worker_topic_denials(cluster)).rights(_NAME)
+        PrincipalAcls(may=MIRROR_ACLS, may_not=_connect_topic_deny_rules(cluster)).to_kafka_acls(
+            _NAME
+        )
         <= allowed
     )
 
 
-def _worker_topic_denials(cluster: Cluster) -> tuple[str, ...]:
+def _connect_topic_deny_rules(cluster: Cluster) -> tuple[str, ...]:
     """Return the DENY rules that keep MirrorMaker out of the Connect workers' internal topics.
 
     A principal that can write to those topics can make the workers run any connector.
@@ -161,13 +163,13 @@ def _worker_topic_denials(cluster: Cluster) -> tuple[str, ...]:
 
 def _find_mirroring_warnings(clusters: Sequence[Cluster]) -> Iterator[str]:
     """Yield a warning for each topic that MirrorMaker would skip, rename or fail to copy."""
-    if not any(cluster.access.topics for cluster in clusters):
+    if not any(cluster.access_settings.topics for cluster in clusters):
         yield (
             "access_topics: neither cluster declares a topic, so MirrorMaker copies nothing: "
             "declare each topic in the cluster where applications write to it"
         )
     for source, target in (clusters, reversed(clusters)):
-        for name in source.access.topics:
+        for name in source.access_settings.topics:
             if _NEVER_COPIED.fullmatch(name):
                 yield (
                     f"{name}: MirrorMaker treats this name as an internal topic, and never "
@@ -182,7 +184,7 @@ def _find_mirroring_warnings(clusters: Sequence[Cluster]) -> Iterator[str]:
         if limit > lower and (
             topics := [
                 name
-                for name, topic in source.access.topics.items()
+                for name, topic in source.access_settings.topics.items()
                 if _LARGEST_OF_TOPIC not in topic.settings
             ]
         ):
@@ -198,11 +200,11 @@ def _max_message_bytes(cluster: Cluster) -> int:
     return int((cluster.kafka.config if cluster.kafka else {}).get(_LARGEST, 1048588))
 
 
-def _prepare_offset_files(
+def _reset_resume_offset_files(
     clusters: Sequence[Cluster], inventories: Sequence[str], out: Path
 ) -> dict[str, tuple[str, str]]:
-    """Return the `places` argument of `mirror_progress.report_lag_or_resume`, and delete offset
-    files of earlier runs.
+    """Return the `places` argument of `mirror_progress.report_lag_or_set_offsets`, and delete
+    offset files of earlier runs.
 
     For each cluster whose Connect workers mirror, it has the offset file's path and the command
     that starts the mirror.
@@ -211,19 +213,19 @@ def _prepare_offset_files(
     for target, source, inventory in zip(clusters, reversed(clusters), inventories, strict=True):
         file = out / target.name / "places" / f"{mirror_connector_names(source.name)[0]}.json"
         file.unlink(missing_ok=True)
-        if source.name in target.connectors.mirrors:
+        if source.name in target.connector_settings.mirrors:
             start = shlex.join(["pyinfra", inventory, "deploys/connectors.py"])
             by_cluster[target.name] = str(file), start
     return by_cluster
 
 
-def _run_lag_or_resume(
+def _run_mirror_progress_and_exit(
     clusters: Sequence[Cluster], out: Path, resume: bool, places: Mapping[str, tuple[str, str]]
 ) -> NoReturn:
     """Run `mirror_progress` in a subprocess for ``--lag`` or ``--resume``, and exit with its exit
     code.
     """
-    topics = {cluster.name: [*cluster.access.topics] for cluster in clusters}
+    topics = {cluster.name: [*cluster.access_settings.topics] for cluster in clusters}
     files = {name: out / name / _NAME / client_bundle.LIBRDKAFKA for name in topics}
     run_module_and_exit(
         "mirror_progress",
@@ -235,7 +237,7 @@ def _run_lag_or_resume(
     )
 
 
-def _create_mirror_bundle(cluster: Cluster, out: Path, location: str, renew: bool) -> Bundle:
+def _create_mirror_client_bundle(cluster: Cluster, out: Path, location: str, renew: bool) -> Bundle:
     if problem := principal_clash_problem(cluster, _NAME):
         raise CliError(problem)
     return client_bundle.create_bundle(
@@ -255,7 +257,7 @@ def _render_cluster_properties(cluster: Cluster, bundle: Bundle) -> Iterator[str
     yield from (f"{cluster.name}.{name}={value}" for name, value in _PER_CLUSTER_SETTINGS.items())
 
 
-def _render_flow_properties(clusters: Sequence[Cluster]) -> Iterator[str]:
+def _render_replication_flows(clusters: Sequence[Cluster]) -> Iterator[str]:
     """Yield the lines of mirror.properties that hold the common settings and both replication
     flows.
     """
@@ -263,7 +265,7 @@ def _render_flow_properties(clusters: Sequence[Cluster]) -> Iterator[str]:
     yield from (f"{name}={value}" for name, value in _SETTINGS.items())
     for source, target in (clusters, reversed(clusters)):
         flow = f"{source.name}->{target.name}"
-        topics = ",".join(source.access.topics).replace(".", "[.]")
+        topics = ",".join(source.access_settings.topics).replace(".", "[.]")
         yield f"{flow}.enabled={'true' if topics else 'false'}"
         yield f"{flow}.topics={topics}"
         # MirrorMaker starts with its stored configuration and reads this file a moment later.

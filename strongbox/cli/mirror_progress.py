@@ -96,7 +96,7 @@ class ClusterClient:
             for number in self.list_partitions(topic)
         ]
 
-    def count_uncommitted(self, topic: str, parts: Sequence[PartitionRange]) -> int:
+    def count_open_transaction_offsets(self, topic: str, parts: Sequence[PartitionRange]) -> int:
         """Return the number of offsets beyond the ends of `parts`, which open transactions still
         hide.
         """
@@ -106,7 +106,7 @@ class ClusterClient:
             for item in parts
         )
 
-    def read_ranges(
+    def read_messages_in_ranges(
         self, topic: str, parts: Sequence[PartitionRange], done: set[int]
     ) -> Iterator[Message]:
         """Yield all messages in the offset ranges `parts`, and none that were written later.
@@ -194,7 +194,7 @@ def _read_latest_messages(topic: str, side: ClusterClient) -> dict[int, list[Mes
         item._replace(first=max(item.first, item.end - _TAIL_OFFSETS))
         for item in side.fetch_offset_ranges(topic)
     ]
-    for message in side.read_ranges(topic, tails, set()):
+    for message in side.read_messages_in_ranges(topic, tails, set()):
         by_partition.setdefault(message.partition() or 0, []).append(message)
     return by_partition
 
@@ -241,7 +241,7 @@ def find_unmirrored_ranges(
     }
     resume_at, matched = dict[int, int](), set[int]()
     done = {item.number for item in parts} - newest.keys()
-    for message in source.read_ranges(topic, begin, done):
+    for message in source.read_messages_in_ranges(topic, begin, done):
         number, next_ = message.partition() or 0, (message.offset() or 0) + 1
         mark, last = _fingerprint_message(message, uses_append_time[number]), marks[number][-1]
         # Compaction may have replaced the message by a newer one with the same key.
@@ -275,8 +275,8 @@ def _count_unmirrored_messages(
 ) -> int:
     count = sum(item.end - item.first for item in rest)
     if count <= _MAX_EXACT_COUNT:
-        count = sum(1 for _ in source.read_ranges(topic, rest, set()))
-    return count + source.count_uncommitted(topic, rest)
+        count = sum(1 for _ in source.read_messages_in_ranges(topic, rest, set()))
+    return count + source.count_open_transaction_offsets(topic, rest)
 
 
 class TopicResult(NamedTuple):
@@ -326,7 +326,7 @@ def set_resume_offsets(
     return TopicResult(
         f"{topic}: {target.name} will receive {_count_unmirrored_messages(topic, source, lag)} "
         "remaining messages, and all new ones",
-        [_make_rest_offset(source.name, topic, item) for item in lag if by_workers],
+        [_make_connect_rest_offset(source.name, topic, item) for item in lag if by_workers],
     )
 
 
@@ -340,7 +340,7 @@ def _encode_offset_record(source: str, topic: str, item: PartitionRange) -> tupl
     )
 
 
-def _make_rest_offset(source: str, topic: str, item: PartitionRange) -> object:
+def _make_connect_rest_offset(source: str, topic: str, item: PartitionRange) -> object:
     """Return the offset for Connect's REST API that makes mirroring resume at `item.first`."""
     after = item.first - 1 if item.first else _BEGINNING
     return {"partition": _make_source_partition(source, topic, item), "offset": {"offset": after}}
@@ -382,7 +382,9 @@ def report_topic_lag(topic: str, source: ClusterClient, target: ClusterClient) -
     )
 
 
-def report_last_mirrored(topic: str, source: ClusterClient, target: ClusterClient) -> TopicResult:
+def report_last_mirrored_time(
+    topic: str, source: ClusterClient, target: ClusterClient
+) -> TopicResult:
     """Report the time of the newest message in the target, for use when the source is
     unreachable.
     """
@@ -396,7 +398,7 @@ def report_last_mirrored(topic: str, source: ClusterClient, target: ClusterClien
     )
 
 
-def report_lag_or_resume(
+def report_lag_or_set_offsets(
     sides: Sequence[tuple[str, str]],
     topics: Mapping[str, Sequence[str]],
     resume: bool,
@@ -422,7 +424,11 @@ def report_lag_or_resume(
         offsets, earlier_failures = list[object](), len(failed)
         resumed = partial(set_resume_offsets, by_workers=bool(file))
         action = (
-            report_last_mirrored if source.name in down else resumed if resume else report_topic_lag
+            report_last_mirrored_time
+            if source.name in down
+            else resumed
+            if resume
+            else report_topic_lag
         )
         with ThreadPoolExecutor(_PARALLEL_TOPICS) as pool:
             jobs = {
@@ -472,4 +478,4 @@ def _load_client_settings(file: Path) -> dict[str, str]:
 
 
 if __name__ == "__main__":
-    main(report_lag_or_resume)
+    main(report_lag_or_set_offsets)

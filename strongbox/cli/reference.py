@@ -14,7 +14,7 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 from pydantic.fields import FieldInfo
 
-from strongbox.engine.setting_aliases import RenamedValue, field_keys
+from strongbox.engine.setting_aliases import RenamedValue, current_and_former_keys
 from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.inventory.cluster import ROLES
 from strongbox.roles.volumes.plan import CONFIRMABLE, VolumeRefusalReason
@@ -100,21 +100,25 @@ class SettingRow:
         return name.lower() in map(str.lower, (self.key, *self.former))
 
     @property
-    def name_changes(self) -> list[tuple[str, str]]:
+    def former_and_current_names(self) -> list[tuple[str, str]]:
         """Pairs of former and current name, for this setting and for its values."""
         values = ((f"{self.key}: {it.former}", f"{self.key}: {it.to}") for it in self.values)
         return [*((name, self.key) for name in self.former), *values]
 
     @property
     def search_text(self) -> str:
-        former = (name for name, _ in self.name_changes)
+        former = (name for name, _ in self.former_and_current_names)
         choices = re.findall("`(.*?)`", self.kind)
         return " ".join([self.key, *former, *choices, self.default, self.meaning])
 
     def format_for_terminal(self, width: int) -> str:
         """Return the setting's key, type, default and description as text wrapped at `width`."""
         default = self.default if self.default == "required" else f"default: {self.default}"
-        facts = [self.kind, default, *(f"formerly {name}" for name, _ in self.name_changes)]
+        facts = [
+            self.kind,
+            default,
+            *(f"formerly {name}" for name, _ in self.former_and_current_names),
+        ]
         lines = (
             line
             for text in ("; ".join(facts).replace("`", ""), self.meaning)
@@ -154,10 +158,10 @@ def _describe_type(annotation: Any, renamed: Sequence[RenamedValue]) -> str:
         return f"{', '.join(first)} or {last}"
     if get_origin(kind) is tuple:
         return "list"
-    return "dictionary" if get_origin(kind) is dict or _is_model(kind) else _KINDS[kind]
+    return "dictionary" if get_origin(kind) is dict or _is_settings_class(kind) else _KINDS[kind]
 
 
-def _is_model(kind: Any) -> bool:
+def _is_settings_class(kind: Any) -> bool:
     return isinstance(kind, type) and issubclass(kind, Settings)
 
 
@@ -181,9 +185,10 @@ def _make_setting_row(keys: Sequence[str], field: FieldInfo) -> SettingRow:
         inner, path = _unwrap_annotation(get_args(inner)[1]), f"{path}.NAME"
     nested = [
         _make_setting_row(
-            [f"{path}.{item.title or name}" for name in field_keys(attribute, item)], item
+            [f"{path}.{item.title or name}" for name in current_and_former_keys(attribute, item)],
+            item,
         )
-        for attribute, item in (inner.model_fields.items() if _is_model(inner) else ())
+        for attribute, item in (inner.model_fields.items() if _is_settings_class(inner) else ())
     ]
     meaning = " ".join((field.description or "").split())
     kind, default = _describe_type(field.annotation, renamed), _describe_default(field, renamed)
@@ -192,11 +197,11 @@ def _make_setting_row(keys: Sequence[str], field: FieldInfo) -> SettingRow:
 
 def _list_role_settings(role: type[RoleSettings]) -> Iterator[SettingRow]:
     for name, field in role.model_fields.items():
-        key = role.key(name)
+        key = role.full_key(name)
         others = (other for other in ROLES if other is not role)
-        if not key.startswith(role.prefix) and any(key in it.setting_keys() for it in others):
+        if not key.startswith(role.prefix) and any(key in it.field_names_by_key() for it in others):
             continue
-        yield _make_setting_row([*map(role.key, field_keys(name, field))], field)
+        yield _make_setting_row([*map(role.full_key, current_and_former_keys(name, field))], field)
 
 
 def list_setting_rows() -> list[SettingRow]:
@@ -240,7 +245,10 @@ def render_settings_page() -> str:
             *_render_settings_table("Setting", [*_list_role_settings(role)]),
         ]
     renamed = (
-        pair for row in list_setting_rows() for item in row.flatten() for pair in item.name_changes
+        pair
+        for row in list_setting_rows()
+        for item in row.flatten()
+        for pair in item.former_and_current_names
     )
     return "".join([*parts, _FORMER_HEAD, *(f"| `{old}` | `{new}` |\n" for old, new in renamed)])
 
@@ -290,7 +298,7 @@ _PLACEHOLDERS = {
 }
 
 
-def list_disk_refusals() -> list[tuple[VolumeRefusalReason, str, str]]:
+def list_disk_refusal_reasons() -> list[tuple[VolumeRefusalReason, str, str]]:
     """Return each reason for refusing a volume, with the text of its problem and of its fix."""
     return [
         (
@@ -302,9 +310,9 @@ def list_disk_refusals() -> list[tuple[VolumeRefusalReason, str, str]]:
     ]
 
 
-def render_refusals_page() -> str:
+def render_disk_refusals_page() -> str:
     confirmable, others = [], []
-    for reason, problem, remedy in list_disk_refusals():
+    for reason, problem, remedy in list_disk_refusal_reasons():
         if reason in CONFIRMABLE:
             line = f"- {problem}{remedy and f': {remedy}'}"
             confirmable.append(textwrap.fill(line, 100, subsequent_indent="    ") + "\n")

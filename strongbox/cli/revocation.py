@@ -12,12 +12,12 @@ from dataclasses import dataclass
 import pyinfra_cli  # noqa: F401
 
 from strongbox.cli.access_query import query_broker_access
-from strongbox.engine.operations import run_unlogged
+from strongbox.engine.operations import run_as_root_unlogged
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocations
-from strongbox.roles.access.commands import copy_acls_arguments, reconcile_command
+from strongbox.roles.access.commands import build_acl_copy_arguments, reconcile_command
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import DesiredAccess, revocation_acls
 from strongbox.roles.access.revocations import RevocationListError
@@ -25,10 +25,17 @@ from strongbox.roles.connect import rest_access
 from strongbox.roles.kafka.external_principals import ExternalApplication
 from strongbox.roles.kafka.scram_passwords import ScramUser
 from strongbox.roles.tls.pki import issued_certificates
-from strongbox.runtime.adhoc_queries import HostConnections, NoResponseError, open_inventory
-from strongbox.wiring.access import broker_admin_inputs, load_cluster_revocations, super_user_probes
-from strongbox.wiring.role_inputs import declared_scram_users
-from strongbox.wiring.role_inputs import external_applications as role_inputs_external_applications
+from strongbox.runtime.adhoc_queries import (
+    HostConnections,
+    NoResponseError,
+    open_inventory_connections,
+)
+from strongbox.wiring.access import (
+    admin_connection_by_broker,
+    load_cluster_revocations,
+    super_user_probes,
+)
+from strongbox.wiring.role_inputs import declared_scram_users, external_auth_apps_by_listener
 
 ROTATE = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
 
@@ -73,7 +80,7 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
     The principal is added to the revocation list, and an operator is blocked on the Connect workers
     too.
     """
-    with open_inventory(inventory) as hosts:
+    with open_inventory_connections(inventory) as hosts:
         oidc_domains = _get_oidc_domains(hosts.cluster)
         principal = _resolve_principal(hosts.cluster, name, operator)
         operator, name = principal.endswith("@operators"), principal.removesuffix("@operators")
@@ -83,7 +90,7 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
         user = declared_scram_users(hosts.cluster).get(principal)
         external_applications = {
             listener: names[principal]
-            for listener, names in role_inputs_external_applications(hosts.cluster).items()
+            for listener, names in external_auth_apps_by_listener(hosts.cluster).items()
             if principal in names
         }
         if principal.lower() in oidc_domains:
@@ -95,7 +102,7 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
         all_listeners = hosts.cluster.kafka.client_listeners if hosts.cluster.kafka else ()
         listeners = [
             item.listener
-            for item in issued_certificates.load_identity_records(folder)
+            for item in issued_certificates.load_issued_cert_records(folder)
             if item.principal == principal and item.listener
         ] or [
             item.name
@@ -113,15 +120,15 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
             or _is_on_revocation_list(hosts.cluster, principal)
             or any(acl.principal == f"User:{principal}" for acl in before)
         ):
-            issued_certificates.get_identity_by_principal(
-                issued_certificates.load_identity_records(folder), principal
+            issued_certificates.get_client_by_principal(
+                issued_certificates.load_issued_cert_records(folder), principal
             )
         denied = revocation_acls(f"User:{principal}")
         needs_acls = not denied <= before
         if needs_acls and not dry:
             _apply_acl_change(hosts, broker, DesiredAccess(acls=frozenset(denied)))
-        workers = [*hosts.cluster.workers] if operator else []
-        still_open = _block_on_workers(hosts, workers, principal, dry)
+        workers = [*hosts.cluster.connect_workers] if operator else []
+        still_open = _block_on_connect_workers(hosts, workers, principal, dry)
         # After the ACLs, so that an unwritable folder cannot delay them.
         if not dry:
             try:
@@ -137,7 +144,7 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
     if not dry:
         # CA rotations must not wait for a revoked client.
         try:
-            issued_certificates.delete_identity_records(folder, name, operator)
+            issued_certificates.delete_issued_cert_records(folder, name, operator)
         except OSError as error:
             unless = " unless it is a super user" if unchecked else ""
             raise RevokeError(
@@ -164,7 +171,7 @@ def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tup
 
     :return: the principal, and whether it was revoked.
     """
-    with open_inventory(inventory) as hosts:
+    with open_inventory_connections(inventory) as hosts:
         principal = _resolve_principal(hosts.cluster, name, operator)
         folder, denied = hosts.cluster.ca_folder, revocation_acls(f"User:{principal}")
         lifted = denied - load_cluster_revocations(hosts.cluster).declared
@@ -181,21 +188,21 @@ def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tup
         if is_revoked and not dry:
             # Keep it listed until the last ACL is gone, so that a rerun finishes a killed command.
             revocations.update(folder, add=[principal])
-        on_workers = _lift_on_workers(hosts, principal, dry)
+        on_workers = _unblock_on_connect_workers(hosts, principal, dry)
         if is_revoked and not dry:
             _apply_acl_change(hosts, broker, DesiredAccess(lifted=frozenset(lifted)))
             revocations.update(folder, remove=[principal])
     return principal, is_revoked or on_workers
 
 
-def _block_on_workers(
+def _block_on_connect_workers(
     hosts: HostConnections, names: Sequence[str], principal: str, dry: bool
 ) -> list[str]:
     """Block an operator on the Connect workers. Return a message for each worker that may still
     accept it.
     """
     block = rest_access.revoke_operator_command(principal, dry)
-    answers = hosts.query_all(names, lambda host: run_unlogged(host, block))
+    answers = hosts.query_all(names, lambda host: run_as_root_unlogged(host, block))
     return [
         f"{name}: {answer}: stop that worker, or run this again once its host is reachable"
         if isinstance(answer, NoResponseError)
@@ -206,14 +213,14 @@ def _block_on_workers(
     ]
 
 
-def _lift_on_workers(hosts: HostConnections, principal: str, dry: bool) -> bool:
+def _unblock_on_connect_workers(hosts: HostConnections, principal: str, dry: bool) -> bool:
     """Unblock an operator on all Connect workers, and return whether any had blocked it.
 
     :raises RevokeError: if a worker is unreachable.
     """
-    names = hosts.cluster.workers if principal.endswith(rest_access.SUFFIX) else ()
+    names = hosts.cluster.connect_workers if principal.endswith(rest_access.SUFFIX) else ()
     lifts = rest_access.lift_revocation_command(principal, dry)
-    answers = hosts.query_all(names, lambda host: run_unlogged(host, lifts))
+    answers = hosts.query_all(names, lambda host: run_as_root_unlogged(host, lifts))
     for name, answer in answers.items():
         if isinstance(answer, NoResponseError):
             raise RevokeError(
@@ -224,7 +231,7 @@ def _lift_on_workers(hosts: HostConnections, principal: str, dry: bool) -> bool:
 
 
 def _get_oidc_domains(cluster: Cluster) -> Collection[str]:
-    return cluster.kafka.all_user_domains if cluster.kafka else ()
+    return cluster.kafka.all_oidc_email_domains if cluster.kafka else ()
 
 
 def _resolve_principal(cluster: Cluster, name: str, operator: bool) -> str:
@@ -247,9 +254,9 @@ def _is_on_revocation_list(cluster: Cluster, principal: str) -> bool:
 
 
 def _apply_acl_change(hosts: HostConnections, broker: str, wanted: DesiredAccess) -> None:
-    change = reconcile_command(broker_admin_inputs(hosts.cluster)[broker], "change")
+    change = reconcile_command(admin_connection_by_broker(hosts.cluster)[broker], "change")
     try:
-        hosts.query(broker, lambda host: run_unlogged(host, change, wanted.to_json()))
+        hosts.query(broker, lambda host: run_as_root_unlogged(host, change, wanted.to_json()))
     except NoResponseError as reason:
         # The program's own advice is for a deploy, and would not finish this command.
         cause = str(reason).partition("; run deploys/access.py")[0]
@@ -298,7 +305,7 @@ def check_revocable(cluster: Cluster, name: str, principal: str) -> None:
             f"{principal} is {description}, so ACLs cannot block it. Rotate the CA of its "
             f"certificate:\n{ROTATE} --data rotate_ca=cluster --data rotate_cut_off={principal}"
         )
-    if any(settings.plain for settings in brokers):
+    if any(settings.plaintext_listener_ports for settings in brokers):
         raise RevokeError(
             "ACLs block nobody until the old cluster's ports are closed (kafka_joins). Rotate the "
             f"CA of the principal's certificate:\n{ROTATE} --data "
@@ -323,7 +330,7 @@ def check_revocable(cluster: Cluster, name: str, principal: str) -> None:
         )
 
 
-def list_replacement_steps(revoked: RevocationResult) -> list[str]:
+def list_credential_reissue_steps(revoked: RevocationResult) -> list[str]:
     """Return the steps that give the owner of a revoked principal new credentials, or disable a
     person's account.
     """
@@ -373,6 +380,6 @@ def list_replacement_steps(revoked: RevocationResult) -> list[str]:
             "pyinfra INVENTORY deploys/access.py",
         ]
     else:
-        rules = copy_acls_arguments(revoked.before, revoked.principal, new_principal)
+        rules = build_acl_copy_arguments(revoked.before, revoked.principal, new_principal)
         steps += [f"sudo kafka-cli acls {shlex.join(arguments)}" for arguments in rules]
     return steps

@@ -1,7 +1,7 @@
 """The entries of the cryptographic inventory: keys, certificates and protocols. Pure.
 
-Each role lists its own in `HostRole.assets`. An entry never holds key material, or anything against
-which a guess of a secret could be tested.
+Each role lists its own in `HostRole.crypto_assets`. An entry never holds key material, or anything
+against which a guess of a secret could be tested.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ class KeyAsset(Asset):
     rotation: str = ""
 
     @property
-    def has_editable_date(self) -> bool:
+    def is_creation_date_forgeable(self) -> bool:
         """Whether an edit could make it look newer, which only earlier reports can disprove."""
         return not self.date_error and (self.created is None or bool(self.date_file))
 
@@ -162,7 +162,7 @@ def collect_assets(source: Callable[[], Iterable[Asset]]) -> AssetListing:
     return AssetListing(tuple(assets))
 
 
-def chain_assets(*sources: Iterable[Asset]) -> Iterator[Asset]:
+def chain_asset_generators(*sources: Iterable[Asset]) -> Iterator[Asset]:
     """Chain generators so that one that fails does not hide the keys of the others.
 
     :raises CouldNotLook: at the end, with the reasons of all that failed.

@@ -43,18 +43,20 @@ class Cryptoperiods:
         """Return the key's recorded creation date, or else the declared one."""
         return key.created or (None if key.date_error else self.dates.get(key.id))
 
-    def drop_disproved_dates(self, first_listed: Mapping[str, datetime.date]) -> Cryptoperiods:
+    def drop_dates_after_first_report(
+        self, first_listed: Mapping[str, datetime.date]
+    ) -> Cryptoperiods:
         """Drop each declared date that is later than the first report that listed its key."""
         dates = {key: day for key, day in self.dates.items() if day <= first_listed.get(key, day)}
         return replace(self, dates=dates)
 
-    def last_day(self, key: KeyAsset) -> datetime.date | None:
+    def last_valid_day(self, key: KeyAsset) -> datetime.date | None:
         """Return the last day of the key's cryptoperiod, if it has one and its age is known."""
         created, limit = self.creation_date(key), self.max_age_days(key)
         return created + datetime.timedelta(days=limit) if created and limit else None
 
     def rotation_due_date(self, key: KeyAsset) -> datetime.date | None:
-        last_day = self.last_day(key)
+        last_day = self.last_valid_day(key)
         warning = datetime.timedelta(days=min(WARNING_DAYS, self.max_age_days(key) // 4))
         return last_day - warning if last_day else None
 

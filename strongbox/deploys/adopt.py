@@ -14,7 +14,7 @@ Examples:
 from pyinfra import host
 
 from strongbox.deploys import site
-from strongbox.engine.operations import host_error, is_in_limit, once_per_run
+from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
 from strongbox.roles.adoption.plan import Phase, next_adoption_phase
 from strongbox.roles.controller import deploy as controller
@@ -24,16 +24,16 @@ from strongbox.roles.moves.deploy import (
     unregister_removed_brokers,
 )
 from strongbox.runtime.session import begin_deploy
-from strongbox.services.lifecycle import decide_next_phase
+from strongbox.services.lifecycle import decide_next_migration_phase
 from strongbox.wiring import get_host_context
-from strongbox.wiring.access import broker_admin_inputs
+from strongbox.wiring.access import admin_connection_by_broker
 from strongbox.wiring.adoption import (
     adopted_controller_ids,
-    adoption_placement,
     declared_controller_ids,
     observe_adoption_status,
     placement_after_takeover,
     placement_without_broker,
+    replica_placement_for_phase,
     require_adopted_cluster,
 )
 
@@ -44,7 +44,7 @@ def adopt() -> None:
         site(cluster)  # type: ignore[operator]
         return
     require_adopted_cluster(cluster)
-    if not all(map(is_in_limit, cluster.nodes)):
+    if not all(map(is_host_in_limit, cluster.nodes)):
         raise host_error("a takeover works on all hosts, so --limit and --exclude cannot be used")
     is_rollback, broker_to_replace = cluster.any_host.adopt.back, cluster.any_host.adopt.replace
     if broker_to_replace is not None:
@@ -52,28 +52,30 @@ def adopt() -> None:
             once_per_run(
                 "wanted partitions", lambda: placement_without_broker(cluster, broker_to_replace)
             ),
-            broker_admin_inputs(cluster),
+            admin_connection_by_broker(cluster),
         )
         return
     may_close = cluster.any_host.adopt.finalise == cluster.name
-    phase = decide_next_phase(
+    phase = decide_next_migration_phase(
         lambda: next_adoption_phase(
             observe_adoption_status(cluster, is_rollback), is_rollback, may_close
         )
     )
     if phase >= Phase.SHARED or (is_rollback and phase is Phase.MOVED):
-        _run_late_takeover_phase(cluster, phase)
+        _run_phase_after_partition_move(cluster, phase)
         return
-    partitions = once_per_run("wanted partitions", lambda: adoption_placement(cluster, phase))
+    partitions = once_per_run(
+        "wanted partitions", lambda: replica_placement_for_phase(cluster, phase)
+    )
     if phase is Phase.JOINED and not is_rollback:
         site(cluster)  # type: ignore[operator]
     if not is_rollback and phase < Phase.MOVED:
-        check_broker_connectivity(partitions, broker_admin_inputs(cluster))
+        check_broker_connectivity(partitions, admin_connection_by_broker(cluster))
     if is_rollback or phase > Phase.JOINED:
-        move_partitions_and_drain(partitions, broker_admin_inputs(cluster))
+        move_partitions_and_drain(partitions, admin_connection_by_broker(cluster))
 
 
-def _run_late_takeover_phase(cluster: Cluster, phase: Phase) -> None:
+def _run_phase_after_partition_move(cluster: Cluster, phase: Phase) -> None:
     """Move into or out of a takeover phase that comes after all partitions are on the new brokers.
 
     These phases hand over the KRaft quorum and detach the cluster from the old servers.
@@ -84,7 +86,7 @@ def _run_late_takeover_phase(cluster: Cluster, phase: Phase) -> None:
     )
     controllers, shared = (
         require_adopted_cluster(cluster).controllers,
-        require_adopted_cluster(cluster).phase is Phase.SHARED,
+        require_adopted_cluster(cluster).takeover_phase is Phase.SHARED,
     )
     quorum = broker.quorum if broker and is_first_broker and controllers else None
     vote_arguments = quorum, declared_controller_ids(cluster), adopted_controller_ids(cluster)
@@ -96,12 +98,12 @@ def _run_late_takeover_phase(cluster: Cluster, phase: Phase) -> None:
             declared_controller_ids(cluster),
             require_adopted_cluster(cluster).used_node_ids,
         )
-        controller.prepare_quorum_for_joining(quorum, ours, taken, first=not shared)
+        controller.prepare_quorum_for_new_voters(quorum, ours, taken, first=not shared)
     elif phase is Phase.MOVED and shared:
         controller.remove_quorum_voters(*vote_arguments, of_ours=True)
     elif phase is Phase.ALONE and controllers:
         unregister_removed_brokers(
             once_per_run("brokers that left", lambda: placement_after_takeover(cluster)),
-            broker_admin_inputs(cluster),
+            admin_connection_by_broker(cluster),
         )
     site(once_per_run("cluster after", lambda: with_takeover_phase(cluster, phase)))  # type: ignore[operator]

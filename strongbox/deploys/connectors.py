@@ -12,13 +12,13 @@ from strongbox.roles.connect.files import USER
 from strongbox.roles.connectors.deploy import apply_declared_connectors
 from strongbox.runtime.session import begin_deploy
 from strongbox.wiring import get_host_context
-from strongbox.wiring.connectors import load_declared_connectors, worker_rest_inputs
+from strongbox.wiring.connectors import load_declared_connectors, rest_connection_by_worker
 
 
 def connectors() -> None:
     cluster = begin_deploy()
     apply_declared_connectors(
-        worker_rest_inputs(cluster),
+        rest_connection_by_worker(cluster),
         USER,
         lambda: load_declared_connectors(
             cluster, lambda name: get_host_context(cluster, name).certificates

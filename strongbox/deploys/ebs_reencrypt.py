@@ -16,7 +16,7 @@ from strongbox.roles.ebs.deploy import reencrypt_ebs_volumes
 from strongbox.roles.ebs.operations import BrokerControl
 from strongbox.roles.kafka.operations import (
     KAFKA,
-    in_sync_command,
+    build_in_sync_check_command,
     require_safe_to_stop,
     start_and_wait,
 )
@@ -34,7 +34,7 @@ def ebs_reencrypt() -> None:
                 unit="kafka",
                 gate=partial(require_safe_to_stop, name, brokers),
                 come_up=partial(start_and_wait, node, "start"),
-                in_sync=in_sync_command(node),
+                in_sync=build_in_sync_check_command(node),
             )
             for name, node in brokers.items()
         },

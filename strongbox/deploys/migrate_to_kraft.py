@@ -14,7 +14,7 @@ from functools import partial
 from pyinfra import host
 
 from strongbox.deploys import site
-from strongbox.engine.operations import host_error, is_in_limit, once_per_run
+from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
@@ -27,31 +27,33 @@ from strongbox.wiring.migration import observe_migration_status
 
 def migrate_to_kraft() -> None:
     cluster = begin_deploy()
-    if not all(map(is_in_limit, cluster.nodes)):
+    if not all(map(is_host_in_limit, cluster.nodes)):
         raise host_error("a migration works on all hosts, so --limit and --exclude cannot be used")
     if cluster.left:  # finish a run that was killed
         site(cluster)  # type: ignore[operator]
         return
     joins = cluster.kafka and cluster.kafka.joins
-    if joins and joins.phase < Adoption.CLOSED:
+    if joins and joins.takeover_phase < Adoption.CLOSED:
         raise host_error(
             "the old cluster's plaintext ports are still open: first finish the takeover with "
             "deploys/adopt.py"
         )
     host_site = get_host_context(cluster, host.name)
-    brokers_serve = partial(kafka.is_cluster_serving, host_site.brokers, host_site.stores_usable)
+    brokers_serve = partial(
+        kafka.is_cluster_serving, host_site.brokers, host_site.has_usable_keystores
+    )
     phase = migration.choose_migration_phase(
         partial(observe_migration_status, cluster, brokers_serve), cluster.any_host.migrate
     )
     timeout_s = max(node.settings.start_timeout_s for node in host_site.brokers.values())
     if phase < cluster.migration_phase and cluster.migration_phase >= MigrationPhase.HYBRID:
-        restart = controller.make_active_restart_step(host_site.controllers)
+        restart = controller.make_leader_restart_step(host_site.controllers)
         ensemble = host_site.controller.ensemble if host_site.controller else None
         migration.resync_zookeeper_metadata(restart, ensemble, timeout_s)
     next_cluster = once_per_run("cluster after", lambda: replace(cluster, migration=phase))
     site(next_cluster)  # type: ignore[operator]
     migration.wait_for_migration_phase(
-        bool(host_site.migration_ensemble),
+        bool(host_site.migration_zookeeper_access),
         partial(observe_migration_status, next_cluster),
         timeout_s,
     )

@@ -12,7 +12,7 @@ Examples:
 from strongbox.engine.operations import once_per_run
 from strongbox.roles.moves.deploy import move_partitions_and_drain
 from strongbox.runtime.session import begin_deploy
-from strongbox.wiring.access import broker_admin_inputs
+from strongbox.wiring.access import admin_connection_by_broker
 from strongbox.wiring.moves import reassignment_placement
 
 
@@ -20,6 +20,6 @@ def move_partitions() -> None:
     cluster = begin_deploy()
     move_partitions_and_drain(
         once_per_run("wanted partitions", lambda: reassignment_placement(cluster)),
-        broker_admin_inputs(cluster),
+        admin_connection_by_broker(cluster),
         cluster.any_host.move.cancel,
     )

@@ -53,29 +53,31 @@ def patch_hosts() -> None:
     check_patching_is_safe(node)
     order = hosts_in_restart_order(cluster)
     brokers = [name for name in order if name in host_site.brokers]
-    rounds = KAFKA.get_batches(host_site.brokers, brokers, "patch")
+    rounds = KAFKA.get_restart_batch_schedule(host_site.brokers, brokers, "patch")
     groups = groupby(order, key=lambda name: rounds if name in host_site.brokers else None)
     for batches, names in host.loop(groups):  # type: ignore[no-untyped-call]
         if batches:
             _patch_brokers_in_batches(batches, host_site, node)
         else:
-            _patch_one_at_a_time([*names], host_site, node)
+            _patch_hosts_one_at_a_time([*names], host_site, node)
 
 
-def _patch_one_at_a_time(names: list[str], here: HostContext, node: PatchTarget) -> None:
+def _patch_hosts_one_at_a_time(names: list[str], here: HostContext, node: PatchTarget) -> None:
     for name in loop_with_barriers(names, lambda name: f"{name} is up to date"):
         if host.name == name:
             install_updates(name=f"Packages on {name}", node=node)
             volumes.unlock_volumes(here.volumes)
             if host.name not in here.idle_controllers:
-                here.service.life.start_on_current_host(here.peers)
+                here.service.life.start_on_current_host(here.hosts_of_same_service)
 
 
 def _patch_brokers_in_batches(rounds: BatchSchedule, here: HostContext, node: PatchTarget) -> None:
     def resume() -> Commands:
         if not here.volumes.settings.unencrypted:
             yield from ensure_volumes_mounted._inner(volumes=here.volumes, set_up=False)
-        yield from ensure_service_started._inner(service=here.service.life, hosts=here.peers)
+        yield from ensure_service_started._inner(
+            service=here.service.life, hosts=here.hosts_of_same_service
+        )
 
     for step in loop_with_barriers(
         rounds.steps, lambda step: f"{rounds.step_label(step)} is up to date"

@@ -12,4 +12,4 @@ from strongbox.wiring import volumes_by_host
 
 
 def restore_header() -> None:
-    keys.restore_selected_header(volumes_by_host(begin_deploy()))
+    keys.restore_selected_luks_header(volumes_by_host(begin_deploy()))

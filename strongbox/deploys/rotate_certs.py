@@ -11,7 +11,7 @@ Examples:
 
 from pyinfra import host
 
-from strongbox.engine.operations import barrier, host_error, is_in_limit
+from strongbox.engine.operations import barrier, host_error, is_host_in_limit
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
@@ -28,18 +28,18 @@ from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
 def rotate_certs() -> None:
     cluster = begin_deploy()
     host_site, hosts = get_host_context(cluster, host.name), build_rotation_hosts(cluster)
-    if not all(map(is_in_limit, hosts.hosts)):
+    if not all(map(is_host_in_limit, hosts.hosts)):
         raise host_error("a rotation works on all hosts, so --limit and --exclude cannot be used")
-    if hosts.is_recovery:
-        _recover_from_expiry(host_site, hosts)
+    if hosts.is_expiry_recovery:
+        _replace_expired_certificates(host_site, hosts)
     else:
         _rotate_without_restart(host_site, hosts)
 
 
-def _recover_from_expiry(here: HostContext, hosts: RotationHosts) -> None:
+def _replace_expired_certificates(here: HostContext, hosts: RotationHosts) -> None:
     """Write new stores and restart all services, for a cluster whose certificates have expired."""
     recovery.plan_expiry_recovery(hosts, lambda: _is_cluster_serving(here))
-    recovery.write_recovery_stores(hosts)
+    recovery.replace_expired_cas_and_stores(hosts)
     zookeeper.restart_all(here.ensemble)
     controller.restart_all(here.controllers)
     kafka.restart_all(here.brokers)
@@ -50,7 +50,7 @@ def _recover_from_expiry(here: HostContext, hosts: RotationHosts) -> None:
 
 def _is_cluster_serving(here: HostContext) -> bool:
     has_leader = zookeeper.has_leader(here.ensemble) or controller.has_leader(here.controllers)
-    return has_leader and kafka.is_cluster_serving(here.brokers, here.stores_usable)
+    return has_leader and kafka.is_cluster_serving(here.brokers, here.has_usable_keystores)
 
 
 def _rotate_without_restart(here: HostContext, hosts: RotationHosts) -> None:
@@ -59,40 +59,44 @@ def _rotate_without_restart(here: HostContext, hosts: RotationHosts) -> None:
     """
     plan = rotation.plan_cert_rotation(hosts)
     rotation.run_create_cas_step(hosts, plan)
-    rotation.run_truststore_step(hosts, plan, RotationStep.TRUST)
-    _reload_stores_and_advance(here, hosts, plan, RotationStep.TRUST)
-    for name in host.loop(hosts.issue_order):  # type: ignore[no-untyped-call]
+    rotation.run_update_truststores_step(hosts, plan, RotationStep.TRUST)
+    _reload_stores_and_advance_rotation(here, hosts, plan, RotationStep.TRUST)
+    for name in host.loop(hosts.hosts_in_reissue_order):  # type: ignore[no-untyped-call]
         if host.name == name:
-            rotation.run_issue_step(hosts, plan)
+            rotation.run_issue_certificates_step(hosts, plan)
             zookeeper.reload_on_current_host(
-                here.ensemble, plan.make_changed_host_filter(RotationStep.ISSUE), here.differs
+                here.ensemble,
+                plan.make_changed_stores_host_filter(RotationStep.ISSUE),
+                here.find_served_cert_mismatch,
             )
             controller.reload_on_current_host(
-                here.controllers, plan.make_changed_host_filter(RotationStep.ISSUE)
+                here.controllers, plan.make_changed_stores_host_filter(RotationStep.ISSUE)
             )
             kafka.reload_on_current_host(
-                here.brokers, plan.make_changed_host_filter(RotationStep.ISSUE)
+                here.brokers, plan.make_changed_stores_host_filter(RotationStep.ISSUE)
             )
             connect.reload_on_current_host(
-                here.workers, plan.make_changed_host_filter(RotationStep.ISSUE)
+                here.workers, plan.make_changed_stores_host_filter(RotationStep.ISSUE)
             )
         barrier(
             name=f"wait for all hosts: {name} has its certificates", label=f"certificates of {name}"
         )
-    rotation.run_advance_cas_step(hosts, RotationStep.ISSUE)
-    rotation.run_truststore_step(hosts, plan, RotationStep.DROP)
-    _reload_stores_and_advance(here, hosts, plan, RotationStep.DROP)
+    rotation.run_advance_ca_stages_step(hosts, RotationStep.ISSUE)
+    rotation.run_update_truststores_step(hosts, plan, RotationStep.DROP)
+    _reload_stores_and_advance_rotation(here, hosts, plan, RotationStep.DROP)
     rotation.check_rotation_complete(hosts)
 
 
-def _reload_stores_and_advance(
+def _reload_stores_and_advance_rotation(
     here: HostContext, hosts: RotationHosts, plan: rotation.RotationPlan, step: RotationStep
 ) -> None:
     """Make every service load the stores that `step` wrote, then advance the rotation past that
     step.
     """
-    zookeeper.reload_certificates(here.ensemble, plan.make_changed_host_filter(step), here.differs)
-    controller.reload_certificates(here.controllers, plan.make_changed_host_filter(step))
-    kafka.reload_certificates(here.brokers, plan.make_changed_host_filter(step))
-    connect.reload_certificates(here.workers, plan.make_changed_host_filter(step))
-    rotation.run_advance_cas_step(hosts, step)
+    zookeeper.reload_certificates(
+        here.ensemble, plan.make_changed_stores_host_filter(step), here.find_served_cert_mismatch
+    )
+    controller.reload_certificates(here.controllers, plan.make_changed_stores_host_filter(step))
+    kafka.reload_certificates(here.brokers, plan.make_changed_stores_host_filter(step))
+    connect.reload_certificates(here.workers, plan.make_changed_stores_host_filter(step))
+    rotation.run_advance_ca_stages_step(hosts, step)

@@ -10,18 +10,22 @@ Examples:
 
 from pyinfra import host
 
-from strongbox.engine.fact_cache import announce_queries
+from strongbox.engine.fact_cache import register_prefetch_queries
 from strongbox.engine.operations import barrier, once_per_run
 from strongbox.inventory.cluster import Cluster
-from strongbox.roles.access.deploy import grant_service_acls, restore_revocations
-from strongbox.roles.common.deploy import create_host_folders, install_software, prepare_host
+from strongbox.roles.access.deploy import grant_service_acls, restore_revocation_list_and_acls
+from strongbox.roles.common.deploy import (
+    create_host_folders,
+    install_packages_and_accounts,
+    install_software_archive,
+)
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.hardening import deploy as hardening
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.migration import deploy as migration
 from strongbox.roles.redaction import deploy as redaction
-from strongbox.roles.tls.deploy import distribute_stores, remove_old_stores
+from strongbox.roles.tls.deploy import clean_up_stores_and_check_csrs, deploy_key_and_trust_stores
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.boot import deploy as boot
 from strongbox.roles.volumes.keys import deploy as keys
@@ -30,8 +34,8 @@ from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.runtime.session import begin_deploy
 from strongbox.wiring import get_host_context
 from strongbox.wiring.access import (
-    broker_admin_inputs,
-    connect_worker_access,
+    admin_connection_by_broker,
+    connect_worker_acls,
     load_cluster_revocations,
 )
 from strongbox.wiring.host_self_test import self_test_new_host
@@ -47,29 +51,33 @@ def site(cluster: Cluster | None = None) -> None:
     """
     cluster = cluster or begin_deploy()
     host_site = get_host_context(cluster, host.name)
-    announce_queries(*host_site.questions)
+    register_prefetch_queries(*host_site.host_queries)
     run_prechecks(cluster)
 
-    prepare_host(host_site.base_setup)
+    install_packages_and_accounts(host_site.host_prerequisites)
     self_test_new_host(host_site)
     hardening.harden_kernel(host_site.hardening)
-    if host_site.key_service:
-        boot.install_boot_unlock(host_site.key_service)
-    volumes.provision_volumes(host_site.volumes, host_site.all_volumes)
+    if host_site.boot_unlock_config:
+        boot.install_boot_unlock(host_site.boot_unlock_config)
+    volumes.provision_volumes(host_site.volumes, host_site.volumes_of_all_hosts)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
-    keys.complete_volume_keys(host_site.keys, find_pending_header_writes(host_site.volumes))
-    create_host_folders(host_site.base_setup)
+    keys.ensure_recovery_keys_and_backups(
+        host_site.keys, find_pending_header_writes(host_site.volumes)
+    )
+    create_host_folders(host_site.host_prerequisites)
     hardening.restrict_file_permissions(host_site.hardening)
-    if not host_site.key_service:
+    if not host_site.boot_unlock_config:
         boot.remove_boot_unlock()
-    install_software(host_site.archive)
-    redaction.install_log_redactor(host_site.redactor, host_site.java, host_site.archive.libs)
+    install_software_archive(host_site.archive)
+    redaction.install_log_redactor(
+        host_site.redactor, host_site.java, host_site.archive.libs_directory
+    )
     for part in host.loop(host_site.parts):  # type: ignore[no-untyped-call]
         part.install()
-    hardening.record_installed_software(host_site.hardening)
+    hardening.record_software_checksums(host_site.hardening)
     barrier(name="wait for all hosts: hosts are prepared", label="hosts are prepared")
 
-    distribute_stores(host_site.certificates)
+    deploy_key_and_trust_stores(host_site.certificates)
     for part in host.loop(host_site.parts):  # type: ignore[no-untyped-call]
         part.start()
     barrier(name="wait for all hosts: certificates are in place", label="certificates are in place")
@@ -80,11 +88,11 @@ def site(cluster: Cluster | None = None) -> None:
         controller.configure(host_site.controller)
     if host_site.ensemble:
         barrier(name="wait for all hosts: ZooKeeper is configured", label="ZooKeeper is configured")
-        zookeeper.roll_zookeepers(
+        zookeeper.start_and_roll_zookeepers(
             host_site.ensemble,
             lambda: kafka.has_any_data(host_site.brokers),
-            host_site.stores_due,
-            host_site.differs,
+            host_site.needs_new_keystores,
+            host_site.find_served_cert_mismatch,
         )
     if host_site.controllers:
         barrier(
@@ -94,13 +102,13 @@ def site(cluster: Cluster | None = None) -> None:
         controller.roll_controllers(
             host_site.controllers,
             lambda: kafka.has_any_data(host_site.brokers),
-            host_site.stores_due,
+            host_site.needs_new_keystores,
         )
     if host_site.idle_controllers:
         controller.stop_and_wipe_controllers(
             host_site.idle_controllers, lambda: kafka.is_any_broker_configured(host_site.brokers)
         )
-        migration.return_control_to_brokers(host_site.migration_ensemble)
+        migration.revert_to_zookeeper_controller(host_site.migration_zookeeper_access)
 
     if host_site.broker:
         kafka.configure(host_site.broker)
@@ -108,19 +116,21 @@ def site(cluster: Cluster | None = None) -> None:
         connect.configure(host_site.worker)
     barrier(name="wait for all hosts: Kafka is configured", label="Kafka is configured")
     warn_of_incompatible_clients(cluster)
-    kafka.roll_brokers(host_site.brokers, host_site.stores_due, host_site.stores_usable)
-    controller.finish_quorum_changes(host_site.controllers)
+    kafka.roll_brokers(
+        host_site.brokers, host_site.needs_new_keystores, host_site.has_usable_keystores
+    )
+    controller.set_min_isr_and_unregister_old(host_site.controllers)
     kafka.set_scram_passwords(host_site.brokers)
     if host_site.workers:
         grant_service_acls(
-            "Connect's workers", connect_worker_access(cluster), broker_admin_inputs(cluster)
+            "Connect's workers", connect_worker_acls(cluster), admin_connection_by_broker(cluster)
         )
         barrier(name="wait for all hosts: workers have their ACLs", label="workers have their ACLs")
-        connect.roll_workers(host_site.workers, host_site.stores_due)
+        connect.roll_workers(host_site.workers, host_site.needs_new_keystores)
 
     if cluster.brokers:
-        restore_revocations(
+        restore_revocation_list_and_acls(
             once_per_run("revocations", lambda: load_cluster_revocations(cluster)),
-            broker_admin_inputs(cluster),
+            admin_connection_by_broker(cluster),
         )
-    remove_old_stores(host_site.certificates)
+    clean_up_stores_and_check_csrs(host_site.certificates)

@@ -14,4 +14,4 @@ from strongbox.wiring import volumes_by_host
 
 
 def try_keys() -> None:
-    keys.run_recovery_drills(volumes_by_host(begin_deploy()))
+    keys.run_key_recovery_drills(volumes_by_host(begin_deploy()))

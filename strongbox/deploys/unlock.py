@@ -28,11 +28,15 @@ def unlock() -> None:
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
     for role, hosts in ((zookeeper, host_site.ensemble), (controller, host_site.controllers)):
         if hosts:
-            role.start_stopped(hosts, lambda: _brokers_have_data(host_site), host_site.was_closed)
-    kafka.start_stopped(host_site.brokers, lambda _: False, lambda _: True, host_site.was_closed)
+            role.start_stopped(
+                hosts, lambda: _brokers_have_data(host_site), host_site.had_locked_volume
+            )
+    kafka.start_stopped_brokers(
+        host_site.brokers, lambda _: False, lambda _: True, host_site.had_locked_volume
+    )
     if host_site.workers:
-        connect.start_stopped(host_site.workers, host_site.was_closed)
+        connect.start_stopped_workers(host_site.workers, host_site.had_locked_volume)
 
 
 def _brokers_have_data(here: HostContext) -> bool:
-    return kafka.has_any_data(here.brokers) or any(map(here.was_closed, here.brokers))
+    return kafka.has_any_data(here.brokers) or any(map(here.had_locked_volume, here.brokers))

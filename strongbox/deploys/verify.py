@@ -10,20 +10,23 @@ Example:
 
 from pyinfra import host
 
-from strongbox.engine.fact_cache import announce_queries
-from strongbox.engine.operations import is_in_limit, once_per_run
+from strongbox.engine.fact_cache import register_prefetch_queries
+from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.engine.session import begin_read_only_run
 from strongbox.roles.evidence import deploy
-from strongbox.runtime.session import get_current_cluster
+from strongbox.runtime.session import get_cluster_in_current_phase
 from strongbox.wiring.evidence import build_expected_hosts
 from strongbox.wiring.hosts import get_host_context
 
 
 def verify() -> None:
     unreachable = begin_read_only_run()
-    current_cluster = get_current_cluster(unreachable.keys())
-    announce_queries(*get_host_context(current_cluster, host.name).questions)
-    skipped = {*unreachable, *(name for name in current_cluster.nodes if not is_in_limit(name))}
+    current_cluster = get_cluster_in_current_phase(unreachable.keys())
+    register_prefetch_queries(*get_host_context(current_cluster, host.name).host_queries)
+    skipped = {
+        *unreachable,
+        *(name for name in current_cluster.nodes if not is_host_in_limit(name)),
+    }
     declared = once_per_run(
         "declared evidence", lambda: build_expected_hosts(current_cluster, skipped)
     )

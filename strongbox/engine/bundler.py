@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from strongbox.protocol.run_name import RUN_VARIABLE, current_run_name
+from strongbox.protocol.run_name import RUN_VARIABLE, current_operator_deploy_tag
 
 _PROJECT = Path(__file__).parents[2]
 
@@ -53,7 +53,11 @@ def bundled_program_command(path: Path, limit_s: int, *arguments: str) -> str:
     """Return the shell command that runs a module as a bundled script, for at most *limit_s*
     seconds.
     """
-    run_env = ["env", f"{RUN_VARIABLE}={current_run_name()}"] if current_run_name() else []
+    run_env = (
+        ["env", f"{RUN_VARIABLE}={current_operator_deploy_tag()}"]
+        if current_operator_deploy_tag()
+        else []
+    )
     argv = [*run_env, "python3", "-I", "-c", bundle_program(path), *arguments]
     return f"timeout {limit_s} {shlex.join(argv)}"
 

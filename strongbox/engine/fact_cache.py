@@ -56,7 +56,7 @@ class HostQuery(Generic[T]):
         return answer
 
 
-def make_probe(function: Callable[..., T], *arguments: Any, blank: T) -> HostQuery[T]:
+def make_probe_query(function: Callable[..., T], *arguments: Any, blank: T) -> HostQuery[T]:
     """Return a query that calls a function on a host and has its return value as the result.
 
     :param blank: the result to assume for a new host, which has no Python yet.
@@ -92,13 +92,13 @@ class _FactCache:
         return next((item for item in self.of.get(name, ()) if item.question == question), None)
 
     def store(self, name: str, question: HostQuery[Any], answer: Any) -> None:
-        if answer is None or (self.changed and self.changing == _current_operation()):
+        if answer is None or (self.changed and self.changing == _current_operation_hash()):
             return
         others = [item for item in self.of.get(name, ()) if item.question != question]
-        self.of[name] = [*others, _CacheEntry(question, answer, _current_operation())]
+        self.of[name] = [*others, _CacheEntry(question, answer, _current_operation_hash())]
 
 
-def _current_operation() -> object:
+def _current_operation_hash() -> object:
     return host.executing_op_hash
 
 
@@ -136,14 +136,14 @@ class _CacheInvalidator(BaseStateCallback):
             _get_fact_cache().of.clear()
 
 
-def announce_queries(*questions: HostQuery[Any]) -> None:
+def register_prefetch_queries(*questions: HostQuery[Any]) -> None:
     """Announce the queries for the current host that precede any change, so that one command runs
     them all.
     """
     _get_fact_cache().expected[host.name] = questions
 
 
-def get_cached(question: HostQuery[T], name: str = "") -> T | None:
+def get_cached_or_query(question: HostQuery[T], name: str = "") -> T | None:
     """Return a query's cached result, or run the query if there is none. None means it could not be
     read.
 
@@ -153,7 +153,7 @@ def get_cached(question: HostQuery[T], name: str = "") -> T | None:
     cache = _get_fact_cache()
     with cache.locks.setdefault(name, RLock()):
         if (entry := cache.find(name, question)) is None and not cache.changed:
-            _prefetch_announced(name, question, cache)
+            _prefetch_registered_queries(name, question, cache)
             entry = cache.find(name, question)
         if entry is None:
             return query_uncached(question, name)
@@ -161,20 +161,20 @@ def get_cached(question: HostQuery[T], name: str = "") -> T | None:
     return answer
 
 
-def read_before_change(question: HostQuery[T], name: str = "") -> T | None:
+def query_fresh_before_change(question: HostQuery[T], name: str = "") -> T | None:
     """Return a query's result as of the current operation, to decide on a change. None means
     unreadable.
 
-    During planning nothing is about to change, so this is the same as `get_cached`.
+    During planning nothing is about to change, so this is the same as `get_cached_or_query`.
     """
     name = name or host.name
     entry = _get_fact_cache().find(name, question)
-    if not state.is_executing or entry is None or entry.step == _current_operation():
-        return get_cached(question, name)
+    if not state.is_executing or entry is None or entry.step == _current_operation_hash():
+        return get_cached_or_query(question, name)
     return query_uncached(question, name)
 
 
-def peek_cached(question: HostQuery[T]) -> T | None:
+def peek_cached_result(question: HostQuery[T]) -> T | None:
     """Return the current host's cached result of a query, or None. It never contacts the host."""
     entry = _get_fact_cache().find(host.name, question)
     return entry.answer if entry else None
@@ -199,7 +199,7 @@ def clear_fact_cache() -> None:
     if state.is_executing:
         readings = _get_fact_cache()
         readings.of.clear()
-        readings.changed, readings.changing = True, _current_operation()
+        readings.changed, readings.changing = True, _current_operation_hash()
 
 
 def query_uncached(question: HostQuery[T], name: str) -> T | None:
@@ -209,7 +209,7 @@ def query_uncached(question: HostQuery[T], name: str) -> T | None:
     return answer
 
 
-def _prefetch_announced(name: str, question: HostQuery[Any], readings: _FactCache) -> None:
+def _prefetch_registered_queries(name: str, question: HostQuery[Any], readings: _FactCache) -> None:
     """If the query was announced, run all of the host's announced and uncached queries in one
     command.
     """

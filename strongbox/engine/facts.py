@@ -69,7 +69,7 @@ class MissingPrerequisites(SentinelFact[Missing]):
         self, packages: Sequence[str], accounts: Sequence[str], manager: Manager
     ) -> StringCommand:
         return StringCommand(
-            manager.missing(packages),
+            manager.list_missing_command(packages),
             "set --", *quote_shell_words(accounts),
             '; for a; do getent passwd "$a" >/dev/null || echo "absent $a"; done; echo', END,
         )  # fmt: skip
@@ -85,7 +85,7 @@ class UnavailablePackages(SentinelFact[tuple[tuple[str, ...], tuple[str, ...]]])
 
     @override
     def command(self, packages: Sequence[str], manager: Manager) -> StringCommand:
-        return StringCommand(manager.unknown(packages), "echo", END)
+        return StringCommand(manager.list_unavailable_command(packages), "echo", END)
 
     def read(self, lines: list[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
         return lines_with_prefix(lines, "unknown"), lines_with_prefix(lines, "unfetched")

@@ -24,7 +24,7 @@ class HostRole:
 
     A subclass overrides what it needs. Each property is read only when it is needed.
 
-    :cvar checks: the checks that its `claims` can evaluate, for the list of all checks.
+    :cvar checks: the checks that its `role_checks` can evaluate, for the list of all checks.
     :param here: the host's declaration, translated for each role.
     """
 
@@ -49,7 +49,7 @@ class HostRole:
         return ()
 
     @property
-    def software(self) -> Iterable[str]:
+    def software_folders(self) -> Iterable[str]:
         """The software folders that the role installs. A run records their content, and a check
         compares it.
         """
@@ -61,7 +61,7 @@ class HostRole:
         return ()
 
     @property
-    def folders(self) -> Iterable[ManagedDirectory]:
+    def folders_on_volumes(self) -> Iterable[ManagedDirectory]:
         """The folders among `files` that are on volumes, and are created once those are mounted."""
         return ()
 
@@ -71,19 +71,19 @@ class HostRole:
         return ()
 
     @property
-    def looked_at(self) -> Iterable[str]:
+    def inspected_paths(self) -> Iterable[str]:
         """Further paths whose state the role's operations read."""
         return ()
 
     @property
-    def questions(self) -> Iterable[HostQuery[Any]]:
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
         """The queries that the role's operations will send to the host, so that they can be
         batched.
         """
         return ()
 
     @property
-    def obstacles(self) -> Iterable[Callable[[], object]]:
+    def prechecks(self) -> Iterable[Callable[[], object]]:
         """The role's prechecks: functions that raise OperationError if a run could not work on the
         host.
         """
@@ -102,13 +102,13 @@ class HostRole:
         return ()
 
     @property
-    def claims(self) -> Iterable[RoleCheck]:
+    def role_checks(self) -> Iterable[RoleCheck]:
         """The role's own checks, which a verification runs beside comparing its files, stores and
         ports.
         """
         return ()
 
     @property
-    def assets(self) -> Iterable[Asset]:
+    def crypto_assets(self) -> Iterable[Asset]:
         """The role's keys, certificates and protocols, for the cryptographic inventory."""
         return ()

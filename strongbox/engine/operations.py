@@ -32,15 +32,15 @@ from strongbox.engine.fact_cache import (
     HostQuery,
     cached_probe_results,
     clear_fact_cache,
-    get_cached,
-    make_probe,
-    peek_cached,
+    get_cached_or_query,
+    make_probe_query,
+    peek_cached_result,
+    query_fresh_before_change,
     query_uncached,
-    read_before_change,
 )
 from strongbox.engine.facts import Missing, MissingPrerequisites, UnavailablePackages
 from strongbox.engine.host.paths import probe_paths
-from strongbox.engine.host.text_files import probe_properties, read_masked_files
+from strongbox.engine.host.text_files import probe_properties_file, read_files_masking_secrets
 from strongbox.engine.plan import (
     ManagedDirectory,
     ManagedFile,
@@ -48,7 +48,7 @@ from strongbox.engine.plan import (
     PathKind,
     PathState,
     PlanError,
-    plan_paths,
+    plan_path_changes,
 )
 from strongbox.operator_io.mask_secrets import mask_config_secrets
 from strongbox.system.archive import ZOOKEEPER, Archive, ArchiveError, verify_local_archive
@@ -59,7 +59,7 @@ Commands = Generator[StringCommand | FunctionCommand | FileUploadCommand, None, 
 _MOST_JOINED = 50  # an argument can have at most 128 KiB
 
 
-def is_in_limit(name: str) -> bool:
+def is_host_in_limit(name: str) -> bool:
     """Return whether the run may change a host. It reads all hosts, but ``--limit`` excludes some
     from changes.
     """
@@ -77,7 +77,7 @@ class NoResponseError(OperationError):
     """
 
 
-def run_unlogged(of: Any, command: str, sent: str = "") -> str:
+def run_as_root_unlogged(of: Any, command: str, sent: str = "") -> str:
     """Run a command as root on the host *of*, and return its output.
 
     Neither the output nor the text *sent* to its stdin is shown to the operator.
@@ -99,12 +99,12 @@ def run_unlogged(of: Any, command: str, sent: str = "") -> str:
     return str(output.stdout)
 
 
-def run_json_program(of: Any, command: str, sent: str = "") -> dict[str, Any]:
-    """Run a program on a host like `run_unlogged`, and return its JSON output.
+def run_and_parse_json(of: Any, command: str, sent: str = "") -> dict[str, Any]:
+    """Run a program on a host like `run_as_root_unlogged`, and return its JSON output.
 
     :raises Unanswered: also if the output is empty or has a ``problem``.
     """
-    reply = json.loads(run_unlogged(of, command, sent) or '{"problem": "no answer"}')
+    reply = json.loads(run_as_root_unlogged(of, command, sent) or '{"problem": "no answer"}')
     if "problem" in reply:
         raise NoResponseError(reply["problem"])
     return dict(reply)
@@ -119,22 +119,22 @@ def require_fact(value: T | None, what: str) -> T:
     return value
 
 
-def read_confirmed(question: HostQuery[T], what: str, due: Callable[[T], bool]) -> T:
+def read_cached_or_recheck(question: HostQuery[T], what: str, due: Callable[[T], bool]) -> T:
     """Return the current host's cached result of a query. Query the host again if that result would
     lead to a change.
 
     :param what: describes the query, for an error.
     :param due: says whether a result would lead to a change.
     """
-    cached = peek_cached(question)
+    cached = peek_cached_result(question)
     return (
-        require_fact(read_before_change(question), what)
+        require_fact(query_fresh_before_change(question), what)
         if cached is None or due(cached)
         else cached
     )
 
 
-def is_reporting_changes() -> bool:
+def should_print_changes() -> bool:
     """Return whether this pass prints changes: the planning pass, or with ``-y`` the execution."""
     return not state.is_executing or not bool(state.should_check_for_changes())  # type: ignore[no-untyped-call]
 
@@ -144,7 +144,7 @@ def report_change(what: str) -> None:
     cache.
     """
     clear_fact_cache()
-    if is_reporting_changes():
+    if should_print_changes():
         host.log(what)
 
 
@@ -201,11 +201,11 @@ def create_directory_command(directory: ManagedDirectory) -> StringCommand:
     return StringCommand(
         "umask 022 && mkdir -p", QuoteString(str(PurePosixPath(directory.path).parent)),
         "&& umask 077 && mkdir", QuoteString(directory.path), "&&",
-        set_attributes_command(directory),
+        set_owner_and_mode_command(directory),
     )  # fmt: skip
 
 
-def set_attributes_command(item: ManagedFile | ManagedDirectory) -> StringCommand:
+def set_owner_and_mode_command(item: ManagedFile | ManagedDirectory) -> StringCommand:
     """Return a command that sets a path's owner and mode. Its folder must be root's: see
     `write_file_command`.
     """
@@ -233,7 +233,7 @@ def _log_path_changes(steps: list[PathChange]) -> None:
         if step.write and isinstance(step.item, ManagedFile)
     }
     readable = [file.path for file, present in changed.items() if present and not file.secret]
-    query = make_probe(read_masked_files, readable, blank=dict[str, list[str]]())
+    query = make_probe_query(read_files_masking_secrets, readable, blank=dict[str, list[str]]())
     old = (
         require_fact(query_uncached(query, host.name), "the files that change") if readable else {}
     )
@@ -247,17 +247,17 @@ def _log_path_changes(steps: list[PathChange]) -> None:
 
 def make_paths_probe(paths: Sequence[str]) -> HostQuery[dict[str, PathState]]:
     nothing = dict.fromkeys(paths, PathState(PathKind.ABSENT))
-    return make_probe(probe_paths, [*paths], blank=nothing)
+    return make_probe_query(probe_paths, [*paths], blank=nothing)
 
 
 def make_properties_probe(file: str, names: Sequence[str]) -> HostQuery[dict[str, str]]:
     """Return the query for the named keys of a properties file; its result is empty without the
     file.
     """
-    return make_probe(probe_properties, file, [*names], blank={})
+    return make_probe_query(probe_properties_file, file, [*names], blank={})
 
 
-def observe_paths(
+def get_path_states(
     paths: Sequence[str], now: bool = False, name: str = ""
 ) -> Mapping[str, PathState]:
     """Return the state of paths on a host, from any cached probe that covers them all.
@@ -265,13 +265,15 @@ def observe_paths(
     :param now: read them again, to decide on a change.
     :param name: the host; by default the current one.
     """
-    if not now and (cached := _find_cached_paths(paths, name)):
+    if not now and (cached := _find_cached_path_states(paths, name)):
         return cached
-    fetch = read_before_change if now else get_cached
+    fetch = query_fresh_before_change if now else get_cached_or_query
     return require_fact(fetch(make_paths_probe(paths), name), ", ".join(paths[:3]))
 
 
-def _find_cached_paths(paths: Sequence[str], name: str = "") -> Mapping[str, PathState] | None:
+def _find_cached_path_states(
+    paths: Sequence[str], name: str = ""
+) -> Mapping[str, PathState] | None:
     return next(
         (
             states
@@ -282,14 +284,14 @@ def _find_cached_paths(paths: Sequence[str], name: str = "") -> Mapping[str, Pat
     )
 
 
-def _read_confirmed_paths(
+def _read_cached_paths_or_recheck(
     paths: Sequence[str], due: Callable[[Mapping[str, PathState]], object]
 ) -> Mapping[str, PathState]:
     """Return the cached state of paths, but read it again if it calls for a change, as
-    `read_confirmed` does.
+    `read_cached_or_recheck` does.
     """
-    cached = _find_cached_paths(paths)
-    return observe_paths(paths, now=True) if cached is None or due(cached) else cached
+    cached = _find_cached_path_states(paths)
+    return get_path_states(paths, now=True) if cached is None or due(cached) else cached
 
 
 def _merge_commands(commands: Iterable[StringCommand]) -> Commands:
@@ -302,7 +304,7 @@ def _merge_commands(commands: Iterable[StringCommand]) -> Commands:
 
 
 @operation()
-def ensure_paths(
+def ensure_files_and_folders(
     wanted: Sequence[ManagedDirectory | ManagedFile], after: Sequence[str] = ()
 ) -> Commands:
     """Give files and folders exactly the desired content, owner, group and mode.
@@ -310,16 +312,16 @@ def ensure_paths(
     + wanted: the desired paths, each folder before the files in it
     + after: commands that run if anything was changed, such as ``systemctl daemon-reload``
     """
-    plan = partial(plan_paths, wanted)
+    plan = partial(plan_path_changes, wanted)
     try:
-        steps = plan(_read_confirmed_paths([item.path for item in wanted], plan))
+        steps = plan(_read_cached_paths_or_recheck([item.path for item in wanted], plan))
     except PlanError as error:
         raise host_error(str(error)) from None
     if not steps:
         host.noop("files and folders are up to date")
         return
     clear_fact_cache()
-    if is_reporting_changes():
+    if should_print_changes():
         _log_path_changes(steps)
     yield from _merge_commands(map(_path_change_command, steps))
     for command in after:
@@ -330,8 +332,8 @@ def _path_change_command(step: PathChange) -> StringCommand:
     item = step.item
     if isinstance(item, ManagedFile):
         rewrite = step.write or item.owner != "root"
-        return write_file_command(item) if rewrite else set_attributes_command(item)
-    return create_directory_command(item) if step.write else set_attributes_command(item)
+        return write_file_command(item) if rewrite else set_owner_and_mode_command(item)
+    return create_directory_command(item) if step.write else set_owner_and_mode_command(item)
 
 
 def host_distro(name: str = "") -> Distro:
@@ -348,7 +350,9 @@ def host_distro(name: str = "") -> Distro:
     ):
         return distro
     others = {
-        other.name: _reported_os_release(other) for other in inventory if is_in_limit(other.name)
+        other.name: _reported_os_release(other)
+        for other in inventory
+        if is_host_in_limit(other.name)
     }
     raise OperationError("\n    ".join(explain_unsupported_hosts(others)))
 
@@ -360,7 +364,9 @@ def _reported_os_release(of: Any) -> str:
 def make_prerequisites_query(
     packages: Sequence[str], accounts: Sequence[str]
 ) -> HostQuery[Missing]:
-    """Return the query for missing packages and accounts that `ensure_prerequisites` uses."""
+    """Return the query for missing packages and accounts that
+    `ensure_packages_and_accounts` uses.
+    """
     distro = host_distro()
     arguments = {
         "packages": distro.resolve_package_names(packages),
@@ -373,17 +379,17 @@ def make_prerequisites_query(
 def require_available_packages(packages: Sequence[str], accounts: Sequence[str] = ()) -> None:
     """Stop the run if a missing package is in none of the host's repositories.
 
-    Call it during planning with the arguments of `ensure_prerequisites`, so that both share one
-    query.
+    Call it during planning with the arguments of `ensure_packages_and_accounts`, so that both share
+    one query.
     """
     missing, _ = require_fact(
-        get_cached(make_prerequisites_query(packages, accounts)), "installed packages"
+        get_cached_or_query(make_prerequisites_query(packages, accounts)), "installed packages"
     )
     if not missing:
         return
     arguments = {"packages": missing, "manager": host_distro().manager}
     unknown, unfetched = require_fact(
-        read_before_change(HostQuery(UnavailablePackages, arguments)),
+        query_fresh_before_change(HostQuery(UnavailablePackages, arguments)),
         "the host's package repositories",
     )
     if unknown:
@@ -410,13 +416,13 @@ _ADD_ACCOUNT = (
 
 @accepts_former_args("packages", "accounts", "paths")
 @operation()
-def ensure_prerequisites(packages: Sequence[str], accounts: Sequence[str]) -> Commands:
+def ensure_packages_and_accounts(packages: Sequence[str], accounts: Sequence[str]) -> Commands:
     """Install missing packages, and create locked system accounts for the services.
 
     + packages: each a `PackageNeed` or a package name; of alternatives separated by '|', one is
     enough + accounts: user names, each with a group of the same name, no shell and no home
     """
-    missing, absent = read_confirmed(
+    missing, absent = read_cached_or_recheck(
         make_prerequisites_query(packages, accounts), "installed packages", any
     )
     if not missing and not absent:
@@ -430,7 +436,7 @@ def ensure_prerequisites(packages: Sequence[str], accounts: Sequence[str]) -> Co
     yield from _merge_commands(StringCommand(_ADD_ACCOUNT, account) for account in absent)
 
 
-def is_lock_lost(of: Any) -> bool:
+def is_host_lock_lost(of: Any) -> bool:
     """Whether the process that holds the host's lock for this run has ended."""
     lock = getattr(of.connector, "strongbox_lock", None)
     return lock is not None and (lock.closed or lock.exit_status_ready())
@@ -464,7 +470,7 @@ def barrier(label: str) -> Commands:
     """
     failed = sorted(item.name for item in state.failed_hosts)
     why = ""
-    if is_lock_lost(host):
+    if is_host_lock_lost(host):
         why = (
             f"this run's lock on {host.name} is gone, so another run may be active: make sure that "
             "none is, then run again"
@@ -517,11 +523,13 @@ def ensure_archive_installed(archive: Archive) -> Commands:
 
     + archive: a local path or URL, and its expected SHA-512
     """
-    marker = archive.held
+    marker = archive.installed_marker_path
     # The folder appears by one rename after the digest was checked, so if it exists it is complete.
-    seen = _read_confirmed_paths([marker], lambda seen: seen[marker].kind is PathKind.ABSENT)
+    seen = _read_cached_paths_or_recheck(
+        [marker], lambda seen: seen[marker].kind is PathKind.ABSENT
+    )
     if seen[marker].kind is not PathKind.ABSENT:
-        if is_reporting_changes():
+        if should_print_changes():
             _warn_of_old_zookeeper(archive)
         host.noop(f"{archive.directory} is installed")
         return
@@ -540,12 +548,12 @@ def ensure_archive_installed(archive: Archive) -> Commands:
         yield FileUploadCommand(archive.source, upload)
         fetch = f'cp --no-preserve=all {upload} "$work/archive"; rm -f {upload}'
     script = _UNPACK.format(
-        base=archive.base,
+        base=archive.install_base_dir,
         upload=upload,
         fetch=fetch,
         sha512=archive.sha512,
         unpack=archive.unpack_command,
-        renew=archive.replace_jars_command,
+        renew=archive.replace_zookeeper_jars_command,
         target=archive.directory,
         holds=archive.holds,
     )
@@ -559,7 +567,7 @@ def _warn_of_old_zookeeper(archive: Archive) -> None:
     host can see.
     """
     jar = archive.old_zookeeper_jar
-    if archive.is_url and observe_paths([jar])[jar].kind is PathKind.FILE:
+    if archive.is_url and get_path_states([jar])[jar].kind is PathKind.FILE:
         host.log(
             f"{jar} needs a restart to load new certificates, and trusts reverse DNS: download "
             f"{archive.source} to this machine and give its path, so that strongbox replaces the "

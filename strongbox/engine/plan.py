@@ -94,7 +94,7 @@ def _describe_attribute_diff(seen: PathState, wanted: ManagedFile | ManagedDirec
     return ", ".join(differences)
 
 
-def plan_paths(
+def plan_path_changes(
     wanted: Sequence[ManagedDirectory | ManagedFile], observed: Mapping[str, PathState]
 ) -> list[PathChange]:
     """Return the changes that bring each path to its desired state, in the order given.
@@ -158,7 +158,7 @@ def majority_size(voters: int) -> int:
     return voters // 2 + 1
 
 
-def empty_volumes_message(name: str) -> str:
+def empty_volumes_error_message(name: str) -> str:
     """Return the error message for a host whose volumes turned out to be empty when they were
     unlocked.
     """

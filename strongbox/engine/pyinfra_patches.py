@@ -27,7 +27,9 @@ Function = Callable[..., Any]
 Wrapper = Callable[[Function], Function]
 
 
-def replace_file_readers(open_file: Function, exec_file: Function, read_groups: Function) -> None:
+def replace_inventory_readers(
+    open_file: Function, exec_file: Function, read_groups: Function
+) -> None:
     """Replace the functions that read inventories and group_data.
 
     pyinfra reads only UTF-8, and silently drops malformed groups, hosts and settings.
@@ -70,14 +72,14 @@ def silence_duplicate_tracebacks() -> None:
         hub.NOT_ERROR = (*hub.NOT_ERROR, PyinfraError)
 
 
-def is_run_wrapped() -> bool:
-    """Return whether `wrap_run` was called in this process."""
+def are_connect_and_plan_wrapped() -> bool:
+    """Return whether `wrap_connect_and_plan` was called in this process."""
     from pyinfra_cli import cli
 
     return hasattr(cli.connect_all, "strongbox")
 
 
-def wrap_run(connect: Wrapper, plan: Wrapper) -> None:
+def wrap_connect_and_plan(connect: Wrapper, plan: Wrapper) -> None:
     """Wrap the two stages of a run that precede its changes: connecting, and planning.
 
     pyinfra has no hook for validating a whole inventory before it connects, and none that lets a
@@ -89,7 +91,7 @@ def wrap_run(connect: Wrapper, plan: Wrapper) -> None:
     cli.connect_all.strongbox = True
 
 
-def can_replace_output() -> bool:
+def can_replace_console_output() -> bool:
     """Return whether this pyinfra has all internals that strongbox's output relies on."""
     from pyinfra_cli import cli, exceptions, log, prints
 
@@ -112,7 +114,9 @@ def wrap_error_display(show: Wrapper) -> None:
     exceptions.WrappedError.show = show(exceptions.WrappedError.show)
 
 
-def replace_output(handler: logging.Handler, summarize: Function, show_progress: Function) -> None:
+def replace_console_output(
+    handler: logging.Handler, summarize: Function, show_progress: Function
+) -> None:
     """Replace the log handler, the final table and the spinner.
 
     pyinfra prints a line for every step on every host, which hides the changes and failures.

@@ -20,7 +20,7 @@ from pyinfra.api.state import BaseStateCallback
 
 from strongbox import version
 from strongbox.engine.operations import once_per_run
-from strongbox.protocol.run_name import RUN_VARIABLE, current_run_name
+from strongbox.protocol.run_name import RUN_VARIABLE, current_operator_deploy_tag
 from strongbox.system.distros import explain_unsupported_hosts, find_distro
 
 KEEPALIVE_S = 30
@@ -114,7 +114,7 @@ def get_run_options() -> RunOptions:
     return run_options
 
 
-def begin_run(exclusive: bool = True) -> None:
+def connect_and_lock_hosts(exclusive: bool = True) -> None:
     """Connect to all hosts, test sudo and take their locks. This is the first line of every deploy.
 
     Each host calls it, and the work is done once for all.
@@ -141,7 +141,7 @@ def _find_unusable_hosts() -> dict[str, str]:
 
     def check_host(host: Any) -> None:
         try:
-            _call_mapping_ssh_errors(_check_host_is_usable, host)
+            _call_translating_ssh_errors(_check_host_is_usable, host)
         except SessionError as error:
             problems[host.name] = str(error).removeprefix(f"{host.name}: ")
 
@@ -178,7 +178,7 @@ def _warn_if_downgraded(hosts: Sequence[Any]) -> None:
         )
 
 
-def hosts_changed_by(of: Any, operation: str) -> list[Any]:
+def hosts_changed_by_operation(of: Any, operation: str) -> list[Any]:
     """Return the hosts that an operation has changed."""
     return [
         host
@@ -197,7 +197,7 @@ class _VersionRecorder(BaseStateCallback):
     @staticmethod
     def operation_end(of: Any, operation: str) -> None:
         ours = version.get_running_version()
-        for host in hosts_changed_by(of, operation):
+        for host in hosts_changed_by_operation(of, operation):
             lock = getattr(host.connector, "strongbox_lock", None)
             if lock and host.connector.strongbox_version != ours:
                 host.connector.strongbox_version = ours
@@ -207,13 +207,13 @@ class _VersionRecorder(BaseStateCallback):
 
 def _run_on_all_hosts(act: Callable[[Any], None], hosts: Sequence[Any]) -> None:
     """Call *act* for all hosts in parallel, wait for them all, and raise the first error."""
-    greenlets = [gevent.spawn(_call_mapping_ssh_errors, act, host) for host in hosts]
+    greenlets = [gevent.spawn(_call_translating_ssh_errors, act, host) for host in hosts]
     gevent.joinall(greenlets)
     for greenlet in greenlets:
         greenlet.get()
 
 
-def _call_mapping_ssh_errors(act: Callable[[Any], None], host: Any) -> None:
+def _call_translating_ssh_errors(act: Callable[[Any], None], host: Any) -> None:
     try:
         act(host)
     except (SSHException, EOFError, OSError) as error:
@@ -274,12 +274,14 @@ def _make_sudo_error(host: Any, channel: Any, printed: str = "") -> SessionError
     )
 
 
-def _add_run_name(command: str) -> str:
+def _tag_sudo_with_operator_and_deploy(command: str) -> str:
     """Put the operator and deploy into a session's first sudo command. The host's audit log
     attributes the session's later commands to them."""
-    if not current_run_name():
+    if not current_operator_deploy_tag():
         return command
-    return command.replace("sudo -n ", f"sudo -n env {RUN_VARIABLE}={current_run_name()} ", 1)
+    return command.replace(
+        "sudo -n ", f"sudo -n env {RUN_VARIABLE}={current_operator_deploy_tag()} ", 1
+    )
 
 
 def _check_sudo(host: Any) -> None:
@@ -287,13 +289,15 @@ def _check_sudo(host: Any) -> None:
     if transport is None:
         return
     channel = transport.open_session()
-    channel.exec_command(_add_run_name(f"sudo -n sh -c '{_PRINT_HOST_INFO} || true'"))
+    channel.exec_command(
+        _tag_sudo_with_operator_and_deploy(f"sudo -n sh -c '{_PRINT_HOST_INFO} || true'")
+    )
     if channel.recv_exit_status() != 0:
         raise _make_sudo_error(host, channel)
-    _store_host_info(host, channel.makefile("rb").read().decode(errors="replace"))
+    _store_os_and_strongbox_version(host, channel.makefile("rb").read().decode(errors="replace"))
 
 
-def _store_host_info(host: Any, told: str) -> None:
+def _store_os_and_strongbox_version(host: Any, told: str) -> None:
     system, *last = told.split() or [":"]
     host.connector.strongbox_system = system.replace(":", " ")
     host.connector.strongbox_version = " ".join(last)
@@ -304,14 +308,14 @@ def _acquire_host_lock(host: Any) -> None:
     if transport is None:
         return
     channel = transport.open_session()
-    channel.exec_command(_add_run_name(HOLD_LOCK_COMMAND))
+    channel.exec_command(_tag_sudo_with_operator_and_deploy(HOLD_LOCK_COMMAND))
     holder = f"{getpass.getuser()}@{socket.gethostname()}, process {os.getpid()}"
     channel.sendall(f"{holder}\n".encode())
     first = channel.makefile("rb").readline().decode(errors="replace").strip()
     if first.startswith("held "):
         host.connector.strongbox_lock = channel  # keep a reference, or paramiko closes it
         _, host.connector.strongbox_holder, host_info = first.split(maxsplit=2)
-        _store_host_info(host, host_info)
+        _store_os_and_strongbox_version(host, host_info)
         return
     if channel.recv_exit_status() == _CONFLICT:
         with suppress(OSError):

@@ -22,7 +22,7 @@ from pydantic.fields import FieldInfo
 from pydantic_core import CoreSchema, core_schema
 
 
-def field_keys(attribute: str, field: FieldInfo) -> list[str]:
+def current_and_former_keys(attribute: str, field: FieldInfo) -> list[str]:
     """Return the keys that set a field: the current one, then the former ones."""
     alias = field.validation_alias
     return [*map(str, alias.choices)] if isinstance(alias, AliasChoices) else [attribute]

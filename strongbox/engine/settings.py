@@ -31,7 +31,7 @@ from pydantic.fields import FieldInfo
 
 from strongbox.engine.setting_aliases import (
     alias_conflict_message,
-    field_keys,
+    current_and_former_keys,
     replace_setting_names,
 )
 from strongbox.operator_io.errors import OperatorError
@@ -103,7 +103,7 @@ def _validate_service_folder(value: str) -> str:
     return value
 
 
-def split_names(value: object) -> object:
+def split_comma_separated(value: object) -> object:
     """Convert a list, or comma-separated names from a command line, to a tuple."""
     if isinstance(value, str):
         return tuple(filter(None, map(str.strip, value.split(","))))
@@ -115,7 +115,7 @@ Address = Annotated[str, AfterValidator(_validate_ip_address)]
 RemotePath = Annotated[str, AfterValidator(validate_absolute_path)]
 ServiceFolder = Annotated[RemotePath, AfterValidator(_validate_service_folder)]
 Port = Annotated[int, Field(ge=1, le=65535)]
-Names = Annotated[tuple[str, ...], BeforeValidator(split_names)]
+Names = Annotated[tuple[str, ...], BeforeValidator(split_comma_separated)]
 
 #: The ``json_schema_extra`` that marks a setting that can give up a protection.
 WEAKER: JsonDict = {"weaker": True}
@@ -169,7 +169,11 @@ class Settings(BaseModel):
     @cache
     def _fields_by_name(cls) -> dict[str, FieldInfo]:
         fields = cls.model_fields.items()
-        return {name: field for attribute, field in fields for name in field_keys(attribute, field)}
+        return {
+            name: field
+            for attribute, field in fields
+            for name in current_and_former_keys(attribute, field)
+        }
 
     @classmethod
     def current_name(cls, field: str) -> str:
@@ -180,11 +184,11 @@ class Settings(BaseModel):
     @cache
     def former_names(cls) -> dict[str, str]:
         """Return the current name for each former name, without the role's prefix."""
-        names = (field_keys(*item) for item in cls.model_fields.items())
+        names = (current_and_former_keys(*item) for item in cls.model_fields.items())
         return {old: new for new, *former in names for old in former}
 
     @classmethod
-    def weaker_fields(cls) -> dict[str, FieldInfo]:
+    def security_weakening_fields(cls) -> dict[str, FieldInfo]:
         """Return the fields that can give up a protection. Reports list those that differ from
         their default.
         """
@@ -241,7 +245,7 @@ class RoleSettings(Settings):
     _spelling: _FormerKeysUsed = PrivateAttr(default_factory=_FormerKeysUsed)
 
     @classmethod
-    def key(cls, field: str) -> str:
+    def full_key(cls, field: str) -> str:
         """Return a field's full key: ``client_port`` of the kafka role is ``kafka_client_port``.
 
         A field that is named like its role gets no prefix.
@@ -250,30 +254,34 @@ class RoleSettings(Settings):
 
     @classmethod
     @cache
-    def setting_keys(cls) -> dict[str, str]:
+    def field_names_by_key(cls) -> dict[str, str]:
         """Return the field name for each full key, current or former: ``{"kafka_client_port":
         "client_port"}``.
         """
         fields = cls.model_fields.items()
-        return {cls.key(name): field for field, info in fields for name in field_keys(field, info)}
+        return {
+            cls.full_key(name): field
+            for field, info in fields
+            for name in current_and_former_keys(field, info)
+        }
 
     @classmethod
     def current_key(cls, field: str) -> str:
         """Return the current, documented full key of the attribute *field*."""
-        return cls.key(cls.current_name(field))
+        return cls.full_key(cls.current_name(field))
 
     @classmethod
     @cache
     def former_keys(cls) -> dict[str, str]:
         """Return the current full key for each former one."""
-        return {cls.key(old): cls.key(new) for old, new in cls.former_names().items()}
+        return {cls.full_key(old): cls.full_key(new) for old, new in cls.former_names().items()}
 
     @property
     def former_keys_used(self) -> Mapping[str, str]:
         """The former keys by which settings were given, by current key."""
         return self._spelling.keys
 
-    def with_user_spelling(self, message: str) -> str:
+    def restore_former_keys_in_message(self, message: str) -> str:
         """Return a message about these settings with the keys that the user wrote."""
         return replace_setting_names(message, self.former_keys_used)
 
@@ -283,7 +291,7 @@ class RoleSettings(Settings):
 
         :raises SettingsError: with one line for each problem, naming host and key.
         """
-        fields_by_key, former = cls.setting_keys(), cls.former_keys()
+        fields_by_key, former = cls.field_names_by_key(), cls.former_keys()
         problems = [
             _format_unknown_setting(key, fields_by_key, host, former)
             for key in data
@@ -292,7 +300,7 @@ class RoleSettings(Settings):
         spelling = {new: old for old, new in former.items() if old in data}
         # pyinfra has merged group_data, the inventory and --data by key, so precedence is lost.
         problems += [
-            f"{_host_prefix(host)}{alias_conflict_message(new, old)} (see group_data, the "
+            f"{_host_message_prefix(host)}{alias_conflict_message(new, old)} (see group_data, the "
             "inventory and --data)"
             for new, old in spelling.items()
             if new in data
@@ -317,7 +325,7 @@ class RoleSettings(Settings):
     @classmethod
     def _format_validation_error(cls, host: str, item: Any) -> str:
         first, *rest = [str(part) for part in item["loc"]] or [""]
-        field = ".".join([cls.key(first), *rest]) if first else ""
+        field = ".".join([cls.full_key(first), *rest]) if first else ""
         reason = str(item["msg"]).removeprefix("Value error, ")
         if item["type"] == "missing":
             reason = "is required and has no default"
@@ -325,7 +333,9 @@ class RoleSettings(Settings):
         # A value that failed is shown only when it is a plain scalar: settings hold no secrets, but
         # a secret pasted into the wrong place must not be echoed by the message about it.
         return (
-            f"{_host_prefix(host)}{field}: {reason}" if field else f"{_host_prefix(host)}{reason}"
+            f"{_host_message_prefix(host)}{field}: {reason}"
+            if field
+            else f"{_host_message_prefix(host)}{reason}"
         )
 
 
@@ -351,11 +361,11 @@ def find_duplicate_values(hosts: Mapping[str, RoleSettings], field: str) -> list
     for host, settings in hosts.items():
         value = getattr(settings, field)
         if (first := owner.setdefault(value, host)) != host:
-            messages.append(f"{settings.key(field)}: {first} and {host} both have {value}")
+            messages.append(f"{settings.full_key(field)}: {first} and {host} both have {value}")
     return messages
 
 
-def _host_prefix(host: str) -> str:
+def _host_message_prefix(host: str) -> str:
     return f"{host}: " if host else ""
 
 
@@ -369,7 +379,7 @@ def _format_unknown_setting(
         if close
         else "`strongbox help settings` lists all settings"
     )
-    return f"{_host_prefix(host)}unknown setting {key!r}: {hint}"
+    return f"{_host_message_prefix(host)}unknown setting {key!r}: {hint}"
 
 
 FREE_PREFIX = "x_"
@@ -385,7 +395,7 @@ def find_unknown_keys(
 
     Keys that start with ``x_`` are the user's own; keys that start with ``_`` are pyinfra's.
     """
-    role_keys = {key for role in roles for key in role.setting_keys()}
+    role_keys = {key for role in roles for key in role.field_names_by_key()}
     accepted = role_keys | set(allowed)
     elsewhere = {name: own for role in roles for name, own in role.elsewhere.items()}
     elsewhere |= {old: new for role in roles for old, new in role.former_keys().items()}

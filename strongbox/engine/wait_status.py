@@ -32,7 +32,7 @@ WAITS: list[ActiveWait] = []
 
 
 @contextmanager
-def waiting_for(condition: str, name: str = "") -> Iterator[ActiveWait]:
+def track_wait_status(condition: str, name: str = "") -> Iterator[ActiveWait]:
     """Record a wait while the block runs.
 
     :param name: of the host that is waited for; by default the current one.
@@ -55,5 +55,5 @@ class WaitCommand(StringCommand):
 
     @override
     def execute(self, state: Any, host: Any, connector_arguments: Any) -> Any:
-        with waiting_for(self.condition, host.name):
+        with track_wait_status(self.condition, host.name):
             return super().execute(state, host, connector_arguments)

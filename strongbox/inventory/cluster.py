@@ -139,7 +139,7 @@ class Cluster:
     lost: frozenset[str] = frozenset()
     left: bool = False
 
-    def with_user_spelling(self, message: str) -> str:
+    def restore_former_keys_in_message(self, message: str) -> str:
         """Return a message with each setting's key replaced by its former key, if any host uses
         that.
         """
@@ -170,7 +170,7 @@ class Cluster:
         the metadata.
         """
         if self.joins and self.joins.controllers:
-            return self.joins.phase < adoption.Phase.SHARED
+            return self.joins.takeover_phase < adoption.Phase.SHARED
         return self.migration_phase is MigrationPhase.ZOOKEEPER
 
     @property
@@ -202,12 +202,12 @@ class Cluster:
         return {"rotate_without": node.rotate.without, "volumes_without": node.volumes.without}
 
     @property
-    def named_hosts_by_setting(self) -> dict[str, Sequence[str]]:
+    def hosts_named_by_run_settings(self) -> dict[str, Sequence[str]]:
         """The hosts that settings for a single run name, such as ``move_off``, by setting."""
         return {**self.excluded_hosts_by_setting, "move_off": self.any_host.move.off}
 
     @property
-    def absent_hosts(self) -> frozenset[str]:
+    def excluded_down_hosts(self) -> frozenset[str]:
         """The hosts that this run leaves out because they are down."""
         return self.lost.union(*self.excluded_hosts_by_setting.values())
 
@@ -221,37 +221,37 @@ class Cluster:
         return authority.cluster_ca_folder(self.any_host.tls.authority_dir, self.name)
 
     @property
-    def messages(self) -> MessagesSettings:
+    def message_encryption_settings(self) -> MessagesSettings:
         """The message encryption settings, with the cluster's name as the default domain."""
         settings = self.any_host.messages
         return settings.model_copy(update={"domain": settings.domain or self.name})
 
     @property
-    def connectors(self) -> ConnectorsSettings:
+    def connector_settings(self) -> ConnectorsSettings:
         """The connector settings, which are the same on all Connect workers."""
-        return next(iter(self.workers.values()), self.any_host).connectors
+        return next(iter(self.connect_workers.values()), self.any_host).connectors
 
     @property
     def all_connectors(self) -> dict[str, Connector]:
         """All connectors that the workers run, by name, including those that mirror other
         clusters.
         """
-        return mirrors.all_connectors(self.connectors)
+        return mirrors.declared_and_mirror_connectors(self.connector_settings)
 
     @property
     def connect_principals(self) -> frozenset[str]:
         """The principal names of the Connect workers and their connectors, which get no client
         bundle.
         """
-        return frozenset([PRINCIPAL, *self.all_connectors] if self.workers else ())
+        return frozenset([PRINCIPAL, *self.all_connectors] if self.connect_workers else ())
 
     @property
     def connect_topic_prefixes(self) -> tuple[str, ...]:
         """The name prefixes of the internal topics that Connect workers create."""
-        return (f"{worker_group_id(self.name)}-",) if self.workers else ()
+        return (f"{worker_group_id(self.name)}-",) if self.connect_workers else ()
 
     @property
-    def access(self) -> AccessSettings:
+    def access_settings(self) -> AccessSettings:
         """The access settings, with the ACLs that message encryption, workers and connectors need
         added.
         """
@@ -269,7 +269,7 @@ class Cluster:
             rights[name] = rights.get(name, PrincipalAcls(groups=())).with_more_acls(
                 connector.produces, connector.consumes, more
             )
-        if self.workers:
+        if self.connect_workers:
             rights[PRINCIPAL] = rights.get(PRINCIPAL, PrincipalAcls()).with_more_acls(
                 may=worker_acls(self.name)
             )
@@ -291,7 +291,7 @@ class Cluster:
         return {name: node for name, node in self.nodes.items() if node.controller is not None}
 
     @cached_property
-    def known_volumes(self) -> dict[str, str]:
+    def volume_descriptions_by_uuid(self) -> dict[str, str]:
         """The volumes of all hosts (`roles.volumes.files.describe_volumes_by_uuid`). Cached, as
         every host needs them.
         """
@@ -304,7 +304,7 @@ class Cluster:
         return {name: node for name, node in self.nodes.items() if node.kafka is not None}
 
     @cached_property
-    def workers(self) -> dict[str, DeclaredHost]:
+    def connect_workers(self) -> dict[str, DeclaredHost]:
         """The Kafka Connect hosts, by name."""
         return {name: node for name, node in self.nodes.items() if node.connect is not None}
 
@@ -379,8 +379,8 @@ def build_cluster(
             {name: DeclaredHost(name, *settings) for name, settings in loaded.items()}
         )
         problems = [
-            *map(cluster.with_user_spelling, _cross_host_problems(cluster)),
-            *_accepted_key_problems(cluster.any_host.evidence),
+            *map(cluster.restore_former_keys_in_message, _cross_host_problems(cluster)),
+            *_evidence_accepted_problems(cluster.any_host.evidence),
         ]
     if problems:
         raise SettingsError("\n".join(_merge_host_problems(problems, hosts)))
@@ -421,17 +421,17 @@ def _cross_host_problems(cluster: Cluster) -> list[str]:
         if any(item != getattr(first, role) for item in settings_by_host(role).values())
     ]
     problems += _connector_problems(cluster)
-    problems += _access_problems(cluster)
+    problems += _topic_and_acl_problems(cluster)
     problems += _key_exchange_problems(cluster)
-    problems += _custody_problems(cluster)
-    problems += [line for node in cluster.nodes.values() for line in _metrics_problems(node)]
+    problems += _key_custody_problems(cluster)
+    problems += [line for node in cluster.nodes.values() for line in _metrics_port_problems(node)]
     problems += ebs_settings.problems(settings_by_host("ebs"), first.custody.kms_key)
     problems += find_duplicate_values(common, "hostname")
     problems += _duplicate_address_problems(common)
     problems += tls_settings.problems(
         settings_by_host("tls"), {name: item.hostname for name, item in common.items()}
     )
-    for setting, named in cluster.named_hosts_by_setting.items():
+    for setting, named in cluster.hosts_named_by_run_settings.items():
         candidates = cluster.brokers if setting == "move_off" else cluster.nodes
         for name in sorted({*named} - candidates.keys()):
             close = difflib.get_close_matches(name, list(candidates), n=1)
@@ -461,12 +461,12 @@ def _cross_host_problems(cluster: Cluster) -> list[str]:
     )
 
 
-def _accepted_key_problems(evidence: EvidenceSettings) -> list[str]:
+def _evidence_accepted_problems(evidence: EvidenceSettings) -> list[str]:
     """Return errors for unknown or doubled keys in ``evidence_accepted``.
 
     With a misspelt key, the operator would wrongly believe that its expiry date is watched.
     """
-    valid_keys = {key for role in ROLES for key in role.setting_keys()}
+    valid_keys = {key for role in ROLES for key in role.field_names_by_key()}
     errors = []
     for name in sorted(evidence.accepted.keys() - valid_keys):
         close = difflib.get_close_matches(name, valid_keys, n=1)
@@ -480,12 +480,12 @@ def _accepted_key_problems(evidence: EvidenceSettings) -> list[str]:
     ]
 
 
-def _metrics_problems(node: DeclaredHost) -> list[str]:
+def _metrics_port_problems(node: DeclaredHost) -> list[str]:
     port = node.metrics.port
     if port is None:
         return []
     ports = {
-        node.service.key(name): getattr(node.service, name)
+        node.service.full_key(name): getattr(node.service, name)
         for name in type(node.service).model_fields
         if name.endswith("port") and "advertised" not in name
     }
@@ -539,7 +539,8 @@ def _key_exchange_problems(cluster: Cluster) -> list[str]:
     if not (cluster.zookeepers or cluster.joins):
         return []
     declared = {
-        "kafka_internal_key_exchange": cluster.kafka and cluster.kafka.is_internal_hybrid,
+        "kafka_internal_key_exchange": cluster.kafka
+        and cluster.kafka.is_internal_listener_hybrid_kex,
         "controller_key_exchange": any(
             node.controller and node.controller.is_hybrid for node in cluster.nodes.values()
         ),
@@ -573,7 +574,7 @@ def _connect_worker_problems(cluster: Cluster) -> list[str]:
     """Return errors if Connect workers have no brokers, or cannot authenticate to them
     with mTLS.
     """
-    if not cluster.workers:
+    if not cluster.connect_workers:
         return []
     if cluster.kafka is None:
         return [f"group {CONNECT!r}: workers need brokers: add the group {BROKERS!r}"]
@@ -585,33 +586,35 @@ def _connect_worker_problems(cluster: Cluster) -> list[str]:
     return []
 
 
-def _access_problems(cluster: Cluster) -> list[str]:
+def _topic_and_acl_problems(cluster: Cluster) -> list[str]:
     kafka = cluster.kafka
     if kafka is None or kafka.allow_unsafe_restart:
         return []
     return access_settings.problems(
-        cluster.access,
+        cluster.access_settings,
         len(cluster.brokers),
         kafka.default_replication_factor,
         kafka.min_insync_replicas,
         kafka.super_user_names,
-        kafka.all_user_domains,
+        kafka.all_oidc_email_domains,
     )
 
 
 def _connector_problems(cluster: Cluster) -> list[str]:
-    if any(node.connectors != cluster.connectors for node in cluster.workers.values()):
+    if any(
+        node.connectors != cluster.connector_settings for node in cluster.connect_workers.values()
+    ):
         return ["connectors… differ between workers: set them once, for the group connect"]
-    problems, rights = [], cluster.access.rights
+    problems, rights = [], cluster.access_settings.rights
     for name in cluster.all_connectors:
         try:
-            rights[name].rights(name)
+            rights[name].to_kafka_acls(name)
         except ValueError as error:
             problems.append(f"connectors: {name}: {error}")
     return problems
 
 
-def _custody_problems(cluster: Cluster) -> list[str]:
+def _key_custody_problems(cluster: Cluster) -> list[str]:
     """Return errors for custody settings that differ or do not suit the volumes, and for bad mount
     points.
     """

@@ -33,12 +33,16 @@ def add_connect_deny_acls(
         if name == PRINCIPAL or name in super_users:
             continue
         try:
-            acls = [acl for acl in application.rights(name) if _is_risky_allow(acl, group)]
+            acls = [
+                acl
+                for acl in application.to_kafka_acls(name)
+                if _is_acl_risky_for_connect_workers(acl, group)
+            ]
         except ValueError:  # reported with the connector that has it
             continue
         denied = [
             f"All {kind} {resource}"
-            for kind, resource in _protected_resources(group, name, sources)
+            for kind, resource in _protected_worker_resources(group, name, sources)
             if any(
                 _acl_overlaps_resource(
                     acl, parse_resource_pattern(kind.upper().replace("-", "_"), resource)
@@ -53,7 +57,7 @@ def add_connect_deny_acls(
     return result
 
 
-def _is_risky_allow(acl: Acl, group: str) -> bool:
+def _is_acl_risky_for_connect_workers(acl: Acl, group: str) -> bool:
     """Return whether an ACL allows more than describing, or than reading a workers' topic that it
     names.
     """
@@ -61,7 +65,9 @@ def _is_risky_allow(acl: Acl, group: str) -> bool:
     return acl.allows and acl.operation not in _HARMLESS and not reads_named
 
 
-def _protected_resources(group: str, name: str, sources: Collection[str]) -> list[tuple[str, str]]:
+def _protected_worker_resources(
+    group: str, name: str, sources: Collection[str]
+) -> list[tuple[str, str]]:
     """Return the type and name of each resource of the workers that the principal must not use."""
     # A DENY ACL for the prefix would cover a source connector's own topic.
     others = [offsets_topic_name(group, it) for it in sources if it != name]

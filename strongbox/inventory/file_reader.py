@@ -22,7 +22,9 @@ from strongbox.operator_io.text import decode_text
 
 def patch_inventory_reader() -> None:
     """Replace the functions by which pyinfra reads inventories and group_data."""
-    pyinfra_patches.replace_file_readers(_open_decoded, _exec_settings_file, _read_inventory_groups)
+    pyinfra_patches.replace_inventory_readers(
+        _open_decoded, _exec_settings_file, _read_inventory_groups
+    )
 
 
 def _open_decoded(file: str, **_: str) -> io.StringIO:
@@ -69,7 +71,7 @@ def _read_inventory_groups(file: str) -> dict[str, Any]:
     :raises PyinfraError: also where pyinfra would silently drop a group, a host or a setting.
     """
     variables, text = _exec_settings_file(file, return_locals=True), _open_decoded(file).read()
-    for name in (key for role in ROLES for key in role.setting_keys() if key in variables):
+    for name in (key for role in ROLES for key in role.field_names_by_key() if key in variables):
         if re.search(rf"^{name}\b", text, re.M) and len(re.findall(rf"\b{name}\b", text)) == 1:
             place = f"group_data/{Path(file).stem}.py"
             logger.warning(f"{file}: {name} has no effect here: move it to {place}")

@@ -50,7 +50,7 @@ def cluster_from_inventory(inventory: Any, path: str) -> Cluster:
     )
 
 
-def find_dropped_properties(inventory: Any) -> list[str]:
+def find_overridden_property_dicts(inventory: Any) -> list[str]:
     """Return a warning for each dictionary of properties that replaces another and lacks its keys.
 
     pyinfra does not merge them: --data wins over the host, the host over its groups, and these
@@ -81,7 +81,7 @@ def _find_unread_settings_files(places: Sequence[Path]) -> list[str]:
     """Return the files that hold strongbox settings, but that neither pyinfra nor a Python file
     reads.
     """
-    keys = "|".join(key for role in ROLES for key in role.setting_keys())
+    keys = "|".join(key for role in ROLES for key in role.field_names_by_key())
     setting_pattern = re.compile(rf"""^[\s{{,"'-]*({keys})["']?\s*[:=]""", re.MULTILINE)
     # YAML files that begin with a dot belong to CI and other tools.
     ansible_globs = (

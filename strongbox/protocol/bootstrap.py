@@ -2,7 +2,7 @@
 
 Runs on hosts, see `engine.bundler`. Brokers are reached on their INTERNAL listener. The *question*
 argument names the ``servers``, this host's own first, and for TLS the keystore and truststore: see
-`roles.kafka.commands.build_connection_query`.
+`roles.kafka.commands.build_broker_connection_json`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from strongbox.protocol.connection import load_truststore, make_client_context, open_transport
+from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import (
     ClusterMetadata,
     ObservedQuorum,
@@ -33,14 +33,16 @@ REACH_TOPIC_PREFIX = "strongbox-reach-"
 Answer = TypeVar("Answer")
 
 
-def make_connector(question: dict[str, Any]) -> Callable[[str], AbstractContextManager[Transport]]:
+def make_server_connect_function(
+    question: dict[str, Any],
+) -> Callable[[str], AbstractContextManager[Transport]]:
     """Return a function that connects to a ``host:port`` with this host's keystore and truststore.
 
     :raises OSError: if the stores cannot be read.
     """
     password, tls_context = question["password"], None
     if question["keystore"]:
-        tls_context = make_client_context(question["keystore"], password)
+        tls_context = make_tls_client_context(question["keystore"], password)
         load_truststore(tls_context, question["truststore"], password)
 
     def connect_to(server: str) -> AbstractContextManager[Transport]:
@@ -55,7 +57,7 @@ def query_any_server(question: dict[str, Any], of: Callable[[Transport], Answer]
 
     :raises OSError: if all fail, with each one's reason.
     """
-    connect_to, problems = make_connector(question), []
+    connect_to, problems = make_server_connect_function(question), []
     for server in question["servers"]:
         try:
             with connect_to(server) as ask:

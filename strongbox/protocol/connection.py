@@ -21,7 +21,7 @@ PARTIAL_CHAIN = ssl.VerifyFlags(0x80000)
 _OPENSSL_S, _CONNECT_S = 20, 5
 
 
-def make_client_context(keystore: str = "", password: str = "") -> ssl.SSLContext:
+def make_tls_client_context(keystore: str = "", password: str = "") -> ssl.SSLContext:
     """Return a TLS client context that presents the keystore's certificate, if any, and verifies no
     server.
 

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from strongbox.protocol.codec import ProtocolError as ProtocolError  # re-exported
 from strongbox.protocol.codec import ResponseReader, encode_value, parse_schema
-from strongbox.protocol.run_name import current_run_name
+from strongbox.protocol.run_name import current_operator_deploy_tag
 
 TOPIC, BROKER, BROKER_LOGGER = 2, 4, 8  # kinds of Kafka's config resources
 UNKNOWN_TOPIC = 3  # an error code
@@ -56,7 +56,11 @@ Transport = Callable[[bytes], bytes]  # sends a request frame and returns the re
 
 def request_client_id() -> str:
     """Return the client ID of requests: ``strongbox:OPERATOR:DEPLOY`` during a run."""
-    return f"{CLIENT_ID}:{current_run_name()}" if current_run_name() else CLIENT_ID
+    return (
+        f"{CLIENT_ID}:{current_operator_deploy_tag()}"
+        if current_operator_deploy_tag()
+        else CLIENT_ID
+    )
 
 
 @dataclass(frozen=True)

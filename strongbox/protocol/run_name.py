@@ -18,19 +18,19 @@ RUN_VARIABLE = "STRONGBOX_RUN"
 _LONGEST_RUN_WORD = 100  # brokers keep 250 characters of a client ID
 
 
-def current_run_name() -> str:
+def current_operator_deploy_tag() -> str:
     """Return the current run's ``OPERATOR:DEPLOY``, or an empty string outside a run."""
     return os.environ.get(RUN_VARIABLE, "")
 
 
 @contextmanager
-def set_run_name(deploy: str) -> Iterator[None]:
+def set_operator_deploy_tag(deploy: str) -> Iterator[None]:
     """Attribute the requests made in the block to this machine's user and to *deploy*."""
     try:
         operator = getpass.getuser()
     except (KeyError, OSError):  # a container's user may have no name
         operator = f"uid-{os.getuid()}"
-    before = current_run_name()
+    before = current_operator_deploy_tag()
     os.environ[RUN_VARIABLE] = ":".join(
         re.sub(r"[^A-Za-z0-9._@-]", "_", word)[:_LONGEST_RUN_WORD] or "_"
         for word in (operator, deploy)

@@ -68,7 +68,7 @@ def read_tls_record(connection: socket.socket) -> bytes:
     return record
 
 
-def probe_selected_group(
+def probe_key_exchange_group(
     connection: socket.socket, name: str, groups: tuple[int, ...]
 ) -> str | None:
     """Return the key exchange group that a TLS server selects from *groups*.
@@ -92,7 +92,7 @@ def probe_selected_group(
     return ALL_GROUPS.get(group, hex(group))
 
 
-def has_hybrid_group(client_hello: bytes) -> bool:
+def offers_hybrid_key_exchange(client_hello: bytes) -> bool:
     """Whether a ClientHello offers a hybrid group."""
     listed = _find_hello_extension(client_hello, _CLIENT_HELLO, _SUPPORTED_GROUPS)
     groups = (int.from_bytes(listed[at : at + 2], "big") for at in range(2, len(listed), 2))

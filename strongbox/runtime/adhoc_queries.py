@@ -28,7 +28,7 @@ from strongbox.inventory.cluster import Cluster, with_takeover_phase
 from strongbox.inventory.loader import WRONG_FOLDER_HINT, read_cluster_and_inventory
 from strongbox.roles.adoption.plan import PROPERTIES
 from strongbox.runtime import output_format
-from strongbox.runtime.preflight import host_key_problems
+from strongbox.runtime.preflight import find_lax_host_key_checking
 from strongbox.runtime.process_security import remove_passphrase_from_env
 from strongbox.wiring.adoption import infer_adoption_phase
 from strongbox.wiring.migration import server_properties_path
@@ -97,7 +97,7 @@ class HostConnections:
             return reason
 
 
-def _with_adoption_phase(hosts: HostConnections) -> HostConnections:
+def _with_detected_takeover_phase(hosts: HostConnections) -> HostConnections:
     """Return `hosts` with the cluster's takeover phase read from the servers, if it joins an
     existing one.
     """
@@ -121,7 +121,7 @@ def _with_adoption_phase(hosts: HostConnections) -> HostConnections:
 
 
 @contextmanager
-def open_inventory(path: str) -> Iterator[HostConnections]:
+def open_inventory_connections(path: str) -> Iterator[HostConnections]:
     """Yield connections to the hosts of an inventory file, with the SSH settings of the folder's
     config.py.
 
@@ -135,10 +135,10 @@ def open_inventory(path: str) -> Iterator[HostConnections]:
         cluster, inventory = read_cluster_and_inventory(path, config)
         remove_passphrase_from_env(cluster)
         state.init(inventory, config)
-        if problems := host_key_problems(inventory):
+        if problems := find_lax_host_key_checking(inventory):
             raise SettingsError("\n".join(problems))
         try:
-            yield _with_adoption_phase(HostConnections(cluster, state))
+            yield _with_detected_takeover_phase(HostConnections(cluster, state))
         finally:
             for host in inventory:
                 if host.connected:

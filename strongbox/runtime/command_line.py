@@ -27,14 +27,14 @@ def identify_deploys(operations: Sequence[str]) -> list[str]:
 
     An empty string stands for an argument that is not recognised as one of them.
     """
-    if not is_deploy(operations):
+    if not is_deploy_invocation(operations):
         return [""]
     if name := parse_deploy_name(operations):
         return [name]
     return [name for item in operations for name in _find_deploys_in_file(item) or [""]]
 
 
-def is_deploy(operations: Sequence[str]) -> bool:
+def is_deploy_invocation(operations: Sequence[str]) -> bool:
     """Return whether pyinfra's `operations` arguments are deploys, not a single command or fact."""
     files = bool(operations) and all(item.endswith(".py") for item in operations)
     return files or bool(parse_deploy_name(operations))

@@ -22,7 +22,7 @@ def collapse_host_ranges(names: Collection[str]) -> list[str]:
     """
     ordered, collapsed, at = sort_naturally(names), [], 0
     while at < len(ordered):
-        count, text = max(_find_ranges_at(ordered, at), default=(0, ""))
+        count, text = max(_find_numbered_ranges_from(ordered, at), default=(0, ""))
         if count < _MIN_RANGE_LENGTH:
             count, text = 1, ordered[at]
         collapsed.append(text)
@@ -30,7 +30,7 @@ def collapse_host_ranges(names: Collection[str]) -> list[str]:
     return collapsed
 
 
-def _find_ranges_at(names: list[str], at: int) -> Iterator[tuple[int, str]]:
+def _find_numbered_ranges_from(names: list[str], at: int) -> Iterator[tuple[int, str]]:
     """Yield the length and text of the consecutive range that starts at each number in
     ``names[at]``.
     """

@@ -30,7 +30,7 @@ from pyinfra_cli import prints
 
 from strongbox import version
 from strongbox.engine import pyinfra_patches
-from strongbox.engine.session import hosts_changed_by
+from strongbox.engine.session import hosts_changed_by_operation
 from strongbox.runtime import command_line, confirmation_prompt, output_format, wait_reporter
 from strongbox.runtime.terminal import (
     discard_unwritable_stderr,
@@ -59,9 +59,9 @@ def install_run_output() -> RunReporter | None:
     """
     context = click.get_current_context(silent=True)
     options = context.params if context else {}
-    if not command_line.is_deploy(options.get("operations") or ()):
+    if not command_line.is_deploy_invocation(options.get("operations") or ()):
         return None
-    if not pyinfra_patches.can_replace_output():
+    if not pyinfra_patches.can_replace_console_output():
         return None
     atexit.register(discard_unwritable_stderr)
     handler = RunReporter(options)
@@ -69,8 +69,10 @@ def install_run_output() -> RunReporter | None:
         pyinfra_patches.wrap_error_display(lambda show: _wrap_error_display(show, handler))
     if any(options.get(name) for name in _VERBOSE):
         return None
-    pyinfra_patches.replace_output(handler, handler.print_final_summary, handler.count)
-    handler.waits.patch_host_methods()
+    pyinfra_patches.replace_console_output(
+        handler, handler.print_final_summary, handler.show_progress_until_stopped
+    )
+    handler.waits.instrument_pyinfra_host_calls()
     erase_previous_line()  # "Loading config", which pyinfra prints before config.py installs this
     return handler
 
@@ -143,7 +145,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         host = ctx_host.get() if ctx_host.isset() else None  # type: ignore[no-untyped-call]
         operation = (host.current_op_hash or host.executing_op_hash or "") if host else ""
         if record.levelno >= logging.WARNING:
-            text = self._fill_in_inventory(text)
+            text = self._replace_inventory_placeholder(text)
         if record.levelno >= logging.ERROR and host:
             name = name or host.name  # pyinfra does not name the host of a failed upload
             error_stores = [self.causes]
@@ -166,7 +168,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
                 self.warnings.append(message)
         elif record.funcName != "log" and record.pathname.startswith(_PYINFRA_DIRS):
             return
-        elif operation and name and not _is_in_function_command():
+        elif operation and name and not _is_inside_pyinfra_callback():
             # With --diff, each reason is printed next to its diff.
             is_reason = record.funcName == "log" and not state.config.DIFF
             store = self.reasons if is_reason else self.details
@@ -227,7 +229,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         name = prints.pretty_op_name(state.op_meta[operation])
         details = self.details.pop(operation, {})
         reasons = self.reasons[operation]
-        if not output_format.is_step(name) or not (changed or details or reasons):
+        if not output_format.is_non_barrier_step(name) or not (changed or details or reasons):
             return
         self.changes += bool(changed)
         self.passed += self.warnings
@@ -244,7 +246,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
 
     def _list_step_names(self) -> list[str]:
         names = map(prints.pretty_op_name, state.op_meta.values())
-        return [name for name in names if output_format.is_step(name)]
+        return [name for name in names if output_format.is_non_barrier_step(name)]
 
     def _print_summary(self, verb: str, seconds: float | None = None) -> None:
         hosts = len(self._list_host_names())
@@ -257,12 +259,14 @@ class RunReporter(BaseStateCallback, logging.Handler):
 
     def operation_start(self, _state: Any, operation: str) -> None:  # type: ignore[override]
         self.running, self.step_began = operation, time.monotonic()
-        self.position += output_format.is_step(prints.pretty_op_name(state.op_meta[operation]))
+        self.position += output_format.is_non_barrier_step(
+            prints.pretty_op_name(state.op_meta[operation])
+        )
 
     def operation_end(self, _state: Any, operation: str) -> None:  # type: ignore[override]
         """Print the finished step and its failures. Also called for a step that aborted the run."""
         self.running = ""
-        changed = [host.name for host in hosts_changed_by(state, operation)]
+        changed = [host.name for host in hosts_changed_by_operation(state, operation)]
         for name in changed:
             if reasons := self.foreseen[operation].get(name):
                 self.reasons[operation].setdefault(name, reasons)
@@ -316,13 +320,13 @@ class RunReporter(BaseStateCallback, logging.Handler):
         # pyinfra's own message gives a percentage, or a connection error without its host.
         if isinstance(error, ConnectError):
             message = self._format_abort_message(self.unreachable, "cannot be reached")
-        elif _was_raised_in(error, "fail_hosts"):
+        elif _was_raised_in_function(error, "fail_hosts"):
             message = self._format_abort_message(
                 [host.name for host in state.failed_hosts], "failed"
             )
-        print_message(f"stopped: {self._fill_in_inventory(message)}", "red")
+        print_message(f"stopped: {self._replace_inventory_placeholder(message)}", "red")
 
-    def _fill_in_inventory(self, text: str) -> str:
+    def _replace_inventory_placeholder(self, text: str) -> str:
         """Replace the placeholder ``INVENTORY`` in a message with this run's inventory."""
         return text.replace("INVENTORY", self.inventory)
 
@@ -331,7 +335,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         causes = {name: self.causes.get(name, ()) for name in hosts}
         return output_format.format_abort_message(causes, what, state.is_executing)
 
-    def count(self, stop: Any, _queue: Any) -> None:
+    def show_progress_until_stopped(self, stop: Any, _queue: Any) -> None:
         """Show the run's progress and waits every second until `stop` is set, in place of pyinfra's
         spinner.
         """
@@ -343,13 +347,13 @@ class RunReporter(BaseStateCallback, logging.Handler):
                     self.waits.take_waits_to_report(with_work=is_progress_enabled())
                 )
                 if due and self.running and len(self.waits.left) > 1:
-                    print_message(self._format_position())
+                    print_message(self._format_step_progress())
                 for line in due:
                     print_message(line)
             stop.wait(timeout=_TICK_S)
 
-    def _format_position(self) -> str:
-        return output_format.format_position(
+    def _format_step_progress(self) -> str:
+        return output_format.format_step_progress(
             self.position, len(self._list_step_names()), len(self.waits.left)
         )
 
@@ -358,12 +362,12 @@ class RunReporter(BaseStateCallback, logging.Handler):
         waiting = "; ".join(wait_reporter.format_waits(self.waits.list_current_waits()))
         if not self.running:
             return waiting or f"inspecting hosts, {since}"
-        step = self._format_position()
+        step = self._format_step_progress()
         name = prints.pretty_op_name(state.op_meta[self.running])
         return f"{step}: {waiting}" if waiting else f"{step}, {since}: {name}"
 
 
-def _is_in_function_command() -> bool:
+def _is_inside_pyinfra_callback() -> bool:
     """Return whether the caller is inside a Python function that pyinfra runs as a command."""
     return any(frame.f_code.co_filename == command.__file__ for frame, _ in walk_stack(None))
 
@@ -375,6 +379,6 @@ def _is_connection_lost(host: Any) -> bool:
     return transport is not None and not transport.is_active()
 
 
-def _was_raised_in(error: BaseException, function: str) -> bool:
+def _was_raised_in_function(error: BaseException, function: str) -> bool:
     frames = [frame.f_code.co_name for frame, _ in walk_tb(error.__traceback__)]
     return function in frames[-1:]

@@ -33,7 +33,7 @@ _RETRY_CONDITIONS = {
 }
 
 
-def is_step(name: str) -> bool:
+def is_non_barrier_step(name: str) -> bool:
     """Return whether the operation `name` is a real step, not a barrier at which hosts
     only wait.
     """
@@ -62,12 +62,12 @@ def format_step(
         "" if len(hosts) == 1 and hosts[0] in name.split() else format_host_list(hosts, everyone)
     )
     reason_text = "; ".join(
-        _group_reasons(reason for host in hosts for reason in reasons.get(host, ()))
+        _group_files_by_change_reason(reason for host in hosts for reason in reasons.get(host, ()))
     )
     return f"{name}{f' [{where}]' if where else ''}{f': {reason_text}' if reason_text else ''}"
 
 
-def _group_reasons(said: Iterable[str]) -> list[str]:
+def _group_files_by_change_reason(said: Iterable[str]) -> list[str]:
     """Merge ``FILE: REASON`` lines so that each reason appears once, after all of its files.
 
     Consecutive reasons with the same files name those files only once.
@@ -124,7 +124,11 @@ def format_step_failures(name: str, said: Mapping[str, Sequence[str]]) -> Iterat
     """
     for output, hosts in _group_hosts_by_output(said).items():
         host_list = " ".join(collapse_host_ranges(hosts))
-        yield f"{host_list} failed: {name}" if is_step(name) else f"{host_list} did not continue:"
+        yield (
+            f"{host_list} failed: {name}"
+            if is_non_barrier_step(name)
+            else f"{host_list} did not continue:"
+        )
         first, last = output[:1], output[1:]
         if omitted := len(last[:-_TAIL_LINES]):
             first = (*first, f"({omitted} more lines: -v shows them)")
@@ -149,7 +153,7 @@ def format_abort_message(said: Mapping[str, Sequence[str]], what: str, changing:
     :param changing: whether the run had begun to apply changes.
     """
     causes = {
-        name: _pick_cause_line(said[name]).removeprefix(f"{name}: ")
+        name: _pick_most_telling_error_line(said[name]).removeprefix(f"{name}: ")
         for name in sort_naturally(said)
     }
     listed_causes = [*dict.fromkeys(causes.values())][:_MAX_LISTED]
@@ -171,7 +175,7 @@ def format_abort_message(said: Mapping[str, Sequence[str]], what: str, changing:
     )
 
 
-def _pick_cause_line(words: Sequence[str]) -> str:
+def _pick_most_telling_error_line(words: Sequence[str]) -> str:
     """Return the error line that best explains a failure, shortened.
 
     That is the first line with a known error text, or else the last line other than systemctl's
@@ -198,13 +202,13 @@ def format_run_summary(
     return f"{changed} of {scope} {verb} something{took}"
 
 
-def format_wait(hosts: Collection[str], condition: str, seconds: float) -> str:
+def format_waiting_message(hosts: Collection[str], condition: str, seconds: float) -> str:
     host_list = " ".join(collapse_host_ranges(hosts))
     prefix = f"{host_list}: " if host_list else ""
     return f"{prefix}waiting for {condition} ({format_duration(seconds)})"
 
 
-def format_position(step: int, steps: int, hosts_left: int) -> str:
+def format_step_progress(step: int, steps: int, hosts_left: int) -> str:
     """Return the run's progress, such as "step 3 of 40, 5 hosts left".
 
     A single remaining host is not counted, because the text that follows names it.

@@ -27,7 +27,7 @@ from strongbox.inventory import file_reader
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import cluster_from_inventory
 from strongbox.inventory.services import GROUPS
-from strongbox.protocol.run_name import set_run_name
+from strongbox.protocol.run_name import set_operator_deploy_tag
 from strongbox.runtime import command_line, output, output_format
 from strongbox.runtime.process_security import disable_core_dumps, remove_passphrase_from_env
 from strongbox.runtime.ssh import client, known_hosts
@@ -54,7 +54,7 @@ class PreflightError(PyinfraError):
     """The run was refused before anything was changed."""
 
 
-def install() -> None:
+def install_pyinfra_hooks() -> None:
     """Install strongbox's pyinfra hooks: validation before connecting, the SSH client and the
     output.
 
@@ -66,7 +66,7 @@ def install() -> None:
     file_reader.patch_inventory_reader()
     pyinfra_patches.speed_up_planning()
     pyinfra_patches.silence_duplicate_tracebacks()
-    if pyinfra_patches.is_run_wrapped():
+    if pyinfra_patches.are_connect_and_plan_wrapped():
         return
     reporter = output.install_run_output()
     signal.signal(signal.SIGINT, partial(_handle_sigint, reporter))
@@ -76,10 +76,12 @@ def install() -> None:
             state.add_callback_handler(reporter)
         context = click.get_current_context()
         operations = context.params["operations"]
-        context.with_resource(set_run_name(Path(operations[0]).name if operations else ""))
+        context.with_resource(
+            set_operator_deploy_tag(Path(operations[0]).name if operations else "")
+        )
         deploys = command_line.identify_deploys(operations)
         if any(deploys) or any(group in state.inventory.groups for group in GROUPS):
-            _validate_run(state)
+            _validate_options_and_inventory(state)
         if reporter and state.should_raise_failed_hosts:
             state.should_raise_failed_hosts = reporter.wrap_failure_prompt(
                 state.should_raise_failed_hosts
@@ -99,7 +101,7 @@ def install() -> None:
             sys.exit(verdict)
         return reporter.show_plan_and_confirm(can_diff) if reporter else can_diff, *rest
 
-    pyinfra_patches.wrap_run(
+    pyinfra_patches.wrap_connect_and_plan(
         lambda connect_all: partial(check_and_connect, connect_all),
         lambda plan: partial(plan_and_report, plan),
     )
@@ -117,7 +119,7 @@ def _handle_sigint(told: output.RunReporter | None, _signal: int, _frame: Any) -
     os._exit(INTERRUPTED)
 
 
-def _validate_run(state: Any) -> None:
+def _validate_options_and_inventory(state: Any) -> None:
     """Validate the options and the inventory, and store the declared cluster in pyinfra's `state`.
 
     :raises PreflightError: if an option or the inventory is refused.
@@ -151,21 +153,21 @@ def _validate_run(state: Any) -> None:
     # a deploy would stop at its next barrier. A verification continues, and reports the host.
     if _VERIFICATION in deploys:
         state.should_raise_failed_hosts = lambda _: False
-    elif command_line.is_deploy(params["operations"]):
+    elif command_line.is_deploy_invocation(params["operations"]):
         state.should_raise_failed_hosts = None
     cluster, problems = None, []
     try:
         cluster = cluster_from_inventory(state.inventory, params["inventory"])
     except SettingsError as error:
         problems += str(error).splitlines()
-    problems += host_key_problems(state.inventory)
+    problems += find_lax_host_key_checking(state.inventory)
     if cluster is not None:
         remove_passphrase_from_env(cluster)
         setting_problems = (
             archive_problems(cluster) + plugin_problems(cluster) + redaction_rule_problems(cluster)
         )
         setting_problems += authentication_problems(cluster) + siem_file_problems(cluster)
-        problems += map(cluster.with_user_spelling, setting_problems)
+        problems += map(cluster.restore_former_keys_in_message, setting_problems)
         problems += _find_skipped_host_problems(cluster, state, deploys)
         problems += crash_test_problems(cluster) if _PROOF in deploys else []
         if _MIGRATION in deploys and not cluster.is_migrating_to_kraft:
@@ -179,22 +181,24 @@ def _validate_run(state: Any) -> None:
             + "\n".join(f"    {line}" for line in problems)
         )
     if _MOVES in deploys:
-        cluster = replace(cluster, lost=_find_lost_hosts(state, cluster.any_host.move.off))
+        cluster = replace(
+            cluster, lost=_find_unreachable_leaving_hosts(state, cluster.any_host.move.off)
+        )
     state.strongbox_cluster = cluster
     state.strongbox_options = RunOptions(
         dry=bool(params.get("dry")),
         json=bool(params.get("json_output")),
-        absent=cluster.absent_hosts,
+        absent=cluster.excluded_down_hosts,
     )
-    if cluster.absent_hosts:
+    if cluster.excluded_down_hosts:
         state.limit_hosts = [
             item
             for item in state.inventory
-            if item.name not in cluster.absent_hosts and state.is_host_in_limit(item)
+            if item.name not in cluster.excluded_down_hosts and state.is_host_in_limit(item)
         ]
 
 
-def _find_lost_hosts(state: Any, leaving: Sequence[str]) -> frozenset[str]:
+def _find_unreachable_leaving_hosts(state: Any, leaving: Sequence[str]) -> frozenset[str]:
     """Return the hosts in `leaving` that are unreachable. They can be removed from the cluster
     anyway.
     """
@@ -233,7 +237,7 @@ def _find_skipped_host_problems(cluster: Cluster, state: Any, deploys: Sequence[
     problems = [
         f"{setting} is for deploys/{deploy}.py only: other deploys need all hosts"
         for setting, deploy in _MAY_LEAVE_OUT.items()
-        if cluster.named_hosts_by_setting[setting] and {*deploys} != {deploy}
+        if cluster.hosts_named_by_run_settings[setting] and {*deploys} != {deploy}
     ]
     if _ROTATION in deploys and state.limit_hosts is not None:
         problems.append(
@@ -243,7 +247,7 @@ def _find_skipped_host_problems(cluster: Cluster, state: Any, deploys: Sequence[
     return problems
 
 
-def host_key_problems(inventory: Any) -> list[str]:
+def find_lax_host_key_checking(inventory: Any) -> list[str]:
     """Return problems that name the SSH hosts without strict host key checking.
 
     pyinfra's default trusts the first key that it sees, and overrides ``~/.ssh/config``.

@@ -28,7 +28,7 @@ def remove_passphrase_from_env(cluster: Cluster) -> None:
     """
     sources = {node.tls.passphrase_source.variable for node in cluster.nodes.values()}
     for variable in {passphrase.DEFAULT_VARIABLE, *sources} - {""}:
-        passphrase.capture_passphrase_variable(variable)
+        passphrase.pop_passphrase_from_environ(variable)
 
 
 def exit_forked_process(code: object) -> NoReturn:

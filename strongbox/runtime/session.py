@@ -10,27 +10,27 @@ from pyinfra import inventory, logger, state
 from strongbox.engine import session
 from strongbox.engine.operations import once_per_run
 from strongbox.inventory.cluster import Cluster
-from strongbox.inventory.loader import find_dropped_properties
+from strongbox.inventory.loader import find_overridden_property_dicts
 from strongbox.wiring.adoption import with_adoption_phase
 from strongbox.wiring.migration import refuse_zookeeper_removal, with_migration_phase
 
 
 def begin_deploy() -> Cluster:
     """Lock the current host for this run, and return the cluster that the inventory declares."""
-    session.begin_run()
-    once_per_run("dropped properties", _warn_of_dropped_properties)
-    declared = get_current_cluster()
+    session.connect_and_lock_hosts()
+    once_per_run("dropped properties", _warn_of_overridden_config_dicts)
+    declared = get_cluster_in_current_phase()
     if declared.controllers and not declared.has_zookeeper:
         once_per_run("still needs ZooKeeper", lambda: refuse_zookeeper_removal(declared))
     return declared
 
 
-def _warn_of_dropped_properties() -> None:
-    for line in find_dropped_properties(inventory):
+def _warn_of_overridden_config_dicts() -> None:
+    for line in find_overridden_property_dicts(inventory):
         logger.warning(line)
 
 
-def get_current_cluster(without: Collection[str] = ()) -> Cluster:
+def get_cluster_in_current_phase(without: Collection[str] = ()) -> Cluster:
     """Return the declared cluster, with the phase of any KRaft migration or takeover read from the
     hosts.
 

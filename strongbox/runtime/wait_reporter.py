@@ -33,7 +33,7 @@ class WaitTracker(BaseStateCallback):
         self.calls: list[ActiveWait] = []
         self.reported: dict[ActiveWait, float] = {}
 
-    def patch_host_methods(self) -> None:
+    def instrument_pyinfra_host_calls(self) -> None:
         """Record the time that hosts take to connect, and to answer outside of steps."""
         for method, condition in (
             ("connect", "the SSH connection"),
@@ -106,7 +106,7 @@ def format_waits(waits: Iterable[ActiveWait]) -> list[str]:
     for wait in waits:
         by_condition.setdefault(wait.condition, []).append(wait)
     return [
-        output_format.format_wait(
+        output_format.format_waiting_message(
             [wait.host for wait in group],
             condition,
             time.monotonic() - min(it.began for it in group),

@@ -106,7 +106,7 @@ def load_role_templates(folder: Path) -> Environment:
     )
 
 
-def unmounted_error_command(unit: str) -> str:
+def fail_as_unmounted_command(unit: str) -> str:
     """Return shell that fails with advice because a volume that the unit needs is not mounted."""
     return (
         f'echo "$(uname -n): {unit} is not started, as a volume it needs is not mounted: '
@@ -177,24 +177,25 @@ class JavaServiceHost(ABC):
         return self.folders(self.common.base_dir)
 
     @property
-    def written(self) -> Sequence[str]:
+    def writable_folders(self) -> Sequence[str]:
         """The folders that the service writes to."""
         return self.layout.data, self.layout.logs, self.layout.tmp
 
     @property
     @abstractmethod
-    def store_files(self) -> Sequence[str]:
+    def keystore_and_truststore_files(self) -> Sequence[str]:
         """The keystore and truststore files that the process must reload when they change, sorted
         by name.
         """
 
 
-def stores_digest_command(host: JavaServiceHost) -> str:
-    """Return a shell command that prints one SHA-256 over `JavaServiceHost.store_files`.
+def keystores_digest_command(host: JavaServiceHost) -> str:
+    """Return a shell command that prints one SHA-256 over
+    `JavaServiceHost.keystore_and_truststore_files`.
 
     A missing file changes the digest.
     """
-    return f"sha256sum {' '.join(host.store_files)} 2>&1 | sha256sum | cut -c1-64"
+    return f"sha256sum {' '.join(host.keystore_and_truststore_files)} 2>&1 | sha256sum | cut -c1-64"
 
 
 @dataclass(frozen=True)
@@ -222,7 +223,9 @@ class ServiceFileRenderer:
             for name in names
         ]
 
-    def render_with_unit(self, *files: ManagedFile) -> tuple[list[ManagedFile], dict[str, str]]:
+    def render_unit_and_startup_digests(
+        self, *files: ManagedFile
+    ) -> tuple[list[ManagedFile], dict[str, str]]:
         """Return the files with the service's unit added, and the digests that a current process
         has recorded.
 
@@ -243,7 +246,7 @@ class ServiceFileRenderer:
             f"/bin/sh -c 'umask 077; {{ echo {loaded}; "
             f"sha256sum {' '.join([*(file.path for file in files), path])}; }} "
             f'| sha256sum | sed "s/ .*//; s/^/config /" >{recorded}; '
-            f'echo "{STORES} $({stores_digest_command(self.host)})" >>{recorded}\''
+            f'echo "{STORES} $({keystores_digest_command(self.host)})" >>{recorded}\''
         )
         # systemd would take $( for one of its own variables.
         unit = self.render_template(f"{name}.service", record=record.replace("$", "$$"))

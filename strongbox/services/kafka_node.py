@@ -13,7 +13,11 @@ from typing import Any
 
 from strongbox.engine import bundler
 from strongbox.protocol.bootstrap import BROKER_PRINCIPAL as BROKER_PRINCIPAL
-from strongbox.services.java_service import JavaServiceHost, StoreFilePaths, unmounted_error_command
+from strongbox.services.java_service import (
+    JavaServiceHost,
+    StoreFilePaths,
+    fail_as_unmounted_command,
+)
 
 PROVIDER = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
 TLS13 = ("TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256")
@@ -36,7 +40,7 @@ def password_reference(store: StoreFilePaths) -> str:
     return f"${{dir:{path.parent}:{path.name}}}"
 
 
-def store_credentials(store: StoreFilePaths | None) -> dict[str, str]:
+def keystore_credential_paths(store: StoreFilePaths | None) -> dict[str, str]:
     """Return the keystore, truststore and password paths with which a host's programs connect to
     servers.
 
@@ -81,7 +85,7 @@ class ZookeeperAccess:
         question = json.dumps({
             "servers": sorted(self.servers),
             "chroot": self.chroot,
-            **store_credentials(self.store),
+            **keystore_credential_paths(self.store),
         })  # fmt: skip
         return bundler.bundled_program_command(_ASK_ZOOKEEPER, _ASK_S, question, step)
 
@@ -141,7 +145,7 @@ class QuorumAccess:
             "listeners": [*self.listeners.items()],
             "brokers": {str(node): server for node, server in self.brokers.items()},
             "servers": sorted(self.servers, key=lambda server: (server != self.own, server)),
-            **store_credentials(self.store if self.tls else None),
+            **keystore_credential_paths(self.store if self.tls else None),
         }
 
     def admin_command(self, step: str) -> str:
@@ -186,7 +190,7 @@ class QuorumAccess:
         mounts = host.guard.mounts if host.guard else ()
         mounted = " && ".join(f"mountpoint -q {mount}" for mount in mounts) or "true"
         return (
-            f"{mounted} || {{ {unmounted_error_command(user)}; }}; "
+            f"{mounted} || {{ {fail_as_unmounted_command(user)}; }}; "
             f"cd {folder} && umask 077 && id=$({cluster}) && "
             f'{as_user} format --ignore-formatted --cluster-id="$id" -c {properties} {kind}'
         )

@@ -91,14 +91,14 @@ def find_hybrid_lockouts(peers: Mapping[str, KeyExchangePeer]) -> list[str]:
     listeners = HybridListeners.from_peers(peers.values())
     hosts: dict[str, list[str]] = {}
     for name, peer in sorted(peers.items()):
-        for problem in find_peer_lockouts(peer, listeners):
+        for problem in find_host_lockout_reasons(peer, listeners):
             hosts.setdefault(problem, []).append(name)
     return [f"{', '.join(names)}: {problem}" for problem, names in hosts.items()]
 
 
-def find_peer_lockouts(peer: KeyExchangePeer, listeners: HybridListeners) -> Iterator[str]:
+def find_host_lockout_reasons(peer: KeyExchangePeer, listeners: HybridListeners) -> Iterator[str]:
     """Yield the reasons why hybrid-only listeners would lock this host out."""
-    if lacking := _describe_classical_tools(peer) if listeners.declared else "":
+    if lacking := _describe_tools_without_hybrid(peer) if listeners.declared else "":
         yield (
             f"{lacking} no hybrid key exchange, so health checks and verify.py could not connect "
             f"from there with {_format_setting_keys(listeners.declared)} = 'hybrid': use Debian "
@@ -106,7 +106,7 @@ def find_peer_lockouts(peer: KeyExchangePeer, listeners: HybridListeners) -> Ite
             f"neither), or set 'any'; {_HELP}"
         )
         return  # no other Java would help on this system
-    java = _describe_classical_java(peer)
+    java = _describe_java_without_hybrid(peer)
     needed = _format_setting_keys(listeners.declared, [*peer.hybrid, *peer.uses])
     # A process that a listener already locks out can only gain from a restart. One that the run
     # leaves alone would lose the peers that are still open.
@@ -143,7 +143,7 @@ def _format_setting_keys(listeners: Mapping[str, str], among: Collection[str] | 
     return " and ".join(key for name, key in listeners.items() if among is None or name in among)
 
 
-def _describe_classical_tools(peer: KeyExchangePeer) -> str:
+def _describe_tools_without_hybrid(peer: KeyExchangePeer) -> str:
     if peer.clients is None:
         return ""
     tools = {"python3": peer.clients.python, "openssl": peer.clients.openssl}
@@ -151,7 +151,7 @@ def _describe_classical_tools(peer: KeyExchangePeer) -> str:
     return f"{' and '.join(names)} {'has' if len(names) == 1 else 'have'}" if names else ""
 
 
-def _describe_classical_java(peer: KeyExchangePeer) -> str:
+def _describe_java_without_hybrid(peer: KeyExchangePeer) -> str:
     if peer.clients is None or peer.clients.java or peer.installs:
         return ""
     if peer.clients.java is None:

@@ -18,14 +18,14 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat.arguments import accepts_former_args
-from strongbox.engine.fact_cache import HostQuery, get_cached, query_uncached
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, query_uncached
 from strongbox.engine.operations import (
     Commands,
     barrier,
-    ensure_paths,
-    is_in_limit,
+    ensure_files_and_folders,
+    is_host_in_limit,
     once_per_run,
-    read_confirmed,
+    read_cached_or_recheck,
     report_change,
     require_fact,
 )
@@ -34,19 +34,23 @@ from strongbox.engine.plan import (
     ManagedFile,
     ProcedurePhase,
     StartAction,
-    empty_volumes_message,
+    empty_volumes_error_message,
 )
-from strongbox.engine.wait_status import waiting_for
-from strongbox.services.java_service import RENEWED, JavaServiceHost, stores_digest_command
+from strongbox.engine.wait_status import track_wait_status
+from strongbox.services.java_service import RENEWED, JavaServiceHost, keystores_digest_command
 from strongbox.services.restart_batches import ReplicaPlacement
-from strongbox.services.restart_order import TurnCandidate, choose_next_servers, predict_turns
+from strongbox.services.restart_order import (
+    TurnCandidate,
+    choose_next_servers_to_restart,
+    predict_restart_sequence,
+)
 from strongbox.services.restart_rounds import BatchSchedule
 from strongbox.services.systemd import (
     ServiceState,
-    record_stores_command,
-    reload_command,
+    daemon_reload_command,
+    record_loaded_keystores_command,
     start_unit_commands,
-    wait_for_reload_command,
+    wait_for_keystore_reload_command,
 )
 
 T = TypeVar("T")
@@ -73,7 +77,7 @@ def loop_with_barriers(turns: Iterable[T], reached: Callable[[T], str]) -> Itera
         barrier(name=f"wait for all hosts: {reached(turn)}", label=reached(turn))
 
 
-def poll_until_clear(
+def poll_until_no_problem(
     problem: Callable[[], Why],
     patience_s: float | None = None,
     condition: str = "the other nodes to be in sync",
@@ -86,7 +90,7 @@ def poll_until_clear(
     :param condition: what the run is waiting for, as shown to the operator.
     """
     deadline = time.monotonic() + (SETTLES_S if patience_s is None else patience_s)
-    with waiting_for(condition):
+    with track_wait_status(condition):
         while (why := problem()) and time.monotonic() < deadline:
             gevent.sleep(1)
     return why
@@ -158,18 +162,20 @@ class ServiceLifecycle(Generic[Node, Seen]):
     batching: BatchRestartHooks[Node] | None = None
 
     @accepts_former_args(**_HOSTS, broker="name", member="name")
-    def observe(self, name: str, hosts: Mapping[str, Node], now: bool = False) -> Seen:
+    def observe_host_state(self, name: str, hosts: Mapping[str, Node], now: bool = False) -> Seen:
         """Return the service's state on the named host, from the cache unless *now* is set."""
-        fetch = query_uncached if now else get_cached
+        fetch = query_uncached if now else get_cached_or_query
         return require_fact(
             fetch(self.question(hosts[name]), name), f"{self.title}'s state on {name}"
         )
 
-    def observe_confirmed(self, node: Node, due: Callable[[Seen], bool]) -> Seen:
+    def observe_fresh_if_change_due(self, node: Node, due: Callable[[Seen], bool]) -> Seen:
         """Return the service's state on the current host, read again if the cached one calls for a
         change.
         """
-        return read_confirmed(self.question(node), f"{self.title}'s state on {host.name}", due)
+        return read_cached_or_recheck(
+            self.question(node), f"{self.title}'s state on {host.name}", due
+        )
 
     def needs_restart(self, seen: Seen, node: Node) -> bool:
         """Return whether the service is running with a configuration other than the
@@ -177,13 +183,13 @@ class ServiceLifecycle(Generic[Node, Seen]):
         """
         return seen.running and seen.configuration != self.started_with(node)
 
-    def needs_restart_for_stores(self, seen: Seen, node: Node) -> bool:
+    def needs_restart_to_load_keystores(self, seen: Seen, node: Node) -> bool:
         """Return whether a service that normally reloads its stores would need a restart for new
         ones.
 
         That is so if an earlier release started it, or its listeners differ from the declared ones.
         """
-        renews = RENEWED in seen.started_with and seen.has_current_stores
+        renews = RENEWED in seen.started_with and seen.has_current_keystores
         return self.renews and self.needs_restart(seen, node) and not renews
 
     @accepts_former_args(**_HOSTS)
@@ -193,7 +199,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
         :raises OperationError: if the other nodes still cannot do without it after 30 seconds.
         """
         condition = f"the other nodes to be in sync before {self.title} is stopped"
-        if why := poll_until_clear(lambda: self.refuses(name, hosts), condition=condition):
+        if why := poll_until_no_problem(lambda: self.refuses(name, hosts), condition=condition):
             raise OperationError(str(why))
 
     def start_and_wait(self, node: Node, verb: str) -> Commands:
@@ -218,10 +224,10 @@ class ServiceLifecycle(Generic[Node, Seen]):
         """
         if host.name in hosts:
             # All hosts read their own state in parallel; then one of them collects the results.
-            self.observe(host.name, hosts)
+            self.observe_host_state(host.name, hosts)
         states = once_per_run(
             f"{self.title} everywhere",
-            lambda: {name: self.observe(name, hosts) for name in sorted(hosts)},
+            lambda: {name: self.observe_host_state(name, hosts) for name in sorted(hosts)},
         )
         return {
             name: replace(item, has_data=item.has_data or closed(name))
@@ -230,7 +236,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
     def list_nearly_full_volumes(self, name: str, hosts: Mapping[str, Node]) -> list[str]:
         """Return a line for each nearly full data volume of a host."""
-        full = self.observe(name, hosts).full
+        full = self.observe_host_state(name, hosts).full
         about = self.fills(name, hosts) if full else ""
         return [f"{mount} is {used}% full{about}" for mount, used in full.items()]
 
@@ -241,10 +247,10 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
     def configure(self, node: Node) -> None:
         """Write the service's configuration and unit on one host, without restarting it."""
-        ensure_paths(
+        ensure_files_and_folders(
             name=f"{self.title}: configuration and unit",
             wanted=self.wanted(node),
-            after=[reload_command(node.layout.service)],
+            after=[daemon_reload_command(node.layout.service)],
         )
 
     def start_stopped(
@@ -264,7 +270,9 @@ class ServiceLifecycle(Generic[Node, Seen]):
         servers = [
             TurnCandidate(name, starts=True, waits=name in later, due=False) for name in hosts
         ]
-        for names in loop_with_barriers(predict_turns(servers), lambda _: f"{self.title} is ready"):
+        for names in loop_with_barriers(
+            predict_restart_sequence(servers), lambda _: f"{self.title} is ready"
+        ):
             what = self.without_data if names[0] in later else "stopped nodes"
             if host.name in names:
                 ensure_service_started(
@@ -296,10 +304,10 @@ class ServiceLifecycle(Generic[Node, Seen]):
         states = self.observe_all(hosts)
         outdated = [
             name
-            for name in filter(is_in_limit, hosts)
+            for name in filter(is_host_in_limit, hosts)
             if self.needs_restart(states[name], hosts[name]) or states[name].under_way
         ]
-        rounds = self.get_batches(hosts, outdated, "restart")
+        rounds = self.get_restart_batch_schedule(hosts, outdated, "restart")
         turns = rounds.steps if rounds else range(len(outdated))
         for turn in loop_with_barriers(turns, lambda _: f"{self.title} is ready"):
             if host.name in outdated and rounds:
@@ -321,7 +329,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
                 )
         self.reload_certificates(hosts, stores_due, differs)
 
-    def get_batches(
+    def get_restart_batch_schedule(
         self, hosts: Mapping[str, Node], of: Collection[str], work: str
     ) -> BatchSchedule | None:
         """Return the batches for these hosts, or None if they take their turns one at a time.
@@ -360,7 +368,9 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
         def refuses(batch: Sequence[str]) -> str:
             condition = f"the other nodes to be in sync before {self.title} is stopped"
-            return poll_until_clear(lambda: batching.refuses(batch, hosts), condition=condition)
+            return poll_until_no_problem(
+                lambda: batching.refuses(batch, hosts), condition=condition
+            )
 
         rounds = BatchSchedule(
             servers, most, placement, partial(batching.placement, hosts), refuses
@@ -369,18 +379,22 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
     def restart_order(self, hosts: Mapping[str, Node], of: Collection[str]) -> list[str]:
         """Return the hosts *of* in the order of their turns, as far as that is known now."""
-        return [self.host_for_turn(hosts, of, turn) for turn in range(len(of))]
+        return [self.host_at_restart_position(hosts, of, turn) for turn in range(len(of))]
 
-    def host_for_turn(self, hosts: Mapping[str, Node], of: Collection[str], turn: int) -> str:
+    def host_at_restart_position(
+        self, hosts: Mapping[str, Node], of: Collection[str], turn: int
+    ) -> str:
         """Return which of the hosts *of* has this turn. Every host that asks gets the same result.
 
         It is computed once for the plan and again during execution, as the leader may have moved.
         """
 
         def choose_host() -> str:
-            remaining = {*of} - {self.host_for_turn(hosts, of, before) for before in range(turn)}
+            remaining = {*of} - {
+                self.host_at_restart_position(hosts, of, before) for before in range(turn)
+            }
             states = {
-                name: self.observe(name, hosts)
+                name: self.observe_host_state(name, hosts)
                 if status.under_way and name in remaining
                 else status
                 for name, status in self.observe_all(hosts).items()
@@ -389,7 +403,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
                 name for name, status in states.items() if status.running and not status.silent
             }
             leader = self.leader(hosts) if len(remaining) > 1 else None
-            (name,) = choose_next_servers(
+            (name,) = choose_next_servers_to_restart(
                 TurnCandidate(name, serves=name in serving, leads=name == leader)
                 for name in remaining
             )
@@ -414,15 +428,15 @@ class ServiceLifecycle(Generic[Node, Seen]):
         turns = together if self.renews else [[name] for name in self.restart_order(hosts, hosts)]
         for names in loop_with_barriers(turns, lambda names: f"{self.title} on {', '.join(names)}"):
             if host.name in names:
-                self.reload_on_current_host(hosts, stores_due, differs)
+                self.reload_certs_on_current_host(hosts, stores_due, differs)
 
     @accepts_former_args("self", "hosts", "stores_due", "differs", "comes_again", **_HOSTS)
-    def reload_on_current_host(
+    def reload_certs_on_current_host(
         self, hosts: Mapping[str, Node], stores_due: OfHost, differs: Differs = lambda *_: ""
     ) -> None:
         """Have the service on the current host load the keystores and truststores on disk."""
         if host.name in hosts:
-            ensure_stores_loaded(
+            ensure_keystores_loaded(
                 name=f"{self.title}: load new certificates",
                 service=self,
                 hosts=hosts,
@@ -436,7 +450,9 @@ class ServiceLifecycle(Generic[Node, Seen]):
         each other.
         """
         if host.name in hosts:
-            restart_unchecked(name=f"{self.title}: restart", service=self, node=hosts[host.name])
+            restart_without_health_check(
+                name=f"{self.title}: restart", service=self, node=hosts[host.name]
+            )
         barrier(name=f"wait for all hosts: {self.title} is ready", label=f"{self.title} is ready")
 
 
@@ -466,7 +482,7 @@ def ensure_service_started(
     def choose_action(seen: Seen) -> StartAction:
         return service.to_start(seen, service.needs_restart(seen, node))
 
-    seen = service.observe_confirmed(
+    seen = service.observe_fresh_if_change_due(
         node, lambda seen: choose_action(seen) is not StartAction.NOTHING
     )
     step = choose_action(seen)
@@ -479,7 +495,7 @@ def ensure_service_started(
     report_change(step.value.format(service.title))
     if state.is_executing and not seen.running:
         if was_closed and not seen.has_data:
-            raise OperationError(empty_volumes_message(host.name))
+            raise OperationError(empty_volumes_error_message(host.name))
         if not seen.has_data:
             yield from service.prepare(hosts, after_others)
         if why := service.overfills(host.name, hosts):
@@ -502,7 +518,7 @@ def restart_if_outdated(
     + of: the hosts that are outdated, or may become so; only one of them has this turn
     + turn: how many of them have had their turn
     """
-    if of and service.host_for_turn(hosts, of, turn) != host.name:
+    if of and service.host_at_restart_position(hosts, of, turn) != host.name:
         host.noop("another host restarts in this step")
         return
     yield from _restart_commands(
@@ -538,7 +554,7 @@ def _restart_commands(
     has_turn: bool,
 ) -> Commands:
     node = hosts[host.name]
-    seen = service.observe_confirmed(node, lambda seen: service.needs_restart(seen, node))
+    seen = service.observe_fresh_if_change_due(node, lambda seen: service.needs_restart(seen, node))
     if not service.needs_restart(seen, node):
         # A service in a crash loop may have crashed again since it was left for its turn. One that
         # was stopped on purpose meanwhile stays down.
@@ -561,7 +577,7 @@ def _restart_commands(
 
 
 @operation()
-def restart_unchecked(service: ServiceLifecycle[Node, Seen], node: Node) -> Commands:
+def restart_without_health_check(service: ServiceLifecycle[Node, Seen], node: Node) -> Commands:
     """Restart this host's service without a health check. For when the nodes no longer trust each
     other.
     """
@@ -571,7 +587,7 @@ def restart_unchecked(service: ServiceLifecycle[Node, Seen], node: Node) -> Comm
 
 @accepts_former_args("service", "hosts", "stores_change", "differs", "comes_again", **_HOSTS)
 @operation()
-def ensure_stores_loaded(
+def ensure_keystores_loaded(
     service: ServiceLifecycle[Node, Seen],
     hosts: Mapping[str, Node],
     stores_change: bool,
@@ -585,8 +601,8 @@ def ensure_stores_loaded(
     + stores_change: this run writes new stores on this host
     """
     node = hosts[host.name]
-    seen = service.observe_confirmed(node, lambda seen: not seen.has_current_stores)
-    due = not seen.has_current_stores
+    seen = service.observe_fresh_if_change_due(node, lambda seen: not seen.has_current_keystores)
+    due = not seen.has_current_keystores
     if not state.is_executing:
         # A restart, which comes before this step, loads them too.
         due = (due or stores_change) and not service.needs_restart(seen, node)
@@ -599,17 +615,17 @@ def ensure_stores_loaded(
             host.noop(f"{service.title} uses the certificates on disk")
         return
     report_change(f"wait until {service.title} has loaded the new certificates")
-    unit, digest = node.layout.service, stores_digest_command(node)
+    unit, digest = node.layout.service, keystores_digest_command(node)
     # A service that is still starting loads them by itself; a restart would make it begin again.
     patience_s = node.settings.start_timeout_s if seen.silent else RELOAD_TIMEOUT_S
     if service.renews:
-        yield wait_for_reload_command(unit, digest, patience_s)
+        yield wait_for_keystore_reload_command(unit, digest, patience_s)
         if seen.silent:
             _begin, wait = service.start_and_wait(node, "start")
             yield wait
         return
     yield StringCommand(":")  # planning stops here; the rest runs only during execution
-    with waiting_for(f"{unit} to load the new certificates"):
+    with track_wait_status(f"{unit} to load the new certificates"):
         why = differs(host.name, patience_s)
     if why:
         service.require_safe_to_stop(host.name, hosts)
@@ -619,15 +635,15 @@ def ensure_stores_loaded(
         why = differs(host.name, RELOAD_TIMEOUT_S)
     if why:
         # Its start recorded that it uses the stores. Clear that, so that the next run checks again.
-        yield record_stores_command(unit, ":")
+        yield record_loaded_keystores_command(unit, ":")
         raise OperationError(
             f"{host.name}: {why}, even after a restart: check the logs in {node.layout.logs} and "
             "whether another process has that port (ss -ltnp), then run again"
         )
-    yield record_stores_command(unit, digest)
+    yield record_loaded_keystores_command(unit, digest)
 
 
-def decide_next_phase(find: Callable[[], Next | str]) -> Next:
+def decide_next_migration_phase(find: Callable[[], Next | str]) -> Next:
     """Return the phase of a migration or takeover that this run will reach, the same for every
     host.
 
@@ -646,14 +662,14 @@ def decide_next_phase(find: Callable[[], Next | str]) -> Next:
 
 
 @operation()
-def wait_for_phase(problem: Callable[[], str], timeout_s: float) -> Commands:
+def wait_until_migration_phase_done(problem: Callable[[], str], timeout_s: float) -> Commands:
     """Wait until the current phase of the cluster's migration is complete.
 
     + problem: returns what is still missing, or an empty string
     + timeout_s: how long to wait
     """
     if state.is_executing and (
-        why := poll_until_clear(problem, timeout_s, "the phase to be complete")
+        why := poll_until_no_problem(problem, timeout_s, "the phase to be complete")
     ):
         raise OperationError(f"{why}. Run again, or roll back: --data migrate_rollback=True")
     host.noop("the phase is complete")

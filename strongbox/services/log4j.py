@@ -71,7 +71,7 @@ class RedactedLogConfig:
         return f"log4j.logger.{name}={to}{alone}"
 
     @staticmethod
-    def levels(config: Mapping[str, str]) -> dict[str, str]:
+    def parse_logger_levels(config: Mapping[str, str]) -> dict[str, str]:
         """Return the level of each logger in a log4j.properties, by name; ``root`` is the root
         logger.
         """
@@ -92,7 +92,7 @@ class RedactedLogConfig:
             ".MaxBackupIndex": self.files,
             ".layout": "strongbox.RedactingLayout",
             ".layout.ConversionPattern": pattern,
-            ".layout.Record": self._startup_record_path,
+            ".layout.Record": self._startup_digest_file,
             ".layout.RecordAs": f"appender-{name}",
         })  # fmt: skip
 
@@ -106,7 +106,7 @@ class RedactedLogConfig:
         })  # fmt: skip
 
     @property
-    def _startup_record_path(self) -> str:
+    def _startup_digest_file(self) -> str:
         return f"/run/strongbox-{self.unit}/started-with"
 
     def _render_appender(self, name: str, options: Mapping[str, object]) -> str:
@@ -136,7 +136,7 @@ class RedactedLog4j2Config(RedactedLogConfig):
 
     @override
     @staticmethod
-    def levels(config: Mapping[str, str]) -> dict[str, str]:
+    def parse_logger_levels(config: Mapping[str, str]) -> dict[str, str]:
         named = {key.removesuffix(".name"): name for key, name in config.items()
                  if re.fullmatch(r"logger\.[^.]+\.name", key)}  # fmt: skip
         own = {name: config[f"{key}.level"] for key, name in named.items()}
@@ -151,7 +151,7 @@ class RedactedLog4j2Config(RedactedLogConfig):
             ".size": f"{self.file_mib}MB",
             ".files": self.files,
             ".pattern": pattern,
-            ".record": self._startup_record_path,
+            ".record": self._startup_digest_file,
             ".recordAs": f"appender-{name}",
         })  # fmt: skip
 

@@ -29,7 +29,7 @@ class ReplicaPlacement:
     racks: Mapping[str, str] = field(default_factory=dict)
     leader: str | None = None
 
-    def is_independent(self, batch: Collection[str]) -> bool:
+    def share_no_partitions(self, batch: Collection[str]) -> bool:
         """Whether no two of these hosts are neighbours."""
         return all(self.neighbours[name].isdisjoint(batch) for name in batch)
 

@@ -12,8 +12,9 @@ No other module decides that. Among the servers of one service:
 Whether the cluster can do without the next server is up to its role: a health check runs right
 before the server is stopped, and ends the run if it fails.
 
-A run is planned as a whole before it changes anything, and `predict_turns` predicts the order then.
-During execution, restarts call `choose_next_servers` again, as the leader may have moved.
+A run is planned as a whole before it changes anything, and `predict_restart_sequence` predicts the
+order then. During execution, restarts call `choose_next_servers_to_restart` again, as the leader
+may have moved.
 
 Brokers may take their turns in batches (`plan_restart_batches`). Rules 3 to 5 then order the
 batches, and `batches` decides which hosts may share one.
@@ -51,11 +52,11 @@ class TurnCandidate(Generic[Name]):
     leads: bool = False
 
 
-def choose_next_servers(servers: Iterable[TurnCandidate[Name]]) -> list[Name]:
+def choose_next_servers_to_restart(servers: Iterable[TurnCandidate[Name]]) -> list[Name]:
     """Return the names of the servers whose turn is next: several only for a start, and none at the
     end.
     """
-    servers = sorted(servers, key=_turn_sort_key)
+    servers = sorted(servers, key=_restart_order_sort_key)
     if starting := [server for server in servers if server.starts]:
         return [server.name for server in starting if not server.waits] or [
             server.name for server in starting
@@ -63,15 +64,15 @@ def choose_next_servers(servers: Iterable[TurnCandidate[Name]]) -> list[Name]:
     return [server.name for server in servers if server.due][:1]
 
 
-def _turn_sort_key(server: TurnCandidate[Name]) -> tuple[bool, bool, bool, Name]:
+def _restart_order_sort_key(server: TurnCandidate[Name]) -> tuple[bool, bool, bool, Name]:
     # A leader that does not serve has lost its leadership, or is about to.
     return (not server.begun, server.serves, server.serves and server.leads, server.name)
 
 
-def predict_turns(servers: Iterable[TurnCandidate[Name]]) -> Sequence[list[Name]]:
+def predict_restart_sequence(servers: Iterable[TurnCandidate[Name]]) -> Sequence[list[Name]]:
     """Return the servers of each coming turn, assuming that nothing else changes meanwhile."""
     turns, servers = [], list(servers)
-    while names := choose_next_servers(servers):
+    while names := choose_next_servers_to_restart(servers):
         turns.append(names)
         servers = [
             _mark_turn_done(server) if server.name in names else server for server in servers
@@ -95,13 +96,14 @@ def plan_restart_batches(
     return [
         batch
         for _, alike in groupby(
-            sorted(due, key=_turn_sort_key), key=lambda it: _turn_sort_key(it)[:-1]
+            sorted(due, key=_restart_order_sort_key),
+            key=lambda it: _restart_order_sort_key(it)[:-1],
         )
         for batch in divide_into_batches((it.name for it in alike), placement, most)
     ]
 
 
-def revise_batches(
+def replan_batches_if_stale(
     batches: list[list[str]],
     servers: Iterable[TurnCandidate[str]],
     placement: ReplicaPlacement,
@@ -110,7 +112,7 @@ def revise_batches(
     """Return the remaining batches: unchanged if the first is still right, else planned again."""
     remaining = {name for batch in batches for name in batch}
     is_leader_early = placement.leader in batches[0] and len(remaining) > 1
-    if placement.is_independent(batches[0]) and not is_leader_early:
+    if placement.share_no_partitions(batches[0]) and not is_leader_early:
         return batches
     return plan_restart_batches(
         (server for server in servers if server.name in remaining), placement, most

@@ -15,7 +15,11 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.operator_io.text import abbreviate
 from strongbox.services.restart_batches import ReplicaPlacement
-from strongbox.services.restart_order import TurnCandidate, plan_restart_batches, revise_batches
+from strongbox.services.restart_order import (
+    TurnCandidate,
+    plan_restart_batches,
+    replan_batches_if_stale,
+)
 
 SPARE_STEPS = 2
 
@@ -86,7 +90,7 @@ class BatchSchedule:
             )
         # If the placement is unknown, keep the plan: the health check then refuses the batch.
         if placement := self._look():
-            self._left = revise_batches(self._left, self._servers, placement, self._most)
+            self._left = replan_batches_if_stale(self._left, self._servers, placement, self._most)
         batch, *self._left = self._left
         return batch
 

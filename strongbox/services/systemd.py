@@ -8,14 +8,14 @@ from strongbox.engine.operations import Commands
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.services.host.service_state import RENEWED, STORES
 from strongbox.services.host.service_state import ServiceState as ServiceState  # re-exported
-from strongbox.services.java_service import unmounted_error_command
+from strongbox.services.java_service import fail_as_unmounted_command
 
 #: Shell for the seconds since boot, a clock that cannot be set.
 UPTIME = "$(cut -d . -f 1 /proc/uptime)"
 _READ_CLOCK = "IFS=. read -r now _ </proc/uptime"  # the same, without a process
 
 
-def wait_for_reload_command(unit: str, digest: str, timeout_s: float) -> StringCommand:
+def wait_for_keystore_reload_command(unit: str, digest: str, timeout_s: float) -> StringCommand:
     """Return a command that waits until the process reports that it uses the stores on disk.
 
     The command fails if the process reports that it refused them, or after the timeout.
@@ -37,7 +37,7 @@ def wait_for_reload_command(unit: str, digest: str, timeout_s: float) -> StringC
     )
 
 
-def record_stores_command(unit: str, digest: str) -> StringCommand:
+def record_loaded_keystores_command(unit: str, digest: str) -> StringCommand:
     """Return a command that records that the running process uses the stores now on disk.
 
     It writes as the service's user, who has the unit's name and owns the folder.
@@ -84,7 +84,7 @@ _FAILED_S = 3  # between two queries to systemd, which take CPU time from the st
 HELPER_START_TIMEOUT_S = 120
 
 
-def reload_command(unit: str) -> str:
+def daemon_reload_command(unit: str) -> str:
     """Return a command that makes systemd reread its unit files, if this unit is enabled or active.
 
     Any other unit needs no reload here: the run goes on to `start_unit_commands`, whose ``systemctl
@@ -108,7 +108,7 @@ def start_unit_commands(unit: str, verb: str, ready: str, timeout_s: int, hint: 
     yield StringCommand(
         f"systemctl enable --quiet {unit}.service && systemctl {verb} {unit}.service && "
         f'if [ "$(systemctl show -P ConditionResult {unit}.service)" = no ]; then '
-        f"{unmounted_error_command(unit)}; fi"
+        f"{fail_as_unmounted_command(unit)}; fi"
     )
     script = _WAIT.format(
         clock=_READ_CLOCK,

@@ -111,22 +111,24 @@ class Archive:
         return is_url(self.source)
 
     @property
-    def base(self) -> str:
+    def install_base_dir(self) -> str:
         """The folder under which archives are unpacked on a host."""
         return DIST_DIR
 
     @property
     def directory(self) -> str:
         """The installation folder on a host. It is named after its content, so it never changes."""
-        return f"{self.base}/{self.sha512[:16]}{f'-{ZOOKEEPER}' if self.outdated else ''}"
+        return (
+            f"{self.install_base_dir}/{self.sha512[:16]}{f'-{ZOOKEEPER}' if self.outdated else ''}"
+        )
 
     @property
-    def held(self) -> str:
+    def installed_marker_path(self) -> str:
         """A path that exists once the archive is installed."""
         return f"{self.directory}/{self.holds}"
 
     @property
-    def libs(self) -> str:
+    def libs_directory(self) -> str:
         return f"{self.directory}/libs"
 
     @property
@@ -134,7 +136,7 @@ class Archive:
         """The path of ZooKeeper 3.8.4's jar, which remains if hosts downloaded an unknown archive
         with it.
         """
-        return f"{self.libs}/zookeeper-3.8.4.jar"
+        return f"{self.libs_directory}/zookeeper-3.8.4.jar"
 
     @property
     def unpack_command(self) -> str:
@@ -145,7 +147,7 @@ class Archive:
         )
 
     @property
-    def replace_jars_command(self) -> str:
+    def replace_zookeeper_jars_command(self) -> str:
         """Shell command that replaces the ZooKeeper jars in ``libs`` by
         `Archive.packed_zookeeper_jars`, read from stdin.
         """

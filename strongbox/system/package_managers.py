@@ -33,7 +33,8 @@ done
 class Apt:
     """The package manager of Debian and Ubuntu.
 
-    Its methods return shell commands for root, except `updates`, which runs on the host.
+    Its methods return shell commands for root, except `list_pending_updates`, which runs on the
+    host.
 
     A package is NAME or NAME:ARCHITECTURE, optionally followed by =VERSION or by alternatives
     separated by '|'. The first alternative may be a file's path, which is looked for but cannot be
@@ -94,11 +95,11 @@ if [ -n "$left" ]; then
 fi
 """.replace("APART", _APART.format("$lists"))
 
-    def missing(self, packages: Sequence[str]) -> str:
+    def list_missing_command(self, packages: Sequence[str]) -> str:
         """Return shell that prints ``missing PACKAGE`` for each package that is not installed."""
         return f"set -- {shlex.join(packages)} {self._HAVE}{_PRINT_MISSING}"
 
-    def unknown(self, packages: Sequence[str]) -> str:
+    def list_unavailable_command(self, packages: Sequence[str]) -> str:
         """Return shell that prints ``unknown PACKAGE`` for each package that no repository has.
 
         It also prints ``unfetched WHY`` for a repository that could not be reached.
@@ -133,18 +134,18 @@ fi
         """
         return f"dpkg --purge {shlex.quote(package)}"
 
-    def fetch_updates(self) -> str:
+    def download_updates_command(self) -> str:
         """Return shell that downloads all updates without installing them."""
         return (
             f"{self._QUIET} && dpkg --configure -a && {self._LISTS} && "
             f"{self._UPGRADE} --download-only upgrade"
         )
 
-    def update(self) -> str:
-        """Return shell that installs the updates that `fetch_updates` has downloaded."""
+    def install_updates_command(self) -> str:
+        """Return shell that installs the updates that `download_updates_command` has downloaded."""
         return f"{self._QUIET} && {self._UPGRADE} upgrade"
 
-    def updates(self, java: str) -> dict[str, object]:
+    def list_pending_updates(self, java: str) -> dict[str, object]:
         """Return the host's pending package updates.
 
         ``packages`` names them, ``java`` says whether the Java launcher's package is among them,
@@ -268,10 +269,10 @@ done
         parts = r"([^:=|]+)(:[^=|]+)?(=[^|]+)?"
         return shlex.join(re.sub(parts, convert, package) for package in packages)
 
-    def missing(self, packages: Sequence[str]) -> str:
+    def list_missing_command(self, packages: Sequence[str]) -> str:
         return f"set -- {shlex.join(packages)} {self._HAVE}{_PRINT_MISSING}"
 
-    def unknown(self, packages: Sequence[str]) -> str:
+    def list_unavailable_command(self, packages: Sequence[str]) -> str:
         return f"set -- {self._to_dnf_notation(packages)} {self._SAID}{self._UNKNOWN}"
 
     def install(self, packages: Sequence[str]) -> str:
@@ -287,7 +288,7 @@ done
     def remove(self, package: str) -> str:
         return f"dnf -y --setopt=exit_on_lock=1 remove {shlex.quote(package)}"
 
-    def fetch_updates(self) -> str:
+    def download_updates_command(self) -> str:
         """Return shell that downloads all updates, after removing the duplicates that a killed
         update left.
         """
@@ -296,11 +297,11 @@ done
             f"{self._DNF} --refresh {self._upgrade_arguments} -y --downloadonly"
         )
 
-    def update(self) -> str:
+    def install_updates_command(self) -> str:
         return f"{self._DNF} --cacheonly {self._upgrade_arguments} -y"
 
-    def updates(self, java: str) -> dict[str, object]:
-        """Return the host's pending package updates, as `Apt.updates` does.
+    def list_pending_updates(self, java: str) -> dict[str, object]:
+        """Return the host's pending package updates, as `Apt.list_pending_updates` does.
 
         This refreshes the host's own metadata, as its timer does too. ``security`` is judged
         against the newest release, so that a pinned release hides no vulnerability.

@@ -12,20 +12,20 @@ from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.role import AccessRole
 from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.connect.files import PRINCIPAL, worker_acls
-from strongbox.roles.kafka.commands import build_connection_query
+from strongbox.roles.kafka.commands import build_broker_connection_json
 from strongbox.services.kafka_node import CONTROLLER_PRINCIPAL
 from strongbox.wiring.hosts import get_host_context
 
 
-def broker_admin_inputs(cluster: Cluster) -> dict[str, str]:
+def admin_connection_by_broker(cluster: Cluster) -> dict[str, str]:
     """Return, by broker name, the input that a program on that broker needs to query all
     brokers.
     """
     brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
-    return {name: build_connection_query(node) for name, node in brokers.items()}
+    return {name: build_broker_connection_json(node) for name, node in brokers.items()}
 
 
-def usage_record_paths(cluster: Cluster) -> dict[str, str]:
+def client_usage_log_paths(cluster: Cluster) -> dict[str, str]:
     """Return the path of the file in which each broker and controller records its
     clients, by name.
     """
@@ -47,7 +47,7 @@ def super_user_probes(cluster: Cluster) -> dict[str, HostQuery[SuperUsers]]:
     """Return the probe for the super users that each broker and controller runs with, by name."""
     host_site = get_host_context(cluster, next(iter(cluster.brokers)))
     return {
-        name: fact_cache.make_probe(
+        name: fact_cache.make_probe_query(
             probe.probe_super_users,
             node.layout.service,
             f"/etc/systemd/system/{node.layout.service}.service",
@@ -59,10 +59,10 @@ def super_user_probes(cluster: Cluster) -> dict[str, HostQuery[SuperUsers]]:
     }
 
 
-def connect_worker_access(cluster: Cluster) -> DesiredAccess:
+def connect_worker_acls(cluster: Cluster) -> DesiredAccess:
     """Return the ACLs that Kafka Connect workers need before the first one starts."""
     return DesiredAccess(
-        acls=frozenset(PrincipalAcls(may=(*worker_acls(cluster.name),)).rights(PRINCIPAL))
+        acls=frozenset(PrincipalAcls(may=(*worker_acls(cluster.name),)).to_kafka_acls(PRINCIPAL))
     )
 
 
@@ -72,7 +72,7 @@ def desired_access_state(cluster: Cluster) -> DesiredAccess:
 
 
 def load_cluster_revocations(cluster: Cluster) -> RevocationContext:
-    return _access_role(cluster).revocations
+    return _access_role(cluster).revocation_context
 
 
 def _access_role(cluster: Cluster) -> AccessRole:

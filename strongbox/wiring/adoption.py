@@ -26,7 +26,7 @@ from strongbox.protocol.kafka_api import (
 )
 from strongbox.roles.access.acl_format import format_acls
 from strongbox.roles.access.host.reconcile import split_into_requests
-from strongbox.roles.access.operations import ClientUsageFact, query_permissions
+from strongbox.roles.access.operations import ClientUsageFact, query_acls_quotas_scram_users
 from strongbox.roles.access.plan import ObservedAccess
 from strongbox.roles.access.plan import undeclared_acls as plan_undeclared_acls
 from strongbox.roles.access.usage import (
@@ -43,13 +43,13 @@ from strongbox.roles.adoption.plan import (
     Phase,
     broker_adoption_phase,
     current_adoption_phase,
-    explain_hidden_topics,
+    describe_unlisted_disk_topics,
     find_durability_warnings,
 )
 from strongbox.roles.controller.operations import require_quorum_status
 from strongbox.roles.kafka.adopted_cluster import AdoptedCluster
 from strongbox.roles.migration.facts import ZookeeperMigrationFact
-from strongbox.roles.migration.operations import require_migration_state
+from strongbox.roles.migration.operations import unwrap_migration_state_or_raise
 from strongbox.roles.moves.admin_client import (
     BrokerRelay,
     ObservedAssignment,
@@ -59,18 +59,18 @@ from strongbox.roles.moves.admin_client import (
 )
 from strongbox.roles.moves.executor import FAILURE_DETECTION_S, retry_broker_request
 from strongbox.roles.moves.move_assessment import DesiredPlacement
-from strongbox.roles.moves.operations import make_broker_relay
+from strongbox.roles.moves.operations import make_kafka_request_relay
 from strongbox.roles.moves.plan import TopicPartition
 from strongbox.wiring import role_inputs
 from strongbox.wiring.access import (
-    broker_admin_inputs,
+    admin_connection_by_broker,
+    client_usage_log_paths,
     declared_super_users,
     desired_access_state,
-    usage_record_paths,
 )
 from strongbox.wiring.hosts import KAFKA, get_host_context
 from strongbox.wiring.migration import fetch_server_properties
-from strongbox.wiring.moves import declared_placement
+from strongbox.wiring.moves import declared_replica_placement
 
 # Phases whose next step depends on which clients use the brokers.
 _CLIENT_CHECK_PHASES = (Phase.MOVED, Phase.SHARED, Phase.KEPT, Phase.ALONE)
@@ -143,7 +143,7 @@ def with_adoption_phase(cluster: Cluster, without: Collection[str] = ()) -> Clus
     logger.info(f"{cluster.name}: {phase.meaning}")
     old_ids = adopted_controller_ids(cluster)
     updated = {
-        name: replace(node, service=node.controller.copy_with_old_ids(old_ids))
+        name: replace(node, service=node.controller.with_old_controller_ids(old_ids))
         for name, node in phased.controllers.items()
         if node.controller
     }
@@ -157,7 +157,7 @@ def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
         serving.
     """
     brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
-    phase, lifecycle = require_adopted_cluster(cluster).phase, KAFKA.life
+    phase, lifecycle = require_adopted_cluster(cluster).takeover_phase, KAFKA.life
     serves = all(
         item.running
         and not item.silent
@@ -172,9 +172,9 @@ def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
         serves, new_broker_ids, configured=phase, quorum=quorum, old_votes=assumed_voters
     )
     if serves or back:
-        name, question = next(iter(broker_admin_inputs(cluster).items()))
+        name, question = next(iter(admin_connection_by_broker(cluster).items()))
         try:
-            ask = make_broker_relay(name, question)
+            ask = make_kafka_request_relay(name, question)
             observed = retry_broker_request(
                 partial(_observe_partitions, ask, back), FAILURE_DETECTION_S
             )
@@ -187,11 +187,12 @@ def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
         status = AdoptionStatus(
             serves, new_broker_ids, {*observed.leaders.values()}, replica_holders,
             tried=any(observed.tries.values()), unfinished=bool(left.brokers or left.topics),
-            configured=phase, quorum=quorum, old_votes=_find_old_voters(cluster, name),
-            old=_find_old_brokers(cluster, observed.addresses),
+            configured=phase, quorum=quorum,
+            old_votes=_find_voters_outside_inventory(cluster, name),
+            old=_find_brokers_outside_inventory(cluster, observed.addresses),
         )  # fmt: skip
         if current_adoption_phase(status) in _CLIENT_CHECK_PHASES and not back:
-            status = replace(status, **_review_recent_clients(cluster, name, question))
+            status = replace(status, **_find_clients_blocking_takeover(cluster, name, question))
             with suppress(ProtocolError):  # the next run prints the warnings
                 for line in find_durability_warnings(
                     _fetch_topic_configs(ask.transport_to(observed.controller), observed.partitions)
@@ -214,7 +215,7 @@ def _observe_partitions(ask: BrokerRelay, back: bool) -> ObservedAssignment:
         for log_dir in log_dirs
         for name, _ in log_dir.partitions
     }
-    if problem := explain_hidden_topics(
+    if problem := describe_unlisted_disk_topics(
         topics_on_disk, {*observed.tries, *(name.topic for name in observed.partitions)}
     ):
         if not back:
@@ -240,11 +241,11 @@ def declared_controller_ids(cluster: Cluster) -> set[int]:
     return {node.controller.id for node in cluster.controllers.values() if node.controller}
 
 
-def _find_old_voters(cluster: Cluster, name: str) -> set[int]:
+def _find_voters_outside_inventory(cluster: Cluster, name: str) -> set[int]:
     """Return the IDs of KRaft voters outside the inventory; empty except in the phase `SHARED`."""
     broker = get_host_context(cluster, name).broker
     if (
-        require_adopted_cluster(cluster).phase is not Phase.SHARED
+        require_adopted_cluster(cluster).takeover_phase is not Phase.SHARED
         or broker is None
         or broker.quorum is None
     ):
@@ -254,7 +255,9 @@ def _find_old_voters(cluster: Cluster, name: str) -> set[int]:
     } - declared_controller_ids(cluster)
 
 
-def _find_old_brokers(cluster: Cluster, addresses: Mapping[int, str]) -> dict[int, str]:
+def _find_brokers_outside_inventory(
+    cluster: Cluster, addresses: Mapping[int, str]
+) -> dict[int, str]:
     """Return the address of each running broker that is not in the inventory, by broker ID.
 
     A broker without our listener is found only in ZooKeeper, and its address is empty.
@@ -263,7 +266,7 @@ def _find_old_brokers(cluster: Cluster, addresses: Mapping[int, str]) -> dict[in
     if cluster.has_zookeeper:
         name, node = next(iter(cluster.brokers.items()))
         ask = role_inputs.build_ensemble_config(cluster, node).admin_command("look")
-        zookeeper_state = require_migration_state(
+        zookeeper_state = unwrap_migration_state_or_raise(
             inventory.get_host(name).get_fact(ZookeeperMigrationFact, ask=ask)
         )
         all_brokers |= dict.fromkeys({*zookeeper_state.brokers} - addresses.keys(), "")
@@ -271,7 +274,7 @@ def _find_old_brokers(cluster: Cluster, addresses: Mapping[int, str]) -> dict[in
     return {id_: server for id_, server in all_brokers.items() if id_ not in declared}
 
 
-def _review_recent_clients(cluster: Cluster, name: str, question: str) -> dict[str, Any]:
+def _find_clients_blocking_takeover(cluster: Cluster, name: str, question: str) -> dict[str, Any]:
     """Return the fields of `AdoptionStatus` that describe client activity within adopt_quiet_hours.
 
     These are the plaintext clients or, if there are none and the old ports are about to close, the
@@ -281,7 +284,7 @@ def _review_recent_clients(cluster: Cluster, name: str, question: str) -> dict[s
     """
     usage = {
         host: inventory.get_host(host).get_fact(ClientUsageFact, file=file, _ignore_errors=True)
-        for host, file in usage_record_paths(cluster).items()
+        for host, file in client_usage_log_paths(cluster).items()
     }
     if silent := [host for host, record in usage.items() if record is None]:
         return {
@@ -309,10 +312,10 @@ def _review_recent_clients(cluster: Cluster, name: str, question: str) -> dict[s
             f"adopt_quiet_hours is {hours:g}"
         ]
     # ACLs matter only just before the old ports close.
-    if lines or require_adopted_cluster(cluster).phase < Phase.ALONE:
+    if lines or require_adopted_cluster(cluster).takeover_phase < Phase.ALONE:
         return {"plaintext": lines}
     try:
-        access_state = query_permissions(inventory.get_host(name), question)
+        access_state = query_acls_quotas_scram_users(inventory.get_host(name), question)
     except NoResponseError as error:
         raise OperationError(
             f"{name}: the ACLs could not be read from any broker: {error}. Check that the brokers "
@@ -340,7 +343,7 @@ def _format_per_principal(said: Mapping[str, Sequence[str]]) -> list[str]:
     return [f"{who}: {text}" for who, texts in said.items() for text in texts]
 
 
-def adoption_placement(cluster: Cluster, phase: Phase) -> DesiredPlacement:
+def replica_placement_for_phase(cluster: Cluster, phase: Phase) -> DesiredPlacement:
     """Return the desired replica placement for a phase of the takeover."""
     joins, settings = require_adopted_cluster(cluster), cluster.kafka
     assert settings is not None
@@ -350,7 +353,7 @@ def adoption_placement(cluster: Cluster, phase: Phase) -> DesiredPlacement:
     return replace(
         _placement_on_all_brokers(cluster),
         off=extra_replica_brokers if phase in (Phase.JOINED, Phase.MOVED) else (),
-        copies={} if is_on_old_brokers else declared_placement(cluster).copies,
+        copies={} if is_on_old_brokers else declared_replica_placement(cluster).copies,
         beside=extra_replica_brokers,
         least=1 if is_on_old_brokers else settings.default_replication_factor,
         most=len(joins.brokers) if is_on_old_brokers else len(names),
@@ -384,10 +387,10 @@ def placement_after_takeover(cluster: Cluster) -> DesiredPlacement:
 
     :raises OperationError: if the registered brokers cannot be read from the controllers.
     """
-    name, question = next(iter(broker_admin_inputs(cluster).items()))
+    name, question = next(iter(admin_connection_by_broker(cluster).items()))
     try:
         registered_ids = retry_broker_request(
-            partial(fetch_registered_brokers, make_broker_relay(name, question)),
+            partial(fetch_registered_brokers, make_kafka_request_relay(name, question)),
             FAILURE_DETECTION_S,
         )
     except ProtocolError as error:
@@ -403,4 +406,6 @@ def _placement_on_all_brokers(cluster: Cluster) -> DesiredPlacement:
     """Return a placement that allows replicas on both old and new brokers, without balancing."""
     old = require_adopted_cluster(cluster).brokers
     names = cluster.broker_hosts_by_id | old
-    return replace(declared_placement(cluster), names=names, copies={}, old=old.keys(), even=False)
+    return replace(
+        declared_replica_placement(cluster), names=names, copies={}, old=old.keys(), even=False
+    )

@@ -16,7 +16,7 @@ def audit_dirs_by_host(cluster: Cluster) -> dict[str, list[str]]:
     }
 
 
-def idle_controller_names(cluster: Cluster) -> set[str]:
+def controllers_awaiting_migration(cluster: Cluster) -> set[str]:
     """Return the controllers that wait for a migration to KRaft.
 
     They have an audit log only if a migration was rolled back.

@@ -24,21 +24,23 @@ unit, life = USER, CONNECT
 def host(cluster: Cluster, node: DeclaredHost) -> ConnectHost:
     """Return the connect role's input for one worker."""
     assert cluster.kafka is not None
-    plugins = [item.base for item in connectors.resolve_plugin_archives(cluster).values()]
-    if converter := connectors.converter_to_compile(cluster, node):
+    plugins = [
+        item.install_base_dir for item in connectors.resolve_plugin_archives(cluster).values()
+    ]
+    if converter := connectors.encryption_converter_to_compile(cluster, node):
         plugins.append(converter.base)
-    worker = replace(connectors.describe_worker(cluster, node), plugins=plugins)
+    worker = replace(connectors.build_connect_worker(cluster, node), plugins=plugins)
     return ConnectHost(
         **role_inputs.java_service_arguments(cluster, node, WorkerLayout(node.common.base_dir)),
         worker=worker,
         brokers=connectors.worker_bootstrap_servers(cluster),
         copies=cluster.kafka.default_replication_factor,
         rest=build_store_paths(worker.keystore_base_path(REST), StoreType.PKCS12),
-        kafka=role_inputs.node_store_paths(node, worker.keystore_base_path(KAFKA)),
+        kafka=role_inputs.node_keystore_paths(node, worker.keystore_base_path(KAFKA)),
         others=[
-            connectors.describe_worker(cluster, item).server
-            for name, item in cluster.workers.items()
-            if name not in {node.name, *cluster.absent_hosts}
+            connectors.build_connect_worker(cluster, item).server
+            for name, item in cluster.connect_workers.items()
+            if name not in {node.name, *cluster.excluded_down_hosts}
         ],
         operators=rest_api_principals(cluster, node),
     )
@@ -60,7 +62,7 @@ def rest_api_principals(cluster: Cluster, node: DeclaredHost) -> RestAccessList:
 
 def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
     """Return a worker's keystores, for its REST API and for Kafka, by base path."""
-    worker, common = connectors.describe_worker(cluster, node), node.common
+    worker, common = connectors.build_connect_worker(cluster, node), node.common
     port = Listener(worker.port, "https", "cluster", "CONNECT")
     rest = profiles.worker(cluster.name, common.hostname, common.addresses)
     return {

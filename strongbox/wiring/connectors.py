@@ -28,17 +28,17 @@ from strongbox.roles.connectors.role import ConnectorsHost
 from strongbox.roles.connectors.settings import mirror_connector_names
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.deploy import load_authenticated_manifest, open_manifest_signing_keys
-from strongbox.roles.tls.operations import get_run_keyring
+from strongbox.roles.tls.deploy import load_authenticated_ca_manifest, open_manifest_signing_keys
+from strongbox.roles.tls.operations import get_shared_ca_keyring
 from strongbox.roles.tls.pki import issued_certificates
 from strongbox.roles.tls.pki.manifest import CaManifest
 from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.system.archive import ArchiveError, resolve_archive
 from strongbox.wiring import role_inputs
-from strongbox.wiring.messages import ApplicationEncryption, record_signing_key
+from strongbox.wiring.messages import ApplicationEncryption, register_writer_signing_key
 
 
-def describe_worker(cluster: Cluster, node: DeclaredHost) -> ConnectWorker:
+def build_connect_worker(cluster: Cluster, node: DeclaredHost) -> ConnectWorker:
     """Return the name, address and directories of one Kafka Connect worker."""
     assert node.connect is not None
     common = node.common
@@ -47,8 +47,10 @@ def describe_worker(cluster: Cluster, node: DeclaredHost) -> ConnectWorker:
     )
 
 
-def describe_workers(cluster: Cluster) -> dict[str, ConnectWorker]:
-    return {name: describe_worker(cluster, node) for name, node in cluster.workers.items()}
+def build_connect_workers(cluster: Cluster) -> dict[str, ConnectWorker]:
+    return {
+        name: build_connect_worker(cluster, node) for name, node in cluster.connect_workers.items()
+    }
 
 
 def resolve_plugin_archives(cluster: Cluster) -> dict[str, PluginArchive]:
@@ -57,7 +59,7 @@ def resolve_plugin_archives(cluster: Cluster) -> dict[str, PluginArchive]:
     :raises SettingsError: if an archive or its digest cannot be found.
     """
     archives = {}
-    for name, plugin in cluster.connectors.plugins.items():
+    for name, plugin in cluster.connector_settings.plugins.items():
         try:
             resolved = resolve_archive(plugin.archive, plugin.archive_sha512, holds=".")
         except ArchiveError as error:
@@ -69,16 +71,20 @@ def resolve_plugin_archives(cluster: Cluster) -> dict[str, PluginArchive]:
     return archives
 
 
-def converter_to_compile(cluster: Cluster, node: DeclaredHost) -> EncryptionConverter | None:
+def encryption_converter_to_compile(
+    cluster: Cluster, node: DeclaredHost
+) -> EncryptionConverter | None:
     """Return the message encryption converter that a worker must compile.
 
     The result is None if no connector is encrypted, or a declared plugin has the converter.
     """
     if not any(item.encrypted for item in cluster.all_connectors.values()):
         return None
-    if any(item.has_converter for item in resolve_plugin_archives(cluster).values()):
+    if any(item.has_encryption_converter for item in resolve_plugin_archives(cluster).values()):
         return None
-    return EncryptionConverter(node.common.java, role_inputs.resolve_node_archive(node).libs)
+    return EncryptionConverter(
+        node.common.java, role_inputs.resolve_node_archive(node).libs_directory
+    )
 
 
 def plugin_problems(cluster: Cluster) -> list[str]:
@@ -93,12 +99,12 @@ def plugin_problems(cluster: Cluster) -> list[str]:
         return [str(error)]
     on_aws = sorted(
         name
-        for topic in cluster.messages.topics.values()
+        for topic in cluster.message_encryption_settings.topics.values()
         if any(key.startswith("aws-kms:") for key in topic.keys)
         for name, item in cluster.all_connectors.items()
         if item.encrypted and name in (*topic.writers, *topic.readers)
     )
-    if on_aws and not any(item.is_url or item.has_converter for item in declared):
+    if on_aws and not any(item.is_url or item.has_encryption_converter for item in declared):
         return [
             f"connectors: {on_aws[0]} uses an aws-kms key, but the built-in converter has only age "
             "and Vault: declare a build with the AWS SDK in connect_plugins (strongbox help "
@@ -120,20 +126,20 @@ def build_connectors_host(cluster: Cluster, node: DeclaredHost) -> ConnectorsHos
     """Return the connectors role's input for a host; None if it is not a Connect worker."""
     if node.unit != USER:
         return None
-    rest_inputs = worker_rest_inputs(cluster)
+    rest_inputs = rest_connection_by_worker(cluster)
     return ConnectorsHost(
-        worker=describe_worker(cluster, node),
+        worker=build_connect_worker(cluster, node),
         names=[*cluster.all_connectors],
         plugins=lambda: [*resolve_plugin_archives(cluster).values()],
         question=rest_inputs[node.name] if node.name == next(iter(rest_inputs)) else None,
         configs=lambda: build_connector_configs(cluster, {}),
-        converter=lambda: converter_to_compile(cluster, node),
+        converter=lambda: encryption_converter_to_compile(cluster, node),
     )
 
 
-def worker_rest_inputs(cluster: Cluster) -> dict[str, WorkerConnection]:
+def rest_connection_by_worker(cluster: Cluster) -> dict[str, WorkerConnection]:
     """Return, by worker name, the input of the program that calls Connect's REST API there."""
-    all_workers = describe_workers(cluster)
+    all_workers = build_connect_workers(cluster)
     servers = [item.server for item in all_workers.values()]
     return {
         name: WorkerConnection(item.server, servers, item.keystore_base_path("rest"), item.secrets)
@@ -141,13 +147,13 @@ def worker_rest_inputs(cluster: Cluster) -> dict[str, WorkerConnection]:
     }
 
 
-def connector_environment(cluster: Cluster) -> WorkerContext:
+def build_worker_context(cluster: Cluster) -> WorkerContext:
     """Return what connector configurations need from their workers: group, paths and brokers."""
-    name, first = next(iter(describe_workers(cluster).items()))
+    name, first = next(iter(build_connect_workers(cluster).items()))
     node = cluster.nodes[name]
 
     def stores(connector: str) -> tuple[str, str]:
-        store_paths = role_inputs.node_store_paths(
+        store_paths = role_inputs.node_keystore_paths(
             node, first.keystore_base_path(f"connector-{connector}")
         )
         return store_paths.keystore, store_paths.truststore
@@ -176,7 +182,7 @@ def load_declared_connectors(
     :raises SettingsError, SecretError, CertificateError: if a setting, a secret or the CA cannot be
         used.
     """
-    settings, environment = cluster.connectors, connector_environment(cluster)
+    settings, environment = cluster.connector_settings, build_worker_context(cluster)
     connectors = cluster.all_connectors
     secrets = {
         name: {key: secret.reveal() for key, secret in item.read_secrets(name).items()}
@@ -187,16 +193,18 @@ def load_declared_connectors(
     for name, key in keys.items():
         files.setdefault(name, {})[SIGNING_KEY] = key.decode()
     record_dir = cluster.ca_folder / issued_certificates.FOLDER
-    first = next(iter(describe_workers(cluster)))
-    proven = cache(lambda: load_authenticated_manifest(stores(first), CaName.CLIENTS))
+    first = next(iter(build_connect_workers(cluster)))
+    proven = cache(lambda: load_authenticated_ca_manifest(stores(first), CaName.CLIENTS))
     unrecorded = [
-        name for name in keys if not signing_keys.is_recorded(record_dir, name, keys[name])
+        name
+        for name in keys
+        if not signing_keys.is_public_key_accepted(record_dir, name, keys[name])
     ]
     if unrecorded:
         open_manifest_signing_keys(stores(first), proven())
     stored_secrets = [
         fetch_secret_versions(name, environment.secrets, USER, files)
-        for name in describe_workers(cluster)
+        for name in build_connect_workers(cluster)
     ]
     numbers = {name: choose_secret_version(item[name] for item in stored_secrets) for name in files}
     missing = {
@@ -217,22 +225,29 @@ def load_declared_connectors(
         complete=settings.complete,
         unjudged=sorted(name for name in missing if in_files[name]),
         places=load_connector_offsets(
-            settings.places, connectors, settings.with_user_spelling("connectors_offsets")
+            settings.places,
+            connectors,
+            settings.restore_former_keys_in_message("connectors_offsets"),
         ),
         unrecorded={
-            name: partial(_record_writer_key, cluster, name, keys[name], name in new_keys)
+            name: partial(
+                _publish_connector_signing_key, cluster, name, keys[name], name in new_keys
+            )
             for name in unrecorded
         },
     )
 
 
-def _record_writer_key(cluster: Cluster, writer: str, private: bytes, is_new: bool) -> None:
+def _publish_connector_signing_key(
+    cluster: Cluster, writer: str, private: bytes, is_new: bool
+) -> None:
     """Add a connector's public signing key to the keys that readers accept."""
     settings = cluster.any_host.tls
     issuer = replace(
-        ClientCertIssuer.from_settings(settings, cluster.name), keyring=get_run_keyring(settings)
+        ClientCertIssuer.from_settings(settings, cluster.name),
+        keyring=get_shared_ca_keyring(settings),
     )
-    record_signing_key(issuer, writer, private, is_new)
+    register_writer_signing_key(issuer, writer, private, is_new)
 
 
 def load_connector_offsets(
@@ -287,7 +302,7 @@ def build_connector_configs(
     :param signing: the connectors' signing keys, whether recorded yet or not.
     :param proven: see `ApplicationEncryption`.
     """
-    environment, by_name = connector_environment(cluster), {}
+    environment, by_name = build_worker_context(cluster), {}
     for name, item in cluster.all_connectors.items():
         secret_number = numbers.get(name, 0)
         application = ApplicationEncryption(cluster, name, signing, proven)
@@ -297,13 +312,13 @@ def build_connector_configs(
                 f"connectors: {name} is 'encrypted', but is not in the 'writers' or 'readers' of "
                 "any topic in messages_topics: see `strongbox help messages`"
             )
-        by_name[name] = environment.render_config(name, item, secret_number, messages)
-    for source, mirror in cluster.connectors.mirrors.items():
+        by_name[name] = environment.render_connector_config(name, item, secret_number, messages)
+    for source, mirror in cluster.connector_settings.mirrors.items():
         for name in mirror_connector_names(source):
             by_name[name] |= mirrors.source_cluster_properties(
                 mirror
             ) | mirrors.target_cluster_properties(
-                cluster.name, environment.brokers, environment.store_properties(name)
+                cluster.name, environment.brokers, environment.ssl_store_properties(name)
             )
     return by_name
 
@@ -318,7 +333,7 @@ def _fetch_or_create_signing_keys(
     encrypted = [name for name, item in cluster.all_connectors.items() if item.encrypted]
     writers = [name for name in encrypted if ApplicationEncryption(cluster, name).writes]
     existing: dict[str, str] = {}
-    for name in describe_workers(cluster) if writers else ():
+    for name in build_connect_workers(cluster) if writers else ():
         existing |= fetch_newest_secret(name, folder, USER, writers, SIGNING_KEY)
     keys = {
         name: existing[name].encode() if name in existing else signing_keys.generate_signing_key()

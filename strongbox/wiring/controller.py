@@ -9,7 +9,10 @@ from strongbox.engine.listener import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.roles.controller.files import STORE, USER, ControllerHost, ControllerLayout
 from strongbox.roles.controller.operations import CONTROLLER
-from strongbox.roles.controller.settings import ControllerSettings, select_controller_properties
+from strongbox.roles.controller.settings import (
+    ControllerSettings,
+    broker_properties_for_controllers,
+)
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.tls.certificates import StoreSpec
 from strongbox.roles.tls.pki import profiles
@@ -57,7 +60,7 @@ def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
         return own
     # During a migration to KRaft, controllers write to the brokers' znodes.
     client = StoreSpec(profiles.zookeeper_client_cert_spec(cluster.name))
-    return own | {role_inputs.zookeeper_client_store_base(node): client}
+    return own | {role_inputs.zookeeper_client_keystore_base(node): client}
 
 
 def _controller_settings(node: DeclaredHost) -> ControllerSettings:
@@ -76,8 +79,8 @@ def _inherited_broker_settings(cluster: Cluster) -> dict[str, Any]:
         "super_users": settings.super_user_principals,
         "of_cluster": {
             "default.replication.factor": settings.default_replication_factor,
-            "min.insync.replicas": settings.in_sync,
+            "min.insync.replicas": settings.effective_min_isr,
             "unclean.leader.election.enable": "false",
-            **select_controller_properties(settings.config),
+            **broker_properties_for_controllers(settings.config),
         },
     }

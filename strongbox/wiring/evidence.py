@@ -28,7 +28,12 @@ from strongbox.roles.evidence.model import (
 )
 from strongbox.roles.kafka.facts import make_join_date_probe
 from strongbox.roles.kafka.layout import CHROOT
-from strongbox.roles.kafka.operations import KAFKA, Brokers, in_sync_command, require_safe_to_stop
+from strongbox.roles.kafka.operations import (
+    KAFKA,
+    Brokers,
+    build_in_sync_check_command,
+    require_safe_to_stop,
+)
 from strongbox.roles.messages.evidence import topics_allowing_plaintext
 from strongbox.roles.metrics.role import MetricsRole
 from strongbox.roles.tls.pki import authority, external_ca, profiles
@@ -103,16 +108,16 @@ def build_crash_test_brokers(cluster: Cluster) -> dict[str, CrashTestBroker]:
     return {
         name: CrashTestBroker(
             gate=partial(require_safe_to_stop, name, brokers),
-            ready=in_sync_command(node),
+            ready=build_in_sync_check_command(node),
             timeout_s=node.settings.start_timeout_s,
             forbidden=forbidden,
-            leads=partial(_is_leading_broker, name, brokers),
+            leads=partial(_is_controller_broker, name, brokers),
         )
         for name, node in brokers.items()
     }
 
 
-def _is_leading_broker(name: str, brokers: Brokers) -> bool:
+def _is_controller_broker(name: str, brokers: Brokers) -> bool:
     return KAFKA.leader(brokers) == name
 
 
@@ -132,10 +137,12 @@ def _build_expected_host(
     cluster: Cluster, node: DeclaredHost, issuers: dict[str, Sequence[x509.Certificate]]
 ) -> ExpectedHost:
     host_site = get_host_context(cluster, node.name)
-    service, running = host_site.service, host_site.service_host
+    service, running = host_site.service, host_site.service_role_input
     root = running.layout.root
     unit = next(
-        item for item in host_site.managed if item.path.endswith(f"/{service.unit}.service")
+        item
+        for item in host_site.managed_files_and_dirs
+        if item.path.endswith(f"/{service.unit}.service")
     )
     assert isinstance(unit, ManagedFile)
     # The guard's command is the program followed by the folders.
@@ -143,7 +150,7 @@ def _build_expected_host(
     # Reports spell a setting as the cluster folder does, so the reports of a folder from an earlier
     # release keep their keys.
     weaker_lines = [
-        *map(cluster.with_user_spelling, list_weaker_settings(node)),
+        *map(cluster.restore_former_keys_in_message, list_weaker_settings(node)),
         *_describe_takeover_risks(node.name, host_site),
     ]
     weaker_lines += [
@@ -158,8 +165,11 @@ def _build_expected_host(
         user=service.unit,
         java=node.common.java,
         software=running.software,
-        managed=host_site.managed,
-        roots=[root, *(path for path in running.written if not path.startswith(f"{root}/"))],
+        managed=host_site.managed_files_and_dirs,
+        roots=[
+            root,
+            *(path for path in running.writable_folders if not path.startswith(f"{root}/")),
+        ],
         folders=folders,
         command=parse_unit_java_command(unit.content.decode(), node.common.java),
         started_with=service.life.started_with(running),
@@ -169,7 +179,7 @@ def _build_expected_host(
             for base, store in host_site.certificates.stores.items()
             if store.shown_as and (paths := host_site.certificates.get_store_paths(base))
         },
-        stores=running.store_files if service.life.renews else (),
+        stores=running.keystore_and_truststore_files if service.life.renews else (),
         issuers=issuers,
         renew_fraction=jitter_renew_fraction(node.tls.renew_fraction, node.common.hostname),
         guard=scripts.read_start_guard_script().decode() if running.guard else "",
@@ -183,20 +193,20 @@ def _build_expected_host(
                 *(f"tcp/{port}" for port in _takeover_plaintext_ports(host_site).values()),
             }
         ),
-        questions=[*host_site.claims, _check_acceptance_expiry(node, weaker_lines)],
+        questions=[*host_site.role_checks, _check_risk_acceptance_expiry(node, weaker_lines)],
         metrics=metrics.textfile_directory if metrics else "",
         broker=_build_expected_broker(host_site),
         weaker=weaker_lines,
         accepted={
-            cluster.with_user_spelling(FORMER_KEYS.get(name, name)): item.model_dump()
+            cluster.restore_former_keys_in_message(FORMER_KEYS.get(name, name)): item.model_dump()
             for name, item in node.evidence.accepted.items()
         },
         texts=node.evidence.requirements,
-        installed=host_site.software,
+        installed=host_site.software_folders,
         switched_off=_find_switched_off_checks(cluster, node, host_site),
-        external_roots=_load_external_roots(cluster, node),
+        external_roots=_load_external_root_cas(cluster, node),
         short_of=_find_compliance_shortfalls(node),
-        assets=lambda: host_site.assets,
+        assets=lambda: host_site.crypto_assets,
         cryptoperiods=host_site.cryptoperiods,
     )
 
@@ -223,7 +233,7 @@ def _find_compliance_shortfalls(node: DeclaredHost) -> dict[str, list[str]]:
     }
 
 
-def _load_external_roots(cluster: Cluster, node: DeclaredHost) -> dict[str, str]:
+def _load_external_root_cas(cluster: Cluster, node: DeclaredHost) -> dict[str, str]:
     """Return the external CA's roots, in PEM, under the name of each CA that it replaces."""
     signed = [str(name) for name in profiles.CaName if node.tls.uses_external_ca(name)]
     roots: external_ca.Chain = ()
@@ -240,9 +250,9 @@ def _find_switched_off_checks(
 ) -> dict[Check, list[str]]:
     """Return the checks that weaker settings switch off on a host, with those settings."""
     ids = {
-        cluster.with_user_spelling(choice).partition(": ")[0]: switched_off_checks.SWITCHED_OFF.get(
-            parse_setting_name(choice), ()
-        )
+        cluster.restore_former_keys_in_message(choice).partition(": ")[
+            0
+        ]: switched_off_checks.SWITCHED_OFF.get(parse_setting_name(choice), ())
         for choice in list_weaker_settings(node)
     }
     if _takeover_plaintext_ports(here):
@@ -251,7 +261,8 @@ def _find_switched_off_checks(
         ids["kafka_joins (ZooKeeper without TLS)"] = switched_off_checks.BY_PLAINTEXT_ZOOKEEPER
     # A role can cite fewer requirements for a check on this host.
     checks = {
-        check.id: check for check in (*list_all_checks(), *(item.check for item in here.claims))
+        check.id: check
+        for check in (*list_all_checks(), *(item.check for item in here.role_checks))
     }
     by_check = {
         check: [setting for setting, off in ids.items() if id in off]
@@ -279,7 +290,7 @@ def _build_expected_broker(here: HostContext) -> ExpectedBroker | None:
     server_properties, log4j_properties = (
         parse_java_properties(item.content.decode())
         for name in ("server.properties", "log4j.properties")
-        for item in here.managed
+        for item in here.managed_files_and_dirs
         if item.path == f"{config}/{name}" and isinstance(item, ManagedFile)
     )
     server = next(iter(here.ensemble.values()), None)
@@ -297,11 +308,11 @@ def _build_expected_broker(here: HostContext) -> ExpectedBroker | None:
         chroot=CHROOT,
         owner=owner.rfc4514_string(),
         properties=server_properties,
-        levels=here.broker.log.levels(log4j_properties),
+        levels=here.broker.log.parse_logger_levels(log4j_properties),
     )
 
 
-def _check_acceptance_expiry(node: DeclaredHost, choices: Sequence[str]) -> RoleCheck:
+def _check_risk_acceptance_expiry(node: DeclaredHost, choices: Sequence[str]) -> RoleCheck:
     """Return the check that no weaker setting is in use after its acceptance has expired.
 
     Every report has this check, so that the history shows a finding as fixed even when no accepted
@@ -335,12 +346,12 @@ def list_weaker_settings(node: DeclaredHost) -> list[str]:
 def _takeover_plaintext_ports(here: HostContext) -> Mapping[str, int]:
     """Return the plaintext ports that a host opens during a takeover, by listener name."""
     if here.broker:
-        return here.broker.settings.plain
+        return here.broker.settings.plaintext_listener_ports
     quorum = here.controller and here.controller.quorum
     return {quorum.plain: quorum.listeners[quorum.plain]} if quorum and quorum.plain else {}
 
 
-def _fetch_join_date(name: str, folder: str) -> str | None:
+def _fetch_takeover_join_date(name: str, folder: str) -> str | None:
     """Return the day on which a host joined the old cluster; None if it cannot be read.
 
     A host that does not answer must not end the verification.
@@ -358,15 +369,15 @@ def _fetch_join_date(name: str, folder: str) -> str | None:
 def _describe_takeover_risks(name: str, here: HostContext) -> Iterator[str]:
     """Yield a line for each protection that a host gives up during a takeover, such as TLS."""
     if ports := _takeover_plaintext_ports(here):
-        folder = here.broker.log_dirs[0] if here.broker else here.service_host.layout.data
+        folder = here.broker.log_dirs[0] if here.broker else here.service_role_input.layout.data
         yield (
             f"kafka_joins: port {', '.join(map(str, ports.values()))} is open without TLS since "
-            f"{_fetch_join_date(name, folder) or 'an unknown day'}, and anyone who can reach it "
-            "has full access"
+            f"{_fetch_takeover_join_date(name, folder) or 'an unknown day'}, and anyone who can "
+            "reach it has full access"
         )
     if here.broker is None:
         return
-    if (least := here.broker.settings.in_sync) < here.broker.settings.min_insync_replicas:
+    if (least := here.broker.settings.effective_min_isr) < here.broker.settings.min_insync_replicas:
         yield f"kafka_joins: min_insync_replicas = {least}, as on the old brokers"
     if _has_plaintext_zookeeper(here):
         yield (
@@ -380,7 +391,7 @@ def _describe_weaker_fields(settings: Settings, where: str) -> Iterator[str]:
 
     :param where: the prefix of the setting's name.
     """
-    for name, field in settings.weaker_fields().items():
+    for name, field in settings.security_weakening_fields().items():
         value = getattr(settings, name)
         if value != field.get_default(call_default_factory=True):
             meaning = (field.description or "").removeprefix("Weaker: ")

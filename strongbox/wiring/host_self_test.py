@@ -15,7 +15,7 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine import bundler
-from strongbox.engine.operations import Commands, barrier, observe_paths, report_change
+from strongbox.engine.operations import Commands, barrier, get_path_states, report_change
 from strongbox.engine.plan import PathKind
 from strongbox.roles.common.host import self_test
 from strongbox.roles.common.host.self_test import TRIAL_UNIT, SelfTest
@@ -45,7 +45,7 @@ def self_test_new_host(here: HostContext) -> None:
     here.get_role(MetricsRole).install_exporter()
     # Both paths were probed with all others, so a host that is set up costs no extra command.
     paths = (here.root, f"/etc/systemd/system/{here.node.unit}.service")
-    path_states = observe_paths(paths)
+    path_states = get_path_states(paths)
     if all(path_states[path].kind is PathKind.ABSENT for path in paths):
         execute_self_tests(name="Host: try its programs", trials=list(list_self_tests(here)))
     barrier(name="wait for all hosts: new hosts are tested", label="new hosts are tried")
@@ -68,13 +68,13 @@ def list_self_tests(here: HostContext) -> Iterator[SelfTest]:
     """Yield the self-tests for the features that the host is declared with."""
     volumes = () if here.volumes.settings.unencrypted else here.volumes.settings.layout.values()
     has_luks = any(item.encryption == "luks" for item in volumes)
-    yield required_programs_trial([*REQUIRED, *(REQUIRED_FOR_VOLUMES if volumes else ())])
-    yield java_sandbox_trial(here.node.unit, here.java)
-    yield journal_query_trial(here.node.unit)
+    yield required_programs_self_test([*REQUIRED, *(REQUIRED_FOR_VOLUMES if volumes else ())])
+    yield java_sandbox_self_test(here.node.unit, here.java)
+    yield journal_query_self_test(here.node.unit)
     if volumes:
-        yield start_guard_trial()
+        yield start_guard_self_test()
     if has_luks:
-        yield from (device_mapper_trial(), cryptsetup_trial())
+        yield from (device_mapper_self_test(), cryptsetup_self_test())
     if exporter := here.get_role(MetricsRole).host:
         yield SelfTest(
             "node_exporter's options",
@@ -83,7 +83,7 @@ def list_self_tests(here: HostContext) -> Iterator[SelfTest]:
         )
 
 
-def required_programs_trial(names: Sequence[str]) -> SelfTest:
+def required_programs_self_test(names: Sequence[str]) -> SelfTest:
     """Return the self-test that the named programs are installed."""
     script = (
         f'missing=; for name in {shlex.join(names)}; do command -v "$name" || '
@@ -93,7 +93,7 @@ def required_programs_trial(names: Sequence[str]) -> SelfTest:
     return SelfTest("the search for required programs", "install their packages", script)
 
 
-def java_sandbox_trial(unit: str, java: str) -> SelfTest:
+def java_sandbox_self_test(unit: str, java: str) -> SelfTest:
     """Return the self-test that Java starts inside the service's systemd sandbox."""
     folder = f"/run/{TRIAL_UNIT}"
     template = load_role_templates(jvm.UNIT_TEMPLATES).get_template("sandbox.j2")
@@ -106,13 +106,13 @@ def java_sandbox_trial(unit: str, java: str) -> SelfTest:
     return SelfTest("Java in the service's sandbox", fix, service=service, like=unit)
 
 
-def journal_query_trial(unit: str) -> SelfTest:
+def journal_query_self_test(unit: str) -> SelfTest:
     """Return the self-test that journalctl accepts the audit log's query."""
     script = bundler.bundled_program_command(Path(journal_query.__file__), _LIMIT_S, unit)
     return SelfTest("the audit log's journal query", _DEFAULT_FIX, script)
 
 
-def start_guard_trial() -> SelfTest:
+def start_guard_self_test() -> SelfTest:
     """Return the self-test that the start guard rejects an unencrypted folder.
 
     The test declares the tmpfs as a volume, so the guard must get as far as looking for its device.
@@ -131,7 +131,7 @@ def start_guard_trial() -> SelfTest:
     return SelfTest("the start guard", _DEFAULT_FIX, script)
 
 
-def device_mapper_trial() -> SelfTest:
+def device_mapper_self_test() -> SelfTest:
     """Return the self-test that dmsetup runs as the start guard calls it to read a volume's cipher.
 
     The guard uses a systemd scope, because it runs under the unit's device policy.
@@ -140,7 +140,7 @@ def device_mapper_trial() -> SelfTest:
     return SelfTest("dmsetup", fix, "systemd-run --quiet --collect --scope dmsetup table")
 
 
-def cryptsetup_trial() -> SelfTest:
+def cryptsetup_self_test() -> SelfTest:
     """Return the self-test that formats a small file as LUKS2 with a throwaway key."""
     token = json.dumps({"type": "strongbox-trial", "keyslots": []})
     steps = (

@@ -15,7 +15,7 @@ from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.listener import Listener
 from strongbox.engine.operations import (
-    is_in_limit,
+    is_host_in_limit,
     make_paths_probe,
     make_prerequisites_query,
     require_available_packages,
@@ -39,7 +39,7 @@ from strongbox.roles.evidence import stored_reports
 from strongbox.roles.evidence.role import KeyAgeCheckRole, SshAssetsRole
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.role import HardeningRole
-from strongbox.roles.kafka.commands import build_connection_query
+from strongbox.roles.kafka.commands import build_broker_connection_json
 from strongbox.roles.kafka.crypto_assets import LoginAssetsRole
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.rack_check import RackCheckRole
@@ -51,13 +51,16 @@ from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.role import LogRetentionRole
 from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
 from strongbox.roles.tls.crypto_assets import CertificateAssetsRole
-from strongbox.roles.tls.facts import find_port_mismatch
+from strongbox.roles.tls.facts import find_served_cert_mismatch
 from strongbox.roles.tls.role import CertificatesRole
 from strongbox.roles.tls.rotation.participants import RotationHosts
-from strongbox.roles.tls.store_state import has_store_updates, has_usable_stores
+from strongbox.roles.tls.store_state import (
+    has_usable_service_keystores,
+    will_update_service_keystores,
+)
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.operations import had_closed_volume
+from strongbox.roles.volumes.operations import had_locked_volume_at_planning
 from strongbox.roles.volumes.role import BootUnlockRole, VolumesRole
 from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.services.java_service import UnitGuard
@@ -128,7 +131,7 @@ class HostContext:
         """Return this host's instance of the given `HostRole` class."""
         return next(item for item in self.parts if isinstance(item, kind))
 
-    def guard(self, *folders: str) -> UnitGuard | None:
+    def build_start_guard(self, *folders: str) -> UnitGuard | None:
         """Return the start guard for a unit that needs these folders on encrypted volumes.
 
         The result is None if the host's volumes are unencrypted.
@@ -137,27 +140,27 @@ class HostContext:
 
     # Queries that the services' roles make about any host, by its name.
 
-    def was_closed(self, name: str) -> bool:
+    def had_locked_volume(self, name: str) -> bool:
         """Return whether a host had a locked or unreadable volume when the run was planned."""
-        return had_closed_volume(name, self.all_volumes)
+        return had_locked_volume_at_planning(name, self.volumes_of_all_hosts)
 
-    def stores_due(self, name: str) -> bool:
+    def needs_new_keystores(self, name: str) -> bool:
         """Return whether this run must write any of the keystores of a host's service."""
-        return has_store_updates(self.of.hosts[name].certificates)
+        return will_update_service_keystores(self.of.hosts[name].certificates)
 
-    def stores_usable(self, name: str) -> bool:
+    def has_usable_keystores(self, name: str) -> bool:
         """Return whether a host's keystores are usable as they were before this run."""
-        return has_usable_stores(self.of.hosts[name].certificates)
+        return has_usable_service_keystores(self.of.hosts[name].certificates)
 
-    def differs(self, name: str, patience_s: float) -> str:
+    def find_served_cert_mismatch(self, name: str, patience_s: float) -> str:
         """Return how the certificates that a host's ports use differ from those on disk, or "".
 
         :param patience_s: how long to wait for them to match.
         """
-        return find_port_mismatch(self.of.hosts[name].certificates, patience_s=patience_s)
+        return find_served_cert_mismatch(self.of.hosts[name].certificates, patience_s=patience_s)
 
     @property
-    def service_host(self) -> Any:
+    def service_role_input(self) -> Any:
         """The input of the role of this host's service, such as a `BrokerHost`."""
         return self.of.service_hosts[self.name]
 
@@ -177,17 +180,17 @@ class HostContext:
         return role_inputs.build_log_redactor(self.node)
 
     @property
-    def key_service(self) -> BootUnlockConfig | None:
+    def boot_unlock_config(self) -> BootUnlockConfig | None:
         return self.get_role(BootUnlockRole).host
 
     @property
     def volumes(self) -> VolumesHost:
-        return self.all_volumes[self.name]
+        return self.volumes_of_all_hosts[self.name]
 
     keys = volumes
 
     @property
-    def all_volumes(self) -> Mapping[str, VolumesHost]:
+    def volumes_of_all_hosts(self) -> Mapping[str, VolumesHost]:
         return self.of.volumes
 
     @property
@@ -195,7 +198,7 @@ class HostContext:
         return self.get_role(HardeningRole).host
 
     @property
-    def peers(self) -> Mapping[str, Any]:
+    def hosts_of_same_service(self) -> Mapping[str, Any]:
         """All hosts that run this host's service, except those that the run leaves out as down."""
         return self.of.hosts_of_service(self.service)
 
@@ -222,12 +225,12 @@ class HostContext:
         return self.of.workers
 
     @property
-    def broker_admin_input(self) -> str:
+    def broker_admin_connection(self) -> str:
         """The input that a program on this broker needs to query all brokers."""
-        return build_connection_query(self.service_host)
+        return build_broker_connection_json(self.service_role_input)
 
     @property
-    def migration_ensemble(self) -> ZookeeperAccess | None:
+    def migration_zookeeper_access(self) -> ZookeeperAccess | None:
         """How the first broker reaches ZooKeeper to query a migration; None on all other hosts."""
         is_querying_host = self.is_first_broker and self.cluster.has_zookeeper
         return (
@@ -248,7 +251,7 @@ class HostContext:
         return (item for part in self.parts for item in getattr(part, what))
 
     @cached_property
-    def managed(self) -> Managed:
+    def managed_files_and_dirs(self) -> Managed:
         """All files and directories that a run writes to the host, except keys and certificates.
 
         :raises OperationError: if the host's distribution is not known.
@@ -256,42 +259,49 @@ class HostContext:
         return list({item.path: item for item in self._collect_from_roles("files")}.values())
 
     @cached_property
-    def base_setup(self) -> HostPrerequisites:
+    def host_prerequisites(self) -> HostPrerequisites:
         """The packages, accounts and directories that the host needs, and the paths to inspect.
 
         :raises OperationError: if the host's distribution is not known.
         """
-        paths = [*(item.path for item in self.managed), *self._collect_from_roles("looked_at")]
+        paths = [
+            *(item.path for item in self.managed_files_and_dirs),
+            *self._collect_from_roles("inspected_paths"),
+        ]
         return HostPrerequisites(
             packages=list(dict.fromkeys(self._collect_from_roles("packages"))),
             accounts=tuple(self._collect_from_roles("accounts")),
-            directories=list(self._collect_from_roles("folders")),
+            directories=list(self._collect_from_roles("folders_on_volumes")),
             paths=list(dict.fromkeys(paths)),
         )
 
     @property
-    def questions(self) -> list[HostQuery[Any]]:
+    def host_queries(self) -> list[HostQuery[Any]]:
         """The probes that `deploys/site.py` runs on the host before it changes anything."""
         return [
-            make_prerequisites_query(self.base_setup.packages, self.base_setup.accounts),
-            make_paths_probe(self.base_setup.paths),
-            *self._collect_from_roles("questions"),
+            make_prerequisites_query(
+                self.host_prerequisites.packages, self.host_prerequisites.accounts
+            ),
+            make_paths_probe(self.host_prerequisites.paths),
+            *self._collect_from_roles("host_queries"),
         ]
 
     @property
-    def obstacles(self) -> list[Callable[[], object]]:
+    def prechecks(self) -> list[Callable[[], object]]:
         """The host's prechecks. Each raises OperationError if the run could not do its
         work there.
         """
         own = partial(
-            require_available_packages, self.base_setup.packages, self.base_setup.accounts
+            require_available_packages,
+            self.host_prerequisites.packages,
+            self.host_prerequisites.accounts,
         )
-        return [own, *self._collect_from_roles("obstacles")]
+        return [own, *self._collect_from_roles("prechecks")]
 
     @property
-    def software(self) -> list[str]:
+    def software_folders(self) -> list[str]:
         """The folders of all software that the host's roles install."""
-        return [*self._collect_from_roles("software")]
+        return [*self._collect_from_roles("software_folders")]
 
     @property
     def listeners(self) -> list[Listener]:
@@ -302,15 +312,15 @@ class HostContext:
         ]
 
     @property
-    def claims(self) -> list[RoleCheck]:
+    def role_checks(self) -> list[RoleCheck]:
         """The checks that the host's roles contribute to a verification."""
-        return [*self._collect_from_roles("claims")]
+        return [*self._collect_from_roles("role_checks")]
 
     @cached_property
-    def assets(self) -> AssetListing:
+    def crypto_assets(self) -> AssetListing:
         """The entries of the host's roles in the cryptographic inventory."""
         return sum(
-            (collect_assets(partial(getattr, part, "assets")) for part in self.parts),
+            (collect_assets(partial(getattr, part, "crypto_assets")) for part in self.parts),
             AssetListing(),
         )
 
@@ -324,9 +334,9 @@ class HostContext:
         return self.name == next(iter(self.cluster.brokers or self.cluster.nodes))
 
     @property
-    def connector_secrets(self) -> dict[str, str]:
+    def connector_secret_dirs(self) -> dict[str, str]:
         """The directory of each connector's secrets on the workers."""
-        first = next(iter(connectors.describe_workers(self.cluster).values()), None)
+        first = next(iter(connectors.build_connect_workers(self.cluster).values()), None)
         names = self.cluster.all_connectors
         return {name: f"{first.secrets}/{name}" for name in names} if first else {}
 
@@ -335,19 +345,19 @@ class HostContext:
         return self.cluster.any_host.evidence.cryptoperiods
 
     @property
-    def file_protection(self) -> str:
+    def key_file_protection_text(self) -> str:
         """A description of what protects the service's key files, for the cryptographic
         inventory.
         """
         volume = "" if self.node.volumes.unencrypted else " and the encrypted volume"
         return f"file permissions{volume}"
 
-    def previous_evidence(self, claim: str) -> Sequence[str]:
+    def find_previous_check_evidence(self, claim: str) -> Sequence[str]:
         """Return a check's evidence for this host from the last report in which it passed or
         failed.
         """
         folder = Path(self.cluster.evidence_dir) / self.cluster.name
-        return stored_reports.find_latest_evidence(folder, self.name, claim)
+        return stored_reports.find_latest_check_evidence(folder, self.name, claim)
 
     @property
     def connectors(self) -> ConnectorsHost | None:
@@ -355,20 +365,24 @@ class HostContext:
 
     @property
     def zookeeper(self) -> ZookeeperHost | None:
-        return self.service_host if isinstance(self.service_host, ZookeeperHost) else None
+        return (
+            self.service_role_input if isinstance(self.service_role_input, ZookeeperHost) else None
+        )
 
     @property
     def controller(self) -> ControllerHost | None:
-        is_needed = isinstance(self.service_host, ControllerHost) and not self.idle_controllers
-        return self.service_host if is_needed else None
+        is_needed = (
+            isinstance(self.service_role_input, ControllerHost) and not self.idle_controllers
+        )
+        return self.service_role_input if is_needed else None
 
     @property
     def broker(self) -> BrokerHost | None:
-        return self.service_host if isinstance(self.service_host, BrokerHost) else None
+        return self.service_role_input if isinstance(self.service_role_input, BrokerHost) else None
 
     @property
     def worker(self) -> ConnectHost | None:
-        return self.service_host if isinstance(self.service_host, ConnectHost) else None
+        return self.service_role_input if isinstance(self.service_role_input, ConnectHost) else None
 
 
 class _ClusterContext:
@@ -391,7 +405,8 @@ class _ClusterContext:
         return {
             name: self.service_hosts[name]
             for name, node in self.cluster.nodes.items()
-            if node.unit == service.unit and (absent_too or name not in self.cluster.absent_hosts)
+            if node.unit == service.unit
+            and (absent_too or name not in self.cluster.excluded_down_hosts)
         }
 
     @cached_property
@@ -419,7 +434,9 @@ class _ClusterContext:
         periods = self.cluster.any_host.evidence.cryptoperiods
         if periods.dates:
             reports = Path(self.cluster.evidence_dir) / self.cluster.name
-            periods = periods.drop_disproved_dates(stored_reports.load_first_listed_dates(reports))
+            periods = periods.drop_dates_after_first_report(
+                stored_reports.load_key_first_seen_dates(reports)
+            )
         hosts = self.map_nodes(role_inputs.build_volumes_host).items()
         return {name: replace(host, cryptoperiods=periods) for name, host in hosts}
 
@@ -451,15 +468,17 @@ def build_rotation_hosts(cluster: Cluster) -> RotationHosts:
 
     def is_former(name: str) -> bool:
         lifecycle = find_service_wiring(cluster.nodes[name]).life
-        return lifecycle.needs_restart_for_stores(
-            lifecycle.observe(name, context.service_hosts), context.service_hosts[name]
+        return lifecycle.needs_restart_to_load_keystores(
+            lifecycle.observe_host_state(name, context.service_hosts), context.service_hosts[name]
         )
 
     return RotationHosts(
-        hosts={name: certificates[name] for name in order if name not in cluster.absent_hosts},
-        absent={name: certificates[name] for name in order if name in cluster.absent_hosts},
+        hosts={
+            name: certificates[name] for name in order if name not in cluster.excluded_down_hosts
+        },
+        absent={name: certificates[name] for name in order if name in cluster.excluded_down_hosts},
         settings=cluster.any_host.rotate,
-        service=lambda name: find_service_wiring(cluster.nodes[name]).life.observe(
+        service=lambda name: find_service_wiring(cluster.nodes[name]).life.observe_host_state(
             name, context.service_hosts, now=True
         ),
         former=is_former,
@@ -508,7 +527,7 @@ def hosts_in_restart_order(cluster: Cluster) -> list[str]:
     return [
         name
         for lifecycle, hosts in services
-        for name in lifecycle.restart_order(hosts, [*filter(is_in_limit, hosts)])
+        for name in lifecycle.restart_order(hosts, [*filter(is_host_in_limit, hosts)])
     ]
 
 

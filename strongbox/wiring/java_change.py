@@ -10,7 +10,12 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import HostQuery, get_cached, make_probe, query_uncached
+from strongbox.engine.fact_cache import (
+    HostQuery,
+    get_cached_or_query,
+    make_probe_query,
+    query_uncached,
+)
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import (
     Commands,
@@ -28,36 +33,36 @@ class JavaChangeRole(HostRole):
     """Refuses a run if a running service's common_java is missing and no new package has it."""
 
     @property
-    def questions(self) -> Iterable[HostQuery[Any]]:
-        return (self._question,)
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
+        return (self._missing_java_probe,)
 
     @property
-    def obstacles(self) -> Iterable[Callable[[], object]]:
+    def prechecks(self) -> Iterable[Callable[[], object]]:
         return (self._require_java_or_packages,)
 
     def install(self) -> None:
-        if require_fact(get_cached(self._question), _WHAT):
+        if require_fact(get_cached_or_query(self._missing_java_probe), _WHAT):
             require_java_installed(
-                name="Host: test the new Java", java=self.here.java, asked=self._question
+                name="Host: test the new Java", java=self.here.java, asked=self._missing_java_probe
             )
 
     @property
-    def _question(self) -> HostQuery[bool]:
+    def _missing_java_probe(self) -> HostQuery[bool]:
         """The probe for whether the service is running while common_java does not exist."""
         node = self.here.node
-        return make_probe(
-            java_probe.is_restart_java_missing, node.unit, node.common.java, blank=False
+        return make_probe_query(
+            java_probe.is_running_but_java_missing, node.unit, node.common.java, blank=False
         )
 
     def _require_java_or_packages(self) -> None:
         """Raise OperationError if Java is missing and this run installs no package that may have
         it.
         """
-        if require_fact(get_cached(self._question), _WHAT):
+        if require_fact(get_cached_or_query(self._missing_java_probe), _WHAT):
             base = make_prerequisites_query(
-                self.here.base_setup.packages, self.here.base_setup.accounts
+                self.here.host_prerequisites.packages, self.here.host_prerequisites.accounts
             )
-            missing, _ = require_fact(get_cached(base), "installed packages")
+            missing, _ = require_fact(get_cached_or_query(base), "installed packages")
             if not missing:
                 raise OperationError(f"{self.here.name}: {_missing_java_message(self.here.java)}")
 

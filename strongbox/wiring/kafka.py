@@ -23,22 +23,27 @@ def host(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
     assert node.kafka is not None
     base_dir, disks = node.common.base_dir, node.volumes
     layout = BrokerLayout(base_dir)
-    volumes = [disks.mount_point(name, base_dir) for name in disks.data_volumes]
+    volumes = [disks.mount_point(name, base_dir) for name in disks.log_dir_volume_names]
     quorum = role_inputs.build_quorum_config(
         cluster, node, f"{layout.tls}/internal", node.kafka.broker_id
     )
-    phase, joins = cluster.migration_phase, node.kafka.joins if node.kafka.with_others else None
+    phase, joins = (
+        cluster.migration_phase,
+        node.kafka.joins if node.kafka.has_adopted_cluster_brokers else None,
+    )
     others = joins.brokers.values() if joins else ()
     return BrokerHost(
         **role_inputs.java_service_arguments(
             cluster, node, layout, *(f"{mount}/kafka" for mount in volumes)
         ),
-        brokers=[*role_inputs.service_addresses(cluster, "kafka", "query_port"), *others],
+        brokers=[*role_inputs.service_addresses(cluster, "kafka", "inter_broker_port"), *others],
         stores=ListenerStores(
-            internal=role_inputs.node_store_paths(node, f"{layout.tls}/internal"),
-            client=role_inputs.node_store_paths(node, f"{layout.tls}/client"),
+            internal=role_inputs.node_keystore_paths(node, f"{layout.tls}/internal"),
+            client=role_inputs.node_keystore_paths(node, f"{layout.tls}/client"),
             added={
-                item.name: role_inputs.node_store_paths(node, f"{layout.tls}/{item.store}")
+                item.name: role_inputs.node_keystore_paths(
+                    node, f"{layout.tls}/{item.keystore_name}"
+                )
                 for item in node.kafka.client_listeners[1:]
             },
         ),
@@ -59,25 +64,25 @@ def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
     settings, common = node.kafka, node.common
     assert settings is not None
     tls = BrokerLayout(common.base_dir).tls
-    hybrid = settings.is_internal_hybrid
+    hybrid = settings.is_internal_listener_hybrid_kex
     internal = StoreSpec(
         profiles.broker_internal(cluster.name, common.hostname, common.addresses),
         (Listener(settings.internal_port, "kafka", "cluster", "INTERNAL", hybrid=hybrid),),
         shown_as="cluster",
     )
     entrances = {
-        f"{tls}/{item.store}": _client_listener_store(cluster, node, settings, item)
+        f"{tls}/{item.keystore_name}": _client_listener_keystore(cluster, node, settings, item)
         for item in settings.client_listeners
     }
     zookeeper = {
-        role_inputs.zookeeper_client_store_base(node): StoreSpec(
+        role_inputs.zookeeper_client_keystore_base(node): StoreSpec(
             profiles.zookeeper_client_cert_spec(cluster.name), shown_as="zookeeper"
         )
     } if cluster.zookeepers else {}  # fmt: skip
     return {f"{tls}/internal": internal} | entrances | zookeeper
 
 
-def _client_listener_store(
+def _client_listener_keystore(
     cluster: Cluster, node: DeclaredHost, settings: KafkaSettings, item: ClientListener
 ) -> StoreSpec:
     """Return the keystore of one listener for applications."""

@@ -6,13 +6,13 @@ from collections.abc import Iterable
 
 from pyinfra import host, inventory, logger
 
-from strongbox.engine.operations import is_in_limit, once_per_run
+from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.access.operations import ClientUsageFact
 from strongbox.roles.access.usage import UsageRecord, filter_application_usage, format_utc_minute
 from strongbox.roles.kafka import old_clients
-from strongbox.roles.kafka.facts import make_kafka_3_probe
+from strongbox.roles.kafka.facts import make_is_running_kafka_3_probe
 from strongbox.roles.kafka.operations import KAFKA
 from strongbox.wiring.access import declared_super_users
 from strongbox.wiring.hosts import get_host_context
@@ -27,7 +27,7 @@ def find_incompatible_clients(cluster: Cluster, uses: Iterable[UsageRecord]) -> 
     scram = {item.name for item in cluster.kafka.scram_listeners}
     # Keep each client's latest record, so that an upgraded client counts with its new library.
     latest = {
-        (use.place, use.listener): use
+        (use.principal_address_client_id, use.listener): use
         for use in sorted(filter_application_usage(uses, declared_super_users(cluster)))
     }
     affected: dict[tuple[str, str], list[UsageRecord]] = {}
@@ -53,13 +53,13 @@ def warn_of_incompatible_clients(cluster: Cluster) -> None:
     observed = KAFKA.observe_all(brokers)
     to_restart = [
         name
-        for name in filter(is_in_limit, brokers)
+        for name in filter(is_host_in_limit, brokers)
         if KAFKA.needs_restart(observed[name], brokers[name])
     ]
 
     def warn() -> None:
         runs_kafka_3 = (
-            make_kafka_3_probe(brokers[name]).run_on(inventory.get_host(name))
+            make_is_running_kafka_3_probe(brokers[name]).run_on(inventory.get_host(name))
             for name in to_restart
         )
         if not any(runs_kafka_3):

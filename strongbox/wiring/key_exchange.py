@@ -17,12 +17,17 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 from pyinfra.context import ctx_host
 
-from strongbox.engine.fact_cache import HostQuery, get_cached, make_probe, query_uncached
+from strongbox.engine.fact_cache import (
+    HostQuery,
+    get_cached_or_query,
+    make_probe_query,
+    query_uncached,
+)
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import (
     Commands,
     host_error,
-    is_in_limit,
+    is_host_in_limit,
     make_prerequisites_query,
     once_per_run,
     report_change,
@@ -45,7 +50,7 @@ class HybridKeyExchangeRole(HostRole):
     """Tests that a host's TLS clients support the hybrid key exchange that listeners require."""
 
     @property
-    def questions(self) -> Iterable[HostQuery[Any]]:
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
         node = self.here.node
         tested = (
             [_client_key_exchange_probe(node)] if _has_hybrid_listener(self.here.cluster) else []
@@ -53,9 +58,9 @@ class HybridKeyExchangeRole(HostRole):
         return _service_key_exchange_probe(node), *tested
 
     def install(self) -> None:
-        peers = _observe_peers_once(self.here)
+        peers = _get_cached_host_key_exchanges(self.here)
         if (peer := peers.get(self.here.name)) and peer.installs:
-            require_hybrid_clients(
+            require_hybrid_kex_in_clients(
                 name="Host: test hybrid key exchange",
                 peer=peer,
                 listeners=HybridListeners.from_peers(peers.values()),
@@ -64,7 +69,7 @@ class HybridKeyExchangeRole(HostRole):
 
 
 @operation()
-def require_hybrid_clients(
+def require_hybrid_kex_in_clients(
     peer: KeyExchangePeer, listeners: HybridListeners, asked: HostQuery[ClientHybridSupport]
 ) -> Commands:
     """Stop the run if the newly installed TLS clients lack a required hybrid key exchange.
@@ -79,7 +84,7 @@ def require_hybrid_clients(
             query_uncached(asked, host.name), "the key exchange of its TLS clients"
         )
         current = replace(peer, clients=clients, installs=False)
-        if problem := next(key_exchange_plan.find_peer_lockouts(current, listeners), ""):
+        if problem := next(key_exchange_plan.find_host_lockout_reasons(current, listeners), ""):
             raise host_error(problem)
     yield StringCommand(":")
 
@@ -89,7 +94,7 @@ def refuse_key_exchange_lockouts(here: HostContext) -> None:
 
     Also warn that applications and operators' tools, which cannot be tested, may be locked out.
     """
-    peers = _observe_peers_once(here)
+    peers = _get_cached_host_key_exchanges(here)
     if lockouts := key_exchange_plan.find_hybrid_lockouts(peers):
         raise OperationError("\n    ".join(lockouts))
     for name, setting in HybridListeners.from_peers(peers.values()).tightened.items():
@@ -108,15 +113,18 @@ def declared_key_exchange(node: DeclaredHost) -> KeyExchangePeer:
     listeners: dict[str, tuple[str, bool]] = {}
     uses: tuple[str, ...] = ()
     if kafka := node.kafka:
-        listeners[INTERNAL] = kafka.key("internal_key_exchange"), kafka.is_internal_hybrid
+        listeners[INTERNAL] = (
+            kafka.full_key("internal_key_exchange"),
+            kafka.is_internal_listener_hybrid_kex,
+        )
         for item in kafka.client_listeners:
             setting = f"kafka_listeners: {item.name}: key_exchange"
-            is_client = item.store == CLIENT
-            setting = kafka.key("client_key_exchange") if is_client else setting
-            listeners[item.store] = setting, item.hybrid
+            is_client = item.keystore_name == CLIENT
+            setting = kafka.full_key("client_key_exchange") if is_client else setting
+            listeners[item.keystore_name] = setting, item.hybrid
         uses = INTERNAL, CONTROLLER
     elif controller := node.controller:
-        listeners[CONTROLLER] = controller.key("key_exchange"), controller.is_hybrid
+        listeners[CONTROLLER] = controller.full_key("key_exchange"), controller.is_hybrid
         uses = (CONTROLLER,)
     elif node.connect:
         uses = (CLIENT,)
@@ -134,50 +142,63 @@ def _has_hybrid_listener(cluster: Cluster) -> bool:
 
 
 def _service_key_exchange_probe(node: DeclaredHost) -> HostQuery[ProcessKeyExchange]:
-    return make_probe(on_host.probe_process_key_exchange, node.unit, blank=ProcessKeyExchange())
+    return make_probe_query(
+        on_host.probe_process_key_exchange, node.unit, blank=ProcessKeyExchange()
+    )
 
 
 def _client_key_exchange_probe(node: DeclaredHost) -> HostQuery[ClientHybridSupport]:
-    return make_probe(on_host.probe_hybrid_clients, node.common.java, blank=ClientHybridSupport())
+    return make_probe_query(
+        on_host.probe_clients_for_hybrid_kex, node.common.java, blank=ClientHybridSupport()
+    )
 
 
-def _observe_peers_once(here: HostContext) -> Mapping[str, KeyExchangePeer]:
+def _get_cached_host_key_exchanges(here: HostContext) -> Mapping[str, KeyExchangePeer]:
     """Return each host's key exchange state at planning time; empty if no listener is hybrid."""
-    return once_per_run("hybrid key exchange", lambda: _observe_peers(here))
+    return once_per_run("hybrid key exchange", lambda: _observe_all_key_exchanges(here))
 
 
-def _observe_peers(here: HostContext) -> dict[str, KeyExchangePeer]:
+def _observe_all_key_exchanges(here: HostContext) -> dict[str, KeyExchangePeer]:
     """Probe the key exchange of all hosts; empty if no hybrid-only listener is declared
     or running.
     """
     cluster = here.cluster
-    nodes = {name: node for name, node in cluster.nodes.items() if name not in cluster.absent_hosts}
+    nodes = {
+        name: node
+        for name, node in cluster.nodes.items()
+        if name not in cluster.excluded_down_hosts
+    }
 
     def process(name: str) -> ProcessKeyExchange:
-        found = get_cached(_service_key_exchange_probe(nodes[name]), name)
+        found = get_cached_or_query(_service_key_exchange_probe(nodes[name]), name)
         return require_fact(found, f"the key exchange of the service on {name}")
 
     declared = _has_hybrid_listener(cluster)
-    if not declared and not any(process(name).offers for name in filter(is_in_limit, nodes)):
+    if not declared and not any(process(name).offers for name in filter(is_host_in_limit, nodes)):
         return {}
     processes = {name: process(name) for name in nodes}
     if not declared and not any(item.requires for item in processes.values()):
         return {}
-    return {name: _observe_peer(here.of.hosts[name], processes[name]) for name in nodes}
+    return {
+        name: _observe_host_key_exchange(here.of.hosts[name], processes[name]) for name in nodes
+    }
 
 
-def _observe_peer(here: HostContext, process: ProcessKeyExchange) -> KeyExchangePeer:
+def _observe_host_key_exchange(here: HostContext, process: ProcessKeyExchange) -> KeyExchangePeer:
     """Return a host's declared key exchange with what its service and TLS clients support now."""
     with ctx_host.use(inventory.get_host(here.name)):
-        base = make_prerequisites_query(here.base_setup.packages, here.base_setup.accounts)
-        missing, _ = require_fact(get_cached(base), "installed packages")
+        base = make_prerequisites_query(
+            here.host_prerequisites.packages, here.host_prerequisites.accounts
+        )
+        missing, _ = require_fact(get_cached_or_query(base), "installed packages")
         clients = require_fact(
-            get_cached(_client_key_exchange_probe(here.node)), "the key exchange of its TLS clients"
+            get_cached_or_query(_client_key_exchange_probe(here.node)),
+            "the key exchange of its TLS clients",
         )
     return replace(
         declared_key_exchange(here.node),
         process=process,
         clients=clients,
         installs=bool(missing),
-        in_run=is_in_limit(here.name),
+        in_run=is_host_in_limit(here.name),
     )

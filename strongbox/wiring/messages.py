@@ -52,7 +52,7 @@ class ApplicationEncryption:
         coming: Mapping[str, bytes] | None = None,
         proven: Callable[[], CaManifest] | None = None,
     ) -> None:
-        settings, self._proven = cluster.messages, proven
+        settings, self._proven = cluster.message_encryption_settings, proven
         self._settings, self.name, self._coming = settings, name, coming or {}
         self._record = cluster.ca_folder / issued_certificates.FOLDER
         self.writes, self.reads = (
@@ -84,12 +84,14 @@ class ApplicationEncryption:
             extra_files[SIGNING_KEY] = (
                 key.read_bytes() if key.exists() else signing_keys.generate_signing_key()
             )
-            record_signing_key(issuer, self.name, extra_files[SIGNING_KEY], is_new=not key.exists())
+            register_writer_signing_key(
+                issuer, self.name, extra_files[SIGNING_KEY], is_new=not key.exists()
+            )
         return extra_files | {MESSAGES: self.render_properties(place)}
 
     def render_properties(self, place: str) -> bytes:
         """Render the settings file of the encryption libraries, which contains no secret."""
-        return files.render_message_properties(self.library_settings(place))
+        return files.render_encryption_properties(self.library_settings(place))
 
     def library_settings(self, place: str) -> dict[str, str]:
         """Return the encryption libraries' settings for a bundle installed in the directory
@@ -99,7 +101,7 @@ class ApplicationEncryption:
         accepted = self._accepted_writer_keys()
         if self._proven and any(accepted.values()):
             self._require_keys_in_manifest(self._proven(), accepted)
-        return files.build_message_properties(self._settings, self.name, key_file, accepted)
+        return files.build_encryption_properties(self._settings, self.name, key_file, accepted)
 
     def _require_keys_in_manifest(
         self, proven: CaManifest, accepted: Mapping[str, list[str]]
@@ -114,13 +116,15 @@ class ApplicationEncryption:
             )
             for key in keys:
                 if key != pending_public:
-                    proven.require_entries(manifest.make_writer_key_entry(writer, key))
+                    proven.require_entries_signed(
+                        manifest.make_message_writer_key_entry(writer, key)
+                    )
 
-    def signing_keys(self) -> list[str]:
+    def list_public_signing_keys(self) -> list[str]:
         """Return this application's recorded public signing keys, which its readers accept."""
         return signing_keys.list_accepted_public_keys(self._record, self.name)
 
-    def writers_without_keys(self) -> list[str]:
+    def writers_without_signing_keys(self) -> list[str]:
         """Return the writers of the topics that this application reads that have no signing key
         yet.
         """
@@ -132,7 +136,7 @@ class ApplicationEncryption:
         return sorted(
             name
             for name in names - {self.name}
-            if issued_certificates.has_identity_record(
+            if issued_certificates.has_issued_cert_record(
                 self._record.parent, name, False, listener=None
             )
         )
@@ -151,38 +155,38 @@ class ApplicationEncryption:
         }
 
 
-def record_signing_key(
+def register_writer_signing_key(
     issuer: ClientCertIssuer, writer: str, private: bytes, is_new: bool = False
 ) -> None:
     """Sign a writer's public key in the manifest, then add it to those that readers accept.
 
     :param is_new: this run has generated the key, so its date is known.
     """
-    entry = manifest.make_writer_key_entry(
+    entry = manifest.make_message_writer_key_entry(
         writer, signing_keys.derive_public_signing_key(writer, private)
     )
     issuer.sign(CaName.CLIENTS, entry)
     folder = issuer.authorities.folder / issued_certificates.FOLDER
-    signing_keys.add_accepted_key(folder, writer, private)
+    signing_keys.add_accepted_public_key(folder, writer, private)
     if is_new:
         signing_keys.record_signing_key_date(folder, writer, private, cryptoperiods.today_utc())
 
 
-def find_volume_key_setting(cluster: Cluster, key: str) -> str:
+def find_volume_setting_using_key(cluster: Cluster, key: str) -> str:
     """Return the setting that uses a message encryption key for volumes too; empty if none does.
 
     A Vault can have many addresses, so the same key path at another address also counts.
     """
     scheme, _, key_id = key.partition(":")
     if scheme == "vault":
-        key_id = _full_vault_path(cluster.messages.vault_namespace, key_id)
+        key_id = _full_vault_path(cluster.message_encryption_settings.vault_namespace, key_id)
     for node in cluster.nodes.values():
         vault_path = _full_vault_path(node.custody.vault_namespace, node.custody.vault_key)
         custody = node.custody.model_copy(update={"vault_key": vault_path})
         for settings in (custody, node.ebs):
             for field, value in settings:
                 if key_id == value or (isinstance(value, tuple) and key_id in value):
-                    return settings.key(field)
+                    return settings.full_key(field)
     return ""
 
 

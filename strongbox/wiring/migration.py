@@ -13,7 +13,7 @@ from strongbox.engine.operations import make_properties_probe, require_fact
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.migration import plan
 from strongbox.roles.migration.facts import ZookeeperMigrationFact
-from strongbox.roles.migration.operations import require_migration_state
+from strongbox.roles.migration.operations import unwrap_migration_state_or_raise
 from strongbox.roles.migration.plan import (
     MigrationPhase,
     MigrationStatus,
@@ -40,11 +40,11 @@ def with_migration_phase(cluster: Cluster, without: Collection[str] = ()) -> Clu
     ]
     # Controllers that cannot be inspected may still be needed.
     controller_phases = (
-        _read_configured_phases(cluster, controllers)
+        _read_hosts_migration_phases(cluster, controllers)
         if controllers
         else [MigrationPhase.CONTROLLERS]
     )
-    broker_phases = _read_configured_phases(cluster, cluster.brokers.keys() - without)
+    broker_phases = _read_hosts_migration_phases(cluster, cluster.brokers.keys() - without)
     phase = cluster_migration_phase(controller_phases, broker_phases)
     if controllers:
         logger.info(f"{cluster.name}: {plan.describe_configured_phase(phase, broker_phases)}")
@@ -60,7 +60,7 @@ def refuse_zookeeper_removal(cluster: Cluster) -> None:
         next(iter(cluster.controllers.values()))
     ).zookeeper
     is_finalising = can_finalise and cluster.any_host.migrate.finalise == cluster.name
-    if needs_zookeeper(_read_configured_phases(cluster, inspected), is_finalising):
+    if needs_zookeeper(_read_hosts_migration_phases(cluster, inspected), is_finalising):
         raise OperationError(
             f"{cluster.name} still depends on ZooKeeper: restore the group zookeepers (or "
             "kafka_joins) and finish the migration: see `strongbox help migration`. Nothing was "
@@ -68,7 +68,7 @@ def refuse_zookeeper_removal(cluster: Cluster) -> None:
         )
 
 
-def _read_configured_phases(cluster: Cluster, names: Iterable[str]) -> list[MigrationPhase]:
+def _read_hosts_migration_phases(cluster: Cluster, names: Iterable[str]) -> list[MigrationPhase]:
     """Return the migration phase of each named host that is reachable and has a configuration."""
     found = fetch_server_properties(cluster, names, plan.PROPERTIES)
     return [plan.node_migration_phase(item) for item in found.values() if item]
@@ -113,7 +113,7 @@ def observe_migration_status(
     return MigrationStatus(
         name=cluster.name,
         phase=cluster.migration_phase,
-        known=require_migration_state(
+        known=unwrap_migration_state_or_raise(
             inventory.get_host(name).get_fact(ZookeeperMigrationFact, ask=ask)
         ),
         unsettled=unsettled,
@@ -124,7 +124,7 @@ def observe_migration_status(
 
 def _find_unready_hosts(life: ServiceLifecycle[Node, Seen], hosts: Mapping[str, Node]) -> list[str]:
     """Return the hosts whose service is down, does not respond or has an outdated configuration."""
-    observed = {name: life.observe(name, hosts, now=True) for name in hosts}
+    observed = {name: life.observe_host_state(name, hosts, now=True) for name in hosts}
     return [
         name
         for name, service in observed.items()

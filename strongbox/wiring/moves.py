@@ -11,14 +11,14 @@ from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.moves.move_assessment import MIB, DesiredPlacement
 
 
-def declared_placement(cluster: Cluster) -> DesiredPlacement:
+def declared_replica_placement(cluster: Cluster) -> DesiredPlacement:
     """Return a placement on all declared brokers, with the declared replication factors."""
-    topics = cluster.access.topics
+    topics = cluster.access_settings.topics
     return DesiredPlacement(
         names=cluster.broker_hosts_by_id,
         copies={name: item.replicas for name, item in topics.items() if item.replicas},
         rate=cluster.any_host.move.throughput_mib * MIB,
-        complete=topics if "topics" in cluster.access.complete else (),
+        complete=topics if "topics" in cluster.access_settings.complete else (),
     )
 
 
@@ -40,7 +40,7 @@ def reassignment_placement(cluster: Cluster) -> DesiredPlacement:
         )
     off = frozenset(id_ for id_, name in cluster.broker_hosts_by_id.items() if name in settings.off)
     return replace(
-        declared_placement(cluster),
+        declared_replica_placement(cluster),
         off=off,
         registers=cluster.migration_phase is MigrationPhase.FINAL,
     )

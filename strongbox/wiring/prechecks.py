@@ -9,7 +9,7 @@ from pyinfra import host, inventory
 from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_host
 
-from strongbox.engine.operations import is_in_limit, once_per_run
+from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.volumes.operations import check_all_volumes_unlocked
 from strongbox.wiring import key_exchange
@@ -32,13 +32,15 @@ def run_prechecks(cluster: Cluster) -> None:
 
 def _collect_all_failures(cluster: Cluster) -> list[str]:
     """Return the error lines of all hosts' prechecks and of the cluster-wide ones."""
-    names = sorted(filter(is_in_limit, cluster.nodes))
+    names = sorted(filter(is_host_in_limit, cluster.nodes))
     failures = [line for name in names for line in _precheck_host_once(cluster, name)]
     failures += _capture_error_lines(
         partial(key_exchange.refuse_key_exchange_lockouts, get_host_context(cluster, host.name))
     )
     return failures + _capture_error_lines(
-        partial(check_all_volumes_unlocked, get_host_context(cluster, host.name).all_volumes)
+        partial(
+            check_all_volumes_unlocked, get_host_context(cluster, host.name).volumes_of_all_hosts
+        )
     )
 
 
@@ -51,7 +53,7 @@ def _precheck_host(cluster: Cluster, name: str) -> list[str]:
     with ctx_host.use(inventory.get_host(name)):
         return [
             line
-            for check in get_host_context(cluster, name).obstacles
+            for check in get_host_context(cluster, name).prechecks
             for line in _capture_error_lines(check)
         ]
 

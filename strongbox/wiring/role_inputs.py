@@ -30,8 +30,8 @@ from strongbox.roles.kafka.releases import (
     SUPPORTED_RELEASES,
     KafkaRelease,
     detect_kafka_release,
+    find_version_too_old_for_kraft,
     is_release_identifiable,
-    version_too_old_to_migrate,
 )
 from strongbox.roles.kafka.scram_passwords import ScramUser
 from strongbox.roles.kafka.settings import ClientListener
@@ -84,7 +84,7 @@ def archive_problems(cluster: Cluster) -> list[str]:
     """Return an error line for each missing archive or digest and each unsuitable Kafka release."""
     hosts: dict[str, list[str]] = {}
     for name, node in cluster.nodes.items():
-        setting = node.service.key("archive")
+        setting = node.service.full_key("archive")
         try:
             problems = _release_problems(cluster, node, setting)
         except SettingsError as error:
@@ -118,7 +118,7 @@ def _release_problems(cluster: Cluster, node: DeclaredHost, setting: str) -> lis
             f"use {required.name}{advice}"
         ]
     migrates = cluster.is_migrating_to_kraft and not node.zookeeper
-    if migrates and (old := version_too_old_to_migrate(resolve_node_archive(node))):
+    if migrates and (old := find_version_too_old_for_kraft(resolve_node_archive(node))):
         return [
             f"{setting}: {node.service.archive} has Kafka {old}, which may lose metadata in a "
             f"migration from ZooKeeper to KRaft: first upgrade to {MIN_MIGRATION_VERSION}, without "
@@ -146,14 +146,14 @@ def _unsupported_access_settings(cluster: Cluster, of: KafkaRelease) -> list[str
     return [
         *(
             f"access_topics: {name}: {problem}"
-            for name, topic in cluster.access.topics.items()
+            for name, topic in cluster.access_settings.topics.items()
             for problem in of.config_problems(topic.settings, "topic")
         ),
         *(
             f"access_acls: {name}: TwoPhaseCommit requires Kafka 4"
-            for name, application in cluster.access.rights.items()
+            for name, application in cluster.access_settings.rights.items()
             if of is KAFKA_3
-            and any(acl.operation == "TWO_PHASE_COMMIT" for acl in application.rights(name))
+            and any(acl.operation == "TWO_PHASE_COMMIT" for acl in application.to_kafka_acls(name))
         ),
     ]
 
@@ -190,11 +190,13 @@ def declared_scram_users(cluster: Cluster) -> dict[str, ScramUser]:
     return cluster.kafka.users if cluster.kafka else {}
 
 
-def external_applications(cluster: Cluster) -> dict[str, Mapping[str, ExternalApplication]]:
+def external_auth_apps_by_listener(
+    cluster: Cluster,
+) -> dict[str, Mapping[str, ExternalApplication]]:
     """Return the applications that use an external CA's certificates or OIDC tokens, by
     listener.
     """
-    return cluster.kafka.outside if cluster.kafka else {}
+    return cluster.kafka.external_apps_by_listener if cluster.kafka else {}
 
 
 def build_oauth_client_config(entrance: ClientListener, name: str) -> OAuthClientConfig:
@@ -224,7 +226,7 @@ def build_oauth_client_config(entrance: ClientListener, name: str) -> OAuthClien
         " ".join(dict.fromkeys(f"{provider.required_scope} {scope}".split())),
         (is_domain and provider.person_client) or "",
         load_external_issuers(provider.authorities) if provider.authorities else (),
-        proof=provider.effective_proof,
+        proof=provider.required_app_token_claims,
         required_scope=provider.required_scope,
     )
 
@@ -239,16 +241,20 @@ def choose_bundle_compression(cluster: Cluster, principal: str) -> str:
     """
     acls = [
         acl
-        for name, application in cluster.access.rights.items()
+        for name, application in cluster.access_settings.rights.items()
         if principal in (name, name.partition("@")[2])
-        for acl in application.rights(name)
+        for acl in application.to_kafka_acls(name)
     ]
     topics = {it.name for it in acls if it.allows and it.operation in ("WRITE", "ALL")
             and it.kind == "TOPIC"}  # fmt: skip
     if acls:
-        return LZ4 if topics - {*topics_written_by(cluster.messages, principal)} else ""
+        return (
+            LZ4
+            if topics - {*topics_written_by(cluster.message_encryption_settings, principal)}
+            else ""
+        )
     # An application usually gets its bundle before its ACLs. People and operators mostly read.
-    domains = cluster.kafka.all_user_domains if cluster.kafka else ()
+    domains = cluster.kafka.all_oidc_email_domains if cluster.kafka else ()
     return "" if "@" in principal or principal in domains else LZ4
 
 
@@ -258,12 +264,15 @@ def principal_clash_problem(cluster: Cluster, name: str, certificate: bool = Tru
     :param certificate: whether the cluster's own CA has issued, or is about to issue, a certificate
         with that name.
     """
-    if cluster.workers and name == PRINCIPAL:
+    if cluster.connect_workers and name == PRINCIPAL:
         return _WORKER_PRINCIPAL_ERROR
     declared: dict[str, Mapping[str, ScramUser | ExternalApplication | Connector]] = {
         "kafka_users": declared_scram_users(cluster),
-        **{f"kafka_listeners: {key}": item for key, item in external_applications(cluster).items()},
-        "connectors": cluster.all_connectors if cluster.workers else {},
+        **{
+            f"kafka_listeners: {key}": item
+            for key, item in external_auth_apps_by_listener(cluster).items()
+        },
+        "connectors": cluster.all_connectors if cluster.connect_workers else {},
     }
     clashes = [
         where
@@ -308,17 +317,19 @@ def authentication_problems(cluster: Cluster) -> list[str]:
         except SettingsError as error:
             problems.append(str(error))
     names = {
-        name for applications in external_applications(cluster).values() for name in applications
+        name
+        for applications in external_auth_apps_by_listener(cluster).values()
+        for name in applications
     }
     names |= declared_scram_users(cluster).keys()
-    if not names and not cluster.workers:
+    if not names and not cluster.connect_workers:
         return problems
     try:
-        issued = issued_certificates.load_identity_records(cluster.ca_folder)
+        issued = issued_certificates.load_issued_cert_records(cluster.ca_folder)
     except IssuedRecordError as error:
         return [*problems, str(error)]
     certificate_names = {item.name for item in issued if item.is_mtls_application}
-    if cluster.workers and PRINCIPAL in certificate_names - names:
+    if cluster.connect_workers and PRINCIPAL in certificate_names - names:
         problems.append(
             f"{_WORKER_PRINCIPAL_ERROR}. Once all copies of that application's key are deleted, "
             f"run: strongbox client -i INVENTORY --forget {PRINCIPAL}"
@@ -330,7 +341,7 @@ def authentication_problems(cluster: Cluster) -> list[str]:
     return [*problems, *filter(None, clashes)]
 
 
-def node_store_paths(node: DeclaredHost, base: str) -> keystores.StorePaths:
+def node_keystore_paths(node: DeclaredHost, base: str) -> keystores.StorePaths:
     """Return the paths of a node's keystore and truststore for a base path."""
     return keystores.build_store_paths(base, node.tls.store_type)
 
@@ -342,8 +353,8 @@ def build_volumes_host(cluster: Cluster, node: DeclaredHost) -> VolumesHost:
         hostname=node.common.hostname,
         base_dir=node.common.base_dir,
         settings=node.volumes,
-        custody=partial(_cached_custody, node.custody),
-        ours=cluster.known_volumes,
+        custody=partial(_cached_key_custody, node.custody),
+        ours=cluster.volume_descriptions_by_uuid,
         unit=node.unit,
         records_dir=node.custody.records_dir,
     )
@@ -362,7 +373,7 @@ def java_service_arguments(
         "settings": node.service,
         "common": node.common,
         "software": resolve_node_archive(node).directory,
-        "log": build_log_redactor(node).make_log_config(node.unit, node.redaction),
+        "log": build_log_redactor(node).make_log4j_config(node.unit, node.redaction),
         "guard": build_start_guard(cluster, node, folders),
         "metrics": f"{exporter_directory_paths(own.root)[1]}/kafka.prom" if exports_metrics else "",
         "recorded": AuditOptions(node.audit.period_s, node.audit.describes, node.audit.keep_gib),
@@ -372,7 +383,7 @@ def java_service_arguments(
 def siem_file_problems(cluster: Cluster) -> list[str]:
     """Return an error line for each unusable file in the settings for forwarding to a SIEM."""
     lines = (
-        node.audit.with_user_spelling(problem)
+        node.audit.restore_former_keys_in_message(problem)
         for node in cluster.nodes.values()
         for problem in audit_files.problems(node.audit, node.common.hostname)
     )
@@ -416,7 +427,7 @@ def build_quorum_config(
     listeners = {settings.listener: settings.port} if settings else {}
     config = QuorumAccess(
         servers,
-        node_store_paths(node, base),
+        node_keystore_paths(node, base),
         number,
         own_address,
         brokers,
@@ -438,16 +449,16 @@ def _adapt_quorum_to_takeover(found: QuorumAccess, joins: AdoptedCluster) -> Quo
     old = re.sub(r"\d+@", "", joins.controllers).split(",")
     name, port = joins.controllers_listener, int(old[0].rpartition(":")[2])
     plain = {name: port}
-    if joins.phase < Adoption.SHARED:
+    if joins.takeover_phase < Adoption.SHARED:
         voters = joins.controllers if "@" in joins.controllers else ""
         return replace(found, servers=old, voters=voters, listeners=plain, plain=name)
     plaintext = {server: f"{server.rpartition(':')[0]}:{port}" for server in found.servers}
-    if joins.phase < Adoption.ALONE:
+    if joins.takeover_phase < Adoption.ALONE:
         found = replace(
             found, servers=[*old, *plaintext.values()], own=plaintext.get(found.own, ""),
             listeners={**plain, **found.listeners}, with_others=True, votes=False,
         )  # fmt: skip
-    elif joins.phase < Adoption.CLOSED:
+    elif joins.takeover_phase < Adoption.CLOSED:
         found = replace(found, listeners={**found.listeners, **plain})
     else:
         return found
@@ -458,7 +469,7 @@ def _adapt_quorum_to_takeover(found: QuorumAccess, joins: AdoptedCluster) -> Quo
     return replace(found, listeners={first: found.listeners[first]}, plain=name)
 
 
-def zookeeper_client_store_base(node: DeclaredHost) -> str:
+def zookeeper_client_keystore_base(node: DeclaredHost) -> str:
     """Return the base path of the keystore that a node presents to ZooKeeper."""
     return f"{node.common.base_dir}/{node.unit}/tls/zookeeper"
 
@@ -473,7 +484,7 @@ def build_ensemble_config(cluster: Cluster, node: DeclaredHost) -> ZookeeperAcce
         return ZookeeperAccess(old_servers.split(","), slash + folder, None)
     servers = service_addresses(cluster, "zookeeper", "client_port")
     return ZookeeperAccess(
-        servers, CHROOT, node_store_paths(node, zookeeper_client_store_base(node))
+        servers, CHROOT, node_keystore_paths(node, zookeeper_client_keystore_base(node))
     )
 
 
@@ -487,11 +498,11 @@ def build_start_guard(
     if node.volumes.unencrypted:
         return None
     return UnitGuard(
-        *volumes_files.get_guard_mounts_and_command(build_volumes_host(cluster, node), folders)
+        *volumes_files.get_unit_mounts_and_check_command(build_volumes_host(cluster, node), folders)
     )
 
 
 @cache
-def _cached_custody(settings: CustodySettings) -> Custody:
+def _cached_key_custody(settings: CustodySettings) -> Custody:
     """Return one `Custody` for all hosts, so that the operator's age identity is read only once."""
-    return settings.custody()
+    return settings.create_key_wrapper()

@@ -36,7 +36,7 @@ def host(cluster: Cluster, node: DeclaredHost) -> ZookeeperHost:
     return ZookeeperHost(
         **role_inputs.java_service_arguments(cluster, node, ZookeeperLayout(node.common.base_dir)),
         members=_ensemble_members(cluster),
-        store=role_inputs.node_store_paths(node, _store_base_path(node)),
+        store=role_inputs.node_keystore_paths(node, _store_base_path(node)),
     )
 
 

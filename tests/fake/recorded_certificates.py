@@ -94,7 +94,7 @@ class Recorded:
         made = self.keyring.issue_certificate(
             spec, issuer, lasts, NOW - datetime.timedelta(minutes=1)
         )
-        issued_certificates.save_identity_record(
+        issued_certificates.save_issued_cert_record(
             self.authorities.folder,
             ClientIdentity(name, admin, made.certificate, (issuer.certificate,)),
         )

@@ -17,7 +17,7 @@ from pyinfra.connectors.util import CommandOutput, OutputLine
 from strongbox.engine.facts import END
 from strongbox.engine.operations import once_per_run
 from strongbox.roles.kafka.facts import ObservedBroker
-from strongbox.roles.kafka.host.partition_state import encode_output_line
+from strongbox.roles.kafka.host.partition_state import encode_as_compressed_json
 from strongbox.roles.patches import operations as patches
 from strongbox.roles.zookeeper.facts import ObservedZookeeper
 from strongbox.wiring import get_host_context
@@ -119,7 +119,10 @@ class _Cluster:
 
     def service(self, name, here):
         old = {"config": "1" * 64} if name in self.now["outdated"] else {}
-        started = {**here.service.life.started_with(here.service_host), "stores": STORES} | old
+        started = {
+            **here.service.life.started_with(here.service_role_input),
+            "stores": STORES,
+        } | old
         shared = {
             "running": name not in self.now["down"], "enabled": True, "has_data": True,
             "started_with": started, "stores": STORES,
@@ -139,6 +142,6 @@ class _Cluster:
             isr = [broker for broker in replicas if f"kafka{broker}" not in out]
             leader = next(iter(isr), None)
             partitions.append([topic, number, leader, replicas, isr, min_isr, min_isr or 2])
-        return encode_output_line(
+        return encode_as_compressed_json(
             {"partitions": partitions} | {it: now[it] for it in ("controller", "racks")}
         )

@@ -10,10 +10,10 @@ from pyinfra import host, state
 
 from strongbox.roles.audit.operations import remove_unused_tls_files
 from strongbox.roles.audit.role import AuditRole
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 from strongbox.wiring import get_host_context
 
-begin_run()
+connect_and_lock_hosts()
 here = get_host_context(state.strongbox_cluster, host.name)
 remove_unused_tls_files(node=here.get_role(AuditRole).host)
 """

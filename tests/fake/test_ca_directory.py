@@ -25,7 +25,7 @@ from pyinfra import state
 from strongbox.engine.session import RunOptions
 from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
-from strongbox.roles.tls.deploy import distribute_stores
+from strongbox.roles.tls.deploy import deploy_key_and_trust_stores
 from strongbox.roles.tls.settings import TlsSettings
 
 state.strongbox_options = RunOptions(dry={dry})
@@ -34,7 +34,7 @@ stores = {{{base!r}: StoreSpec(profiles.broker_internal("payments", "kafka1.test
 host = HostCertificates("@local", "payments", "kafka1.test", "java", settings, "root", stores)
 {steps}
 """
-SITE = "distribute_stores(host)"
+SITE = "deploy_key_and_trust_stores(host)"
 # What deploys/rotate_certs.py does with rotate=recover, before the restarts.
 RECOVER = """
 from strongbox.roles.tls.rotation import recovery
@@ -43,7 +43,7 @@ from strongbox.roles.tls.rotation.settings import RotateSettings
 
 fleet = RotationHosts({"@local": host}, {}, RotateSettings.load({"rotate": "recover"}), None, None)
 recovery.plan_expiry_recovery(fleet, lambda: False)
-recovery.write_recovery_stores(fleet)
+recovery.replace_expired_cas_and_stores(fleet)
 """
 # How deploys/rotate_certs.py begins with rotate=ca.
 ANNOUNCE = """
@@ -115,16 +115,16 @@ def test_a_ca_that_is_planted_while_the_run_waits_is_refused(host):
     steps = f"""
 from pathlib import Path
 from strongbox.roles.tls.pki.authority import RotationStage
-from strongbox.roles.tls.facts import fetch_current_stores
-from strongbox.roles.tls.operations import key_and_trust_stores
-from strongbox.roles.tls.store_state import plan_host_stores
+from strongbox.roles.tls.facts import fetch_keystores_uncached
+from strongbox.roles.tls.operations import write_key_and_trust_stores
+from strongbox.roles.tls.store_state import plan_host_keystore_actions
 from tests.unit.ca_directory import plant
 
 def read():  # as deploys/rotate_certs.py, which reads the directory again for each step
     plant(Path({str(host.ca)!r}), profiles.CaName.CLUSTER, 2, RotationStage.ANNOUNCED)
-    return plan_host_stores(host, fetch_current_stores(host))
+    return plan_host_keystore_actions(host, fetch_keystores_uncached(host))
 
-key_and_trust_stores(certificates=host, read=read, foreseen=True)
+write_key_and_trust_stores(certificates=host, read=read, foreseen=True)
 """
     host.run(1, "cluster-g2.announced.crt", steps=steps)
     assert len(host.trusted()) == 1
@@ -132,7 +132,7 @@ key_and_trust_stores(certificates=host, read=read, foreseen=True)
 
 def test_a_released_directory_is_adopted_once(host):
     ca_directory.as_released(host.ca)
-    signing_keys.add_accepted_key(
+    signing_keys.add_accepted_public_key(
         host.ca / "issued", "payments", signing_keys.generate_signing_key()
     )
     assert "on trust" not in host.run(0, passphrase=WORDS, limit=True)
@@ -196,11 +196,11 @@ def test_a_rotation_lists_what_it_carries_over_and_says_when_it_creates_no_ca(ho
     host.run(0, passphrase=WORDS)
     keyring, clients = CaKeyring(lambda: PASSPHRASE), CaName.CLIENTS
     key = signing_keys.generate_signing_key()
-    entry = manifest.make_writer_key_entry(
+    entry = manifest.make_message_writer_key_entry(
         "orders", signing_keys.derive_public_signing_key("orders", key)
     )
     manifest.add_manifest_entries(ca_directory.load(host.ca), clients, keyring, NOW, entry)
-    signing_keys.add_accepted_key(host.ca / "issued", "orders", key)
+    signing_keys.add_accepted_public_key(host.ca / "issued", "orders", key)
     first = host.run(0, "review them: the key ending in", passphrase=WORDS, steps=ANNOUNCE)
     assert "no new" not in first
     host.run(0, "no new cluster CA is created, and g2 stays", passphrase=WORDS, steps=ANNOUNCE)
@@ -209,7 +209,7 @@ def test_a_rotation_lists_what_it_carries_over_and_says_when_it_creates_no_ca(ho
 def test_an_expired_successor_does_not_stand_in_for_a_rotation(host):
     host.run(0, passphrase=WORDS)
     long_ago = NOW - datetime.timedelta(days=9)
-    ca_lifecycle.create_next_generation(
+    ca_lifecycle.create_next_ca_generation(
         ca_directory.load(host.ca), NAME, PASSPHRASE, long_ago, days=1
     )
     host.changes_nothing(1, "has expired: remove it and", passphrase=WORDS, steps=ANNOUNCE)

@@ -12,16 +12,16 @@ from tests.unit.ca_directory import WORDS, snapshot
 
 INIT = """
 from strongbox.roles.tls.pki import ca_lifecycle
-from strongbox.roles.tls.operations import get_run_keyring
-from strongbox.roles.tls.store_state import get_run_time
+from strongbox.roles.tls.operations import get_shared_ca_keyring
+from strongbox.roles.tls.store_state import get_renewal_reference_time
 
-keyring = get_run_keyring(settings)
-ca_lifecycle.create_initial_cas(settings.authority_dir, "payments", keyring, get_run_time())
+keyring = get_shared_ca_keyring(settings)
+ca_lifecycle.create_initial_cas(settings.authority_dir, "payments", keyring, get_renewal_reference_time())
 """
 CHECK = """
-from strongbox.roles.tls.ca_key_check import check_ca_keys
+from strongbox.roles.tls.ca_key_check import check_ca_keys_not_exportable
 
-found = check_ca_keys(settings, "payments")
+found = check_ca_keys_not_exportable(settings, "payments")
 assert not (found.wrong or found.unclear or found.off), found
 print(found.seen)
 """

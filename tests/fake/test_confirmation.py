@@ -16,7 +16,7 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 from strongbox.operator_io import atomic_write
 from strongbox.engine.operations import fail_operation
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 from strongbox.roles.tls.pki import authority, ca_lifecycle
 from strongbox.roles.tls.rotation.operations import run_on_operator_machine
 
@@ -31,7 +31,7 @@ def late(command):
     if state.is_executing:
         yield command
 
-begin_run()
+connect_and_lock_hosts()
 if host.name == "@fake/kafka1" or {everywhere}:
     {step}
 """

@@ -88,7 +88,9 @@ def test_a_signing_key_is_on_record_once_workers_have_it(inventory, pyinfra, wor
     assert recorded(1, "-y", "no passphrase", "nothing was changed", variables={}) == []
     assert recorded(0, "-y") == ["writer-shop-db.pem"]
     assert "writer shop-db " in (folder / "clients.manifest.json").read_text()
-    signing_keys.add_accepted_key(folder / "issued", "shop-db", signing_keys.generate_signing_key())
+    signing_keys.add_accepted_public_key(
+        folder / "issued", "shop-db", signing_keys.generate_signing_key()
+    )
     recorded(1, "--dry", "has no signature for the key", "Nothing was changed", variables={})
 
 

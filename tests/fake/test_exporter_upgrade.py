@@ -17,11 +17,11 @@ STEP = "--data metrics_drop_host_sans=true"
 DEPLOY = """\
 from pyinfra import host
 from strongbox.roles.metrics.role import MetricsRole
-from strongbox.roles.tls.deploy import distribute_stores
+from strongbox.roles.tls.deploy import deploy_key_and_trust_stores
 from strongbox.runtime.session import begin_deploy
 from strongbox.wiring import get_host_context
 here = get_host_context(begin_deploy(), host.name)
-distribute_stores(here.certificates)
+deploy_key_and_trust_stores(here.certificates)
 here.get_role(MetricsRole).start()
 """
 

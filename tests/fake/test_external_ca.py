@@ -36,10 +36,10 @@ from pyinfra import state
 from strongbox.engine.session import RunOptions
 from strongbox.roles.tls.pki import profiles
 from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
-from strongbox.roles.tls.deploy import distribute_stores, remove_old_stores
-from strongbox.roles.tls.facts import fetch_current_stores
-from strongbox.roles.tls.operations import key_and_trust_stores
-from strongbox.roles.tls.store_state import plan_host_stores
+from strongbox.roles.tls.deploy import deploy_key_and_trust_stores, clean_up_stores_and_check_csrs
+from strongbox.roles.tls.facts import fetch_keystores_uncached
+from strongbox.roles.tls.operations import write_key_and_trust_stores
+from strongbox.roles.tls.store_state import plan_host_keystore_actions
 from strongbox.roles.tls.settings import TlsSettings
 
 state.strongbox_options = RunOptions(dry={dry})
@@ -51,11 +51,11 @@ host = HostCertificates(
     "@local", "payments", {hostname!r}, {java!r}, settings, "root", stores
 )
 if {renews}:  # as deploys/rotate_certs.py
-    read = lambda: plan_host_stores(host, fetch_current_stores(host))
-    key_and_trust_stores(certificates=host, read=read, foreseen=True, goes_on=True)
+    read = lambda: plan_host_keystore_actions(host, fetch_keystores_uncached(host))
+    write_key_and_trust_stores(certificates=host, read=read, foreseen=True, goes_on=True)
 else:
-    distribute_stores(host)
-remove_old_stores(host)
+    deploy_key_and_trust_stores(host)
+clean_up_stores_and_check_csrs(host)
 """
 
 
@@ -142,7 +142,7 @@ def host(tmp_path, monkeypatch, ready):
     clients = manifest.read_ca_manifest(authorities, CaName.CLIENTS, NOW)
     clients.sign_and_write(
         clients.required_entries,
-        map(CaKeyring(lambda: PASSPHRASE).get_private_key, clients.signing_generations),
+        map(CaKeyring(lambda: PASSPHRASE).get_private_key, clients.generations_that_must_sign),
     )
     made.tls.mkdir()
     return made

@@ -55,7 +55,11 @@ def test_a_connector_s_signing_key(inventory, pyinfra, workers, tmp_path):
 
     def age():
         return judged(
-            [it for it in here.get_role(MessageEncryptionRole).assets if it.kind == "signing"]
+            [
+                it
+                for it in here.get_role(MessageEncryptionRole).crypto_assets
+                if it.kind == "signing"
+            ]
         )
 
     deploy(CONNECTORS)
@@ -83,11 +87,11 @@ def test_a_siem_client_certificate(inventory, tmp_path):
         authorities, keyring = make_cluster(time)
         spec = profiles.client("payments", "siem")
         made = keyring.issue_certificate(
-            spec, authorities.get_host_issuer(spec.authority, time), 2 * YEAR, time
+            spec, authorities.get_host_cert_issuer(spec.authority, time), 2 * YEAR, time
         )
         file.write_bytes(encode_pem_keystore(made))
         here = get_host_context(build_cluster(hosts._declared(), FAKE_KEYS), "@fake/kafka1")
-        return judged(here.get_role(SiemAssetsRole).assets)
+        return judged(here.get_role(SiemAssetsRole).crypto_assets)
 
     assert "the file that audit_identity names" in rotation(age(THEN))
     assert age(THEN + YEAR).outcome is CheckOutcome.HOLDS

@@ -8,10 +8,10 @@ from tests.fake.conftest import ended
 DEPLOY = """
 from pyinfra import host, state
 from strongbox.engine.operations import once_per_run
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 from strongbox.wiring import key_exchange, get_host_context
 
-begin_run()
+connect_and_lock_hosts()
 here = get_host_context(state.strongbox_cluster, host.name)
 once_per_run("lockouts", lambda: key_exchange.refuse_key_exchange_lockouts(here))
 here.get_role(key_exchange.HybridKeyExchangeRole).install()

@@ -7,14 +7,14 @@ from tests.fake.conftest import ended
 INSTALL = """\
 from pyinfra import host, state
 
-from strongbox.engine.session import begin_run
-from strongbox.roles.kafka.deploy import log_broker_warnings
+from strongbox.engine.session import connect_and_lock_hosts
+from strongbox.roles.kafka.deploy import warn_of_cves_and_broker_config
 from strongbox.wiring import get_host_context
 
-begin_run()
+connect_and_lock_hosts()
 here = get_host_context(state.strongbox_cluster, host.name)
 if here.broker:
-    log_broker_warnings(here.broker)
+    warn_of_cves_and_broker_config(here.broker)
 """
 
 

@@ -3,16 +3,16 @@
 import sys
 
 from strongbox.engine.facts import END
-from strongbox.services.host.java_probe import is_restart_java_missing
+from strongbox.services.host.java_probe import is_running_but_java_missing
 from tests.answers import answer
 from tests.fake.conftest import ended
 
 DEPLOY = """
 from pyinfra import host, state
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 from strongbox.wiring import java_change, get_host_context
 
-begin_run()
+connect_and_lock_hosts()
 part = get_host_context(state.strongbox_cluster, host.name).get_role(java_change.JavaChangeRole)
 for obstacle in part.obstacles:
     obstacle()
@@ -42,7 +42,7 @@ def test_a_java_that_the_run_may_install_is_tested_afterwards(inventory, pyinfra
 
 
 def test_only_a_running_service_counts(tmp_path):
-    assert not is_restart_java_missing("kafka", "/nonexistent/java", str(tmp_path))
+    assert not is_running_but_java_missing("kafka", "/nonexistent/java", str(tmp_path))
     (tmp_path / "strongbox-kafka").mkdir()
-    assert is_restart_java_missing("kafka", "/nonexistent/java", str(tmp_path))
-    assert not is_restart_java_missing("kafka", sys.executable, str(tmp_path))
+    assert is_running_but_java_missing("kafka", "/nonexistent/java", str(tmp_path))
+    assert not is_running_but_java_missing("kafka", sys.executable, str(tmp_path))

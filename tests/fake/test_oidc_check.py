@@ -4,7 +4,7 @@ application."""
 import json
 
 from strongbox.engine.facts import END
-from strongbox.roles.access.oidc_check import check_application_proofs
+from strongbox.roles.access.oidc_check import check_application_token_rules
 from tests.answers import answer
 from tests.fake.conftest import ended
 from tests.fake.test_known_faults import INSTALL
@@ -48,6 +48,6 @@ def test_a_deploy_warns_once(inventory, pyinfra, tmp_path):
 
 
 def test_a_proof_that_the_broker_lacks_is_a_finding():
-    (line,) = check_application_proofs(LISTED, {"STAFF": PROOF}, []).wrong
+    (line,) = check_application_token_rules(LISTED, {"STAFF": PROOF}, []).wrong
     assert "differs from the declared one: run deploys/site.py" in line
-    assert not check_application_proofs([], {"STAFF": {}}, []).seen
+    assert not check_application_token_rules([], {"STAFF": {}}, []).seen

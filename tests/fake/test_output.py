@@ -21,7 +21,7 @@ from pyinfra.api.operation import operation
 from pyinfra.facts.server import Command
 from pyinfra.operations import server
 from strongbox.engine.operations import barrier, host_error, show_diff
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 
 @operation()
 def configure(broken):
@@ -33,7 +33,7 @@ def configure(broken):
         raise host_error(cause)
     yield "true"
 
-begin_run()
+connect_and_lock_hosts()
 server.shell(name="Idle", commands=[])
 barrier(name="barrier: all idle", label="all idle")
 if "kafka" in host.name:
@@ -130,7 +130,7 @@ WORK = """
 from pyinfra import host
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 
 def work(state, host):
     host.log("main: done: make a key")
@@ -141,7 +141,7 @@ def keys():
     host.log("main: make a key")
     yield FunctionCommand(work, (), {})
 
-begin_run()
+connect_and_lock_hosts()
 if host.name == "@fake/zk1":
     keys(name="Volumes: keys")
 """
@@ -182,7 +182,7 @@ UPLOAD = """
 from pyinfra import logger
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 
 def put(state, host):  # as pyinfra does over SSH, without the host's name
     if host.name == "@fake/kafka2":
@@ -193,7 +193,7 @@ def put(state, host):  # as pyinfra does over SSH, without the host's name
 def upload():
     yield FunctionCommand(put, (), {})
 
-begin_run()
+connect_and_lock_hosts()
 upload(name="Upload")
 """
 
@@ -215,14 +215,14 @@ WARNS = """
 from pyinfra import host, logger, state
 from pyinfra.api.operation import operation
 from pyinfra.operations import server
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 
 @operation()
 def warn():
     host.log("Kafka is restarted", logger.warning)
     yield "true"
 
-begin_run()
+connect_and_lock_hosts()
 if host.name == "@fake/kafka2":
     warn(name="Warn")
 server.shell(name="Start", commands=["start it"])
@@ -260,7 +260,7 @@ from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 from strongbox.engine.operations import fail_operation
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 
 waiting = vars(state).setdefault("x_waiting", [])  # this file is run for each host
 
@@ -276,7 +276,7 @@ def start():
         yield FunctionCommand(fail_operation, ("no space left",), {})
     yield FunctionCommand(wait, (), {})
 
-begin_run()
+connect_and_lock_hosts()
 start(name="Start")
 """
 
@@ -314,7 +314,12 @@ def test_who_is_asked_whether_to_go_on_has_heard_what_failed(inventory, pyinfra,
 def test_a_host_that_cannot_be_read(inventory, pyinfra, write):
     """Nobody is asked whether to go on without it: all that follows needs every host."""
     inventory.data("zk1")["fake_responses"] = {"look": {"success": False, "stderr": "E: gone"}}
-    path = write(DEPLOY.replace("begin_run()\n", "begin_run()\nhost.get_fact(Command, 'look')\n"))
+    path = write(
+        DEPLOY.replace(
+            "connect_and_lock_hosts()\n",
+            "connect_and_lock_hosts()\nhost.get_fact(Command, 'look')\n",
+        )
+    )
     result = pyinfra(inventory, path, answer="\n")
     assert result.returncode == 1
     assert said(result, path).splitlines() == [

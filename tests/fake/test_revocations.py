@@ -18,11 +18,11 @@ REVOKE = ("-m", "strongbox", "revoke", "-i")
 FAILS = {"success": False, "stderr": "asked to change ACLs"}
 # The step of deploys/site.py, which recorded hosts cannot run to its end.
 STEP = """\
-from strongbox.roles.access.deploy import restore_revocations
+from strongbox.roles.access.deploy import restore_revocation_list_and_acls
 from strongbox.runtime.session import begin_deploy
-from strongbox.wiring.access import broker_admin_inputs, load_cluster_revocations
+from strongbox.wiring.access import admin_connection_by_broker, load_cluster_revocations
 cluster = begin_deploy()
-restore_revocations(load_cluster_revocations(cluster), broker_admin_inputs(cluster))
+restore_revocation_list_and_acls(load_cluster_revocations(cluster), admin_connection_by_broker(cluster))
 """
 
 

@@ -41,7 +41,7 @@ def test_a_dry_run_shows_that_a_listener_learns_of_a_company_s_authority(
     recorded.record()
     # What a broker reads is what is written.
     here = get_host_context(build_cluster(recorded._declared(), FAKE_KEYS), "@fake/kafka1")
-    shown = {item.keystore for item in here.broker.stores.listening.values()}
+    shown = {item.keystore for item in here.broker.stores.stores_by_listener_name.values()}
     assert shown == {f"{base}.pem" for base, _ in here.certificates.listeners}
     result = pyinfra(inventory, "deploys/rotate_certs.py", "--dry")
     # These hosts say nothing of their services, so the run goes no further than this.

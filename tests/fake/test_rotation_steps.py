@@ -18,7 +18,7 @@ from strongbox.roles.tls.pki.authority import CaError, RotationStage
 from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.roles.tls.rotation import deploy, operations, plan_table, recovery
 from strongbox.roles.tls.rotation.deploy import (
-    advance_and_sign_cas,
+    advance_cas_and_sign_manifests,
     check_old_cas_unused,
     run_on_operator_machine,
 )
@@ -89,7 +89,7 @@ class Replaced(Recorded):
 @pytest.fixture
 def replaced(inventory, tmp_path, monkeypatch):
     made = Replaced(inventory, tmp_path / "ca")
-    monkeypatch.setattr(operations, "fetch_current_stores", made.look)
+    monkeypatch.setattr(operations, "fetch_keystores_uncached", made.look)
     return made
 
 
@@ -99,11 +99,11 @@ def test_no_authority_advances_while_a_service_uses_something_else(replaced):
         running=True, enabled=True, started_with={"stores": "before"}, stores="now"
     )
     with pytest.raises(OperationError, match=f"^{KAFKA}: the service there may not have loaded"):
-        replaced.run(advance_and_sign_cas, service=replaced.services.__getitem__)
+        replaced.run(advance_cas_and_sign_manifests, service=replaced.services.__getitem__)
     assert replaced.stages() == [RotationStage.ISSUING, RotationStage.ANNOUNCED]
     # One that is down serves nobody.
     replaced.services[KAFKA] = replace(replaced.services[KAFKA], running=False)
-    replaced.run(advance_and_sign_cas, service=replaced.services.__getitem__)
+    replaced.run(advance_cas_and_sign_manifests, service=replaced.services.__getitem__)
     assert replaced.stages() == [RotationStage.ISSUING, RotationStage.ISSUING]
 
 
@@ -111,13 +111,13 @@ def test_what_is_wrong_on_this_machine_is_said_of_no_host(replaced):
     replaced.succeed(RotationStage.ANNOUNCED)
     (replaced.authorities.folder / "clients-g2.key.age").unlink()
     with pytest.raises(CaError, match=f"^{replaced.authorities.folder}"):
-        replaced.run(advance_and_sign_cas, service=replaced.services.__getitem__)
+        replaced.run(advance_cas_and_sign_manifests, service=replaced.services.__getitem__)
 
 
 def test_a_process_that_would_need_a_restart_is_refused_before_anything_changes(
     replaced, monkeypatch
 ):
-    monkeypatch.setattr(deploy, "get_host_store_plan", lambda *_: None)
+    monkeypatch.setattr(deploy, "get_cached_keystore_plan", lambda *_: None)
     monkeypatch.setattr(deploy, "_build_and_print_plan", lambda *_: None)
 
     def outlook(former):
@@ -132,9 +132,9 @@ def test_a_process_that_would_need_a_restart_is_refused_before_anything_changes(
 
 
 def test_no_service_is_asked_when_nothing_advances(replaced):
-    replaced.run(advance_and_sign_cas, service=pytest.fail)
+    replaced.run(advance_cas_and_sign_manifests, service=pytest.fail)
     replaced.succeed(RotationStage.ISSUING)
-    replaced.run(advance_and_sign_cas, service=pytest.fail)
+    replaced.run(advance_cas_and_sign_manifests, service=pytest.fail)
     assert replaced.stages() == [RotationStage.ISSUING, RotationStage.ISSUING]
 
 
@@ -166,7 +166,7 @@ def test_what_to_do_when_a_host_that_was_left_out_is_back(replaced, caplog, monk
 def test_a_cluster_that_serves_is_not_restarted_for_one_expired_certificate(
     replaced, monkeypatch, capsys, serves
 ):
-    monkeypatch.setattr(recovery, "get_initial_stores", replaced.look)
+    monkeypatch.setattr(recovery, "get_keystores_at_run_start", replaced.look)
     monkeypatch.setattr(recovery, "fetch_port_handshakes", replaced.served)
     monkeypatch.setattr("strongbox.roles.tls.deploy.get_run_options", lambda: RunOptions(dry=True))
     fleet = replace(replaced.fleet, settings=RotateSettings.load({"rotate": "recover"}))
@@ -195,12 +195,14 @@ def test_a_cluster_that_serves_is_not_restarted_for_one_expired_certificate(
 def test_a_new_cluster_ca_waits_for_the_siem(inventory, tmp_path, monkeypatch, siem):
     inventory.everywhere(audit_siem=siem)
     made, name = Replaced(inventory, tmp_path / "ca"), CaName.CLUSTER
-    monkeypatch.setattr(operations, "fetch_current_stores", made.look)
+    monkeypatch.setattr(operations, "fetch_keystores_uncached", made.look)
     made.succeed(RotationStage.ANNOUNCED, name)
 
     def advance(**data):
         settings = RotateSettings.load(data)
-        made.run(advance_and_sign_cas, service=made.services.__getitem__, settings=settings)
+        made.run(
+            advance_cas_and_sign_manifests, service=made.services.__getitem__, settings=settings
+        )
         return made.stages(name)[-1]
 
     if siem:
@@ -215,9 +217,9 @@ def test_a_new_cluster_ca_waits_for_the_siem(inventory, tmp_path, monkeypatch, s
 
 
 def test_the_siem_cannot_be_confirmed_in_advance(replaced):
-    deploy._validate_siem_confirmation("cluster-g1", replaced.authorities)
+    deploy._validate_siem_trusted_ca_exists("cluster-g1", replaced.authorities)
     with pytest.raises(CertificateError, match="cluster-g2 does not exist"):
-        deploy._validate_siem_confirmation("cluster-g2", replaced.authorities)
+        deploy._validate_siem_trusted_ca_exists("cluster-g2", replaced.authorities)
     with pytest.raises(SettingsError, match="such as cluster-g2"):
         RotateSettings.load({"rotate_siem_trusts": "yes"})
 

@@ -10,12 +10,12 @@ ARCHIVE = Archive("https://mirror.example/kafka.tgz", "0" * 128)
 INSTALL = """\
 from pyinfra import host, state
 
-from strongbox.roles.common.deploy import install_software
-from strongbox.engine.session import begin_run
+from strongbox.roles.common.deploy import install_software_archive
+from strongbox.engine.session import connect_and_lock_hosts
 from strongbox.wiring import get_host_context
 
-begin_run()
-install_software(get_host_context(state.strongbox_cluster, host.name).archive)
+connect_and_lock_hosts()
+install_software_archive(get_host_context(state.strongbox_cluster, host.name).archive)
 """
 
 
@@ -23,7 +23,7 @@ install_software(get_host_context(state.strongbox_cluster, host.name).archive)
 def test_an_old_zookeeper_is_told_with_the_remedy(inventory, pyinfra, tmp_path, installed):
     libs = PathState(PathKind.DIRECTORY if installed else PathKind.ABSENT)
     for name, jar in (("zk1", PathKind.FILE), ("zk2", PathKind.ABSENT)):
-        said = answer({ARCHIVE.libs: libs, ARCHIVE.old_zookeeper_jar: PathState(jar)})
+        said = answer({ARCHIVE.libs_directory: libs, ARCHIVE.old_zookeeper_jar: PathState(jar)})
         inventory.data(name).update(
             zookeeper_archive=ARCHIVE.source, fake_responses={"paths.probe_paths": said}
         )

@@ -7,11 +7,11 @@ from tests.fake.conftest import ended
 TRY = """
 from pyinfra import host, state
 from pyinfra.operations import server
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 from strongbox.wiring import get_host_context
 from strongbox.wiring.host_self_test import self_test_new_host
 
-begin_run()
+connect_and_lock_hosts()
 self_test_new_host(get_host_context(state.strongbox_cluster, host.name))
 server.shell(name="The next step", commands=["true"])
 """

@@ -20,9 +20,9 @@ import gevent
 from pyinfra import host, state
 from pyinfra.api.operation import operation
 from pyinfra.facts.server import Command
-from strongbox.services.lifecycle import poll_until_clear
-from strongbox.services.systemd import wait_for_reload_command, start_unit_commands
-from strongbox.engine.session import begin_run
+from strongbox.services.lifecycle import poll_until_no_problem
+from strongbox.services.systemd import wait_for_keystore_reload_command, start_unit_commands
+from strongbox.engine.session import connect_and_lock_hosts
 from strongbox.runtime import wait_reporter
 
 wait_reporter.FIRST_S, wait_reporter.WORK_S = 0, 0.5
@@ -40,7 +40,7 @@ def stuck(command, *arguments, run=host.connector.run_shell_command, **options):
 def step():
     yield from {commands}
 
-begin_run()
+connect_and_lock_hosts()
 if host.name == "@fake/kafka2":
     host.connector.run_shell_command = stuck
     {planning}
@@ -56,15 +56,25 @@ def deploy(folder, commands="()", planning=""):
 @pytest.mark.parametrize(
     ("code", "progress", "condition"),
     [
-        ({"commands": "[wait_for_reload_command('kafka', 'STUCK', 60)]"}, "off",
-         "kafka to load the new certificates"),
-        ({"commands": "start_unit_commands('kafka', 'start', 'STUCK', 60, '')"}, "off",
-         "kafka to become ready"),
-        ({"planning": "poll_until_clear(is_silent, 30)"}, "off", "the other nodes to be in sync"),
+        (
+            {"commands": "[wait_for_keystore_reload_command('kafka', 'STUCK', 60)]"},
+            "off",
+            "kafka to load the new certificates",
+        ),
+        (
+            {"commands": "start_unit_commands('kafka', 'start', 'STUCK', 60, '')"},
+            "off",
+            "kafka to become ready",
+        ),
+        (
+            {"planning": "poll_until_no_problem(is_silent, 30)"},
+            "off",
+            "the other nodes to be in sync",
+        ),
         ({"commands": "['STUCK']"}, "on", "the step 'Slow' to finish"),
         ({"planning": "host.get_fact(Command, 'STUCK')"}, "on", "the host to answer"),
     ],
-)  # fmt: skip
+)
 def test_a_wait_names_the_host_and_the_condition(
     inventory, pyinfra, tmp_path, code, progress, condition
 ):
@@ -85,7 +95,7 @@ def test_a_terminal_shows_the_wait_in_its_progress_line(inventory, ready, tmp_pa
 
     listening = threading.Thread(target=listen, daemon=True)
     listening.start()
-    path = deploy(tmp_path, "[wait_for_reload_command('kafka', 'STUCK', 60)]")
+    path = deploy(tmp_path, "[wait_for_keystore_reload_command('kafka', 'STUCK', 60)]")
     words = ["pyinfra", str(inventory.write(tmp_path)), path, "-y"]
     variables = {"SEEN": str(seen), "PYINFRA_PROGRESS": "on"}
     forked_run(ready, tmp_path, words, variables, shown=os.ttyname(theirs))

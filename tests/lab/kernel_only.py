@@ -2,9 +2,9 @@
 
 from pyinfra import host, state
 
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 from strongbox.roles.hardening.deploy import harden_kernel
 from strongbox.wiring import get_host_context
 
-begin_run()
+connect_and_lock_hosts()
 harden_kernel(get_host_context(state.strongbox_cluster, host.name).hardening)

@@ -41,7 +41,7 @@ if __name__ == "__main__":
     moments = Moments(int(sys.argv[1]))
     file = Path(sys.argv[2])
     StringCommand.execute = moments.after(StringCommand.execute)  # type: ignore[method-assign]
-    ca_lifecycle.create_next_generation = moments.after(ca_lifecycle.create_next_generation)
+    ca_lifecycle.create_next_ca_generation = moments.after(ca_lifecycle.create_next_ca_generation)
     ca_lifecycle.set_rotation_stage = moments.after(ca_lifecycle.set_rotation_stage)
     atexit.register(lambda: file.write_text(str(moments.count)))
     sys.argv = ["pyinfra", *sys.argv[3:]]

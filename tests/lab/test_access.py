@@ -19,7 +19,7 @@ from cryptography import x509
 from lab import network
 from lab.state import GATEWAY
 from strongbox.protocol import kafka_api
-from strongbox.protocol.connection import make_client_context, open_transport
+from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.roles.clients.standalone.oauth import authenticate_with_token
 from tests import signing_ca
@@ -262,7 +262,9 @@ def test_whoever_is_connected_by_a_token_is_out_at_once(
 
         def connected(name: str) -> Any:
             """Asks what it may do with the topic, over one connection."""
-            opened = open_transport(cluster.address("kafka1"), 9098, make_client_context(), HANGS_S)
+            opened = open_transport(
+                cluster.address("kafka1"), 9098, make_tls_client_context(), HANGS_S
+            )
             ask = there.submit(ends.enter_context, opened).result()
             authenticate_with_token(ask, provider.token(f"{name}-id"))
             return ask

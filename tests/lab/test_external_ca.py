@@ -28,7 +28,7 @@ ISSUING = ROOT.subordinate("Bank issuing", NOW - 9 * DAY)
 
 def renew_applications(cluster: Cluster, elsewhere: Path) -> None:
     """Everybody on record gets a new bundle; the lab's own stays where it is."""
-    for item in issued_certificates.load_identity_records(cluster.lab.authority_dir / "lab"):
+    for item in issued_certificates.load_issued_cert_records(cluster.lab.authority_dir / "lab"):
         if not item.operator:
             out = cluster.lab.clients if item.name == "demo" else elsewhere
             renewed = cluster.python("-m", "strongbox", "client", "-i", INVENTORY, item.name,

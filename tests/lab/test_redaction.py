@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.rules import MASK, load_redaction_rules, parse_marked_example
+from strongbox.roles.redaction.rules import MASK, extract_example_secrets, load_redaction_rules
 from tests.examples import takes_long
 from tests.lab.conftest import Cluster
 from tests.speed import until
@@ -29,7 +29,7 @@ REDACTOR = f"{Redactor(load_redaction_rules()).directory}/strongbox"
 
 # A text that stands in a log, and the secrets in it: every example of every default rule.
 EXAMPLES = [
-    parse_marked_example(example) for rule in load_redaction_rules() for example in rule.hides
+    extract_example_secrets(example) for rule in load_redaction_rules() for example in rule.hides
 ]
 
 # Kafka logs all values of a change that it refuses, here one of log.dirs.

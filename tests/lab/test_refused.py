@@ -46,7 +46,7 @@ def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> di
     }
     made = {}
     for name, spec in specs.items():
-        issuer = authorities.get_host_issuer(spec.authority, now)
+        issuer = authorities.get_host_cert_issuer(spec.authority, now)
         for suffix, when, days in (("", now, 1.0), ("-expired", now, 1 / 86400 / 1000)):
             if suffix:
                 # Issued with the authority's real key, a day that ended before now.
@@ -62,7 +62,9 @@ def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> di
             made[f"{name}{suffix}"] = str(path)
     for name in ("cluster", "zookeeper", "clients"):
         ca = folder / f"{name}-ca.pem"
-        ca.write_bytes(_pem(authorities.get_host_issuer(profiles.CaName(name), now).certificate))
+        ca.write_bytes(
+            _pem(authorities.get_host_cert_issuer(profiles.CaName(name), now).certificate)
+        )
         made[f"ca-{name}"] = str(ca)
     return made
 

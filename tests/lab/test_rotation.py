@@ -256,7 +256,7 @@ def test_an_expired_cluster_is_brought_back(cluster: Cluster, what: str) -> None
     issuers: dict[CaName, tuple[authority.CertificateAuthority, PrivateKey]] = {}
     ring = CaKeyring(lambda: passphrase)
     for name in CaName:
-        current = loaded.get_host_issuer(name, now)
+        current = loaded.get_host_cert_issuer(name, now)
         begun = ca_lifecycle.build_ca_certificate(
             "lab", name, current.generation, ring.get_private_key(current),
             30 if what == "authorities" else 3650, then,

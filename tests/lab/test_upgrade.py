@@ -120,7 +120,7 @@ def test_it_is_unlocked_after_a_power_cut(upgraded):
 @pytest.mark.parametrize("attack", ["planted token", "old header", "null cipher"])
 def test_a_modified_header_is_refused_reported_and_restored(upgraded, first_header, attack):
     name = next(item["fqdn"] for item in upgraded.info["hosts"] if item["name"] == HOST)
-    custody = CustodySettings(recipients=(upgraded.lab.recipient,)).custody()
+    custody = CustodySettings(recipients=(upgraded.lab.recipient,)).create_key_wrapper()
     wrapped = custody.wrap(os.urandom(64), KeyContext("lab", name, "main", "volume"))
     token = json.loads(Token(9, 3, wrapped, staged=True).to_json())
     head = read_header(upgraded)[: 2 * AREA]

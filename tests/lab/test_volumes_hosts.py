@@ -157,7 +157,7 @@ def _volume_key(cluster: Cluster, host: str) -> bytes:
         recipients=(cluster.lab.recipient,),
         identity_file=str(cluster.lab.identity),
     )
-    return settings.custody().unwrap(wrapped, KeyContext("lab", name, "main", "volume"))
+    return settings.create_key_wrapper().unwrap(wrapped, KeyContext("lab", name, "main", "volume"))
 
 
 def _opens(cluster: Cluster, host: str, key: bytes) -> int:

@@ -18,7 +18,7 @@ from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import WrappedKey
-from strongbox.roles.volumes.crypto_assets import list_luks_keys
+from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.keys.executor import KeyExecutor, LuksVolume, fetch_luks_header
 from strongbox.roles.volumes.luks2 import LuksHeader, parse_header_backup
 from strongbox.roles.volumes.scripts import HostScript, ScriptResult
@@ -82,7 +82,7 @@ class Guest:
         return fetch_luks_header(self.run_script, self.keys)
 
     def key(self, purpose: Purpose) -> bytes:
-        token = self.header().keys.get_current_token(purpose)
+        token = self.header().keyslots_and_tokens.get_current_token(purpose)
         assert token is not None
         return KeyExecutor(self.keys, self.run_script, self.custody, self.records).unwrap_token_key(
             token
@@ -103,7 +103,7 @@ class Guest:
         wrapped = WrappedKey("fixed", "-", "AAAA")
         return [
             slot
-            for slot in sorted(found.keys.keyslots)
+            for slot in sorted(found.keyslots_and_tokens.keyslots)
             if life.can_key_open_keyslot(found, Token(slot, 1, wrapped))
         ]
 
@@ -210,12 +210,12 @@ def _refused(guest: Guest) -> None:
 
 def _reencryption_through_a_power_cut(guest: Guest) -> None:
     digests = guest.header().metadata["digests"]
-    old_key = next(list_luks_keys(guest.keys, guest.header()))
+    old_key = next(list_luks_key_inventory_entries(guest.keys, guest.header()))
     guest.ssh(f"sudo sh -c 'umask 077; echo canary-of-reencryption >{MOUNT}/canary; sync'")
     confirm = ("--data", f"volumes_reencrypt_confirm={guest.keys.name}")
     run = guest.started("deploys/reencrypt_volumes.py", *confirm)
     until(
-        lambda: any("reencrypt" in item for item in guest.header().requirements),
+        lambda: any("reencrypt" in item for item in guest.header().mandatory_requirements),
         "the re-encryption began",
     )
     # Some of the data is under the new volume key now, some under the old.
@@ -224,16 +224,16 @@ def _reencryption_through_a_power_cut(guest: Guest) -> None:
     run.kill()
     run.communicate()
     assert guest.tool("start", HOST).returncode == 0
-    assert guest.header().requirements
+    assert guest.header().mandatory_requirements
     assert "re-encryption is unfinished" in guest.pyinfra("deploys/rotate_volume_keys.py", status=1)
     assert "open it with" in guest.pyinfra("deploys/reencrypt_volumes.py", *confirm, status=1)
     guest.pyinfra("tests/lab/volumes_only.py", "--data", "x_step=unlock")
     assert "canary-of-reencryption" in guest.ssh(f"sudo cat {MOUNT}/canary")
     guest.pyinfra("deploys/reencrypt_volumes.py", *confirm)
     after = guest.header()
-    assert not after.requirements
+    assert not after.mandatory_requirements
     assert after.metadata["digests"] != digests
-    new_key = next(list_luks_keys(guest.keys, after))
+    new_key = next(list_luks_key_inventory_entries(guest.keys, after))
     assert new_key.id != old_key.id and new_key.created
     for purpose in Purpose:
         assert len(guest.slots_opened_by(guest.key(purpose))) == 1
@@ -245,9 +245,9 @@ def _header_restored(guest: Guest) -> None:
     whole = guest.header()
     # While it is open, so that nothing is lost even when somebody notices in time only.
     guest.ssh(f"sudo dd if=/dev/urandom of={DISK} bs=32K count=1 conv=notrunc,fsync status=none")
-    assert guest.header().newest is None
+    assert guest.header().newest_intact_copy is None
     assert "restore the header from the newest backup" in guest.pyinfra(*restore, "--dry")
-    assert guest.header().newest is None
+    assert guest.header().newest_intact_copy is None
     assert "the machine key opens keyslot" in guest.pyinfra(*restore)
     assert guest.header().metadata == whole.metadata
     assert guest.tool("reboot", HOST).returncode == 0
@@ -258,8 +258,8 @@ def _header_restored(guest: Guest) -> None:
 def _erased(guest: Guest) -> None:
     keys = [guest.key(purpose) for purpose in Purpose]
     image = guest.records.decrypt_header(
-        guest.keys.make_key_context("header"),
-        guest.records.list_header_backups(guest.keys.make_key_context("header"))[0].path,
+        guest.keys.make_encryption_context("header"),
+        guest.records.list_header_backups(guest.keys.make_encryption_context("header"))[0].path,
     )
     assert parse_header_backup(image) is not None
     guest.ssh(f"sudo umount {MOUNT} && sudo cryptsetup close strongbox-main")
@@ -267,7 +267,7 @@ def _erased(guest: Guest) -> None:
     assert "erase the LUKS header" in guest.pyinfra(*erase, "--dry")
     assert guest.header().is_intact
     guest.pyinfra(*erase)
-    assert guest.header().newest is None
+    assert guest.header().newest_intact_copy is None
     assert not any(guest.opens(key) for key in keys)
-    assert guest.records.list_header_backups(guest.keys.make_key_context("header")) == []
+    assert guest.records.list_header_backups(guest.keys.make_encryption_context("header")) == []
     assert "erase the LUKS header" not in guest.pyinfra(*erase)

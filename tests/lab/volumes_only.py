@@ -6,17 +6,17 @@
 from pyinfra import host, state
 
 from strongbox.engine.operations import barrier
-from strongbox.engine.session import begin_run
+from strongbox.engine.session import connect_and_lock_hosts
 from strongbox.roles.volumes.deploy import provision_volumes, unlock_volumes
-from strongbox.roles.volumes.keys.deploy import complete_volume_keys
+from strongbox.roles.volumes.keys.deploy import ensure_recovery_keys_and_backups
 from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.wiring import get_host_context
 
-begin_run()
+connect_and_lock_hosts()
 here = get_host_context(state.strongbox_cluster, host.name)
 if host.data.get("x_step") == "unlock":
     unlock_volumes(here.volumes)
 else:
-    provision_volumes(here.volumes, here.all_volumes)
+    provision_volumes(here.volumes, here.volumes_of_all_hosts)
     barrier(name="wait for all hosts: volumes are open", label="volumes are open")
-    complete_volume_keys(here.keys, find_pending_header_writes(here.volumes))
+    ensure_recovery_keys_and_backups(here.keys, find_pending_header_writes(here.volumes))

@@ -79,7 +79,7 @@ class LocalVolume:
 
 def formatted(disk: Disk, custody: AgeCustody, folder: Path, host: str = "zk1") -> LocalVolume:
     keys = LuksVolume("payments", host, "main", disk.path)
-    key, wrapped = custody.new_key(keys.make_key_context("volume"))
+    key, wrapped = custody.new_key(keys.make_encryption_context("volume"))
     cryptsetup(
         "luksFormat", "--batch-mode", "--type", "luks2", "--sector-size", "4096", "--key-size",
         "512", "--hash", "sha256", "--uuid", keys.uuid, *PBKDF2, "--key-file", "-", disk.path,

@@ -55,7 +55,7 @@ from lab.load import prepare, read_properties
 from strongbox.engine.settings import CommonSettings
 from strongbox.operator_io.secret_source import Secret
 from strongbox.protocol import kafka_api
-from strongbox.protocol.connection import make_client_context, open_transport
+from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.roles.access.commands import reconcile_command
 from strongbox.roles.access.plan import DesiredAccess, Topic, revocation_acls
 from strongbox.roles.audit.host import search
@@ -67,8 +67,8 @@ from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.evidence.host import collect_state, port_scan
 from strongbox.roles.kafka import config_check, external_principals, releases
 from strongbox.roles.kafka.commands import (
-    build_connection_query,
-    build_scram_query,
+    build_broker_connection_json,
+    build_scram_program_argument,
     scram_users_command,
 )
 from strongbox.roles.kafka.files import render_server_properties
@@ -82,7 +82,7 @@ from strongbox.roles.kafka.layout import (
 )
 from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.rules import load_redaction_rules, parse_marked_example
+from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.tls.pki import keys, profiles
 from strongbox.roles.tls.pki.keys import KeyType
@@ -98,10 +98,10 @@ from strongbox.roles.tls.pki.keystores import (
     parse_pem_certificates,
 )
 from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.services.java_service import AuditOptions, stores_digest_command
+from strongbox.services.java_service import AuditOptions, keystores_digest_command
 from strongbox.services.kafka_node import CONTROLLER, QuorumAccess
 from strongbox.services.log4j import RedactedLogConfig
-from strongbox.services.systemd import wait_for_reload_command
+from strongbox.services.systemd import wait_for_keystore_reload_command
 from strongbox.wiring.access import desired_access_state
 from tests import signing_ca
 from tests.examples import THOROUGH, examples, takes_long
@@ -141,7 +141,9 @@ class Running:
 
     def uses_stores(self) -> str:
         """Empty once the broker uses what is on disk, or else why it does not."""
-        command = wait_for_reload_command("kafka", stores_digest_command(self.node), HANGS_S)
+        command = wait_for_keystore_reload_command(
+            "kafka", keystores_digest_command(self.node), HANGS_S
+        )
         script = str(command).replace("/run/strongbox-kafka", str(self.run))
         said = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False)
         return said.stderr
@@ -205,7 +207,7 @@ def ours(libs: Path) -> Ours:
     release = releases.KAFKA_3 if any(libs.glob("zookeeper-*.jar")) else releases.KAFKA_4
     redactor = Redactor(load_redaction_rules(), release.log4j)
     folder = compiled(redactor, libs)
-    log = redactor.make_log_config("kafka", RedactionSettings())
+    log = redactor.make_log4j_config("kafka", RedactionSettings())
     unit = written(replace(host(), log=log, software=str(libs.parent)), "kafka.service").content
     found = re.search(r"-cp (\S+) \\\n +(.+) /", unit.decode())
     assert found
@@ -223,7 +225,7 @@ def stored(
     write_key(
         found,
         keyring.issue_certificate(
-            spec, authorities.get_host_issuer(spec.authority, now), YEAR, now
+            spec, authorities.get_host_cert_issuer(spec.authority, now), YEAR, now
         ),
     )
     write_trust(found, authorities.trusted_certificates(spec.authority, now))
@@ -249,7 +251,7 @@ def write_trust(store: StorePaths, trusted: Sequence[x509.Certificate]) -> None:
 def listed(node: BrokerHost, *issuers: Signer) -> bytes:
     certificates = [item.certificate for item in issuers]
     return external_principals.render_principal_mapping(
-        node.settings.outside, {"COMPANY": certificates}
+        node.settings.external_apps_by_listener, {"COMPANY": certificates}
     )
 
 
@@ -330,7 +332,9 @@ def _text(java: Java, item: BrokerHost, *more: str) -> str:
     # Groups need a topic of Kafka's own, and there are two brokers.
     more = (*more, "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1")
     text = (
-        render_server_properties(item).decode().replace(item.applications, str(java.folder / LIST))
+        render_server_properties(item)
+        .decode()
+        .replace(item.principal_mapping_path, str(java.folder / LIST))
     )
     config = item.layout.config
     cli = java.folder / f"cli-{item.settings.broker_id}"
@@ -457,7 +461,7 @@ def test_passwords_are_set_only_where_they_are_not_in_force(broker: Running) -> 
 
 def test_who_is_not_known_yet_has_no_password_in_force(broker: Running) -> None:
     """A broker hears of a new user a moment after it was made."""
-    question = json.loads(build_scram_query(broker.node))
+    question = json.loads(build_scram_program_argument(broker.node))
     assert not scram_users.can_log_in(question, ("nobody", "SCRAM-SHA-512"), canary())
 
 
@@ -565,7 +569,7 @@ def _stranger() -> bytes:
     """Of an authority that no broker trusts."""
     now, spec = datetime.datetime.now(datetime.UTC), profiles.broker_internal(CLUSTER, NAME)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.get_host_issuer(spec.authority, now)
+    issuer = authorities.get_host_cert_issuer(spec.authority, now)
     return encode_pem_keystore(keyring.issue_certificate(spec, issuer, YEAR, now))
 
 
@@ -594,7 +598,9 @@ def test_stores_that_cannot_be_used_are_not(
     monkeypatch.setattr(
         collect_state, "read_runtime_file", lambda *_: (broker.run / "stores").read_text()
     )
-    (verified,) = collect_state.explain_unloaded_stores("kafka", list(broker.node.store_files))
+    (verified,) = collect_state.explain_unloaded_keystores(
+        "kafka", list(broker.node.keystore_and_truststore_files)
+    )
     keystore.write_bytes(new)
     assert f"kafka does not use the certificates on disk: {keystore}" in told
     assert why in told and why in verified
@@ -614,7 +620,7 @@ def signed(
 
 def let_in(broker: Running, port: int, identity: Path) -> bool:
     target = {"name": NAME, "port": port, "protocol": "kafka"}
-    answer = port_scan.try_tls_handshake(target, make_client_context(str(identity)))
+    answer = port_scan.try_tls_handshake(target, make_tls_client_context(str(identity)))
     assert answer["let_in"] is not None, answer
     return bool(answer["let_in"])
 
@@ -696,7 +702,7 @@ def test_who_is_taken_off_the_list_is_cut_off_though_connected(
     port, path = broker.node.settings.listeners["COMPANY"].port, broker.log.parent / LIST
     before, new = path.read_bytes(), tmp_path / "new"
     identity = signed(tmp_path, x509.Name.from_rfc4514_string(BILLING))
-    with open_transport(NAME, port, make_client_context(str(identity)), HANGS_S) as send:
+    with open_transport(NAME, port, make_tls_client_context(str(identity)), HANGS_S) as send:
         send(kafka_api.describe_acls_request())
         new.write_bytes(re.sub(rb"COMPANY billing .*\n", b"", before))
         new.rename(path)
@@ -736,7 +742,7 @@ def test_nobody_stays_connected_whose_authority_was_dropped(
     subject = x509.Name.from_rfc4514_string(BILLING)
     (broker.log.parent / LIST).write_bytes(listed(broker.node, COMPANY, OTHER))
     stays, goes = (
-        make_client_context(str(signed(tmp_path, subject, by=by))) for by in (COMPANY, OTHER)
+        make_tls_client_context(str(signed(tmp_path, subject, by=by))) for by in (COMPANY, OTHER)
     )
     truststore.write_bytes(encode_pem_certificates([COMPANY.certificate, OTHER.certificate]))
     assert not broker.uses_stores()
@@ -882,7 +888,9 @@ def test_values_that_are_refused_are_logged_without_their_secrets(
     admin = broker.bundle(tmp_path, "admin", "INTERNAL")
     client = AdminClient(read_properties(admin / "librdkafka.properties"))
     examples = [
-        parse_marked_example(example) for rule in load_redaction_rules() for example in rule.hides
+        extract_example_secrets(example)
+        for rule in load_redaction_rules()
+        for example in rule.hides
     ]
     before = broker.log.read_text()
     for text, _ in examples:
@@ -909,7 +917,7 @@ def declared_access(**settings: Any) -> DesiredAccess:
 def access(broker: Running, step: str, declared: DesiredAccess) -> dict[str, Any]:
     """What is said of it; after ``change`` what would still change."""
     said = subprocess.run(
-        ["sh", "-c", reconcile_command(build_connection_query(broker.node), step)],
+        ["sh", "-c", reconcile_command(build_broker_connection_json(broker.node), step)],
         input=declared.to_json(), capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert said.returncode == 0, said.stderr
@@ -926,10 +934,21 @@ def kafka_cli(broker: Running, libs: Path, tool: str, *words: str) -> str:
         f"ssl.keystore.location={store.keystore}\nssl.truststore.location={store.truststore}\n"
     )
     said = subprocess.run(
-        [*JAVA, "-cp", f"{libs}/*", of.main, of.servers, broker.node.bootstrap[0], of.config,
-         config, *words],
-        capture_output=True, text=True, check=False,
-    )  # fmt: skip
+        [
+            *JAVA,
+            "-cp",
+            f"{libs}/*",
+            of.main,
+            of.servers,
+            broker.node.bootstrap_servers[0],
+            of.config,
+            config,
+            *words,
+        ],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert said.returncode == 0, said.stdout + said.stderr
     return said.stdout
 
@@ -1017,7 +1036,9 @@ def test_only_a_brokers_certificate_passes_as_one(
     store = stored(str(tmp_path / kind), getattr(profiles, kind)(CLUSTER, NAME), broker.authorities)
     port = broker.node.settings.internal_port
     try:
-        with open_transport(NAME, port, make_client_context(store.keystore, ""), HANGS_S) as talk:
+        with open_transport(
+            NAME, port, make_tls_client_context(store.keystore, ""), HANGS_S
+        ) as talk:
             kafka_api.parse_acls_response(talk(kafka_api.describe_acls_request()))
         passes = True
     except (OSError, kafka_api.ProtocolError):
@@ -1248,7 +1269,7 @@ def test_a_run_that_was_killed_is_finished_by_the_next(broker: Running) -> None:
     declared = declared_access(
         rights={f"app{number}": {"produces": f"t{number}"} for number in range(count)}
     )
-    words = ["sh", "-c", reconcile_command(build_connection_query(broker.node), "change")]
+    words = ["sh", "-c", reconcile_command(build_broker_connection_json(broker.node), "change")]
     with subprocess.Popen(words, stdin=subprocess.PIPE, start_new_session=True) as run:
         assert run.stdin is not None
         run.stdin.write(declared.to_json().encode())
@@ -1382,7 +1403,7 @@ def test_new_stores_are_used_once_nothing_stands_in_the_way(ours: Ours, tmp_path
     """As a clock that is behind; and a password that was lost is no hindrance."""
     now, spec = datetime.datetime.now(datetime.UTC), profiles.broker_internal(CLUSTER, NAME)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.get_host_issuer(spec.authority, now)
+    issuer = authorities.get_host_cert_issuer(spec.authority, now)
     store = build_store_paths(str(tmp_path / "internal"), StoreType.PKCS12)
 
     def write(issued: datetime.datetime) -> str:
@@ -1413,7 +1434,7 @@ class HalfOpen:
 
     def __init__(self, port: int, certificate: str) -> None:
         self.come, self.left = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self.tls = make_client_context(certificate).wrap_bio(
+        self.tls = make_tls_client_context(certificate).wrap_bio(
             self.come, self.left, server_hostname=NAME
         )
         self.socket = socket.create_connection((NAME, port), HANGS_S)
@@ -1450,7 +1471,7 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
             CLUSTER, NAME
         )
     old, new = (
-        (made.get_host_issuer(CaName.CLUSTER, now), keyring)
+        (made.get_host_cert_issuer(CaName.CLUSTER, now), keyring)
         for made, keyring in (broker.authorities, make_cluster(now))
     )
     operator = folder / "operator.pem"
@@ -1472,7 +1493,7 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
             _everybody_uses_what_is_there(folder)
 
     half_open = HalfOpen(port, str(operator))
-    with open_transport(NAME, port, make_client_context(str(operator)), HANGS_S) as send:
+    with open_transport(NAME, port, make_tls_client_context(str(operator)), HANGS_S) as send:
         rotate(old, new, lambda: send(kafka_api.describe_acls_request()))
         with pytest.raises(OSError):
             send(kafka_api.describe_acls_request())
@@ -1522,7 +1543,7 @@ def test_records_follow_one_another_over_a_crash(ours: Ours, tmp_path: Path) -> 
         newest.write_bytes(whole + whole[:100])  # what a loss of power leaves
     newest.write_bytes(whole)
     assert [item["metadata"]["sequence"] for item in _records(folder)] == [*range(1, 7)]
-    (server,) = search.verify_log_folders([str(folder)]).servers
+    (server,) = search.verify_folder_hash_chains([str(folder)]).servers
     assert (server.count, server.broken) == (6, [])
     assert {path.stat().st_mode & 0o777 for path in folder.iterdir()} == {0o640}
 
@@ -1659,7 +1680,7 @@ def test_who_reads_writes_and_changes_what_is_recorded(
     each(operator.alter_user_scram_credentials([slot]))
 
     def has_the_acls(node: BrokerHost) -> bool:
-        using = make_client_context(admin["ssl.certificate.location"])
+        using = make_tls_client_context(admin["ssl.certificate.location"])
         with open_transport(NAME, node.settings.internal_port, using, HANGS_S) as send:
             names = [
                 acl.name

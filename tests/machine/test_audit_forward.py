@@ -66,7 +66,7 @@ class Trial:
     def identity(self, name, spec):
         """Shown from now on, by whoever reads it again."""
         now = datetime.datetime.now(datetime.UTC)
-        issuer = self.authorities.get_host_issuer(spec.authority, now)
+        issuer = self.authorities.get_host_cert_issuer(spec.authority, now)
         made = self.keyring.issue_certificate(spec, issuer, datetime.timedelta(days=9), now)
         new = self.folder / f"{name}.new"
         new.write_bytes(keystores.encode_pem_keystore(made))

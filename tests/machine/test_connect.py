@@ -40,7 +40,9 @@ def worker(
     folder = tmp_path_factory.mktemp("worker")
     converter = EncryptionConverter("java", str(libs))
     build = converter.build_command.replace(converter.base, f"{folder}/plugins")
-    subprocess.run(["sh", "-c", build], input=converter.sources, text=True, check=True)
+    subprocess.run(
+        ["sh", "-c", build], input=converter.base64_source_tarball, text=True, check=True
+    )
     with working(libs, folder, broker.address) as made:
         yield made
 

@@ -13,7 +13,7 @@ import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from strongbox.cli.mirror_progress import PartitionRange, _make_rest_offset
+from strongbox.cli.mirror_progress import PartitionRange, _make_connect_rest_offset
 from strongbox.engine import bundler
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import WorkerContext
@@ -202,7 +202,9 @@ def test_mirrormaker_runs_as_connectors(
 ) -> None:
     """Topics come under their own names, and groups go on where they were."""
     mirror = {"bundle": "-", "topics": ["orders"]}
-    found = mirrors.all_connectors(ConnectorsSettings.load({"connect_mirrors": {"other": mirror}}))
+    found = mirrors.declared_and_mirror_connectors(
+        ConnectorsSettings.load({"connect_mirrors": {"other": mirror}})
+    )
     at = WorkerContext("workers-payments", "/", lambda _: ("", ""))
     with running(libs, tmp_path) as other:
         sides = {"source": other.address, "target": broker.address}
@@ -210,7 +212,7 @@ def test_mirrormaker_runs_as_connectors(
         wanted = {
             name: {
                 key: value
-                for key, value in at.render_config(name, item, 1, {}).items()
+                for key, value in at.render_connector_config(name, item, 1, {}).items()
                 if ".ssl." not in key
             }
             | {f"{side}.cluster.bootstrap.servers": to for side, to in sides.items()}
@@ -244,7 +246,9 @@ def test_mirrormaker_runs_as_connectors(
             producer.produce("orders", str(number), partition=0)
         producer.flush()
         rest_of = PartitionRange(0, 51, 52), PartitionRange(1, 0, 50)
-        place = {"offsets": [_make_rest_offset("other", "orders", part) for part in rest_of]}
+        place = {
+            "offsets": [_make_connect_rest_offset("other", "orders", part) for part in rest_of]
+        }
         assert declared.change(connectors=wanted, places={"mirror-other": place}) == ""
         again = read(broker.address, 51, **(group | {"group.id": "nobody"}))
         assert sorted(map(int, again)) == [*range(1, 100, 2), 102]

@@ -16,11 +16,11 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
 DEPLOY = """
 from io import BytesIO
 from pyinfra.operations import files, server
-from strongbox.engine.operations import ensure_paths
+from strongbox.engine.operations import ensure_files_and_folders
 from strongbox.engine.plan import ManagedFile
 
 if {how!r} == "file":
-    ensure_paths(name="x", wanted=[ManagedFile("{disk}/x", bytes(9999), "root", "root", "600")])
+    ensure_files_and_folders(name="x", wanted=[ManagedFile("{disk}/x", bytes(9999), "root", "root", "600")])
 elif {how!r} == "upload":
     files.put(name="x", src=BytesIO(bytes(9999)), dest="{disk}/x")
 else:

@@ -29,7 +29,7 @@ class Configure {
 
 def configure(ours, folder, factory):
     """Return the exit code, the output and what a run would learn about the process."""
-    if key_exchange.probe_hybrid_clients(JAVA[0]).java:
+    if key_exchange.probe_clients_for_hybrid_kex(JAVA[0]).java:
         pytest.skip("needs a Java without hybrid key exchange")
     authorities = make_cluster(datetime.datetime.now(datetime.UTC))
     store = stored(str(folder / "internal"), profiles.broker_internal(CLUSTER, NAME), authorities)

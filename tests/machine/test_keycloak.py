@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from lab.dist.__main__ import KAFKA_4
-from strongbox.roles.clients.application_tokens import render_token_rules
+from strongbox.roles.clients.application_tokens import render_listener_token_rules
 from strongbox.roles.clients.standalone.oauth import decode_jwt_claims
 from tests.examples import takes_long
 from tests.machine.keycloak import Keycloak
@@ -54,7 +54,9 @@ def test_a_user_does_not_pass_as_the_application(broker: Running) -> None:
     login = {"grant_type": "password", "username": provider.person}
     login["password"] = provider.secret(provider.person)
     assert "client_id" not in decode_jwt_claims(provider.token("9c1e", **login))
-    broker.list.write_text(listed + render_token_rules("STAFF", {"client_id": "{azp}"}, ""))
+    broker.list.write_text(
+        listed + render_listener_token_rules("STAFF", {"client_id": "{azp}"}, "")
+    )
     try:
         assert broker.is_let_in(provider.token("9c1e"))
         assert broker.is_let_in(provider.token("77aa"))

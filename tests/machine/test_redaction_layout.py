@@ -46,7 +46,7 @@ class Process:
 
     @property
     def log(self) -> RedactedLogConfig:
-        return self.redactor.make_log_config(
+        return self.redactor.make_log4j_config(
             "kafka", RedactionSettings(log_file_mib=1, log_files=2)
         )
 
@@ -74,7 +74,12 @@ class Process:
 
     def proves(self) -> bool:
         found = subprocess.run(
-            ["sh", self.classes / "prove", self.redactor.digest, self.folder / "log4j.properties"],
+            [
+                "sh",
+                self.classes / "prove",
+                self.redactor.sources_and_rules_digest,
+                self.folder / "log4j.properties",
+            ],
             # There is no process any more that could still do it.
             env=os.environ | {"RUNTIME_DIRECTORY": str(self.folder), "MAINPID": "none"},
             check=False,
@@ -84,7 +89,7 @@ class Process:
     @property
     def recorded(self) -> list[str]:
         lines = (self.folder / "started-with").read_text().splitlines()
-        assert all(line.endswith(f" {self.redactor.digest}") for line in lines)
+        assert all(line.endswith(f" {self.redactor.sources_and_rules_digest}") for line in lines)
         return [line.split()[0] for line in lines]
 
 

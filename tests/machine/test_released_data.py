@@ -48,7 +48,7 @@ def test_authorities_and_a_client_s_identity(released: Path) -> None:
     )[:1]
     known = {
         item.principal: item.certificate
-        for item in issued_certificates.load_identity_records(authorities.folder)
+        for item in issued_certificates.load_issued_cert_records(authorities.folder)
     }
     assert known.keys() == {"admin@operators", "demo"}
     assert known["demo"] == before
@@ -72,7 +72,9 @@ def opens(header: Path, key: bytes) -> bool:
 
 
 def test_a_volume_s_keys(released: Path) -> None:
-    custodian = CustodySettings(identity_file=str(released / "custody-identity")).custody()
+    custodian = CustodySettings(
+        identity_file=str(released / "custody-identity")
+    ).create_key_wrapper()
     records = KeyBackupStore(released / "custody", custodian)
     header = released / "header"
     header.write_bytes(records.decrypt_header(VOLUME, records.list_header_backups(VOLUME)[0].path))

@@ -25,7 +25,7 @@ from lab.load import read_properties
 from lab.state import PROJECT
 from strongbox.engine.settings import CommonSettings
 from strongbox.protocol import kafka_api
-from strongbox.protocol.connection import make_client_context, open_transport
+from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.standalone.oauth import authenticate_with_token
@@ -109,7 +109,7 @@ class Running:
         """Whether a token is taken, and its bearer gets an answer."""
         with (
             suppress(OSError, ProtocolError),
-            open_transport(NAME, self.port, make_client_context(), HANGS_S) as send,
+            open_transport(NAME, self.port, make_tls_client_context(), HANGS_S) as send,
         ):
             authenticate_with_token(send, token)
             send(kafka_api.metadata_request([]))
@@ -208,7 +208,9 @@ def test_who_is_listed_comes_in_by_the_name_there(broker: Running) -> None:
         assert broker.is_let_in(shown)
     # Whoever may do nothing is named when it is refused something.
     for shown, name in ((token("77ab"), "reports"), (token("any", **person), "anna.o'")):
-        with open_transport(NAME, broker.ports["staff"], make_client_context(), HANGS_S) as send:
+        with open_transport(
+            NAME, broker.ports["staff"], make_tls_client_context(), HANGS_S
+        ) as send:
             authenticate_with_token(send, shown)
             with suppress(ProtocolError):
                 kafka_api.parse_metadata(send(kafka_api.metadata_request(["orders"])))
@@ -297,7 +299,7 @@ def test_a_new_key_of_the_provider_is_taken_soon(broker: Running) -> None:
 
 def test_a_connection_ends_with_its_token(broker: Running) -> None:
     soon = int(datetime.datetime.now(datetime.UTC).timestamp()) + 3
-    with open_transport(NAME, broker.ports["staff"], make_client_context(), HANGS_S) as send:
+    with open_transport(NAME, broker.ports["staff"], make_tls_client_context(), HANGS_S) as send:
         authenticate_with_token(send, broker.provider.token("9c1e", exp=soon))
         send(kafka_api.metadata_request([]))
         with pytest.raises(OSError):
@@ -309,7 +311,7 @@ def test_whoever_is_taken_off_the_list_is_out(broker: Running) -> None:
     listed, token = broker.list.read_text(), broker.provider.token
     ends = int(datetime.datetime.now(datetime.UTC).timestamp())
     ends += 10 if broker.release.name.startswith("4") else 2 * int(HANGS_S)
-    with open_transport(NAME, broker.ports["staff"], make_client_context(), HANGS_S) as send:
+    with open_transport(NAME, broker.ports["staff"], make_tls_client_context(), HANGS_S) as send:
         authenticate_with_token(send, token("77aa", exp=ends))
         send(kafka_api.metadata_request([]))
         broker.list.write_text(listed.replace("STAFF reports 77aa\n", ""))

@@ -111,7 +111,7 @@ def test_rights_that_were_used_let_the_same_clients_go_on(
         start(java, "true")
         question = {"servers": [f"127.0.0.1:{ports['plain']}"], "keystore": "", "truststore": "",
                     "password": "", "broker": 2, "quorum": []}  # fmt: skip
-        wanted = DesiredAccess(acls=frozenset(PrincipalAcls(**declared).rights("shop")))
+        wanted = DesiredAccess(acls=frozenset(PrincipalAcls(**declared).to_kafka_acls("shop")))
         subprocess.run(["sh", "-c", reconcile_command(json.dumps(question), "change")],
                        input=wanted.to_json(), text=True, check=True)  # fmt: skip
         done = clients()

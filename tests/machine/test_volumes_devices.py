@@ -36,7 +36,7 @@ from strongbox.roles.volumes.plan import (
     VolumeRefusal,
     VolumeRefusalReason,
     VolumeStepReason,
-    make_unfinished_label,
+    make_unfinished_volume_label,
     plan_volume,
 )
 from strongbox.roles.volumes.settings import Volume
@@ -60,7 +60,7 @@ MARK_AT = 16 * MIB
 
 def program(name: str, arguments: tuple[str, ...]) -> str:
     device = next((item for item in arguments if item.startswith("/dev/")), "")
-    return on_own_host(scripts.get_step_program_source(name), device)
+    return on_own_host(scripts.get_host_program_source_for_step(name), device)
 
 
 def run(name: str, *arguments: str, stdin: str = "", under: tuple[str, ...] = ()) -> Result:
@@ -100,7 +100,7 @@ def format_disk(made: Disk, reason: str, under: tuple[str, ...] = (), **changes:
         "why": reason,
         "device": made.path,
         "uuid": UUID,
-        "label": make_unfinished_label("main"),
+        "label": make_unfinished_volume_label("main"),
         "mapping": volume.mapping,
         "serial": str(made.backing),
         "min": "0",
@@ -291,7 +291,7 @@ def test_a_partition_can_end_anywhere(disk: MakeDisk) -> None:
 
 def run_mapped(sys: Path, name: str, *arguments: str) -> Result:
     """A step with a made-up /sys, in which a loop device stands for the mapping's."""
-    text = scripts.get_step_program_source(name)
+    text = scripts.get_host_program_source_for_step(name)
     for part, other in (("/sys/class/block", str(sys)), ("dm-*", "loop*")):
         assert part in text
         text = text.replace(part, other)
@@ -464,7 +464,14 @@ def test_random_bytes_that_look_like_a_file_system(disk: MakeDisk, tmp_path: Pat
     opened.write(1024, (b"H+\0\4" + bytes(36) + struct.pack(">I", 4096)).ljust(512, b"\0"))
     assert "TYPE=hfsplus" in tool("blkid", "-p", "-o", "export", opened.path)
     mapped(tmp_path, made, opened)
-    words = [made.path, UUID, make_unfinished_label("main"), declared(made).mapping, "ext4", "-"]
+    words = [
+        made.path,
+        UUID,
+        make_unfinished_volume_label("main"),
+        declared(made).mapping,
+        "ext4",
+        "-",
+    ]
     result = run_mapped(tmp_path, "mkfs", *words)
     assert result.returncode == 0, result.stderr
     assert "TYPE=ext4" in tool("blkid", "-p", "-o", "export", opened.path)

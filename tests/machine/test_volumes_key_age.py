@@ -16,7 +16,7 @@ from strongbox.roles.custody.crypto_assets import list_wrapping_keys
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.evidence.model import CheckOutcome
-from strongbox.roles.volumes.crypto_assets import list_luks_keys
+from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.pin import Pin
 from strongbox.roles.volumes.token import Purpose
@@ -42,7 +42,10 @@ LONG_AGO = str(today_utc() - datetime.timedelta(days=400))
 
 
 def keys(controller):
-    return {key.kind: key for key in list_luks_keys(controller.volume.keys, controller.header())}
+    return {
+        key.kind: key
+        for key in list_luks_key_inventory_entries(controller.volume.keys, controller.header())
+    }
 
 
 def outcome(controller, kind):
@@ -57,7 +60,7 @@ def backdate(controller, kind):
     path = pin_path(controller.volume)
     pin = Pin.from_json(path.read_text())
     purpose = {"machine": Purpose.VOLUME, "recovery": Purpose.RECOVERY}.get(kind)
-    identity = pin.list_entries(purpose)[-1].identity if purpose else pin.volume_key
+    identity = pin.list_entries(purpose)[-1].stable_key_id if purpose else pin.volume_key
     dates = path.with_suffix(".dates")
     dates.write_text(json.dumps(json.loads(dates.read_text()) | {identity: LONG_AGO}))
 
@@ -166,7 +169,7 @@ def assert_only_the_declared_custody_is_needed(controller):
         controller.volume, custody=custody, records=KeyBackupStore(settings.records_dir, custody)
     )
     assert all(opens(volume.device, volume.key(purpose)) for purpose in Purpose)
-    context = volume.keys.make_key_context("")
+    context = volume.keys.make_encryption_context("")
     assert volume.records.is_current(context)
     assert all(
         volume.records.decrypt_header(context, it.path)

@@ -30,12 +30,12 @@ VOLUME = "zk1/main"
 
 _COMPLETE = """\
 from pyinfra import host, state
-from strongbox.engine.session import begin_run
-from strongbox.roles.volumes.keys.deploy import complete_volume_keys
+from strongbox.engine.session import connect_and_lock_hosts
+from strongbox.roles.volumes.keys.deploy import ensure_recovery_keys_and_backups
 from strongbox.wiring import volumes_by_host
 
-begin_run()
-complete_volume_keys(volumes_by_host(state.strongbox_cluster)[host.name], {})
+connect_and_lock_hosts()
+ensure_recovery_keys_and_backups(volumes_by_host(state.strongbox_cluster)[host.name], {})
 """
 
 # This machine may have none, and is root already. Programs come as arguments and on stdin.
@@ -109,7 +109,7 @@ def test_rotation(controller: Controller) -> None:
     before = controller.header()
     planned = controller.pyinfra(controller.complete, "--dry")
     assert controller.header() == before
-    assert not list(volume.records.list_recovery_keys(volume.keys.make_key_context("")))
+    assert not list(volume.records.list_recovery_keys(volume.keys.make_encryption_context("")))
     done = controller.pyinfra(controller.complete)
     steps = [line.split("done: ")[1] for line in done.splitlines() if "done: " in line]
     assert len(steps) == 5
@@ -182,7 +182,7 @@ def test_whoever_can_open_a_volume_shows_it_before_that_is_needed(controller: Co
     )
     assert "2099-01-01, which is in the future" in find_overdue_drills(hosts, 30)[0]
     # Other commands pass these files over.
-    assert volume.records.list_volume_contexts(volume.keys.cluster)
+    assert volume.records.list_backed_up_volumes(volume.keys.cluster)
 
 
 def test_header_restored_and_erased(controller: Controller) -> None:

@@ -86,9 +86,9 @@ def run(
 ) -> list[str]:
     life = volume.life(runner)
     _, seen = life.fetch_header_and_keys()
-    goal = plan.compute_key_goal(seen, rotate, kill)
+    goal = plan.compute_target_key_epochs(seen, rotate, kill)
     listed = [str(step) for step in plan.plan_all_key_steps(seen, goal)]
-    done = [str(step) for step in life.run_steps_to_goal(goal)]
+    done = [str(step) for step in life.run_key_steps_until_done(goal)]
     assert done == listed
     return done
 
@@ -102,8 +102,10 @@ def assert_complete(volume: LocalVolume, others: int = 0) -> None:
     for purpose in Purpose:
         assert opens(volume.device, volume.key(purpose))
     header = fetch_luks_header(local, volume.keys)
-    (backup,) = volume.records.list_header_backups(volume.keys.make_key_context("header"))
-    image = volume.records.decrypt_header(volume.keys.make_key_context("header"), backup.path)
+    (backup,) = volume.records.list_header_backups(volume.keys.make_encryption_context("header"))
+    image = volume.records.decrypt_header(
+        volume.keys.make_encryption_context("header"), backup.path
+    )
     assert hashlib.sha256(image).hexdigest() == header.image
     assert run(volume) == []
 
@@ -113,11 +115,11 @@ def test_in_fips_mode_the_recovery_key_does_without_argon2(
     complete: LocalVolume, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "fips").write_text("1\n")
-    text = scripts.get_step_program_source("keys-add").replace(
+    text = scripts.get_host_program_source_for_step("keys-add").replace(
         "/proc/sys/crypto/fips_enabled", f"{tmp_path}/fips"
     )
     with monkeypatch.context() as patch:
-        patch.setattr(scripts, "get_step_program_source", lambda _: text)
+        patch.setattr(scripts, "get_host_program_source_for_step", lambda _: text)
         assert run(complete, frozenset({Purpose.RECOVERY}))
     found = metadata(complete.device)["keyslots"].values()
     assert {slot["kdf"]["type"] for slot in found} == {"pbkdf2"}
@@ -159,7 +161,7 @@ def test_rotation_of_both_keys(
     assert {token["epoch"] for token in metadata(complete.device)["tokens"].values()} == {"2"}
     assert [
         item.epoch
-        for item in complete.records.list_recovery_keys(complete.keys.make_key_context(""))
+        for item in complete.records.list_recovery_keys(complete.keys.make_encryption_context(""))
     ] == [2]
 
 
@@ -215,7 +217,7 @@ def test_unknown_keyslot_is_left_alone_until_it_is_named(complete: LocalVolume) 
     run(complete, frozenset({Purpose.VOLUME}))
     assert opens(complete.device, mine)
     _, seen = complete.life().fetch_header_and_keys()
-    assert plan.describe_unknown_keyslots(seen, plan.compute_key_goal(seen))
+    assert plan.describe_unknown_keyslots(seen, plan.compute_target_key_epochs(seen))
     assert_complete(complete, others=1)
     run(complete, kill=frozenset({9}))
     assert not opens(complete.device, mine)
@@ -352,7 +354,7 @@ def test_erased_volume_opens_with_no_key_and_no_backup_is_left(complete: LocalVo
     assert erase.is_volume_erased(
         complete.keys, fetch_luks_header(local, complete.keys), complete.records
     )
-    context = complete.keys.make_key_context("header")
+    context = complete.keys.make_encryption_context("header")
     assert not complete.records.list_header_backups(context) + complete.records.list_recovery_keys(
         context
     )
@@ -466,7 +468,7 @@ def test_reencryption_that_was_killed_is_gone_on_with(
             list(again.run_to_completion())
             break
         except Killed:
-            token = fetch_luks_header(local, complete.keys).keys.machine_key_token
+            token = fetch_luks_header(local, complete.keys).keyslots_and_tokens.machine_key_token
             assert token and opens(complete.device, complete.life().unwrap_token_key(token))
     assert chance > 2
     assert_complete(complete)

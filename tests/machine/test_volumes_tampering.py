@@ -18,7 +18,7 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import recovery_key
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.volumes.crypto_assets import list_luks_keys
+from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.disk import LUKS_DATA_OFFSET, ObservedVolumes
 from strongbox.roles.volumes.host.status import probe_volumes
@@ -91,7 +91,7 @@ class Host(LocalVolume):
             self.keys, fetch_luks_header(local, self.keys), self.declared(kill), rotate
         )
         said = self.life(runner).fetch_and_pin_header()
-        assert [*map(str, self.life(runner).run_steps_to_goal(goal))] == [*map(str, steps)]
+        assert [*map(str, self.life(runner).run_key_steps_until_done(goal))] == [*map(str, steps)]
         return said
 
     def findings(self):
@@ -130,7 +130,7 @@ def custody(request, tmp_path_factory):
         for name, value in aws.operator().items():
             patch.setenv(name.upper(), value)
         settings = {"kind": "aws-kms", "kms_key": KEY, "kms_endpoint": aws.kms_url}
-        yield CustodySettings(**settings).custody()
+        yield CustodySettings(**settings).create_key_wrapper()
 
 
 @dataclass
@@ -197,12 +197,14 @@ def add_keyslot(host, slot, key):
 
 # With a key service nobody can wrap without permission, and these stand for replayed ones.
 def strangers_token(host, _):
-    wrapped = host.custody.wrap(STRANGERS, host.keys.make_key_context("volume"))
+    wrapped = host.custody.wrap(STRANGERS, host.keys.make_encryption_context("volume"))
     put_token(host, json.loads(Token(5, 3, wrapped, staged=True).to_json()))
 
 
 def strangers_record(host, _, epoch=3):
-    host.records.save_recovery_key(host.keys.make_key_context(""), host.keys.uuid, epoch, STRANGERS)
+    host.records.save_recovery_key(
+        host.keys.make_encryption_context(""), host.keys.uuid, epoch, STRANGERS
+    )
 
 
 def retired_token(host, template):
@@ -248,7 +250,7 @@ def strangers_header(host, _):
         host.keys.uuid, "--label", "strongbox-main", *PBKDF2, "--key-file", "-", host.device,
         key=STRANGERS,
     )  # fmt: skip
-    wrapped = host.custody.wrap(STRANGERS, host.keys.make_key_context("volume"))
+    wrapped = host.custody.wrap(STRANGERS, host.keys.make_encryption_context("volume"))
     put_token(host, machine | {"keyslots": ["0"]} | wrapped.as_dict())
 
 
@@ -258,7 +260,11 @@ def unbound_keyslot(host, _):
         "luksAddKey", "--batch-mode", "--unbound", "--key-size", "512", *PBKDF2, "--key-slot", "7",
         host.device, "-", key=STRANGERS,
     )  # fmt: skip
-    number = str(fetch_luks_header(local, host.keys).keys.get_current_token(Purpose.RECOVERY).id)
+    number = str(
+        fetch_luks_header(local, host.keys)
+        .keyslots_and_tokens.get_current_token(Purpose.RECOVERY)
+        .id
+    )
     edit_header(host.device, lambda data: data["tokens"][number].update(keyslots=["7"]))
 
 
@@ -285,7 +291,11 @@ def copied_tokens(host):
 
 
 def removed_recovery_keyslot(host):
-    slot = fetch_luks_header(local, host.keys).keys.get_current_token(Purpose.RECOVERY).slot
+    slot = (
+        fetch_luks_header(local, host.keys)
+        .keyslots_and_tokens.get_current_token(Purpose.RECOVERY)
+        .slot
+    )
     cryptsetup("luksKillSlot", "--batch-mode", host.device, str(slot))
 
 
@@ -328,7 +338,7 @@ def assert_refused(host, said):
     before = host.stored()
     for attempt in (
         lambda: host.site(BOTH),
-        lambda: list(host.life().run_steps_to_goal()),
+        lambda: list(host.life().run_key_steps_until_done()),
         lambda: list(Reencryption(host.life(), offline=True).run_to_completion()),
     ):
         with pytest.raises(trust.NotAuthenticError) as refused:
@@ -366,7 +376,7 @@ def test_no_confirmation_accepts_what_strongbox_never_writes(host, template, att
 
 
 def test_a_swapped_recovery_key_is_refused_and_a_rewrapped_one_is_not(host):
-    (record,) = host.records.list_recovery_keys(host.keys.make_key_context(""))
+    (record,) = host.records.list_recovery_keys(host.keys.make_encryption_context(""))
     key = host.key(Purpose.RECOVERY)
     strangers_record(host, None, epoch=2)
     before = host.stored()
@@ -378,13 +388,17 @@ def test_a_swapped_recovery_key_is_refused_and_a_rewrapped_one_is_not(host):
         with pytest.raises(trust.NotAuthenticError, match="it holds another key"):
             attempt()
     assert host.stored() == before
-    host.records.save_recovery_key(host.keys.make_key_context(""), host.keys.uuid, 2, key)
+    host.records.save_recovery_key(host.keys.make_encryption_context(""), host.keys.uuid, 2, key)
     assert host.site() == [f"done: {record.path} holds the pinned key"]
     assert host.findings() == []
 
 
 def test_a_header_with_a_ruined_keyslot_does_not_replace_the_backup(host):
-    slot = fetch_luks_header(local, host.keys).keys.get_current_token(Purpose.RECOVERY).slot
+    slot = (
+        fetch_luks_header(local, host.keys)
+        .keyslots_and_tokens.get_current_token(Purpose.RECOVERY)
+        .slot
+    )
     at = int(metadata(host.device)["keyslots"][str(slot)]["area"]["offset"])
     write_start(host.device, read_start(host.device, at) + secrets.token_bytes(4096))
     before = host.stored()
@@ -427,7 +441,7 @@ def test_a_token_does_not_decide_what_is_backed_up(host):
 
 @pytest.mark.parametrize("change", [{"uuid": str(uuid.UUID(int=0))}, {"epoch": 999_999_999}])
 def test_a_relabelled_backup_is_refused(host, change):
-    (backup,) = host.records.list_header_backups(host.keys.make_key_context(""))
+    (backup,) = host.records.list_header_backups(host.keys.make_encryption_context(""))
     line, _, body = backup.path.read_bytes().partition(b"\n")
     head = json.loads(line) | {"epoch": 99} | change
     planted = host.folder / f"header-{head['epoch']}.sealed"
@@ -450,7 +464,9 @@ def test_a_mistaken_confirmation_deletes_no_backup(host, template):
 
 def test_a_planted_header_backup_is_not_restored(host, template):
     image = template.old_header.ljust(LUKS_DATA_OFFSET, b"\0")
-    host.records.save_header_backup(host.keys.make_key_context(""), host.keys.uuid, 99, image)
+    host.records.save_header_backup(
+        host.keys.make_encryption_context(""), host.keys.uuid, 99, image
+    )
     assert_refused(host, "header-99.sealed is not authentic")
     write_start(host.device, bytes(MIB))
     with pytest.raises(trust.NotAuthenticError, match="is not the header backup that the host"):
@@ -499,7 +515,7 @@ def test_only_a_reencryption_that_strongbox_began_is_resumed(host):
 
     with pytest.raises(KeyboardInterrupt):
         list(Reencryption(host.life(runner), offline=True).run_to_completion())
-    slot = str(fetch_luks_header(local, host.keys).keys.machine_key_token.slot)
+    slot = str(fetch_luks_header(local, host.keys).keyslots_and_tokens.machine_key_token.slot)
     cryptsetup(
         "reencrypt", "--batch-mode", "--init-only", "--key-slot", slot, *PBKDF2, "--key-file", "-",
         host.device, key=host.key(Purpose.VOLUME),
@@ -532,7 +548,7 @@ def test_a_token_that_makes_no_sense_is_reported(host, token):
 def test_a_rotation_does_not_use_the_key_of_an_interrupted_one(host):
     life, rotate = host.life(), frozenset({Purpose.RECOVERY})
     next(
-        life.run_steps_to_goal(
+        life.run_key_steps_until_done(
             plan_volume_keys(
                 host.keys, fetch_luks_header(local, host.keys), host.declared(), rotate
             )[1]
@@ -602,7 +618,9 @@ def test_a_token_of_another_program_does_not_keep_an_old_key(host):
         host,
         {
             "type": "clevis",
-            "keyslots": [str(fetch_luks_header(local, host.keys).keys.machine_key_token.slot)],
+            "keyslots": [
+                str(fetch_luks_header(local, host.keys).keyslots_and_tokens.machine_key_token.slot)
+            ],
         },
     )
     host.site(frozenset({Purpose.VOLUME}))
@@ -656,7 +674,8 @@ def test_adoption_enrols_no_key(host, template, attack):
     assert [host.key(purpose) for purpose in Purpose] == keys
     assert len(metadata(host.device)["keyslots"]) == 2
     assert [
-        item.epoch for item in host.records.list_recovery_keys(host.keys.make_key_context(""))
+        item.epoch
+        for item in host.records.list_recovery_keys(host.keys.make_encryption_context(""))
     ] == [2]
     assert host.findings() == []
 
@@ -697,10 +716,12 @@ def test_a_retired_recovery_key_does_not_pass_as_the_adopted_one(host, template)
         host,
         template,
         1,
-        fetch_luks_header(local, host.keys).keys.get_current_token(Purpose.RECOVERY).slot,
+        fetch_luks_header(local, host.keys)
+        .keyslots_and_tokens.get_current_token(Purpose.RECOVERY)
+        .slot,
     )
     old = template.old_keys[Purpose.RECOVERY]
-    host.records.save_recovery_key(host.keys.make_key_context(""), host.keys.uuid, 2, old)
+    host.records.save_recovery_key(host.keys.make_encryption_context(""), host.keys.uuid, 2, old)
     assert opens(host.device, old)
     with pytest.raises(trust.NotAuthenticError, match=r"recovery-2\.json is not authentic"):
         host.site()
@@ -712,7 +733,7 @@ def test_an_adopted_recovery_key_can_be_rewrapped(host):
     host.as_released()
     host.site()
     host.records.save_recovery_key(
-        host.keys.make_key_context(""), host.keys.uuid, 2, host.key(Purpose.RECOVERY)
+        host.keys.make_encryption_context(""), host.keys.uuid, 2, host.key(Purpose.RECOVERY)
     )
     assert "holds the pinned key" in host.site()[0]
     assert host.findings() == []
@@ -724,7 +745,7 @@ def test_an_adopted_recovery_key_can_be_rewrapped(host):
 )
 def test_a_retired_machine_key_with_another_epoch_is_not_adopted(host, template, how, epoch):
     how(host)
-    token = fetch_luks_header(local, host.keys).keys.machine_key_token
+    token = fetch_luks_header(local, host.keys).keyslots_and_tokens.machine_key_token
     retired_keyslot(host, template, 0, token.slot)
     relabelled = template.old_token | {"epoch": str(epoch), "keyslots": [str(token.slot)]}
     edit_header(host.device, lambda data: data["tokens"].update({str(token.id): relabelled}))
@@ -777,11 +798,13 @@ def test_stored_volumes_open_and_rotate(released, disk, pinned):
     custody = CustodySettings(
         identity_file=str(released / "custody-identity"),
         recipients=tuple((RELEASED / "custody-identity").read_text().split()[3:4]),
-    ).custody()
+    ).create_key_wrapper()
     keys = LuksVolume("lab", "zk1.lab.test", "main", disk(64).path)
     host = Host(keys, custody, KeyBackupStore(released / "custody", custody))
-    (backup,) = host.records.list_header_backups(keys.make_key_context(""))
-    write_start(host.device, host.records.decrypt_header(keys.make_key_context(""), backup.path))
+    (backup,) = host.records.list_header_backups(keys.make_encryption_context(""))
+    write_start(
+        host.device, host.records.decrypt_header(keys.make_encryption_context(""), backup.path)
+    )
     host.pin.parent.mkdir(parents=True)
     shutil.copy(FORMAT_5 / host.pin.name, host.pin)
     if not pinned:
@@ -792,7 +815,7 @@ def test_stored_volumes_open_and_rotate(released, disk, pinned):
     def ages():
         return {
             it.kind: judged([it]).evidence[0]
-            for it in list_luks_keys(keys, fetch_luks_header(local, keys))
+            for it in list_luks_key_inventory_entries(keys, fetch_luks_header(local, keys))
         }
 
     assert ["is of unknown age" in it for it in ages().values()] == [True] * 3

@@ -60,7 +60,7 @@ class Worker:
 
     def allow(self, operators: RestAccessList) -> None:
         """Writes who may call it, as a run does."""
-        for file in operators.files():
+        for file in operators.render_access_files():
             (self.folder / "config" / Path(file.path).name).write_bytes(file.content)
 
     def own_stores(self, connector: str) -> dict[str, str]:
@@ -81,7 +81,7 @@ class Worker:
         authorities, keyring = self.authorities
         now = datetime.datetime.now(datetime.UTC)
         return keyring.issue_certificate(
-            spec, authorities.get_host_issuer(spec.authority, now), YEAR, now
+            spec, authorities.get_host_cert_issuer(spec.authority, now), YEAR, now
         )
 
     def rest_store(self) -> None:
@@ -179,7 +179,7 @@ def ours(libs: Path, folder: Path) -> list[str]:
     """Java's options with what a worker's host compiles; it logs to ``folder/log``."""
     redactor = Redactor(load_redaction_rules(), 1 if [*libs.glob("reload4j-*")] else 2, worker=True)
     log, config = (
-        redactor.make_log_config("kafka-connect", RedactionSettings()),
+        redactor.make_log4j_config("kafka-connect", RedactionSettings()),
         folder / "log4j.properties",
     )
     lines = f"{log.logger('', 'INFO', 'file')}\n{log.appender('file', str(folder / 'log'))}\n"

@@ -46,7 +46,7 @@ def plant(folder, name, generation, stage=RotationStage.ISSUING):
 def rotate(folder, name, stage):
     """Create a successor as a rotation does, and take it to that stage."""
     return ca_lifecycle.set_rotation_stage(
-        ca_lifecycle.create_next_generation(load(folder), name, PASSPHRASE, NOW), stage
+        ca_lifecycle.create_next_ca_generation(load(folder), name, PASSPHRASE, NOW), stage
     )
 
 

@@ -5,7 +5,7 @@ import pyrage
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.ca_key_check import check_ca_keys
+from strongbox.roles.tls.ca_key_check import check_ca_keys_not_exportable
 from strongbox.roles.tls.key_services.settings import get_key_service_client
 from strongbox.roles.tls.pki import ca_lifecycle, manifest, profiles
 from strongbox.roles.tls.pki.authority import CaKeyring, RotationStage
@@ -84,14 +84,14 @@ class Ca:
 
     @property
     def current(self):
-        return load(self.folder).get_host_issuer(NAME, NOW)
+        return load(self.folder).get_host_cert_issuer(NAME, NOW)
 
     def issue(self):
         made = self.keyring().issue_certificate(SPEC, self.current, YEAR, NOW)
         made.certificate.verify_directly_issued_by(self.current.certificate)
 
     def announce(self, name=NAME, **options):
-        return ca_lifecycle.create_next_generation(
+        return ca_lifecycle.create_next_ca_generation(
             load(self.folder), name, self.keyring(), NOW, **options
         )
 
@@ -99,14 +99,14 @@ class Ca:
         for name in load(self.folder).generations:
             ca_lifecycle.set_rotation_stage(self.announce(name), RotationStage.ISSUING)
             ca_lifecycle.set_rotation_stage(
-                load(self.folder).list_superseded(name)[0], RotationStage.RETIRED
+                load(self.folder).list_superseded_generations(name)[0], RotationStage.RETIRED
             )
 
     def manifest(self):
-        return manifest.load_checked_manifest(load(self.folder), NAME, NOW)
+        return manifest.load_manifest_covering_ca_dir(load(self.folder), NAME, NOW)
 
     def check(self):
-        return check_ca_keys(self.settings, CLUSTER)
+        return check_ca_keys_not_exportable(self.settings, CLUSTER)
 
 
 def refused(reason):

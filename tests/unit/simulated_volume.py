@@ -114,7 +114,7 @@ class SimulatedVolume:
         custody = MemoryCustody()
         keys = LuksVolume("payments", "zk1", "main", "/dev/disk/by-id/sim")
         volume = cls(keys, custody, KeyBackupStore(folder, custody))
-        key, wrapped = custody.new_key(keys.make_key_context("volume"))
+        key, wrapped = custody.new_key(keys.make_encryption_context("volume"))
         volume.slots[0] = key
         volume.tokens[0] = json.loads(Token(0, 1, wrapped).to_json())
         volume.pins[keys.uuid] = pin_of(volume.metadata()).to_json()

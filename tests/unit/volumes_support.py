@@ -13,7 +13,7 @@ from strongbox.roles.volumes.plan import (
     DesiredVolume,
     VolumeAction,
     VolumeStepReason,
-    make_unfinished_label,
+    make_unfinished_volume_label,
 )
 from strongbox.roles.volumes.settings import Volume
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Token
@@ -99,7 +99,7 @@ def after(volume, seen, step):
             return replace(seen, mapping=None, holders=(), exclusive=True)
         case VolumeAction.FORMAT:
             assert not seen.mounted and not seen.holders, "formatted while in use"
-            luks = LuksSummary(volume.uuid, make_unfinished_label(volume.name), KEYS)
+            luks = LuksSummary(volume.uuid, make_unfinished_volume_label(volume.name), KEYS)
             return replace(with_luks(), luks=luks, size=seen.size, kind=seen.kind,
                            kernel=seen.kernel, mount_point=seen.mount_point)  # fmt: skip
         case VolumeAction.OPEN:
@@ -110,7 +110,7 @@ def after(volume, seen, step):
             opened = replace(OPENED, on=(seen.kernel,), filesystem=filesystem)
             return replace(seen, mapping=opened, holders=("dm-0",), exclusive=False)
         case VolumeAction.MAKE_FILESYSTEM if opened:
-            assert luks and luks.label == make_unfinished_label(volume.name)
+            assert luks and luks.label == make_unfinished_volume_label(volume.name)
             return replace(seen, mapping=replace(opened, filesystem=volume.settings.filesystem))
         case VolumeAction.MAKE_FILESYSTEM:
             kind = volume.settings.filesystem

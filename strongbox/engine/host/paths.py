@@ -26,11 +26,11 @@ def read_path_state(path: str) -> PathState:
         status = os.lstat(path)
         return PathState(
             kind=path_kind_from_mode(status.st_mode),
-            owner=lookup_id_name(pwd.getpwuid, status.st_uid),
-            group=lookup_id_name(grp.getgrgid, status.st_gid),
+            owner=lookup_user_or_group_name(pwd.getpwuid, status.st_uid),
+            group=lookup_user_or_group_name(grp.getgrgid, status.st_gid),
             mode=f"{stat.S_IMODE(status.st_mode):o}",
             sha256=sha256_of_file(path) if stat.S_ISREG(status.st_mode) else "",
-            acl=has_acl(path),
+            acl=has_posix_acl(path),
         )
     except (FileNotFoundError, NotADirectoryError):
         return PathState(PathKind.ABSENT)
@@ -46,7 +46,7 @@ def path_kind_from_mode(mode: int) -> PathKind:
 
 
 @cache
-def lookup_id_name(look_up: Callable[[int], Sequence[Any]], number: int) -> str:
+def lookup_user_or_group_name(look_up: Callable[[int], Sequence[Any]], number: int) -> str:
     """Return the name of a user or group ID, or the number if it has no name."""
     try:
         return str(look_up(number)[0])
@@ -70,7 +70,7 @@ def open_nofollow(path: str) -> BufferedReader:
     return os.fdopen(os.open(path, flags), "rb")
 
 
-def has_acl(path: str) -> bool:
+def has_posix_acl(path: str) -> bool:
     try:
         return any(name in _ACLS for name in os.listxattr(path, follow_symlinks=False))
     except OSError:

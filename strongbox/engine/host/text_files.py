@@ -8,7 +8,7 @@ from strongbox.operator_io.mask_secrets import mask_config_secrets
 from strongbox.protocol.java_properties import parse_java_properties
 
 
-def read_masked_files(paths: list[str]) -> dict[str, list[str]]:
+def read_files_masking_secrets(paths: list[str]) -> dict[str, list[str]]:
     """Return the lines of each file, with secrets masked before they leave the host."""
     contents = {}
     for path in paths:
@@ -17,7 +17,7 @@ def read_masked_files(paths: list[str]) -> dict[str, list[str]]:
     return contents
 
 
-def probe_properties(file: str, names: list[str]) -> dict[str, str]:
+def probe_properties_file(file: str, names: list[str]) -> dict[str, str]:
     """Return the values of the named keys in a properties file; empty if the file does
     not exist.
     """

@@ -82,7 +82,7 @@ def parse_acls(text: str, principal: str, allows: bool) -> list[Acl]:
         _normalize_acl_host(match[4] or "*"),
     )
     return [
-        Acl(*resource, principal, address, _operation_constant(valid[item]), allows)
+        Acl(*resource, principal, address, _to_kafka_operation_name(valid[item]), allows)
         for item in operations
     ]
 
@@ -111,7 +111,7 @@ def _normalize_acl_host(text: str) -> str:
     )
 
 
-def _operation_constant(operation: str) -> str:
+def _to_kafka_operation_name(operation: str) -> str:
     """Convert an operation such as ``DescribeConfigs`` to Kafka's ``DESCRIBE_CONFIGS``."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", operation).upper()
 

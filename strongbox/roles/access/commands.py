@@ -22,7 +22,7 @@ def reconcile_command(question: str, step: str, holder: str = "", lasts_s: float
     Except for ``look``, the command reads the desired state from stdin.
 
     :param question: how to connect to the brokers, from
-        `roles.kafka.commands.build_connection_query`.
+        `roles.kafka.commands.build_broker_connection_json`.
     :param holder: from `engine.operations.lock_holder_pid`; ``change`` stops when that process
         ends.
     :param lasts_s: how long Kafka's throttling is expected to take; extends the timeout.
@@ -32,7 +32,7 @@ def reconcile_command(question: str, step: str, holder: str = "", lasts_s: float
     )
 
 
-def copy_acls_arguments(acls: Iterable[Acl], principal: str, to: str) -> list[Sequence[str]]:
+def build_acl_copy_arguments(acls: Iterable[Acl], principal: str, to: str) -> list[Sequence[str]]:
     """Return `kafka-cli acls` arguments that give *to* the ALLOW ACLs of *principal*, one list per
     call.
     """

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from pyinfra import host
 
-from strongbox.engine.operations import host_error, is_in_limit, once_per_run
+from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
 from strongbox.roles.access.operations import (
     add_missing_acls,
     fetch_access_diff,
@@ -22,7 +22,7 @@ def apply_declared_access(wanted: DesiredAccess, questions: Mapping[str, str]) -
 
     :param questions: by broker name, the connection details with which it reaches all brokers.
     """
-    name = next(filter(is_in_limit, questions), None)
+    name = next(filter(is_host_in_limit, questions), None)
     if name is None:
         raise host_error(
             "--limit excludes every broker, but topics, ACLs and quotas are managed through one: "
@@ -42,7 +42,7 @@ def grant_service_acls(of: str, wanted: DesiredAccess, questions: Mapping[str, s
     :param questions: as for `apply_declared_access`.
     :raises OperationError: if ACLs are missing and --limit excludes every broker.
     """
-    name = next(filter(is_in_limit, questions), "")
+    name = next(filter(is_host_in_limit, questions), "")
     if host.name == name:
         add_missing_acls(name=f"Kafka: ACLs of {of}", question=questions[name], wanted=wanted)
     first = next(iter(questions))
@@ -56,7 +56,7 @@ def grant_service_acls(of: str, wanted: DesiredAccess, questions: Mapping[str, s
         )
 
 
-def restore_revocations(
+def restore_revocation_list_and_acls(
     of: RevocationContext, questions: Mapping[str, str], in_kafka: bool = True
 ) -> None:
     """Restore the revocation list and its DENY ACLs from each other. Call on every host, once the
@@ -65,7 +65,7 @@ def restore_revocations(
     :param questions: as for `apply_declared_access`.
     :param in_kafka: False if `apply_declared_access` follows, which adds the ACLs.
     """
-    if host.name == next(filter(is_in_limit, questions), ""):
+    if host.name == next(filter(is_host_in_limit, questions), ""):
         sync_revocations(
             name="Kafka: revocations", question=questions[host.name], of=of, in_kafka=in_kafka
         )

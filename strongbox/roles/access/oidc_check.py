@@ -12,11 +12,11 @@ from strongbox.compliance.checks import (
     RoleCheck,
     count_with_noun,
 )
-from strongbox.engine.fact_cache import get_cached, make_probe
+from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.host.commands import read_file_lines
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.probes import ProbeError
-from strongbox.roles.clients.application_tokens import Proof, render_token_rules
+from strongbox.roles.clients.application_tokens import Proof, render_listener_token_rules
 
 APPLICATIONS = Check(
     "oidc.applications",
@@ -25,7 +25,7 @@ APPLICATIONS = Check(
 )
 
 
-def check_application_proofs(
+def check_application_token_rules(
     listed: Sequence[str], proofs: Mapping[str, Proof], unproven: Sequence[str]
 ) -> CheckResult:
     """Check that a broker's list of OIDC principals has the declared ``application_proof`` rules.
@@ -37,7 +37,7 @@ def check_application_proofs(
     findings = list(unproven)
     for listener, proof in proofs.items():
         proof_lines = [line for line in listed if line.startswith(f"{listener}:proof ")]
-        if proof_lines != render_token_rules(listener, proof, "").splitlines():
+        if proof_lines != render_listener_token_rules(listener, proof, "").splitlines():
             findings.append(
                 f"{listener}: the broker's application_proof differs from the declared one: run "
                 "deploys/site.py"
@@ -57,33 +57,34 @@ class OidcApplicationsRole(HostRole):
     checks = (APPLICATIONS,)
 
     @property
-    def claims(self) -> Iterator[RoleCheck]:
-        if self._proofs_by_listener:
-            yield RoleCheck(APPLICATIONS, self._check_application_proofs)
+    def role_checks(self) -> Iterator[RoleCheck]:
+        if self._token_rules_by_listener:
+            yield RoleCheck(APPLICATIONS, self._check_application_token_rules)
 
     @property
-    def _proofs_by_listener(self) -> dict[str, Proof]:
+    def _token_rules_by_listener(self) -> dict[str, Proof]:
         settings = self.here.node.kafka
         return {
-            name: item.provider.effective_proof
+            name: item.provider.required_app_token_claims
             for name, item in (settings.listeners.items() if settings else ())
             if item.provider and item.applications
         }
 
-    def _check_application_proofs(self) -> CheckResult:
+    def _check_application_token_rules(self) -> CheckResult:
         """Read the broker's list of OIDC applications and compare it with the declared proofs."""
         broker = self.here.brokers[self.here.name]
         try:
-            listed = get_cached(
-                make_probe(read_file_lines, broker.applications, blank=list[str]()), self.here.name
+            listed = get_cached_or_query(
+                make_probe_query(read_file_lines, broker.principal_mapping_path, blank=list[str]()),
+                self.here.name,
             )
         except ProbeError as error:
             raise InspectionError(str(error)) from None
         if listed is None:
             raise InspectionError(
-                f"{broker.applications} could not be read: run deploys/site.py, which writes this "
-                "list of OIDC applications"
+                f"{broker.principal_mapping_path} could not be read: run deploys/site.py, which "
+                "writes this list of OIDC applications"
             )
-        return check_application_proofs(
-            listed, self._proofs_by_listener, broker.settings.oidc_proof_warnings
+        return check_application_token_rules(
+            listed, self._token_rules_by_listener, broker.settings.oidc_impersonation_warnings
         )

@@ -17,10 +17,10 @@ from strongbox.engine.operations import (
     Commands,
     NoResponseError,
     fail_operation,
-    is_reporting_changes,
     lock_holder_pid,
     report_change,
-    run_json_program,
+    run_and_parse_json,
+    should_print_changes,
 )
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.access import usage
@@ -70,7 +70,7 @@ class ClientUsageFact(SentinelFact[UsageLog]):
 def fetch_access_diff(name: str, question: str, wanted: DesiredAccess) -> AccessDiff:
     """Have broker *name* compare Kafka's topics, ACLs and quotas with the desired state."""
     try:
-        found = run_json_program(
+        found = run_and_parse_json(
             inventory.get_host(name), reconcile_command(question, "compare"), wanted.to_json()
         )
     except NoResponseError as error:
@@ -86,16 +86,16 @@ def run_reconcile_step(of: Any, question: str, step: str, declared: str = "") ->
     failure.
     """
     try:
-        return run_json_program(of, reconcile_command(question, step), declared)
+        return run_and_parse_json(of, reconcile_command(question, step), declared)
     except NoResponseError as error:
         return {"problem": str(error)}
 
 
-def query_permissions(of: Any, question: str) -> dict[str, Any]:
-    """Return all ACLs, quotas and SCRAM users, queried from host *of*. See `run_json_program` for
+def query_acls_quotas_scram_users(of: Any, question: str) -> dict[str, Any]:
+    """Return all ACLs, quotas and SCRAM users, queried from host *of*. See `run_and_parse_json` for
     errors.
     """
-    return run_json_program(of, reconcile_command(question, "look"))
+    return run_and_parse_json(of, reconcile_command(question, "look"))
 
 
 @operation()
@@ -104,7 +104,7 @@ def sync_topics_acls_quotas(question: str, wanted: DesiredAccess) -> Commands:
     diff = fetch_access_diff(host.name, question, wanted)
     if diff.refused:
         raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
-    if is_reporting_changes():
+    if should_print_changes():
         _log_diff(diff)
     if diff.changes:
         report_change(f"{len(diff.changes)} change{'s' if len(diff.changes) > 1 else ''}")

@@ -240,7 +240,7 @@ def find_partition_decreases(found: ObservedAccess, wanted: DesiredAccess) -> li
     return lines
 
 
-def find_replica_mismatches(found: ObservedAccess, wanted: DesiredAccess) -> list[str]:
+def find_replication_factor_mismatches(found: ObservedAccess, wanted: DesiredAccess) -> list[str]:
     """Return a line for each topic whose replication factor differs from the declared one.
 
     During a reassignment Kafka lists the old and the new replicas together.

@@ -16,15 +16,15 @@ from strongbox.engine.operations import (
     Commands,
     NoResponseError,
     fail_operation,
-    is_reporting_changes,
     lock_holder_pid,
     report_change,
+    should_print_changes,
 )
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocations
 from strongbox.roles.access.commands import reconcile_command
-from strongbox.roles.access.operations import query_permissions
+from strongbox.roles.access.operations import query_acls_quotas_scram_users
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocations import RevocationList, RevocationListError
 
@@ -46,18 +46,18 @@ class RevocationContext:
     super_users: Collection[str]
     suspended: bool = False
 
-    def load(self) -> RevocationList:
+    def load_revocation_list(self) -> RevocationList:
         try:
             return revocations.load(self.folder)
         except RevocationListError as error:
             raise OperationError(str(error)) from None
 
     @property
-    def acls(self) -> frozenset[Acl]:
+    def required_deny_acls(self) -> frozenset[Acl]:
         """The DENY ACLs that Kafka must have."""
-        return frozenset() if self.suspended else self.load().acls
+        return frozenset() if self.suspended else self.load_revocation_list().deny_acls
 
-    def describe_ineffective(self, listed: RevocationList) -> list[str]:
+    def describe_unblockable_principals(self, listed: RevocationList) -> list[str]:
         """Return a line for each revoked principal that no ACL can stop."""
         if self.suspended:
             return [
@@ -76,7 +76,7 @@ def find_revocation_drift(name: str, question: str, of: RevocationContext) -> li
     """Compare the revocation list with the ACLs that broker *name* reports; return a line per
     difference.
     """
-    listed = of.load()
+    listed = of.load_revocation_list()
     differences = [
         f"{listed.path}: line {number} is not a principal that can be revoked: deploys/access.py "
         "removes it"
@@ -86,14 +86,14 @@ def find_revocation_drift(name: str, question: str, of: RevocationContext) -> li
         acls = _fetch_acls(name, question)
         differences += [
             f"{principal} is revoked, but DENY ACLs are missing in Kafka: run deploys/access.py"
-            for principal in listed.find_unenforced(acls)
+            for principal in listed.find_principals_lacking_deny_acls(acls)
         ]
         differences += [
             f"{principal} is revoked in Kafka, but missing from {listed.path}: run "
             "deploys/access.py and commit the file"
-            for principal in listed.find_unlisted(acls, of.declared)
+            for principal in listed.find_unlisted_revoked_principals(acls, of.declared)
         ]
-    return differences + of.describe_ineffective(listed)
+    return differences + of.describe_unblockable_principals(listed)
 
 
 @operation()
@@ -103,9 +103,9 @@ def sync_revocations(question: str, of: RevocationContext, in_kafka: bool = True
 
     + in_kafka: False if another operation adds the missing ACLs
     """
-    listed = of.load()
-    if is_reporting_changes():
-        for line in of.describe_ineffective(listed):
+    listed = of.load_revocation_list()
+    if should_print_changes():
+        for line in of.describe_unblockable_principals(listed):
             logger.warning(f"{host.print_prefix}{line}")
     missing: list[str] = []
     unlisted: list[str] = []
@@ -113,8 +113,8 @@ def sync_revocations(question: str, of: RevocationContext, in_kafka: bool = True
         try:
             acls = _fetch_acls(host.name, question)
             missing, unlisted = (
-                listed.find_unenforced(acls),
-                listed.find_unlisted(acls, of.declared),
+                listed.find_principals_lacking_deny_acls(acls),
+                listed.find_unlisted_revoked_principals(acls, of.declared),
             )
         except OperationError:
             # During planning, brokers that the run will start may still be down.
@@ -124,7 +124,7 @@ def sync_revocations(question: str, of: RevocationContext, in_kafka: bool = True
     if missing and in_kafka:
         report_change(f"restore the DENY ACLs of {abbreviate(missing)}")
         change = reconcile_command(question, "change", lock_holder_pid(host))
-        yield StringCommand(change, _stdin=DesiredAccess(acls=listed.acls).to_json())
+        yield StringCommand(change, _stdin=DesiredAccess(acls=listed.deny_acls).to_json())
     if unlisted:
         report_change(
             f"add {abbreviate(unlisted)} to {listed.path}, as revoked in Kafka: commit the file"
@@ -141,7 +141,8 @@ def sync_revocations(question: str, of: RevocationContext, in_kafka: bool = True
 def _fetch_acls(name: str, question: str) -> set[Acl]:
     try:
         return {
-            Acl(*item) for item in query_permissions(inventory.get_host(name), question)["rights"]
+            Acl(*item)
+            for item in query_acls_quotas_scram_users(inventory.get_host(name), question)["rights"]
         }
     except NoResponseError as error:
         raise OperationError(

@@ -45,15 +45,17 @@ class RevocationList:
     invalid: tuple[int, ...] = ()
 
     @property
-    def acls(self) -> frozenset[Acl]:
+    def deny_acls(self) -> frozenset[Acl]:
         """The DENY ACLs that block the listed principals."""
         return frozenset(acl for name in self.principals for acl in revocation_acls(f"User:{name}"))
 
-    def find_unenforced(self, acls: Collection[Acl]) -> list[str]:
+    def find_principals_lacking_deny_acls(self, acls: Collection[Acl]) -> list[str]:
         """Return the listed principals that lack any of their DENY ACLs in *acls*."""
         return sorted(self.principals - revoked_principals(acls))
 
-    def find_unlisted(self, acls: Iterable[Acl], declared: Collection[Acl]) -> list[str]:
+    def find_unlisted_revoked_principals(
+        self, acls: Iterable[Acl], declared: Collection[Acl]
+    ) -> list[str]:
         """Return the principals that are revoked in *acls* and missing from the list.
 
         A principal that ``access_acls`` denies everything is recorded there instead.

@@ -37,7 +37,9 @@ def build_desired_access(settings: AccessSettings, super_users: Collection[str])
             name: Topic(item.partitions or 0, item.replicas or 0, item.settings)
             for name, item in settings.topics.items()
         },
-        acls=frozenset(acl for name, item in settings.rights.items() for acl in item.rights(name)),
+        acls=frozenset(
+            acl for name, item in settings.rights.items() for acl in item.to_kafka_acls(name)
+        ),
         quotas={
             acl_format.parse_quota_entity(name): values for name, values in settings.quotas.items()
         },
@@ -55,27 +57,30 @@ class AccessRole(HostRole):
     checks = (DECLARED, REVOKED)
 
     @property
-    def revocations(self) -> RevocationContext:
+    def revocation_context(self) -> RevocationContext:
         cluster, declared = self.here.cluster, self._declared_state
         assert cluster.kafka is not None
         return RevocationContext(
-            cluster.ca_folder, declared.acls, declared.untouched, bool(cluster.kafka.plain)
+            cluster.ca_folder,
+            declared.acls,
+            declared.untouched,
+            bool(cluster.kafka.plaintext_listener_ports),
         )
 
     @property
     def desired_state(self) -> DesiredAccess:
         """The declared topics, ACLs and quotas, plus the DENY ACLs of the revocation list."""
         declared = self._declared_state
-        return replace(declared, acls=declared.acls | self.revocations.acls)
+        return replace(declared, acls=declared.acls | self.revocation_context.required_deny_acls)
 
     @property
     def _declared_state(self) -> DesiredAccess:
         kafka = self.here.cluster.kafka
         assert kafka is not None
-        return build_desired_access(self.here.cluster.access, kafka.super_user_names)
+        return build_desired_access(self.here.cluster.access_settings, kafka.super_user_names)
 
     @property
-    def claims(self) -> Iterator[RoleCheck]:
+    def role_checks(self) -> Iterator[RoleCheck]:
         # ACLs are cluster-wide, so one broker checks them.
         if not self.here.is_first_broker:
             return
@@ -84,21 +89,24 @@ class AccessRole(HostRole):
             complete = ", ".join(settings.complete) or "nothing"
             summary = f"topics, ACLs and quotas in Kafka; declared as complete: {complete}"
             yield RoleCheck(DECLARED, self._find_drift, summary)
-        context = self.revocations
+        context = self.revocation_context
         yield RoleCheck(
             REVOKED,
             partial(
                 revocation_sync.find_revocation_drift,
                 self.here.name,
-                self.here.broker_admin_input,
+                self.here.broker_admin_connection,
                 context,
             ),
-            lambda: f"revoked: {abbreviate(sorted(context.load().principals)) or 'nobody'}",
+            lambda: (
+                "revoked: "
+                f"{abbreviate(sorted(context.load_revocation_list().principals)) or 'nobody'}"
+            ),
         )
 
     def _find_drift(self) -> list[str]:
         declared = self.desired_state
-        diff = fetch_access_diff(self.here.name, self.here.broker_admin_input, declared)
+        diff = fetch_access_diff(self.here.name, self.here.broker_admin_connection, declared)
         others = diff.others["topics"] if "topics" in declared.complete else ()
         worker_topics = self.here.cluster.connect_topic_prefixes
         undeclared = [f"- topic {topic}" for topic in others if not topic.startswith(worker_topics)]

@@ -9,7 +9,13 @@ from typing import Annotated, ClassVar, Self
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
 from strongbox.engine.setting_aliases import RenamedValue
-from strongbox.engine.settings import CLIENT_NAME, Names, RoleSettings, Settings, split_names
+from strongbox.engine.settings import (
+    CLIENT_NAME,
+    Names,
+    RoleSettings,
+    Settings,
+    split_comma_separated,
+)
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import acl_format
 from strongbox.roles.access.plan import CLUSTER, INTERNAL, PARTS
@@ -142,10 +148,10 @@ class PrincipalAcls(Settings):
     @model_validator(mode="after")
     def _validate_acls(self) -> Self:
         """Raise ValueError if any of the declared ACLs is invalid."""
-        self.rights("somebody")
+        self.to_kafka_acls("somebody")
         return self
 
-    def rights(self, name: str) -> set[Acl]:
+    def to_kafka_acls(self, name: str) -> set[Acl]:
         """Expand the declaration into Kafka ACLs.
 
         :param name: the principal, without ``User:``; also the default name of its consumer group.
@@ -217,7 +223,7 @@ def _validate_principal(name: str) -> None:
 
 def _validate_acl_principals(applications: dict[str, PrincipalAcls]) -> dict[str, PrincipalAcls]:
     for name, item in applications.items():
-        if name == "*" and any(acl.allows for acl in item.rights(name)):
+        if name == "*" and any(acl.allows for acl in item.to_kafka_acls(name)):
             raise ValueError(
                 "ALLOW ACLs for every principal ('*') are refused: name each principal"
             )
@@ -250,7 +256,7 @@ def _validate_quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str,
     return quotas
 
 
-def _validate_complete(names: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_access_complete_values(names: tuple[str, ...]) -> tuple[str, ...]:
     for name in names:
         if name not in PARTS:
             raise ValueError(
@@ -283,7 +289,10 @@ class AccessSettings(RoleSettings):
         'or ip:ADDRESS, such as `{"billing": {"consumer_byte_rate": 10_000_000}}`.',
     )
     complete: Annotated[
-        tuple[str, ...], AfterValidator(_validate_complete), _ACLS, BeforeValidator(split_names)
+        tuple[str, ...],
+        AfterValidator(_validate_access_complete_values),
+        _ACLS,
+        BeforeValidator(split_comma_separated),
     ] = Field(
         default=(),
         description="Which of `topics`, `acls` and `quotas` are declared completely. Undeclared "

@@ -47,7 +47,7 @@ class UsageRecord(NamedTuple):
     name: str
 
     @property
-    def place(self) -> tuple[str, str, str]:
+    def principal_address_client_id(self) -> tuple[str, str, str]:
         """The principal, address and client ID, which together identify one client."""
         return self.who, self.address, self.client
 
@@ -108,16 +108,18 @@ def filter_application_usage(
     found = [
         use for use in uses if use.who not in others and use.client.partition(":")[0] != CLIENT_ID
     ]
-    brokers = {use.place for use in found if use.operation == "CLUSTER_ACTION"}
-    return [use for use in found if use.place not in brokers]
+    brokers = {
+        use.principal_address_client_id for use in found if use.operation == "CLUSTER_ACTION"
+    }
+    return [use for use in found if use.principal_address_client_id not in brokers]
 
 
 def suggest_acl_entry(name: str, uses: Iterable[UsageRecord]) -> dict[str, Any]:
     """Return the `access_acls` entry that allows an application exactly its recorded operations."""
     operations = {
-        (use.kind, _stable_name_pattern(use.name), use.operation)
+        (use.kind, _resource_name_or_prefix(use.name), use.operation)
         for use in uses
-        if _is_declarable(use.kind, use.name)
+        if _is_declarable_resource_name(use.kind, use.name)
     }
 
     def resources_for(kind: str, operation: str) -> list[str]:
@@ -138,7 +140,7 @@ def suggest_acl_entry(name: str, uses: Iterable[UsageRecord]) -> dict[str, Any]:
         for key, value in shorthands.items()
         if (value != own_group if key == "groups" else value)
     }
-    granted = PrincipalAcls(**declared).rights(name)
+    granted = PrincipalAcls(**declared).to_kafka_acls(name)
     required = {
         acl
         for acl in _minimal_acls(name, operations)
@@ -158,7 +160,7 @@ def _minimal_acls(name: str, done: Collection[tuple[str, str, str]]) -> set[Acl]
     }
 
 
-def _stable_name_pattern(name: str) -> str:
+def _resource_name_or_prefix(name: str) -> str:
     """Return the resource name, or a prefix with ``*`` if the full name cannot be relied on.
 
     Clients generate names with a new UUID at each start, and servers truncate long names.
@@ -167,7 +169,7 @@ def _stable_name_pattern(name: str) -> str:
     return name if beginning in ("", name) else f"{beginning}*"
 
 
-def _is_declarable(kind: str, name: str) -> bool:
+def _is_declarable_resource_name(kind: str, name: str) -> bool:
     """Return whether `access_acls` can express this resource name as a literal."""
     try:
         return acl_format.parse_resource_pattern(kind, name)[1:] == (name, "LITERAL")
@@ -181,9 +183,9 @@ def find_missing_acls(uses: Iterable[UsageRecord], acls: Collection[Acl]) -> dic
     """
     missing: dict[str, set[tuple[str, str, str]]] = {}
     for use in uses:
-        if _is_declarable(use.kind, use.name) and not _is_authorized(use, acls):
+        if _is_declarable_resource_name(use.kind, use.name) and not _is_authorized(use, acls):
             missing.setdefault(use.who, set()).add(
-                (use.kind, _stable_name_pattern(use.name), use.operation)
+                (use.kind, _resource_name_or_prefix(use.name), use.operation)
             )
     return acl_format.format_acls(
         acl for name, done in missing.items() for acl in _minimal_acls(name, done)

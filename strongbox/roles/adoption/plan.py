@@ -77,7 +77,7 @@ class AdoptionStatus:
     old_votes: Collection[int] = ()
 
 
-def explain_hidden_topics(there: Iterable[str], shown: Iterable[str]) -> str:
+def describe_unlisted_disk_topics(there: Iterable[str], shown: Iterable[str]) -> str:
     """Return a message about topics that are on the brokers' disks but not listed; empty if none.
 
     A takeover would leave such topics behind.

@@ -9,12 +9,12 @@ from strongbox.compliance.crypto_assets import Asset, KeyKind, ProtocolAsset
 from strongbox.engine.host_role import HostRole
 from strongbox.roles.audit import files
 from strongbox.roles.audit.role import AuditRole
-from strongbox.roles.tls.crypto_assets import make_certificate_asset
+from strongbox.roles.tls.crypto_assets import make_cert_inventory_entry
 
 
 class SiemAssetsRole(HostRole):
     @property
-    def assets(self) -> Iterator[Asset]:
+    def crypto_assets(self) -> Iterator[Asset]:
         settings = self.here.node.audit
         if not settings.siem:
             return
@@ -28,10 +28,10 @@ class SiemAssetsRole(HostRole):
         )
         if settings.identity:  # otherwise its certificate is in one of the host's keystores
             host = self.here.get_role(AuditRole).host
-            asset = make_certificate_asset(
+            asset = make_cert_inventory_entry(
                 files.load_siem_client_certificate(host), "SIEM client certificate",
                 "mTLS to the SIEM",
-                files.external_identity_path(host), self.here.file_protection,
+                files.siem_client_key_and_cert_path(host), self.here.key_file_protection_text,
             )  # fmt: skip
             rotation = (
                 "put a new key and certificate into the file that audit_identity names, then run "

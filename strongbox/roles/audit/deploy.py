@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from strongbox.engine.operations import ensure_paths
+from strongbox.engine.operations import ensure_files_and_folders
 from strongbox.roles.audit.files import UNIT, AuditHost, render_audit_files
 from strongbox.roles.audit.operations import ensure_forwarder_running, remove_unused_tls_files
-from strongbox.services.systemd import reload_command
+from strongbox.services.systemd import daemon_reload_command
 
 
 def install(node: AuditHost) -> None:
     """Install the audit programs with their configuration and systemd units."""
-    ensure_paths(
+    ensure_files_and_folders(
         name="Audit: configuration and units",
         wanted=render_audit_files(node),
-        after=[reload_command(UNIT)],
+        after=[daemon_reload_command(UNIT)],
     )
 
 

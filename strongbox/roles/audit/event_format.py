@@ -116,7 +116,7 @@ def describe_chain_breaks(server: ChainSummary) -> list[str]:
     return descriptions
 
 
-def describe_loss(loss: EventLoss) -> str:
+def describe_event_loss(loss: EventLoss) -> str:
     period = f"between {format_utc_ms(loss.start)} and" if loss.start else "before"
     whose = f" of {loss.principal}" if loss.principal else ""
     what = f"events{whose} were lost" if loss.is_gap else f"events{whose} were counted, not listed,"

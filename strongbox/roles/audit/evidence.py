@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from strongbox.compliance.checks import CheckResult, InspectionError, PassEvidence, count_with_noun
 from strongbox.engine import fact_cache
-from strongbox.engine.fact_cache import get_cached
+from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import require_fact
 from strongbox.operator_io.secret_source import SecretError, run_secret_command
 from strongbox.roles.audit import event_format
@@ -16,9 +16,9 @@ from strongbox.roles.audit.files import CONFIG, AuditHost
 from strongbox.roles.audit.host.chain import BEGINS_AFTER, MATCHES
 from strongbox.roles.audit.host.log_status import (
     AuditLogStatus,
-    new_test_mark,
     probe_audit_logs,
-    probe_test_delivery,
+    probe_test_event_delivery,
+    random_test_line_marker,
 )
 from strongbox.roles.audit.operations import make_forwarder_probe
 
@@ -32,10 +32,10 @@ def inspect_logs(name: str, checkpoints: Sequence[Checkpoint]) -> AuditLogStatus
     """Probe a host's audit logs. The result is cached for all checks."""
     blank = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None)
     oldest = min((item.time for item in checkpoints), default=0)
-    probe = fact_cache.make_probe(
+    probe = fact_cache.make_probe_query(
         probe_audit_logs, CONFIG, checkpoints_by_log(checkpoints), oldest, blank=blank
     )
-    return require_fact(get_cached(probe, name), "the audit log")
+    return require_fact(get_cached_or_query(probe, name), "the audit log")
 
 
 def _count_events(seen: AuditLogStatus) -> int:
@@ -48,7 +48,7 @@ def check_log_written(seen: AuditLogStatus, name: str, host: AuditHost) -> Check
     """
     findings, unit = [], host.service
     if not require_fact(
-        get_cached(make_forwarder_probe(host), name), "the audit forwarder's state"
+        get_cached_or_query(make_forwarder_probe(host), name), "the audit forwarder's state"
     ):
         findings.append("host-audit.service is not running as declared: run deploys/site.py")
     elif seen.unlogged:
@@ -59,7 +59,8 @@ def check_log_written(seen: AuditLogStatus, name: str, host: AuditHost) -> Check
             f"(audit_period_s): see journalctl -u {unit}, and check that the volume has space"
         )
     findings += (
-        f"{event_format.describe_loss(loss)}: see `strongbox help audit`" for loss in seen.losses
+        f"{event_format.describe_event_loss(loss)}: see `strongbox help audit`"
+        for loss in seen.losses
     )
     unknowns = [f"{unit} is not running, so it writes no audit events"] if seen.is_stopped else []
     text = "a test event was logged, and no log reports a loss"
@@ -132,15 +133,17 @@ def check_delivery_lag(seen: AuditLogStatus, host: AuditHost) -> CheckResult:
 
 def check_test_event_arrives(name: str, host: AuditHost) -> CheckResult:
     """Log a test event on the host, and check that it reaches the SIEM."""
-    mark, siem = new_test_mark(), host.settings.siem
-    probe = fact_cache.make_probe(
-        probe_test_delivery, CONFIG, mark, _ARRIVES_S, blank="no test event was logged"
+    mark, siem = random_test_line_marker(), host.settings.siem
+    probe = fact_cache.make_probe_query(
+        probe_test_event_delivery, CONFIG, mark, _ARRIVES_S, blank="no test event was logged"
     )
-    if problem := require_fact(get_cached(probe, name), "the delivery status of the test event"):
+    if problem := require_fact(
+        get_cached_or_query(probe, name), "the delivery status of the test event"
+    ):
         return CheckResult([problem], "")
     if host.settings.found:
         found = PassEvidence(1, f"audit_found finds the test event that was sent to {siem}")
-        return CheckResult(_search_siem_for_mark(host.settings.found, mark), found)
+        return CheckResult(_search_siem_for_test_event(host.settings.found, mark), found)
     if siem.startswith("syslog:"):
         raise InspectionError(
             "syslog does not acknowledge delivery: set audit_found to a command that searches the "
@@ -149,7 +152,7 @@ def check_test_event_arrives(name: str, host: AuditHost) -> CheckResult:
     return CheckResult([], PassEvidence(1, f"{siem} acknowledged the test event"))
 
 
-def _search_siem_for_mark(command: Sequence[str], mark: str) -> list[str]:
+def _search_siem_for_test_event(command: Sequence[str], mark: str) -> list[str]:
     """Poll the ``audit_found`` command until it finds the test event; return a finding on timeout.
 
     A SIEM may take a while to index an event, and the command may fail until then.

@@ -41,7 +41,7 @@ class ExportError(OperatorError):
     """A file cannot be read, or holds no audit event."""
 
 
-def read_exports(paths: Iterable[Path]) -> Iterator[AuditEvent | None]:
+def read_exported_events(paths: Iterable[Path]) -> Iterator[AuditEvent | None]:
     """Yield the events in these files, and None for each line or row that is not one.
 
     :raises ExportError: for a file that cannot be read or has no event.
@@ -75,28 +75,28 @@ def _read_export_file(path: Path) -> Iterator[AuditEvent | None]:
         first = next((line for line in text if line.strip()), "")
         lines = chain([first], text)
         if _DOCUMENT.fullmatch(first):
-            yield from _events_in_documents("".join(lines))
+            yield from _find_events_in_json_documents("".join(lines))
         elif _CSV_HEADER.fullmatch(first) and not first.startswith("<"):
             csv.field_size_limit(_LONGEST_CELL)
             for row in csv.DictReader(lines, delimiter=max(",;\t", key=first.count)):
-                yield next(_events_in_value(row), None)
+                yield next(_find_events_in_json_value(row), None)
         else:
             for line in filter(str.strip, lines):
-                yield from _events_or_none(_events_in_text(line))
+                yield from _events_or_none_placeholder(_events_in_text(line))
 
 
-def _events_or_none(events: Iterable[AuditEvent]) -> list[AuditEvent | None]:
+def _events_or_none_placeholder(events: Iterable[AuditEvent]) -> list[AuditEvent | None]:
     found: list[AuditEvent | None] = [*events]
     return found or [None]
 
 
-def _events_in_documents(text: str) -> Iterator[AuditEvent | None]:
+def _find_events_in_json_documents(text: str) -> Iterator[AuditEvent | None]:
     """Read indented JSON: one document, or several in a row as jq prints them."""
     decoder, blank, at = json.JSONDecoder(), re.compile(r"\s*"), 0
     while (found := blank.match(text, at)) and found.end() < len(text):
         value, at = decoder.raw_decode(text, found.end())
         for item in value if isinstance(value, list) else [value]:
-            yield from _events_or_none(_events_in_value(item))
+            yield from _events_or_none_placeholder(_find_events_in_json_value(item))
 
 
 def _events_in_text(text: str) -> Iterator[AuditEvent]:
@@ -115,23 +115,23 @@ def _events_in_text(text: str) -> Iterator[AuditEvent]:
             written = text[start:end].encode(errors="replace")
             # A receiver that parses and prints an event can change spaces, escapes and the order
             # of keys. Java and Python differ only in the case of escapes.
-            again = _reconstruct_event(value)
+            again = _reserialize_event(value)
             yield AuditEvent(written, value) if written.lower() == again.text.lower() else again
         else:
-            yield from _events_in_value(value)
+            yield from _find_events_in_json_value(value)
         return
 
 
-def _events_in_value(value: Any) -> Iterator[AuditEvent]:
+def _find_events_in_json_value(value: Any) -> Iterator[AuditEvent]:
     if isinstance(value, str):
         yield from _events_in_text(value)
     elif isinstance(value, list):
         for item in value:
-            yield from _events_in_value(item)
+            yield from _find_events_in_json_value(item)
     elif is_event(value):
         # An event's message can quote a forged event, but that cannot contain the same hash.
         same = (it for it in _events_in_fields(value) if it.fields["unmapped"] == value["unmapped"])
-        yield next(same, None) or _reconstruct_event(value)
+        yield next(same, None) or _reserialize_event(value)
     elif isinstance(value, dict):
         yield from _events_in_fields(value)
 
@@ -143,10 +143,10 @@ def _events_in_fields(fields: Mapping[str, Any]) -> list[AuditEvent]:
         # If the event was parsed into columns, skip its own fields: a local user may have written
         # its message.
         keys = [key for key in keys if key not in _WRITTEN]
-    return next(filter(None, ([*_events_in_value(fields[key])] for key in keys)), [])
+    return next(filter(None, ([*_find_events_in_json_value(fields[key])] for key in keys)), [])
 
 
-def _reconstruct_event(parsed: Fields) -> AuditEvent:
+def _reserialize_event(parsed: Fields) -> AuditEvent:
     """Serialize a parsed event as its writer does, to recover the text that was hashed."""
     fields = {key: value for key, value in parsed.items() if key in _WRITTEN}
     # Earlier releases did not sort the keys of host events.

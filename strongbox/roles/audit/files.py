@@ -66,42 +66,42 @@ class AuditHost:
         return f"{Path(self.root).parent}/{UNIT}"
 
     @property
-    def shown(self) -> str:
+    def client_certificate_folder(self) -> str:
         """The folder of the client certificate that the forwarder presents to the SIEM."""
         return f"{self.root}/{UNIT}-tls"
 
 
-def forwarder_store_path(root: str) -> str:
+def forwarder_keystore_path(root: str) -> str:
     """Return the path, without extension, of the forwarder's keystore in the service's folder
     *root*.
     """
     return f"{root}/{UNIT}-tls/sender"
 
 
-def external_identity_path(host: AuditHost) -> str:
+def siem_client_key_and_cert_path(host: AuditHost) -> str:
     """Return the host's path for the key and certificate from ``audit_identity``."""
-    return f"{host.shown}/company.pem"
+    return f"{host.client_certificate_folder}/company.pem"
 
 
 def load_siem_client_certificate(host: AuditHost) -> x509.Certificate:
     """Read the host's certificate from ``audit_identity``."""
-    content = _read_identity_file(host.settings.identity.replace("{host}", host.hostname))
+    content = _read_client_key_and_cert(host.settings.identity.replace("{host}", host.hostname))
     return x509.load_pem_x509_certificate(content)
 
 
 def unused_tls_paths(host: AuditHost) -> list[str]:
     """Return the paths of keys and CA certificates that the current settings do not use."""
-    store_path, settings = forwarder_store_path(host.root), host.settings
+    store_path, settings = forwarder_keystore_path(host.root), host.settings
     paths = [] if settings.siem_authority else [TRUSTED]
     if not settings.siem:
-        return [*paths, host.shown]
+        return [*paths, host.client_certificate_folder]
     if settings.identity:
         return [*paths, f"{store_path}.pem", f"{store_path}-trust.pem"]
-    return [*paths, external_identity_path(host)]
+    return [*paths, siem_client_key_and_cert_path(host)]
 
 
 def audit_directories(host: AuditHost) -> list[ManagedDirectory]:
-    tls_directory = ManagedDirectory(host.shown, "root", host.service, "750")
+    tls_directory = ManagedDirectory(host.client_certificate_folder, "root", host.service, "750")
     return [
         ManagedDirectory(host.host_log_folder, UNIT, UNIT, "750"),
         *([tls_directory] if host.settings.siem else []),
@@ -113,7 +113,7 @@ def problems(settings: AuditSettings, hostname: str) -> list[str]:
     found = []
     for given, read in (
         (settings.siem_authority, _read_ca_file),
-        (settings.identity.replace("{host}", hostname), _read_identity_file),
+        (settings.identity.replace("{host}", hostname), _read_client_key_and_cert),
     ):
         try:
             if given:
@@ -139,10 +139,10 @@ def render_audit_files(host: AuditHost) -> list[ManagedFile]:
         ManagedFile(path, bundle_program(_HERE / f"host/{name}.py").encode(), "root", "root", "644")
         for name, path in PROGRAMS.items()
     ]
-    identity = f"{forwarder_store_path(host.root)}.pem"
+    identity = f"{forwarder_keystore_path(host.root)}.pem"
     if host.settings.siem and host.settings.identity:
-        identity = external_identity_path(host)
-        content = _read_identity_file(host.settings.identity.replace("{host}", host.hostname))
+        identity = siem_client_key_and_cert_path(host)
+        content = _read_client_key_and_cert(host.settings.identity.replace("{host}", host.hostname))
         managed.append(ManagedFile(identity, content, "root", host.service, "640", secret=True))
     if host.settings.siem_authority:
         content = _read_ca_file(host.settings.siem_authority)
@@ -178,7 +178,7 @@ def _render_config(host: AuditHost, identity: str) -> bytes:
     return (json.dumps(data, indent=2) + "\n").encode()
 
 
-def _read_identity_file(file: str) -> bytes:
+def _read_client_key_and_cert(file: str) -> bytes:
     path = Path(file).expanduser()
     try:
         content = read_secret_file(path, "audit_identity: the")

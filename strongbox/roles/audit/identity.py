@@ -15,7 +15,9 @@ from strongbox.roles.tls.pki.profiles import SERVER_AUTH, find_matching_sans, ge
 _FOR_SERVERS = {SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
 
 
-def accepted_server_names(certificate: x509.Certificate, names: Iterable[str]) -> list[str]:
+def server_names_cert_is_valid_for(
+    certificate: x509.Certificate, names: Iterable[str]
+) -> list[str]:
     """Return those of *names* for which a TLS client that trusts its CA accepts the certificate."""
     values = [item.value for item in certificate.extensions]
     # Without extended key usages a certificate is valid for every purpose.

@@ -9,8 +9,13 @@ from pyinfra.api.operation import operation
 from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.facts import quote_shell_words
-from strongbox.engine.operations import Commands, observe_paths, read_confirmed, report_change
-from strongbox.engine.plan import PathKind, plan_paths
+from strongbox.engine.operations import (
+    Commands,
+    get_path_states,
+    read_cached_or_recheck,
+    report_change,
+)
+from strongbox.engine.plan import PathKind, plan_path_changes
 from strongbox.roles.audit.files import UNIT, AuditHost, render_audit_files, unused_tls_paths
 from strongbox.roles.audit.host.forwarder_status import is_forwarder_current
 from strongbox.services.systemd import HELPER_START_TIMEOUT_S, start_unit_commands
@@ -18,7 +23,7 @@ from strongbox.services.systemd import HELPER_START_TIMEOUT_S, start_unit_comman
 
 def make_forwarder_probe(node: AuditHost) -> HostQuery[bool]:
     """Return a probe for whether the audit forwarder is running with its current files."""
-    return fact_cache.make_probe(
+    return fact_cache.make_probe_query(
         is_forwarder_current, UNIT, [item.path for item in render_audit_files(node)], blank=False
     )
 
@@ -31,9 +36,11 @@ def ensure_forwarder_running(node: AuditHost) -> Commands:
     """
     files = render_audit_files(node)
     # During planning, the new files have not been written yet.
-    is_new = any(step.write for step in plan_paths(files, observe_paths([it.path for it in files])))
+    is_new = any(
+        step.write for step in plan_path_changes(files, get_path_states([it.path for it in files]))
+    )
     if (
-        read_confirmed(
+        read_cached_or_recheck(
             make_forwarder_probe(node), "the audit forwarder's state", lambda runs: not runs
         )
         and not is_new
@@ -55,7 +62,7 @@ def remove_unused_tls_files(node: AuditHost) -> Commands:
     + node: the host's audit settings and paths
     """
     paths = unused_tls_paths(node)
-    states = observe_paths(paths)
+    states = get_path_states(paths)
     old = [path for path in paths if states[path].kind is not PathKind.ABSENT]
     if not old:
         host.noop("no unused keys or CA certificates")

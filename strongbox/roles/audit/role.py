@@ -61,8 +61,8 @@ class AuditRole(HostRole):
 
     @cached_property
     def host(self) -> AuditHost:
-        node, layout = self.here.node, self.here.service_host.layout
-        guard = self.here.guard(layout.root)
+        node, layout = self.here.node, self.here.service_role_input.layout
+        guard = self.here.build_start_guard(layout.root)
         return AuditHost(
             settings=node.audit,
             hostname=node.common.hostname,
@@ -80,11 +80,11 @@ class AuditRole(HostRole):
     def start(self) -> None:
         if self.here.name not in self.here.idle_controllers:
             deploy.start_forwarder(self.host)
-        for line in self._find_impersonation_risk() if self._may_share_ca else ():
+        for line in self._find_impersonation_risk() if self._may_share_ca_with_brokers else ():
             logger.warning(f"{self.here.name}: {line}")
 
     @property
-    def _may_share_ca(self) -> bool:
+    def _may_share_ca_with_brokers(self) -> bool:
         """Whether both the forwarder's and the brokers' certificates come from external CAs."""
         node = self.here.node
         return (
@@ -102,7 +102,7 @@ class AuditRole(HostRole):
             if store.spec.authority is profiles.CaName.CLIENTS
         ]
         sans = (name for spec in specs for name in (*spec.dns_names, *spec.addresses))
-        if names := identity.accepted_server_names(
+        if names := identity.server_names_cert_is_valid_for(
             files.load_siem_client_certificate(self.host), sans
         ):
             return [
@@ -123,19 +123,19 @@ class AuditRole(HostRole):
         return (files.UNIT,)
 
     @property
-    def folders(self) -> Iterable[ManagedDirectory]:
+    def folders_on_volumes(self) -> Iterable[ManagedDirectory]:
         return files.audit_directories(self.host)
 
     @property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
-        return [*self.folders, *files.render_audit_files(self.host)]
+        return [*self.folders_on_volumes, *files.render_audit_files(self.host)]
 
     @property
-    def looked_at(self) -> Iterable[str]:
+    def inspected_paths(self) -> Iterable[str]:
         return files.unused_tls_paths(self.host)
 
     @property
-    def questions(self) -> Iterable[HostQuery[Any]]:
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
         return (make_forwarder_probe(self.host),)
 
     @property
@@ -144,31 +144,38 @@ class AuditRole(HostRole):
         if not node.audit.uses_cluster_certificate:
             return {}
         spec = profiles.audit_forwarder_cert_spec(node.common.cluster, node.common.hostname)
-        return {files.forwarder_store_path(self.here.root): StoreSpec(spec, pem=True)}
+        return {files.forwarder_keystore_path(self.here.root): StoreSpec(spec, pem=True)}
 
     @cached_property
-    def _checkpoints(self) -> list[Checkpoint]:
-        return parse_checkpoints("\n".join(self.here.previous_evidence(CHAIN.id)))
+    def _previous_chain_checkpoints(self) -> list[Checkpoint]:
+        return parse_checkpoints("\n".join(self.here.find_previous_check_evidence(CHAIN.id)))
 
-    def _inspect_logs(self) -> AuditLogStatus:
-        return evidence.inspect_logs(self.here.name, self._checkpoints)
+    def _fetch_audit_log_status(self) -> AuditLogStatus:
+        return evidence.inspect_logs(self.here.name, self._previous_chain_checkpoints)
 
     @property
-    def claims(self) -> Iterator[RoleCheck]:
+    def role_checks(self) -> Iterator[RoleCheck]:
         name, host = self.here.name, self.host
         yield RoleCheck(
-            WRITTEN, lambda: evidence.check_log_written(self._inspect_logs(), name, host)
+            WRITTEN, lambda: evidence.check_log_written(self._fetch_audit_log_status(), name, host)
         )
         yield RoleCheck(
-            CHAIN, lambda: evidence.check_hash_chains(self._inspect_logs(), self._checkpoints, host)
+            CHAIN,
+            lambda: evidence.check_hash_chains(
+                self._fetch_audit_log_status(), self._previous_chain_checkpoints, host
+            ),
         )
-        yield RoleCheck(KEPT, lambda: evidence.check_retention(self._inspect_logs(), host))
+        yield RoleCheck(
+            KEPT, lambda: evidence.check_retention(self._fetch_audit_log_status(), host)
+        )
         if host.settings.siem:
-            yield RoleCheck(SENT, lambda: evidence.check_delivery_lag(self._inspect_logs(), host))
+            yield RoleCheck(
+                SENT, lambda: evidence.check_delivery_lag(self._fetch_audit_log_status(), host)
+            )
             yield RoleCheck(ARRIVES, partial(evidence.check_test_event_arrives, name, host))
         else:
             yield from (disabled_check(check, "audit_siem is not set") for check in (SENT, ARRIVES))
-        if self._may_share_ca:
+        if self._may_share_ca_with_brokers:
             yield RoleCheck(
                 IDENTITY, self._find_impersonation_risk, "not a server certificate for any broker"
             )

@@ -23,7 +23,7 @@ def _validate_siem_url(value: str) -> str:
     return value
 
 
-def _validate_search_command(words: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_siem_search_command(words: tuple[str, ...]) -> tuple[str, ...]:
     if words and not any("{id}" in word for word in words[1:]):
         raise ValueError("must have {id} among its arguments, as a placeholder for the event's ID")
     return words
@@ -79,7 +79,7 @@ class AuditSettings(RoleSettings):
     )
     found: Annotated[
         tuple[str, ...],
-        AfterValidator(_validate_search_command),
+        AfterValidator(_validate_siem_search_command),
         BeforeValidator(_parse_optional_command),
     ] = Field(
         default=(),

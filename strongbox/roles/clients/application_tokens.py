@@ -33,7 +33,7 @@ _DOCUMENTED = {
 _PINGONE = re.compile(r"auth\.pingone\.[a-z.]+")
 
 
-def validate_application_proof(proof: Proof, claim: str) -> None:
+def validate_app_token_claim_rules(proof: Proof, claim: str) -> None:
     """Raise ValueError for an ``application_proof`` that is malformed, or that a user's token would
     pass.
 
@@ -57,7 +57,7 @@ def validate_application_proof(proof: Proof, claim: str) -> None:
             )
 
 
-def default_proof_for_issuer(issuer: str, claim: str) -> Proof:
+def default_app_claims_for_issuer(issuer: str, claim: str) -> Proof:
     """Return the ``application_proof`` of a provider that is recognized by its issuer URL;
     otherwise empty.
     """
@@ -70,7 +70,7 @@ def default_proof_for_issuer(issuer: str, claim: str) -> Proof:
     return {}
 
 
-def is_proof_sufficient(proof: Proof, claim: str) -> bool:
+def can_tell_app_from_user_tokens(proof: Proof, claim: str) -> bool:
     """Whether brokers can tell every user's token from an application's."""
     return bool(proof) or claim in _SUBJECTS
 
@@ -84,7 +84,7 @@ def may_lack_sub_claim(issuer: str, proof: Proof, of_user: bool = False) -> bool
     return (is_pingone and not of_user) or url.path == "/adfs/services/trust"
 
 
-def render_token_rules(listener: str, proof: Proof, scope: str) -> str:
+def render_listener_token_rules(listener: str, proof: Proof, scope: str) -> str:
     """Return a listener's proof and scope rules as lines for the file that TokenNames.java reads.
 
     Their first word is not a listener's name, so a broker of an earlier release ignores them.
@@ -96,7 +96,7 @@ def render_token_rules(listener: str, proof: Proof, scope: str) -> str:
     return "".join(f"{line.rstrip()}\n" for line in lines)
 
 
-def missing_proof_warning(listener: str, applications: str) -> str:
+def user_token_as_app_warning(listener: str, applications: str) -> str:
     """Return the warning for an OIDC listener that may accept a user's token as an
     application's.
     """

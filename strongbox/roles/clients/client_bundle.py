@@ -114,7 +114,7 @@ class ScramLogin:
 
     notes: ClassVar[Sequence[str]] = ["# This file holds the user's password: keep it private."]
 
-    def java(self, user: str, place: str) -> dict[str, str]:
+    def java_sasl_properties(self, user: str, place: str) -> dict[str, str]:
         password = escape_jaas_value(self.password.reveal())
         return {
             "security.protocol": "SASL_SSL",
@@ -123,7 +123,7 @@ class ScramLogin:
             f'username="{user}" password="{password}";',
         }
 
-    def librdkafka(self, user: str, place: str) -> dict[str, str]:
+    def librdkafka_sasl_properties(self, user: str, place: str) -> dict[str, str]:
         return {
             "security.protocol": "sasl_ssl",
             "sasl.mechanism": self.mechanism,
@@ -188,34 +188,36 @@ class ClientCertIssuer:
         )
 
     def issuing_ca(self, spec: LeafSpec) -> CertificateAuthority:
-        return self.authorities.get_client_issuer(spec.authority, self.now)
+        return self.authorities.get_client_cert_issuer(spec.authority, self.now)
 
     def issue(self, spec: LeafSpec) -> IssuedLeaf:
         spec = replace(spec, key_type=self.key_type)
         return self.keyring.issue_certificate(spec, self.issuing_ca(spec), self.lifetime, self.now)
 
-    def verified_manifest(self, name: CaName) -> CaManifest:
+    def load_verified_ca_manifest(self, name: CaName) -> CaManifest:
         """Return a CA's manifest, verified with the passphrase unless the issuer is
         ``unanchored``.
         """
-        found = manifest.load_checked_manifest(self.authorities, name, self.now)
+        found = manifest.load_manifest_covering_ca_dir(self.authorities, name, self.now)
         return found if self.unanchored else found.authenticate(self.keyring)
 
     def trusted_certificates(self, name: CaName) -> tuple[x509.Certificate, ...]:
         """Return the verified CA certificates, external roots included, for a bundle's
         truststore.
         """
-        roots = self.verified_manifest(name).external_roots
+        roots = self.load_verified_ca_manifest(name).external_root_certificates
         return (*self.authorities.trusted_certificates(name, self.now), *roots)
 
     def sign(self, name: CaName, entries: Entries) -> None:
         """Add entries to a CA's manifest."""
         manifest.add_manifest_entries(self.authorities, name, self.keyring, self.now, entries)
 
-    def require_signed_output(self, identity: ClientIdentity) -> None:
+    def require_signed_output_folder(self, identity: ClientIdentity) -> None:
         """Raise BundleError unless the output folder in the identity's record is signed."""
-        entry = manifest.make_output_folder_entry(identity, identity.told.out)
-        if entry and self.verified_manifest(identity.ca_name).describe_unsigned(entry):
+        entry = manifest.make_bundle_folder_entry(identity, identity.told.out)
+        if entry and self.load_verified_ca_manifest(identity.ca_name).describe_unsigned_entries(
+            entry
+        ):
             raise BundleError(
                 f"the record of {identity.principal} in {self.authorities.folder} names "
                 f"{identity.told.out!r} as the folder for its private key, but that entry is not "
@@ -223,7 +225,9 @@ class ClientCertIssuer:
                 "another, with --out"
             )
 
-    def record_and_write(self, identity: ClientIdentity, write: Callable[[], None]) -> None:
+    def record_issuance_and_write_files(
+        self, identity: ClientIdentity, write: Callable[[], None]
+    ) -> None:
         """Record an issued certificate and call *write*, in the order that is safe if the second
         step fails.
 
@@ -233,11 +237,11 @@ class ClientCertIssuer:
         folder, who = self.authorities.folder, (identity.name, identity.operator, identity.listener)
         if not self.unanchored:
             self.sign(
-                identity.ca_name, manifest.make_output_folder_entry(identity, identity.told.out)
+                identity.ca_name, manifest.make_bundle_folder_entry(identity, identity.told.out)
             )
-        if renewed := issued_certificates.has_identity_record(folder, *who):
+        if renewed := issued_certificates.has_issued_cert_record(folder, *who):
             write()
-        issued_certificates.save_identity_record(folder, identity)
+        issued_certificates.save_issued_cert_record(folder, identity)
         if not renewed:
             write()
 
@@ -294,7 +298,7 @@ def create_bundle(
                 "or `advertised` of its listener"
             )
     target = (parent / client.name).absolute()
-    used_at, authorities = resolve_bundle_location(target, location), issuer.authorities
+    used_at, authorities = resolve_bundle_install_path(target, location), issuer.authorities
     spec = client.certificate_spec(authorities.cluster)
     certificate = issuer.issuing_ca(spec).certificate
     listener_suffix = f" on {client.listener}" if client.listener else ""
@@ -304,15 +308,15 @@ def create_bundle(
         with _lock_output_folder(target.parent):
             _recover_interrupted_write(target)
             client_key = (client.name, client.operator, client.listener)
-            previous = issued_certificates.find_identity_record(authorities.folder, *client_key)
-            _check_target_writable(target, renew, previous is not None, owner)
+            previous = issued_certificates.find_issued_cert_record(authorities.folder, *client_key)
+            _check_bundle_may_be_written(target, renew, previous is not None, owner)
             if renew:
                 options = previous.told if previous else RecordedBundleOptions()
-                location, in_doubt = previous_bundle_location(
+                location, in_doubt = previous_bundle_install_path(
                     location, options, target / LIBRDKAFKA, _PLACE
                 )
-                used_at, days = resolve_bundle_location(target, location), days or options.days
-                client = _with_previous_edits(client, target, options)
+                used_at, days = resolve_bundle_install_path(target, location), days or options.days
+                client = _keep_edits_from_old_bundle(client, target, options)
             if days and days > LONGEST_LEAF:
                 raise BundleError(
                     f"{client.principal}: a lifetime of {days} days exceeds the maximum of "
@@ -332,7 +336,9 @@ def create_bundle(
             identity = ClientIdentity(
                 client.name, client.operator, certificate, trusted, client.listener, options
             )
-            issuer.record_and_write(identity, lambda: _write_atomically(target, contents))
+            issuer.record_issuance_and_write_files(
+                identity, lambda: _replace_folder_atomically(target, contents)
+            )
     except OSError as error:
         raise BundleError(
             f"{error.filename or target}: {error.strerror}: the client bundle was not finished; "
@@ -341,7 +347,7 @@ def create_bundle(
     return Bundle(target, client.principal, certificate, used_at, in_doubt, client.login)
 
 
-def _with_previous_edits(
+def _keep_edits_from_old_bundle(
     client: BundleClient, folder: Path, told: RecordedBundleOptions
 ) -> BundleClient:
     """Return the client with the compression and OIDC settings that its owner edited in the old
@@ -357,7 +363,9 @@ def _with_previous_edits(
     login = client.login
     if isinstance(login, OAuthClientConfig):
         login = next(filter(None, map(login.with_credentials_from, former)), login)
-        login = login.with_subject_claim(next((it for it in former if not is_java_config(it)), {}))
+        login = login.with_previous_subject_claim(
+            next((it for it in former if not is_java_config(it)), {})
+        )
     return replace(client, compression=compression, login=login)
 
 
@@ -375,7 +383,7 @@ def write_prometheus_bundle(folder: Path, issuer: ClientCertIssuer) -> None:
         atomic_write.write_atomically(folder / IDENTITY, pki_keystores.encode_pem_keystore(leaf))
 
     name = spec.common_name
-    issuer.record_and_write(
+    issuer.record_issuance_and_write_files(
         ClientIdentity(name, True, leaf.certificate, trusted, issued_certificates.METRICS), write
     )
 
@@ -430,7 +438,7 @@ def render_bundle_files(
         "ssl.certificate.location": f"{place}/{keys[0]}" if keys else "",
         "ssl.key.location": f"{place}/{keys[0]}" if keys else "",
         "ssl.endpoint.identification.algorithm": "https",
-        **(login.librdkafka(user, place) if login else {}),
+        **(login.librdkafka_sasl_properties(user, place) if login else {}),
         COMPRESSION: client.compression,
     }
     keystores = {
@@ -438,7 +446,7 @@ def render_bundle_files(
         KEYSTORE_12: pki_keystores.encode_pkcs12_keystore(leaf, password),
     } if leaf else {}  # fmt: skip
     compressed = {COMPRESSION: client.compression}
-    extra_settings = compressed | (login.java(user, place) if login else {})
+    extra_settings = compressed | (login.java_sasl_properties(user, place) if login else {})
     settings = _java_tls_settings(servers, place, keys) | extra_settings
     contents = {
         IGNORE: b"*\n",
@@ -464,7 +472,7 @@ def render_bundle_files(
         return contents
     return {
         name: data for name, data in contents.items() if name not in _PKCS12_FILES
-    } | oauth.extra_files()
+    } | oauth.provider_ca_and_login_files()
 
 
 def _render_properties(comments: Iterable[str], values: Mapping[str, str]) -> bytes:
@@ -525,7 +533,7 @@ def _escape_non_ascii(text: str) -> str:
     return "".join(chr(code) if 32 <= code < 127 else f"\\u{code:04x}" for code in codes)
 
 
-def resolve_bundle_location(folder: Path, location: str) -> str:
+def resolve_bundle_install_path(folder: Path, location: str) -> str:
     """Return the validated absolute folder that the paths in a bundle's files refer to.
 
     :param location: the folder in which the bundle will be used; empty for *folder* itself.
@@ -547,7 +555,7 @@ def resolve_bundle_location(folder: Path, location: str) -> str:
     return location.rstrip("/") or "/"
 
 
-def previous_bundle_location(
+def previous_bundle_install_path(
     location: str, told: RecordedBundleOptions, file: Path, place: re.Pattern[str]
 ) -> tuple[str, bool]:
     """Return the location for a renewed bundle ("" for its own folder), and whether it is
@@ -567,7 +575,7 @@ def previous_bundle_location(
     return found[1], True
 
 
-def uncertain_location_hint(folder: Path) -> str:
+def guessed_install_path_warning(folder: Path) -> str:
     """Return the warning for a location that was taken from the previous bundle's files."""
     here = shlex.quote(str(folder.absolute()))
     return (
@@ -612,7 +620,7 @@ def _recover_interrupted_write(target: Path) -> None:
             old.rename(target)
 
 
-def _check_target_writable(target: Path, renew: bool, known: bool, owner: str) -> None:
+def _check_bundle_may_be_written(target: Path, renew: bool, known: bool, owner: str) -> None:
     """Raise BundleError unless *target* is absent, or is this client's bundle and *renew* is set.
 
     :param known: the client is on record, so the error can suggest --renew.
@@ -632,7 +640,7 @@ def _check_target_writable(target: Path, renew: bool, known: bool, owner: str) -
         )
     if not renew:
         remedy = "--renew replaces it" if known else "choose another folder with --out"
-        raise BundleError(f"{target} already exists{_expiry_suffix(target)}: {remedy}")
+        raise BundleError(f"{target} already exists{_format_valid_until_suffix(target)}: {remedy}")
     properties = target / LIBRDKAFKA
     text = decode_text(properties.read_bytes(), "replace") if properties.exists() else ""
     found = _OWNER.search(text)
@@ -640,7 +648,7 @@ def _check_target_writable(target: Path, renew: bool, known: bool, owner: str) -
         raise BundleError(f"{target} is the bundle of {found[0]}: choose another folder with --out")
 
 
-def _expiry_suffix(target: Path) -> str:
+def _format_valid_until_suffix(target: Path) -> str:
     try:
         certificate = pki_keystores.parse_pem_certificates((target / KEYSTORE).read_bytes())[0]
     except (OSError, StoreError):
@@ -648,7 +656,7 @@ def _expiry_suffix(target: Path) -> str:
     return f", valid until {certificate.not_valid_after_utc:%Y-%m-%d}"
 
 
-def _write_atomically(target: Path, contents: Mapping[str, bytes]) -> None:
+def _replace_folder_atomically(target: Path, contents: Mapping[str, bytes]) -> None:
     new, old = _scratch_path(target, "new"), _scratch_path(target, "old")
     try:
         new.mkdir(mode=0o700)

@@ -90,7 +90,7 @@ class OAuthClientConfig:
             return None
         return replace(self, client=client, secret=Secret(secret))
 
-    def with_subject_claim(self, librdkafka: Mapping[str, str]) -> OAuthClientConfig:
+    def with_previous_subject_claim(self, librdkafka: Mapping[str, str]) -> OAuthClientConfig:
         """Return a config that keeps librdkafka's subject claim property if the previous settings
         had it.
         """
@@ -99,10 +99,10 @@ class OAuthClientConfig:
     @property
     def min_librdkafka_version(self) -> str:
         """The oldest librdkafka that knows all of the bundle's properties."""
-        return "2.14" if self._librdkafka_subject else "2.11"
+        return "2.14" if self._librdkafka_subject_claim else "2.11"
 
     @property
-    def _librdkafka_subject(self) -> str:
+    def _librdkafka_subject_claim(self) -> str:
         """The subject claim for librdkafka; empty unless it is needed, as older releases reject the
         property.
         """
@@ -144,7 +144,7 @@ class OAuthClientConfig:
             f"# Java clients from Kafka 4 on need the JVM option {option}",
         ]
 
-    def java(self, user: str, place: str) -> dict[str, str]:
+    def java_sasl_properties(self, user: str, place: str) -> dict[str, str]:
         options = {
             "clientId": self._client_id,
             "clientSecret": self._client_secret,
@@ -164,7 +164,7 @@ class OAuthClientConfig:
             "sasl.jaas.config": f"{_KAFKA}.OAuthBearerLoginModule required {' '.join(pairs)};",
         }
 
-    def librdkafka(self, user: str, place: str) -> dict[str, str]:
+    def librdkafka_sasl_properties(self, user: str, place: str) -> dict[str, str]:
         # Windows has its own certificate store. Elsewhere, without "probe", librdkafka looks where
         # its build machine had the CAs.
         system_cas = "" if PureWindowsPath(place).drive else "probe"
@@ -176,11 +176,11 @@ class OAuthClientConfig:
             "sasl.oauthbearer.client.secret": self._client_secret,
             "sasl.oauthbearer.scope": self.scope,
             "sasl.oauthbearer.token.endpoint.url": self.endpoint,
-            SUBJECT_CLAIM: self._librdkafka_subject,
+            SUBJECT_CLAIM: self._librdkafka_subject_claim,
             "https.ca.location": f"{place}/{PROVIDER}" if self.authorities else system_cas,
         }
 
-    def extra_files(self) -> dict[str, bytes]:
+    def provider_ca_and_login_files(self) -> dict[str, bytes]:
         """Return the files that only OIDC bundles have: the provider's CAs and the login script, if
         needed.
         """

@@ -30,17 +30,17 @@ class BaseSoftwareRole(HostRole):
         return *self.here.node.common.packages, *host_distro(self.here.name).programs
 
     @property
-    def software(self) -> Iterable[str]:
+    def software_folders(self) -> Iterable[str]:
         return self.here.archive.directory, self.here.redactor.directory
 
     @property
-    def looked_at(self) -> Iterable[str]:
+    def inspected_paths(self) -> Iterable[str]:
         kafka = self.here.archive
         return (
-            kafka.libs,
+            kafka.libs_directory,
             kafka.old_zookeeper_jar,
-            *self.software,
-            *map(archive.checksum_list_path, self.here.software),
+            *self.software_folders,
+            *map(archive.checksum_list_path, self.here.software_folders),
         )
 
 
@@ -56,25 +56,27 @@ class ServiceRole(HostRole):
         return (self.here.service.unit,)
 
     @property
-    def folders(self) -> Iterable[ManagedDirectory]:
+    def folders_on_volumes(self) -> Iterable[ManagedDirectory]:
         return [item for item in self.files if isinstance(item, ManagedDirectory)]
 
     @cached_property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
-        return self.here.service.life.wanted(self.here.service_host)
+        return self.here.service.life.wanted(self.here.service_role_input)
 
     @property
-    def questions(self) -> Iterable[HostQuery[Any]]:
-        return (self.here.service.life.question(self.here.service_host),)
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
+        return (self.here.service.life.question(self.here.service_role_input),)
 
     @property
     def stores(self) -> Mapping[str, Any]:
         return self.here.service.stores(self.here.cluster, self.here.node)
 
     @property
-    def claims(self) -> Iterable[RoleCheck]:
+    def role_checks(self) -> Iterable[RoleCheck]:
         space = partial(
-            self.here.service.life.list_nearly_full_volumes, self.here.name, self.here.peers
+            self.here.service.life.list_nearly_full_volumes,
+            self.here.name,
+            self.here.hosts_of_same_service,
         )
         return (RoleCheck(SPACE, space, self._disk_space_evidence),)
 
@@ -84,7 +86,9 @@ class ServiceRole(HostRole):
         A missing data folder, as on a locked volume, is never reported as full, so it must not
         pass.
         """
-        status = self.here.service.life.observe(self.here.name, self.here.peers)
+        status = self.here.service.life.observe_host_state(
+            self.here.name, self.here.hosts_of_same_service
+        )
         if status.running or status.has_data:
             return PassEvidence(1, "the file systems of its data directories")
         return PassEvidence(0, "the service is stopped and its data directory is empty or missing")

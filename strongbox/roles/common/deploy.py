@@ -5,7 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from strongbox.engine.operations import ensure_archive_installed, ensure_paths, ensure_prerequisites
+from strongbox.engine.operations import (
+    ensure_archive_installed,
+    ensure_files_and_folders,
+    ensure_packages_and_accounts,
+)
 from strongbox.engine.plan import ManagedDirectory
 from strongbox.system.archive import Archive
 
@@ -22,11 +26,11 @@ class HostPrerequisites:
     paths: Sequence[str]  # all paths that later operations of the run inspect
 
 
-def prepare_host(base: HostPrerequisites) -> None:
+def install_packages_and_accounts(base: HostPrerequisites) -> None:
     """Install the packages and create the service accounts that volumes and their folders depend
     on.
     """
-    ensure_prerequisites(
+    ensure_packages_and_accounts(
         name="Host: packages and service accounts",
         packages=base.packages,
         accounts=base.accounts,
@@ -35,10 +39,10 @@ def prepare_host(base: HostPrerequisites) -> None:
 
 def create_host_folders(base: HostPrerequisites) -> None:
     """Create the services' folders. The volumes must be mounted by now."""
-    ensure_paths(name="Host: folders", wanted=base.directories)
+    ensure_files_and_folders(name="Host: folders", wanted=base.directories)
 
 
-def install_software(archive: Archive) -> None:
+def install_software_archive(archive: Archive) -> None:
     """Unpack an archive beside the installed ones. Running processes keep the software they started
     with.
     """

@@ -10,7 +10,7 @@ from typing import Any
 
 from pyinfra import logger
 
-from strongbox.engine.fact_cache import HostQuery, get_cached, make_probe
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import host_error, require_fact
 from strongbox.roles.common.host.policy import HostRestrictions, probe_host_restrictions
@@ -74,25 +74,26 @@ class HostPolicyRole(HostRole):
     """
 
     @property
-    def _question(self) -> HostQuery[HostRestrictions]:
+    def _restrictions_query(self) -> HostQuery[HostRestrictions]:
         """The query for the host's restrictions on its service."""
         ports = sorted({item.port for item in self.here.listeners})
         folders = [SOFTWARE, self.here.node.common.base_dir, _PROGRAMS]
-        return make_probe(
+        return make_probe_query(
             probe_host_restrictions, ports, folders, self.here.node.unit, blank=HostRestrictions()
         )
 
     @property
-    def questions(self) -> Iterable[HostQuery[Any]]:
-        return (self._question,)
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
+        return (self._restrictions_query,)
 
     @property
-    def obstacles(self) -> Iterable[Callable[[], object]]:
-        return (self._refuse_if_blocked,)
+    def prechecks(self) -> Iterable[Callable[[], object]]:
+        return (self._refuse_if_os_blocks_service,)
 
-    def _refuse_if_blocked(self) -> None:
+    def _refuse_if_os_blocks_service(self) -> None:
         restrictions = require_fact(
-            get_cached(self._question), "the host's firewalld, fapolicyd, SELinux and FIPS settings"
+            get_cached_or_query(self._restrictions_query),
+            "the host's firewalld, fapolicyd, SELinux and FIPS settings",
         )
         if restrictions.no_user_namespaces and restrictions.running:
             logger.warning(

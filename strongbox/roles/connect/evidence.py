@@ -8,11 +8,11 @@ from pyinfra import inventory
 
 from strongbox.compliance.checks import CheckResult, InspectionError, PassEvidence
 from strongbox.engine.probes import ProbeError
-from strongbox.roles.connect.facts import make_operator_list_probe, make_rest_rejection_probe
+from strongbox.roles.connect.facts import make_rest_access_list_probe, make_rest_rejection_probe
 from strongbox.roles.connect.files import ConnectHost
 
 
-def check_rest_rejects_host(server: str, asks: str, identity: Sequence[str]) -> list[str]:
+def check_rest_rejects_non_worker(server: str, asks: str, identity: Sequence[str]) -> list[str]:
     """Return a finding if a worker's REST API accepts a host that is neither operator nor worker.
 
     :param server: ``host:port`` of the REST API.
@@ -39,9 +39,9 @@ def check_rest_rejects_host(server: str, asks: str, identity: Sequence[str]) -> 
 
 def evaluate_rest_api_access(node: ConnectHost, asks: str, identity: Sequence[str]) -> CheckResult:
     """Check that the REST API rejects a broker's certificate and lists only declared operators."""
-    findings = check_rest_rejects_host(node.server, asks, identity)
+    findings = check_rest_rejects_non_worker(node.server, asks, identity)
     try:
-        entries = make_operator_list_probe().run_on(inventory.get_host(node.worker.name))
+        entries = make_rest_access_list_probe().run_on(inventory.get_host(node.worker.name))
     except ProbeError as error:
         return CheckResult(findings, PassEvidence(0, ""), unclear=[str(error)])
     if entries is None:
@@ -49,7 +49,7 @@ def evaluate_rest_api_access(node: ConnectHost, asks: str, identity: Sequence[st
     findings += [
         f"{node.server} accepts the {entry}, who is not declared: run deploys/site.py"
         for entry in entries or ()
-        if entry not in node.operators.entries
+        if entry not in node.operators.access_list_lines
     ]
     listed = ", ".join(entries or ()) or "nobody"
     return CheckResult(

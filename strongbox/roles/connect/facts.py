@@ -4,33 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from strongbox.engine.fact_cache import HostQuery, make_probe
+from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.roles.connect.files import ConnectHost
 from strongbox.roles.connect.host.worker import ObservedWorker as ObservedWorker
 from strongbox.roles.connect.host.worker import (
     find_unhealthy_workers,
     is_rejected_by_rest_api,
     probe_worker,
-    read_enforced_operators,
+    read_enforced_rest_access_list,
 )
 from strongbox.roles.connect.rest_access import ENFORCED, LIST
 
 
 def make_worker_probe(node: ConnectHost) -> HostQuery[ObservedWorker]:
-    return make_probe(
+    return make_probe_query(
         probe_worker,
         node.layout.service,
-        [*node.store_files],
+        [*node.keystore_and_truststore_files],
         node.layout.data,
         node.server,
-        [*node.rest_credentials],
+        [*node.rest_credential_paths],
         blank=ObservedWorker(askable=False),
     )
 
 
-def make_peer_health_probe(node: ConnectHost) -> HostQuery[dict[str, str]]:
+def make_other_workers_health_probe(node: ConnectHost) -> HostQuery[dict[str, str]]:
     """Return the probe that lists the other workers that are unhealthy, each with the reason."""
-    return make_probe(find_unhealthy_workers, [*node.others], [*node.rest_credentials], blank={})
+    return make_probe_query(
+        find_unhealthy_workers, [*node.others], [*node.rest_credential_paths], blank={}
+    )
 
 
 def make_rest_rejection_probe(server: str, identity: Sequence[str]) -> HostQuery[bool | None]:
@@ -39,8 +41,8 @@ def make_rest_rejection_probe(server: str, identity: Sequence[str]) -> HostQuery
     :param identity: the keystore, truststore and password file of a host that should have no
         access.
     """
-    return make_probe(is_rejected_by_rest_api, server, [*identity], blank=None)
+    return make_probe_query(is_rejected_by_rest_api, server, [*identity], blank=None)
 
 
-def make_operator_list_probe() -> HostQuery[list[str] | None]:
-    return make_probe(read_enforced_operators, ENFORCED, LIST, blank=None)
+def make_rest_access_list_probe() -> HostQuery[list[str] | None]:
+    return make_probe_query(read_enforced_rest_access_list, ENFORCED, LIST, blank=None)

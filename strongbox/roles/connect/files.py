@@ -150,12 +150,12 @@ class ConnectHost(JavaServiceHost):
         return self.worker.server
 
     @property
-    def rest_credentials(self) -> Sequence[str]:
+    def rest_credential_paths(self) -> Sequence[str]:
         """The keystore, truststore and password file with which this host calls REST APIs."""
         return self.rest.keystore, self.rest.truststore, self.rest.password
 
     @property
-    def store_files(self) -> Sequence[str]:
+    def keystore_and_truststore_files(self) -> Sequence[str]:
         stores = (self.rest, self.kafka)
         return sorted(path for store in stores for path in (store.keystore, store.truststore))
 
@@ -163,12 +163,12 @@ class ConnectHost(JavaServiceHost):
 def render_worker_files(host: ConnectHost) -> list[ManagedDirectory | ManagedFile]:
     """Return a worker's directories and files, in the order in which they must be written."""
     folders = host.layout.directories(host.layout.audit_directory)
-    return [*folders, *host.operators.files(), *_render_service_files(host)[0]]
+    return [*folders, *host.operators.render_access_files(), *_render_service_files(host)[0]]
 
 
 def expected_start_digests(host: ConnectHost) -> dict[str, str]:
     """Return the digests that an up-to-date worker recorded at its start; see
-    `ServiceFileRenderer.render_with_unit`.
+    `ServiceFileRenderer.render_unit_and_startup_digests`.
     """
     return _render_service_files(host)[1]
 
@@ -185,4 +185,6 @@ def _render_service_files(host: ConnectHost) -> tuple[list[ManagedFile], dict[st
         "operators_file": LIST,
     }
     rendered = ServiceFileRenderer(host, _TEMPLATES, template_vars)
-    return rendered.render_with_unit(*rendered.render_config_files("log4j.properties", CONFIG))
+    return rendered.render_unit_and_startup_digests(
+        *rendered.render_config_files("log4j.properties", CONFIG)
+    )

@@ -11,7 +11,11 @@ from strongbox.engine import bundler
 from strongbox.engine.operations import require_fact
 from strongbox.engine.plan import NodeRefusal
 from strongbox.roles.connect import plan
-from strongbox.roles.connect.facts import ObservedWorker, make_peer_health_probe, make_worker_probe
+from strongbox.roles.connect.facts import (
+    ObservedWorker,
+    make_other_workers_health_probe,
+    make_worker_probe,
+)
 from strongbox.roles.connect.files import ConnectHost, expected_start_digests, render_worker_files
 from strongbox.services.jvm import port_listening_command
 from strongbox.services.lifecycle import ServiceLifecycle
@@ -24,13 +28,13 @@ _READY_S = 30
 def ready_command(node: ConnectHost) -> str:
     """Return a root shell command that succeeds once the worker is healthy."""
     health_check = bundler.bundled_program_command(
-        _READY, _READY_S, node.server, *node.rest_credentials
+        _READY, _READY_S, node.server, *node.rest_credential_paths
     )
     return f"{port_listening_command(node.worker.port)} && {health_check} 2>/dev/null"
 
 
 def _find_restart_refusal(name: str, workers: Workers) -> NodeRefusal | None:
-    unhealthy = make_peer_health_probe(workers[name]).run_on(inventory.get_host(name))
+    unhealthy = make_other_workers_health_probe(workers[name]).run_on(inventory.get_host(name))
     return plan.find_worker_restart_refusal(
         name, require_fact(unhealthy, "whether the other workers are healthy")
     )

@@ -37,18 +37,18 @@ class RestAccessList:
     revoked: Collection[str] = ()
 
     @property
-    def entries(self) -> list[str]:
+    def access_list_lines(self) -> list[str]:
         """The lines of the access list file: ``operator NAME`` or ``viewer NAME``."""
         return [
             *(f"operator {name}" for name in _filter_operator_principals(self.full)),
             *(f"viewer {name}" for name in _filter_operator_principals(self.viewers)),
         ]
 
-    def files(self) -> list[ManagedFile]:
+    def render_access_files(self) -> list[ManagedFile]:
         """Return the files to write: one per revocation, then the access list."""
         lines = [
             "# Who may call the REST API. Written by strongbox: a change made here is undone.",
-            *self.entries,
+            *self.access_list_lines,
         ]
         return [
             *(

@@ -22,7 +22,7 @@ class RestApiCheckRole(HostRole):
     checks = (REST,)
 
     @property
-    def claims(self) -> Iterable[RoleCheck]:
+    def role_checks(self) -> Iterable[RoleCheck]:
         worker = self.here.worker
         if worker is None:
             return ()

@@ -102,9 +102,9 @@ class ConnectSettings(ServiceSettings):
 
     @classmethod
     @override
-    def key(cls, field: str) -> str:
+    def full_key(cls, field: str) -> str:
         """Return a field's name in host data. Workers share the brokers' archive settings."""
-        return f"kafka_{field}" if field in _ARCHIVE else super().key(field)
+        return f"kafka_{field}" if field in _ARCHIVE else super().full_key(field)
 
 
 def problems(hosts: Mapping[str, ConnectSettings]) -> list[str]:

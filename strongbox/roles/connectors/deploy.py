@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import barrier, host_error, is_in_limit, once_per_run
+from strongbox.engine.operations import barrier, host_error, is_host_in_limit, once_per_run
 from strongbox.roles.connectors.host.rest import WorkerConnection
 from strongbox.roles.connectors.operations import (
     DeclaredConnectors,
@@ -34,7 +34,7 @@ def apply_declared_connectors(
         raise host_error(
             "the inventory has no Kafka Connect workers: add hosts to the group connect"
         )
-    if excluded := [name for name in workers if not is_in_limit(name)]:
+    if excluded := [name for name in workers if not is_host_in_limit(name)]:
         raise host_error(
             f"--limit leaves out {', '.join(excluded)}, but every worker needs all secrets: run "
             "without --limit"

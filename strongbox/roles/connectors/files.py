@@ -34,7 +34,7 @@ class WorkerContext:
     brokers: Sequence[str] = ()
     broker_names: Collection[str] = ()
 
-    def store_properties(self, name: str) -> dict[str, str]:
+    def ssl_store_properties(self, name: str) -> dict[str, str]:
         """Return the properties with which a Kafka client uses the connector's own stores."""
         keys, trusted = self.stores(name)
         return {
@@ -49,17 +49,17 @@ class WorkerContext:
 
         Skips a client that declares its own security.protocol or connects to another cluster.
         """
-        broker_hosts = {*self.broker_names, *map(_host_of, self.brokers)}
+        broker_hosts = {*self.broker_names, *map(_hostname_from_address, self.brokers)}
         tls = {
             "security.protocol": "SSL",
             "ssl.engine.factory.class": "strongbox.RenewedTls",
-            **self.store_properties(name),
+            **self.ssl_store_properties(name),
         }
         properties: dict[str, str] = {}
         for prefix, bootstrap in implied_access.embedded_kafka_clients(item).items():
             servers = item.settings.get(bootstrap, ",".join(self.brokers))
             is_this_cluster = bootstrap not in item.secrets and broker_hosts & {
-                *map(_host_of, servers.split(","))
+                *map(_hostname_from_address, servers.split(","))
             }
             if is_this_cluster and f"{prefix}security.protocol" not in {
                 *item.settings,
@@ -72,7 +72,7 @@ class WorkerContext:
         """Return the folder on a worker that holds version *number* of a connector's secrets."""
         return f"{self.secrets}/{name}/{number}"
 
-    def render_config(
+    def render_connector_config(
         self, name: str, item: Connector, number: int, messages: Mapping[str, str]
     ) -> dict[str, str]:
         """Return a connector's configuration for the Connect REST API.
@@ -113,7 +113,7 @@ class WorkerContext:
         return properties | self._embedded_client_properties(name, item) | item.settings | secrets
 
 
-def _host_of(server: str) -> str:
+def _hostname_from_address(server: str) -> str:
     return server.strip().rpartition("://")[2].rpartition(":")[0].strip("[]").lower()
 
 

@@ -9,11 +9,11 @@ from pyinfra import host, logger
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import make_probe
+from strongbox.engine.fact_cache import make_probe_query
 from strongbox.engine.operations import (
     Commands,
+    get_path_states,
     host_error,
-    observe_paths,
     once_per_run,
     report_change,
     require_fact,
@@ -23,24 +23,27 @@ from strongbox.operator_io.text import abbreviate
 from strongbox.roles.connect.files import USER
 from strongbox.roles.connectors.host.libs import find_classes_in_jars, probe_kafka_libs_folder
 from strongbox.roles.connectors.host.unpack import detect_archive_layout
-from strongbox.roles.connectors.linkage import missing_classes
+from strongbox.roles.connectors.linkage import find_missing_kafka_classes
 from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
 from strongbox.system.archive import Archive
 
 _UNIT = f"/etc/systemd/system/{USER}.service"
 
 
-def check_plugin(plugin: PluginArchive, kafka: Archive) -> None:
+def check_plugin_compatibility(plugin: PluginArchive, kafka: Archive) -> None:
     """Refuse an archive that is not a plugin, and a Kafka upgrade that removes classes the plugin
     uses.
 
     Classes that the worker lacks already cause only a warning: the plugin may never load them.
     """
     current_libs = require_fact(
-        make_probe(probe_kafka_libs_folder, _UNIT, blank="").run_on(host),
+        make_probe_query(probe_kafka_libs_folder, _UNIT, blank="").run_on(host),
         "the worker's Kafka release",
     )
-    is_new, upgrades = not _exists_on_host(plugin.held), current_libs not in ("", kafka.libs)
+    is_new, upgrades = (
+        not _exists_on_host(plugin.installed_marker_path),
+        current_libs not in ("", kafka.libs_directory),
+    )
     if not (is_new or upgrades):
         return
     name = f"connect_plugins: {plugin.plugin}"
@@ -53,7 +56,7 @@ def check_plugin(plugin: PluginArchive, kafka: Archive) -> None:
                 "machine can be: make sure that it supports that Kafka release"
             )
             return
-        missing = missing_classes(plugin.source, plugin.is_jar, kafka.source)
+        missing = find_missing_kafka_classes(plugin.source, plugin.is_jar, kafka.source)
     except ValueError as error:
         raise host_error(f"{name}: {plugin.source} {error}") from None
     if not missing:
@@ -61,7 +64,7 @@ def check_plugin(plugin: PluginArchive, kafka: Archive) -> None:
     lost: list[str] = []
     if upgrades and not plugin.allow_missing_classes:
         lost = require_fact(
-            make_probe(find_classes_in_jars, current_libs, missing, blank=lost).run_on(host),
+            make_probe_query(find_classes_in_jars, current_libs, missing, blank=lost).run_on(host),
             "the worker's jars",
         )
     problem = (
@@ -80,14 +83,14 @@ def _warn_once(text: str) -> None:
 
 
 def _exists_on_host(path: str) -> bool:
-    return observe_paths([path])[path].kind is not PathKind.ABSENT
+    return get_path_states([path])[path].kind is not PathKind.ABSENT
 
 
 @operation()
-def build_converter(converter: EncryptionConverter) -> Commands:
+def compile_encryption_converter(converter: EncryptionConverter) -> Commands:
     """Compile the message encryption converter on the worker, unless this version is installed."""
     if _exists_on_host(converter.directory):
         host.noop(f"{converter.directory} is installed")
         return
     report_change(f"compile the converter for message encryption into {converter.directory}")
-    yield StringCommand(converter.build_command, _stdin=converter.sources)
+    yield StringCommand(converter.build_command, _stdin=converter.base64_source_tarball)

@@ -27,7 +27,7 @@ _SIZES = {3: 4, 4: 4, 5: 8, 6: 8, 7: 2, 8: 2, 9: 4, 10: 4, 11: 4, 12: 4, 15: 3, 
 
 
 @cache
-def missing_classes(plugin: str, is_jar: bool, kafka: str) -> list[str]:
+def find_missing_kafka_classes(plugin: str, is_jar: bool, kafka: str) -> list[str]:
     """Return the Kafka classes, named with slashes, that a plugin refers to and neither archive
     has.
 
@@ -62,7 +62,7 @@ def _class_files(jar: zipfile.ZipFile) -> list[str]:
 
 
 def _open_jars(archive: str, kind: str) -> Iterator[zipfile.ZipFile]:
-    for content in _jar_contents(archive, kind):
+    for content in _read_jars_in_archive(archive, kind):
         try:
             jar = zipfile.ZipFile(io.BytesIO(content))
         except zipfile.BadZipFile:  # such as the ._NAME.jar that macOS adds
@@ -71,7 +71,7 @@ def _open_jars(archive: str, kind: str) -> Iterator[zipfile.ZipFile]:
             yield jar
 
 
-def _jar_contents(archive: str, kind: str) -> Iterator[bytes]:
+def _read_jars_in_archive(archive: str, kind: str) -> Iterator[bytes]:
     if kind == JAR:
         yield Path(archive).read_bytes()
     elif kind == ZIP:

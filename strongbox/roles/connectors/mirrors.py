@@ -62,7 +62,7 @@ _BYTES = "org.apache.kafka.connect.converters.ByteArrayConverter"
 _KEYS, _TRUSTED, _CLIENT = "keystore.pem", "truststore.pem", "client.properties"
 
 
-def all_connectors(settings: ConnectorsSettings) -> dict[str, Connector]:
+def declared_and_mirror_connectors(settings: ConnectorsSettings) -> dict[str, Connector]:
     """Return the declared connectors, plus the two MirrorMaker connectors of each mirror."""
     result = dict(settings.connectors)
     for name, item in settings.mirrors.items():

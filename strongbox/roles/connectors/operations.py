@@ -17,10 +17,10 @@ from strongbox.engine import bundler
 from strongbox.engine.operations import (
     Commands,
     NoResponseError,
-    is_reporting_changes,
     lock_holder_pid,
     report_change,
-    run_json_program,
+    run_and_parse_json,
+    should_print_changes,
 )
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
@@ -62,11 +62,11 @@ class DeclaredConnectors:
         return json.dumps({name: getattr(self, name) for name in names})
 
 
-def secret_files_command(step: str, folder: str, group: str) -> str:
+def secret_files_script_command(step: str, folder: str, group: str) -> str:
     return bundler.bundled_program_command(_HERE / "secret_files.py", _KEEPS_S, step, folder, group)
 
 
-def connectors_command(question: WorkerConnection, step: str, holder: str = "") -> str:
+def reconcile_script_command(question: WorkerConnection, step: str, holder: str = "") -> str:
     """Return the shell command that runs one step of `host.reconcile` on a worker, as root."""
     return bundler.bundled_program_command(
         _HERE / "reconcile.py", _LIMIT_S, json.dumps(question._asdict()), step, holder
@@ -75,7 +75,7 @@ def connectors_command(question: WorkerConnection, step: str, holder: str = "") 
 
 def _query_secret_files(name: str, command: str, **sent: object) -> dict[str, Any]:
     try:
-        return run_json_program(inventory.get_host(name), command, json.dumps(sent))
+        return run_and_parse_json(inventory.get_host(name), command, json.dumps(sent))
     except NoResponseError as error:
         raise OperationError(
             f"{name}: the connectors' secrets could not be read: {error}. Fix that on the worker, "
@@ -87,7 +87,9 @@ def fetch_secret_versions(name: str, folder: str, group: str, files: Files) -> d
     """Return which versions of each connector's secrets worker *name* has, and which
     equal *files*.
     """
-    return _query_secret_files(name, secret_files_command("look", folder, group), files=files)
+    return _query_secret_files(
+        name, secret_files_script_command("look", folder, group), files=files
+    )
 
 
 def fetch_newest_secret(
@@ -97,7 +99,7 @@ def fetch_newest_secret(
     in *of*.
     """
     return _query_secret_files(
-        name, secret_files_command("held", folder, group), names=of, file=file
+        name, secret_files_script_command("held", folder, group), names=of, file=file
     )
 
 
@@ -115,7 +117,9 @@ def write_connector_secrets(folder: str, group: str, declared: DeclaredConnector
         return
     report_change(f"write the secrets of {abbreviate(outdated)}")
     payload = {"numbers": declared.numbers, "files": declared.files}
-    yield StringCommand(secret_files_command("write", folder, group), _stdin=json.dumps(payload))
+    yield StringCommand(
+        secret_files_script_command("write", folder, group), _stdin=json.dumps(payload)
+    )
 
 
 @operation()
@@ -127,10 +131,10 @@ def record_signing_keys(declared: DeclaredConnectors) -> Commands:
         host.noop("connectors' signing keys are recorded")
         return
     report_change(f"record the signing key of {abbreviate([*declared.unrecorded])}")
-    yield FunctionCommand(_record_keys, (declared,), {})
+    yield FunctionCommand(_save_new_signing_keys, (declared,), {})
 
 
-def _record_keys(state: Any, host: Any, declared: DeclaredConnectors) -> bool:
+def _save_new_signing_keys(state: Any, host: Any, declared: DeclaredConnectors) -> bool:
     """Record each new signing key. Return False on an error, which fails the FunctionCommand."""
     for name, record in declared.unrecorded.items():
         try:
@@ -150,14 +154,16 @@ def remove_unused_secrets(
 ) -> Commands:
     """Remove the secrets that no connector refers to any more from the worker."""
     request = {"numbers": numbers, "stay": stay}
-    unused = _query_secret_files(host.name, secret_files_command("old", folder, group), **request)[
-        "old"
-    ]
+    unused = _query_secret_files(
+        host.name, secret_files_script_command("old", folder, group), **request
+    )["old"]
     if not unused:
         host.noop("there are no old connector secrets")
         return
     report_change(f"remove {abbreviate(unused)}")
-    yield StringCommand(secret_files_command("clean", folder, group), _stdin=json.dumps(request))
+    yield StringCommand(
+        secret_files_script_command("clean", folder, group), _stdin=json.dumps(request)
+    )
 
 
 def fetch_connector_diff(
@@ -168,8 +174,10 @@ def fetch_connector_diff(
     See `host.reconcile.compare_connectors`.
     """
     try:
-        return run_json_program(
-            inventory.get_host(name), connectors_command(question, "compare"), declared.to_json()
+        return run_and_parse_json(
+            inventory.get_host(name),
+            reconcile_script_command(question, "compare"),
+            declared.to_json(),
         )
     except NoResponseError as error:
         raise OperationError(
@@ -178,7 +186,7 @@ def fetch_connector_diff(
         ) from None
 
 
-def fetch_connector_findings(
+def fetch_drift_and_secret_findings(
     name: str, question: WorkerConnection, connectors: Mapping[str, Config]
 ) -> dict[str, Any]:
     """Have worker *name* report the connectors' drift and plaintext secrets.
@@ -186,7 +194,9 @@ def fetch_connector_findings(
     See `host.reconcile.find_connector_drift` and `host.reconcile.find_plaintext_secrets`.
     """
     sent = json.dumps({"connectors": connectors})
-    return run_json_program(inventory.get_host(name), connectors_command(question, "verify"), sent)
+    return run_and_parse_json(
+        inventory.get_host(name), reconcile_script_command(question, "verify"), sent
+    )
 
 
 @operation()
@@ -194,7 +204,7 @@ def sync_connectors(
     question: WorkerConnection, declared: DeclaredConnectors, found: Mapping[str, Any]
 ) -> Commands:
     """Create, change, restart and delete connectors until they are as declared."""
-    if is_reporting_changes():
+    if should_print_changes():
         _log_diff(found)
     if not found["changes"]:
         host.noop("connectors are as declared")
@@ -202,7 +212,8 @@ def sync_connectors(
     count = len(found["changes"])
     report_change(f"{count} change{'s' if count > 1 else ''}")
     yield StringCommand(
-        connectors_command(question, "change", lock_holder_pid(host)), _stdin=declared.to_json()
+        reconcile_script_command(question, "change", lock_holder_pid(host)),
+        _stdin=declared.to_json(),
     )
 
 

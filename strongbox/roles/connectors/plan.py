@@ -50,7 +50,7 @@ class ObservedConnector:
         return self.parts[0].state if self.parts else "UNASSIGNED"
 
     @property
-    def failed_parts(self) -> list[TaskStatus]:
+    def failed_statuses(self) -> list[TaskStatus]:
         return [part for part in self.parts if part.state == FAILED]
 
     def is_healthy(self, workers: Collection[str]) -> bool:
@@ -122,7 +122,7 @@ def plan_connector_steps(
             steps.append(ConnectorStep("set", name))
         elif name in wanted.places and found[name].state == STOPPED:
             steps.append(ConnectorStep("place", name))
-        elif found[name].failed_parts:
+        elif found[name].failed_statuses:
             steps.append(ConnectorStep("restart", name))
     if wanted.complete:
         steps += [ConnectorStep("delete", name) for name in undeclared_connectors(found, wanted)]
@@ -146,7 +146,7 @@ def format_connector_steps(
         elif does == "restart":
             lines += [
                 f"restart {name}: {part} failed: {summarize_stack_trace(part.why)}"
-                for part in found[name].failed_parts
+                for part in found[name].failed_statuses
             ]
         elif does == "place":
             lines.append(f"{name}: resumes from the imported offsets")
@@ -189,7 +189,7 @@ def mask_property_value(key: str, value: str) -> str:
     return MASK if is_whole else rest
 
 
-def describe_changed_keys(name: str, there: Config, new: Config) -> list[str]:
+def describe_differing_properties(name: str, there: Config, new: Config) -> list[str]:
     """Return a line for each property that differs. For reports: no value is quoted, as any may be
     secret.
     """
@@ -232,7 +232,7 @@ def choose_secret_version(kept: Iterable[Mapping[str, Collection[int]]]) -> int:
     the next.
 
     :param kept: from each worker, the connector's entry in the result of
-        `host.secret_files.match_secret_versions`.
+        `host.secret_files.find_matching_secret_versions`.
     """
     per_worker = [*kept]
     latest = max((version for item in per_worker for version in item["all"]), default=0)

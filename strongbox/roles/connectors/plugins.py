@@ -52,13 +52,13 @@ class PluginArchive(Archive):
 
     @property
     @override
-    def base(self) -> str:
+    def install_base_dir(self) -> str:
         return f"{PLUGINS}/{self.sha512[:16]}"
 
     @property
     @override
     def directory(self) -> str:
-        return f"{self.base}/{self.plugin}"
+        return f"{self.install_base_dir}/{self.plugin}"
 
     @property
     def is_jar(self) -> bool:
@@ -71,7 +71,7 @@ class PluginArchive(Archive):
         return f'{unpack} "$work/archive" "$work/dist"{" jar" * self.is_jar}'
 
     @property
-    def has_converter(self) -> bool:
+    def has_encryption_converter(self) -> bool:
         """Whether this plugin is a build of the message encryption library."""
         return self.plugin == MESSAGES or any(
             "kafka-strongbox-messages" in name for name in _archive_entry_names(self.source)
@@ -113,13 +113,13 @@ class EncryptionConverter:
     def build_command(self) -> str:
         """The shell command that compiles and atomically installs the converter.
 
-        Run it as root, with `sources` on stdin.
+        Run it as root, with `base64_source_tarball` on stdin.
         """
         java = shlex.quote(self.java)
         return _BUILD.format(base=self.base, target=self.directory, java=java, libs=self.libs)
 
     @property
-    def sources(self) -> str:
+    def base64_source_tarball(self) -> str:
         return base64.b64encode(gzip.compress(_source_tarball())).decode()
 
 

@@ -13,8 +13,11 @@ from strongbox.engine.operations import ensure_archive_installed
 from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.connect.files import USER, ConnectWorker
 from strongbox.roles.connectors.host.rest import WorkerConnection
-from strongbox.roles.connectors.installation import build_converter, check_plugin
-from strongbox.roles.connectors.operations import fetch_connector_findings
+from strongbox.roles.connectors.installation import (
+    check_plugin_compatibility,
+    compile_encryption_converter,
+)
+from strongbox.roles.connectors.operations import fetch_drift_and_secret_findings
 from strongbox.roles.connectors.plan import Config
 from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
 from strongbox.roles.tls.certificates import StoreSpec
@@ -66,35 +69,43 @@ class ConnectorsRole(HostRole):
         return self.host.plugins() if self.host else ()
 
     @cached_property
-    def _converters(self) -> Sequence[EncryptionConverter]:
+    def _encryption_converters(self) -> Sequence[EncryptionConverter]:
         converter = self.host.converter() if self.host else None
         return [converter] if converter else []
 
     def install(self) -> None:
         for item in self._plugins:
             ensure_archive_installed(name=f"Connectors: {item.source}", archive=item)
-        for converter in self._converters:
-            build_converter(name="Connectors: message encryption", converter=converter)
+        for converter in self._encryption_converters:
+            compile_encryption_converter(name="Connectors: message encryption", converter=converter)
 
     @property
-    def obstacles(self) -> Iterable[Callable[[], object]]:
-        return [partial(check_plugin, item, self.here.archive) for item in self._plugins]
+    def prechecks(self) -> Iterable[Callable[[], object]]:
+        return [
+            partial(check_plugin_compatibility, item, self.here.archive) for item in self._plugins
+        ]
 
     @property
-    def folders(self) -> Iterable[ManagedDirectory]:
+    def folders_on_volumes(self) -> Iterable[ManagedDirectory]:
         if self.host is None:
             return ()
         return (ManagedDirectory(self.host.worker.secrets, "root", USER, "750"),)
 
-    files = folders
+    files = folders_on_volumes
 
     @property
-    def software(self) -> Iterable[str]:
-        return [*(it.directory for it in self._plugins), *(it.directory for it in self._converters)]
+    def software_folders(self) -> Iterable[str]:
+        return [
+            *(it.directory for it in self._plugins),
+            *(it.directory for it in self._encryption_converters),
+        ]
 
     @property
-    def looked_at(self) -> Iterable[str]:
-        return [*(it.held for it in self._plugins), *(it.directory for it in self._converters)]
+    def inspected_paths(self) -> Iterable[str]:
+        return [
+            *(it.installed_marker_path for it in self._plugins),
+            *(it.directory for it in self._encryption_converters),
+        ]
 
     @property
     def stores(self) -> Mapping[str, StoreSpec]:
@@ -108,28 +119,32 @@ class ConnectorsRole(HostRole):
         }
 
     @property
-    def claims(self) -> Iterable[RoleCheck]:
+    def role_checks(self) -> Iterable[RoleCheck]:
         if self.host is None or self.host.question is None:
             return ()
         return (
-            RoleCheck(DECLARED, lambda: self._check_worker_findings("deviations", "the tasks")),
+            RoleCheck(DECLARED, lambda: self._findings_to_check_result("deviations", "the tasks")),
             RoleCheck(
                 SECRETS,
-                lambda: self._check_worker_findings(
-                    "clear", f"{self._findings['properties']} properties"
+                lambda: self._findings_to_check_result(
+                    "clear", f"{self._drift_and_secret_findings['properties']} properties"
                 ),
             ),
         )
 
-    def _check_worker_findings(self, findings: str, what: str) -> CheckResult:
+    def _findings_to_check_result(self, findings: str, what: str) -> CheckResult:
         """Return a check's result from the worker's findings under the key *findings*."""
-        count = self._findings["connectors"]
+        count = self._drift_and_secret_findings["connectors"]
         summary = f"{what} of {count_with_noun(count, 'connector')}"
         text = summary if count else "the REST API lists no connector"
-        return CheckResult(self._findings[findings], PassEvidence(max(count, 1), text))
+        return CheckResult(
+            self._drift_and_secret_findings[findings], PassEvidence(max(count, 1), text)
+        )
 
     @cached_property
-    def _findings(self) -> dict[str, Any]:
+    def _drift_and_secret_findings(self) -> dict[str, Any]:
         assert self.host is not None
         assert self.host.question is not None
-        return fetch_connector_findings(self.here.name, self.host.question, self.host.configs())
+        return fetch_drift_and_secret_findings(
+            self.here.name, self.host.question, self.host.configs()
+        )

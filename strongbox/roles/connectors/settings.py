@@ -120,10 +120,10 @@ class ConnectorSecretSource(Settings):
                 f"{what} command {self.command[0]!r} printed nothing: run it by hand, and check "
                 "that it prints the secret to standard output"
             )
-        return Secret(_strip_editor_artifacts(data) or data.decode(errors="surrogateescape"))
+        return Secret(_strip_bom_and_newline(data) or data.decode(errors="surrogateescape"))
 
 
-def _strip_editor_artifacts(data: bytes) -> str:
+def _strip_bom_and_newline(data: bytes) -> str:
     """Return an ASCII secret without the line break or byte-order mark that an editor may have
     added.
 
@@ -350,8 +350,8 @@ class ConnectorsSettings(RoleSettings):
 
     @classmethod
     @override
-    def key(cls, field: str) -> str:
-        return f"connect_{field}" if field in ("plugins", "mirrors") else super().key(field)
+    def full_key(cls, field: str) -> str:
+        return f"connect_{field}" if field in ("plugins", "mirrors") else super().full_key(field)
 
     @model_validator(mode="after")
     def _validate_plugins_and_names(self) -> Self:

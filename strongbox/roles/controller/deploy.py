@@ -9,7 +9,7 @@ from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.compat.arguments import accepts_former_args
-from strongbox.engine.operations import Commands, barrier, is_in_limit
+from strongbox.engine.operations import Commands, barrier, is_host_in_limit
 from strongbox.engine.plan import NodeRefusal
 from strongbox.roles.controller import plan
 from strongbox.roles.controller.facts import ObservedController
@@ -19,7 +19,7 @@ from strongbox.roles.controller.operations import (
     enable_dynamic_quorum,
     find_active_controller,
     first_quorum_status,
-    is_controller_present,
+    is_running_enabled_or_has_data,
     remove_controller_config,
     remove_voters,
     require_quorum_status,
@@ -30,11 +30,11 @@ from strongbox.roles.controller.operations import (
 from strongbox.services.kafka_node import QuorumAccess
 from strongbox.services.lifecycle import OfHost
 
-configure, reload_on_current_host = CONTROLLER.configure, CONTROLLER.reload_on_current_host
+configure, reload_on_current_host = CONTROLLER.configure, CONTROLLER.reload_certs_on_current_host
 restart_all, reload_certificates = CONTROLLER.restart_all, CONTROLLER.reload_certificates
 
 
-def prepare_quorum_for_joining(
+def prepare_quorum_for_new_voters(
     quorum: QuorumAccess | None, ours: Collection[int], taken: Collection[int], first: bool = False
 ) -> None:
     """Make an adopted cluster's quorum dynamic, so that new controllers can join as voters.
@@ -96,13 +96,13 @@ def roll_controllers(
     CONTROLLER.rolling_restart(controllers, stores_due)
 
 
-def finish_quorum_changes(controllers: Controllers) -> None:
+def set_min_isr_and_unregister_old(controllers: Controllers) -> None:
     """Apply the cluster's min.insync.replicas, and unregister removed controllers.
 
     Also warns of an upgrade that is not finalised. Call on every host once the brokers are in sync:
     a higher value would block writes to partitions with fewer in-sync replicas.
     """
-    if host.name == next(filter(is_in_limit, controllers), None):
+    if host.name == next(filter(is_host_in_limit, controllers), None):
         set_min_isr(name="Kafka controller: min.insync.replicas", controllers=controllers)
         unregister_old_controllers(
             name="Kafka controller: unregister removed controllers", controllers=controllers
@@ -134,7 +134,7 @@ def stop_and_wipe_controllers(
     if excluded := [
         name
         for name, item in observed.items()
-        if is_controller_present(item) and not is_in_limit(name)
+        if is_running_enabled_or_has_data(item) and not is_host_in_limit(name)
     ]:
         raise OperationError(
             f"{', '.join(excluded)}: these controllers remain from an unfinished rollback to "
@@ -149,7 +149,7 @@ def stop_and_wipe_controllers(
         barrier(name=f"wait for all hosts: {done}", label=done)
 
 
-def make_active_restart_step(controllers: Controllers) -> Callable[[], Commands] | None:
+def make_leader_restart_step(controllers: Controllers) -> Callable[[], Commands] | None:
     """Return a function that restarts this host's controller, if it is active and configured.
 
     Return None on all other hosts.
@@ -182,7 +182,7 @@ def start_stopped(
         or any(item.running and not item.askable for item in observed.values())
         or all(item.has_data for item in observed.values())
     )
-    start_last = plan.select_late_controllers(
+    start_last = plan.select_controllers_to_start_last(
         observed,
         quorum_serves,
         # During a migration, ZooKeeper's state decides whether the controllers may start empty.
@@ -208,7 +208,7 @@ def _find_unsafe_changes(
     ):
         problems.append(f"{plan.QuorumRefusalReason.STRANGER.value}: {remedy}")
     port_changes: dict[tuple[int, int], list[str]] = {}
-    for name in filter(is_in_limit, sorted(seen)):
+    for name in filter(is_host_in_limit, sorted(seen)):
         observed, settings = seen[name], controllers[name].settings
         if observed.node_id not in (None, settings.id):
             problems.append(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.engine.fact_cache import HostQuery, make_probe
+from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.controller.files import ControllerHost
 from strongbox.roles.controller.host.controller import ObservedController as ObservedController
@@ -12,10 +12,10 @@ from strongbox.services.kafka_node import QuorumAccess
 
 def make_controller_probe(node: ControllerHost) -> HostQuery[ObservedController]:
     """Return the probe for a controller's unit state, files on disk and quorum status."""
-    return make_probe(
+    return make_probe_query(
         probe_controller,
         node.layout.service,
-        [*node.store_files],
+        [*node.keystore_and_truststore_files],
         node.properties,
         node.layout.data,
         node.quorum.admin_arguments,
@@ -28,4 +28,4 @@ def make_quorum_probe(controllers: QuorumAccess) -> HostQuery[ObservedQuorum | N
 
     :param controllers: the addresses and credentials with which the probed host reaches them.
     """
-    return make_probe(probe_quorum, controllers.admin_arguments, blank=None)
+    return make_probe_query(probe_quorum, controllers.admin_arguments, blank=None)

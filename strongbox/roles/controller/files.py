@@ -64,7 +64,7 @@ class ControllerHost(JavaServiceHost):
         return f"{self.layout.config}/{CONFIG}"
 
     @property
-    def store_files(self) -> Sequence[str]:
+    def keystore_and_truststore_files(self) -> Sequence[str]:
         return sorted([self.quorum.store.keystore, self.quorum.store.truststore])
 
 
@@ -76,7 +76,7 @@ def render_controller_files(host: ControllerHost) -> list[ManagedDirectory | Man
 def expected_start_digests(host: ControllerHost) -> dict[str, str]:
     """Return the digests that an up-to-date controller recorded at its start.
 
-    See `ServiceFileRenderer.render_with_unit`.
+    See `ServiceFileRenderer.render_unit_and_startup_digests`.
     """
     return _render_service_files(host)[1]
 
@@ -99,4 +99,6 @@ def _render_service_files(host: ControllerHost) -> tuple[list[ManagedFile], dict
         "everybody_may": bool(host.quorum.plain),
     }
     rendered = ServiceFileRenderer(host, _TEMPLATES, template_vars)
-    return rendered.render_with_unit(*rendered.render_config_files("log4j.properties", CONFIG))
+    return rendered.render_unit_and_startup_digests(
+        *rendered.render_config_files("log4j.properties", CONFIG)
+    )

@@ -26,7 +26,7 @@ from strongbox.roles.controller.files import (
 )
 from strongbox.services.jvm import port_listening_command
 from strongbox.services.kafka_node import QuorumAccess
-from strongbox.services.lifecycle import ServiceLifecycle, poll_until_clear
+from strongbox.services.lifecycle import ServiceLifecycle, poll_until_no_problem
 
 Controllers = Mapping[str, ControllerHost]
 
@@ -44,7 +44,9 @@ def first_quorum_status(seen: Iterable[ObservedController]) -> ObservedQuorum | 
 
 def find_active_controller(controllers: Controllers) -> str | None:
     """Return the host of the active controller; None if it is unknown."""
-    quorum = first_quorum_status(CONTROLLER.observe(name, controllers) for name in controllers)
+    quorum = first_quorum_status(
+        CONTROLLER.observe_host_state(name, controllers) for name in controllers
+    )
     names = {node.settings.id: name for name, node in controllers.items()}
     return names.get(quorum.leader) if quorum else None
 
@@ -77,7 +79,9 @@ def check_metadata_lag(name: str, unit: str, quorum: QuorumAccess) -> list[str]:
         )
 
     # A busy node may lag for a moment, as may all after an election.
-    finding = poll_until_clear(find_problem, condition=f"{unit} to catch up with the metadata log")
+    finding = poll_until_no_problem(
+        find_problem, condition=f"{unit} to catch up with the metadata log"
+    )
     if finding == unknown:
         raise OperationError(finding)
     return [finding] if finding else []
@@ -103,14 +107,16 @@ def _find_stop_refusal(
     )
     others = status.voters if status and node.quorum.with_others else ()
     declared = {*node.declared, *(item.id for item in others)}
-    refusal = plan.find_quorum_refusal(status, name, node.settings.id, declared, node.quorum.votes)
+    refusal = plan.find_quorum_loss_refusal(
+        status, name, node.settings.id, declared, node.quorum.votes
+    )
     ids = [item.settings.id for item in controllers.values()]
     return refusal or (
         plan.find_lagging_broker_refusal(status, name, ids) if status and restarts else None
     )
 
 
-def _format_empty_controller(controllers: Controllers, after_others: bool) -> Commands:
+def _format_controller_storage(controllers: Controllers, after_others: bool) -> Commands:
     """Format the storage of a controller that has no data.
 
     Only the first controller of a new cluster is formatted as a voter: a second one would form
@@ -118,10 +124,12 @@ def _format_empty_controller(controllers: Controllers, after_others: bool) -> Co
     """
     # The other controllers must be able to remove this one from the voters and add it again.
     if after_others and (
-        refusal := poll_until_clear(lambda: _find_stop_refusal(host.name, controllers, False))
+        refusal := poll_until_no_problem(lambda: _find_stop_refusal(host.name, controllers, False))
     ):
         raise OperationError(str(refusal))
-    observed = {name: CONTROLLER.observe(name, controllers, now=True) for name in controllers}
+    observed = {
+        name: CONTROLLER.observe_host_state(name, controllers, now=True) for name in controllers
+    }
     node = controllers[host.name]
     is_new = not node.quorum.with_others and not any(item.has_data for item in observed.values())
     if is_new and (len(controllers) < len(node.declared) or host.name != min(controllers)):
@@ -134,7 +142,7 @@ def _format_empty_controller(controllers: Controllers, after_others: bool) -> Co
     )
 
 
-def is_controller_present(seen: ObservedController) -> bool:
+def is_running_enabled_or_has_data(seen: ObservedController) -> bool:
     """Return whether a controller is running, is enabled or has data."""
     return seen.running or seen.enabled or seen.has_data
 
@@ -142,7 +150,10 @@ def is_controller_present(seen: ObservedController) -> bool:
 @operation()
 def remove_controller_config(node: ControllerHost) -> Commands:
     """Delete the controller's configuration file, without stopping its process."""
-    if CONTROLLER.observe_confirmed(node, lambda seen: seen.port is not None).port is None:
+    if (
+        CONTROLLER.observe_fresh_if_change_due(node, lambda seen: seen.port is not None).port
+        is None
+    ):
         host.noop("it has no configuration")
         return
     report_change("remove the controller's configuration")
@@ -152,8 +163,8 @@ def remove_controller_config(node: ControllerHost) -> Commands:
 @operation()
 def stop_and_wipe_controller(node: ControllerHost) -> Commands:
     """Stop and disable the controller, and empty its data directory."""
-    observed = CONTROLLER.observe_confirmed(node, is_controller_present)
-    if not is_controller_present(observed):
+    observed = CONTROLLER.observe_fresh_if_change_due(node, is_running_enabled_or_has_data)
+    if not is_running_enabled_or_has_data(observed):
         host.noop("the controller is stopped and has no data")
         return
     report_change("stop the controller and empty its data folder")
@@ -232,7 +243,7 @@ def set_min_isr(controllers: Controllers) -> Commands:
     def differs(seen: ObservedController) -> bool:
         return bool(seen.quorum and seen.quorum.min_isr not in (None, desired))
 
-    seen = CONTROLLER.observe_confirmed(node, differs)
+    seen = CONTROLLER.observe_fresh_if_change_due(node, differs)
     if not differs(seen):
         host.noop(f"{MIN_ISR} is as declared")
         return
@@ -253,7 +264,7 @@ def unregister_old_controllers(controllers: Controllers) -> Commands:
             seen.quorum, node.declared, node.settings.old_controller_ids
         )
 
-    seen = CONTROLLER.observe_confirmed(node, lambda seen: bool(find_departed(seen)))
+    seen = CONTROLLER.observe_fresh_if_change_due(node, lambda seen: bool(find_departed(seen)))
     if departed := find_departed(seen):
         report_change(f"unregister controller {', '.join(map(str, departed))}")
         yield StringCommand(node.quorum.admin_command(f"forget {json.dumps(departed)}"))
@@ -281,5 +292,5 @@ CONTROLLER: ServiceLifecycle[ControllerHost, ObservedController] = ServiceLifecy
     ready=ready_command,
     refuses=_find_stop_refusal,
     leader=find_active_controller,
-    prepare=_format_empty_controller,
+    prepare=_format_controller_storage,
 )

@@ -26,7 +26,7 @@ class QuorumRefusalReason(Enum):
     ALL_EMPTY = "no controller has any data, but the brokers do"
 
 
-def select_late_controllers(
+def select_controllers_to_start_last(
     states: Mapping[str, ServiceState],
     has_leader: bool,
     brokers_have_data: bool = False,
@@ -78,7 +78,7 @@ def select_late_controllers(
     return empty if with_data else empty[1:]
 
 
-def find_quorum_refusal(
+def find_quorum_loss_refusal(
     known: ObservedQuorum | None,
     target: str,
     node: int,

@@ -22,7 +22,7 @@ class MetadataLagRole(HostRole):
     checks = (METADATA,)
 
     @property
-    def claims(self) -> Iterable[RoleCheck]:
+    def role_checks(self) -> Iterable[RoleCheck]:
         kafka = self.here.controller or self.here.broker
         if kafka is None or kafka.quorum is None:
             return ()

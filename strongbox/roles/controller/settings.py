@@ -34,7 +34,7 @@ _CONTROLLER_PROPERTIES = re.compile(
 )
 
 
-def select_controller_properties(config: Mapping[str, str]) -> dict[str, str]:
+def broker_properties_for_controllers(config: Mapping[str, str]) -> dict[str, str]:
     """Return the broker properties that the controllers need too."""
     return {
         key: value for key, value in sorted(config.items()) if _CONTROLLER_PROPERTIES.fullmatch(key)
@@ -82,16 +82,16 @@ class ControllerSettings(ServiceSettings):
         """The IDs of an adopted cluster's controllers, which the declared ones have replaced."""
         return self._old
 
-    def copy_with_old_ids(self, old: Collection[int]) -> Self:
+    def with_old_controller_ids(self, old: Collection[int]) -> Self:
         copy = self.model_copy()
         copy._old = old
         return copy
 
     @classmethod
     @override
-    def key(cls, field: str) -> str:
+    def full_key(cls, field: str) -> str:
         """Return a field's name in host data. Controllers share the brokers' archive settings."""
-        return f"kafka_{field}" if field in _ARCHIVE else super().key(field)
+        return f"kafka_{field}" if field in _ARCHIVE else super().full_key(field)
 
 
 def problems(hosts: Mapping[str, ControllerSettings]) -> list[str]:

@@ -102,7 +102,7 @@ class AgeSettings(CustodyBackendSettings):
             )
         return self
 
-    def custody(self) -> Custody:
+    def create_key_wrapper(self) -> Custody:
         return AgeCustody(self.recipients, SecretSource(self.identity_file, self.identity_command))
 
 
@@ -124,7 +124,7 @@ class AgeCustody(Custody):
         return f"AgeCustody({self.describe()})"
 
     @property
-    def key_id(self) -> str:
+    def recipients_digest(self) -> str:
         """A digest that identifies the set of recipients, regardless of their order."""
         digest = hashlib.sha256("\n".join(self._recipients).encode()).hexdigest()
         return f"sha256:{digest[:32]}"
@@ -147,7 +147,7 @@ class AgeCustody(Custody):
                     "`# public key:` line of its identity file"
                 ) from None
         ciphertext = pyrage.encrypt(json.dumps(content).encode(), recipients)
-        return WrappedKey(SCHEME, self.key_id, base64.b64encode(ciphertext).decode())
+        return WrappedKey(SCHEME, self.recipients_digest, base64.b64encode(ciphertext).decode())
 
     def unwrap(self, wrapped: WrappedKey, context: KeyContext) -> bytes:
         checks.check_wrapping_scheme(wrapped, SCHEME, context)
@@ -160,10 +160,10 @@ class AgeCustody(Custody):
             if str(error) == "No matching keys found":
                 raise self._wrong_identity_error(identities, wrapped, context) from None
             raise checks.damaged_key_error(context) from None
-        return _parse_payload(content, context)
+        return _extract_key_from_payload(content, context)
 
     def is_current(self, wrapped: WrappedKey) -> bool:
-        return (wrapped.scheme, wrapped.key_id) == (SCHEME, self.key_id)
+        return (wrapped.scheme, wrapped.key_id) == (SCHEME, self.recipients_digest)
 
     def describe(self) -> str:
         if not self._recipients:
@@ -213,7 +213,7 @@ class AgeCustody(Custody):
         return checks.damaged_key_error(context)
 
 
-def _parse_payload(content: bytes, context: KeyContext) -> bytes:
+def _extract_key_from_payload(content: bytes, context: KeyContext) -> bytes:
     """Return the key in a decrypted age payload, after checking that it has the expected
     context.
     """

@@ -15,7 +15,7 @@ from pyrage import IdentityError, x25519
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.secret_source import SecretSource
 from strongbox.operator_io.text import strip_invisible
-from strongbox.roles.custody.backend import read_custody_secret
+from strongbox.roles.custody.backend import read_secret_from_file_or_command
 from strongbox.roles.custody.protocol import CustodyError
 
 CREATE_IDENTITY_COMMAND = "strongbox custody init --identity FILE"
@@ -51,7 +51,9 @@ def load_age_identities(source: SecretSource) -> AgeIdentities:
             "no age identity to unwrap keys with: set custody_identity_file or "
             "custody_identity_command"
         )
-    text = read_custody_secret("age identity", source.file, source.command, errors="replace")
+    text = read_secret_from_file_or_command(
+        "age identity", source.file, source.command, errors="replace"
+    )
     lines = [strip_invisible(line) for line in text.splitlines()]
     key_lines = [line for line in lines if line and not line.startswith("#")]
     if not key_lines:

@@ -19,7 +19,7 @@ from strongbox.roles.custody.aws_regions import regional_kms_endpoint
 from strongbox.roles.custody.backend import (
     BootUnwrapConfig,
     CustodyBackendSettings,
-    list_boot_modules,
+    list_boot_unwrap_modules,
 )
 from strongbox.roles.custody.kms import EXPIRED as EXPIRED  # re-exported
 from strongbox.roles.custody.kms import SCHEME, KmsCustodyBase, translate_kms_error
@@ -66,28 +66,34 @@ class AwsKmsSettings(CustodyBackendSettings):
 
     @model_validator(mode="after")
     def _validate_kms_settings(self) -> Self:
-        self.check_format("kms_key", ARN, "a key's ARN, arn:aws:kms:REGION:ACCOUNT:key/ID")
-        self.check_format("kms_old_keys", ARN, "keys' ARNs, arn:aws:kms:REGION:ACCOUNT:key/ID")
-        self.check_format("kms_endpoint", _ENDPOINT, "an https URL without path or credentials")
+        self.check_setting_matches_pattern(
+            "kms_key", ARN, "a key's ARN, arn:aws:kms:REGION:ACCOUNT:key/ID"
+        )
+        self.check_setting_matches_pattern(
+            "kms_old_keys", ARN, "keys' ARNs, arn:aws:kms:REGION:ACCOUNT:key/ID"
+        )
+        self.check_setting_matches_pattern(
+            "kms_endpoint", _ENDPOINT, "an https URL without path or credentials"
+        )
         return self
 
-    def custody(self) -> Custody:
+    def create_key_wrapper(self) -> Custody:
         return AwsKmsCustody(self.kms_key, self.kms_endpoint, self.kms_old_keys)
 
-    def at_boot(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
+    def boot_unwrap_config(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         keys = [self.kms_key, *self.kms_old_keys]
         return BootUnwrapConfig(
             scheme=SCHEME,
-            modules=list_boot_modules("kms_host", "kms", "https"),
+            modules=list_boot_unwrap_modules("kms_host", "kms", "https"),
             settings={
                 "kms_keys": keys,
-                "kms_endpoints": {key: self._host_endpoints(key, imds) for key in keys},
+                "kms_endpoints": {key: self._kms_endpoints_for_host(key, imds) for key in keys},
                 "imds_endpoint": imds.rstrip("/"),
             },
             by_identity=False,
         )
 
-    def _host_endpoints(self, key: str, imds: str) -> list[str]:
+    def _kms_endpoints_for_host(self, key: str, imds: str) -> list[str]:
         """Return the KMS endpoint URLs that a host tries for a key, in order."""
         region = region_from_arn(key)
         if self.kms_endpoint and region == region_from_arn(self.kms_key):
@@ -112,19 +118,19 @@ class AwsKmsCustody(KmsCustodyBase):
     def __repr__(self) -> str:
         return f"AwsKmsCustody({self._key})"
 
-    def _send(
+    def _send_kms_request(
         self, action: str, key: str, context: KeyContext, request: Mapping[str, Any]
     ) -> Mapping[str, Any]:
         with mute_aws_logging():
             try:
-                call = getattr(self._client(region_from_arn(key)), action.lower())
+                call = getattr(self._kms_client_for_region(region_from_arn(key)), action.lower())
                 response: Mapping[str, Any] = call(**request)
                 return response
             # botocore passes on any error from a credentials file or helper program.
             except Exception as error:
                 raise translate_boto_error(error, f"kms:{action}", key, context) from None
 
-    def _client(self, region: str) -> KMSClient:
+    def _kms_client_for_region(self, region: str) -> KMSClient:
         """Return the boto3 KMS client for a region. The custom endpoint applies only to the key's
         region.
         """

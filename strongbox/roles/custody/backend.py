@@ -31,9 +31,10 @@ class BootUnwrapConfig:
     """The modules, settings and packages that a host needs to unwrap its own keys at boot.
 
     :param scheme: the scheme of the keys that the host unwraps.
-    :param modules: see `list_boot_modules`. The first defines ``at_boot(settings, identity)``,
-        which creates the custody for one attempt. *identity* is the path of the host's credential
-        for the key service, and the custody's ``try_out(context)`` tests that credential.
+    :param modules: see `list_boot_unwrap_modules`. The first defines ``at_boot(settings,
+        identity)``, which creates the custody for one attempt. *identity* is the path of the host's
+        credential for the key service, and the custody's ``try_out(context)`` tests that
+        credential.
     :param settings: the JSON-serializable argument for that function.
     :param packages: the packages needed besides Python's standard library.
     :param by_identity: False if the key service authenticates the host without a credential file.
@@ -54,13 +55,13 @@ class BootUnwrapConfig:
         importlib.import_module(self.modules[0]).at_boot(self.settings, identity)
 
 
-def list_boot_modules(*own: str) -> tuple[str, ...]:
+def list_boot_unwrap_modules(*own: str) -> tuple[str, ...]:
     """Return the full names of the given custody modules and of those that every host needs."""
     names = (*own, "checks", "protocol")
     return (*(f"strongbox.roles.custody.{name}" for name in names), "strongbox.operator_io.text")
 
 
-def read_pem_setting(file: str, setting: str, wanted: str = _CA_FILE_CONTENTS) -> str:
+def read_pem_certificates_file(file: str, setting: str, wanted: str = _CA_FILE_CONTENTS) -> str:
     """Return the certificates in a configured file as PEM text, or "" if *file* is empty.
 
     :param setting: the name of the setting that supplies *file*, for error messages.
@@ -86,7 +87,7 @@ def read_pem_setting(file: str, setting: str, wanted: str = _CA_FILE_CONTENTS) -
     )
 
 
-def read_custody_secret(
+def read_secret_from_file_or_command(
     what: str, file: str, command: tuple[str, ...] = (), errors: str = "strict", word: bool = False
 ) -> str:
     """Return a secret from the operator's private file or a command, using
@@ -120,7 +121,7 @@ class CustodyBackendSettings(RoleSettings):
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
-        checks.KINDS[cls.SCHEME] = cls.KIND, cls.key(cls.KEEP[0])
+        checks.KINDS[cls.SCHEME] = cls.KIND, cls.full_key(cls.KEEP[0])
 
     kind: str = Field(
         default="local",
@@ -142,35 +143,35 @@ class CustodyBackendSettings(RoleSettings):
         "key holder. deploys/verify.py reports a holder who is overdue. 0 turns the check off.",
     )
 
-    def check_format(self, field: str, form: re.Pattern[str], wanted: str) -> None:
+    def check_setting_matches_pattern(self, field: str, form: re.Pattern[str], wanted: str) -> None:
         """Raise ValueError if a setting, or any entry of a list setting, does not match a
         pattern.
         """
         value = getattr(self, field)
         if value and not all(map(form.fullmatch, (value,) if isinstance(value, str) else value)):
-            raise ValueError(f"{self.key(field)}: must be {wanted}")
+            raise ValueError(f"{self.full_key(field)}: must be {wanted}")
 
     def read_certificate_setting(self, field: str, wanted: str = _CA_FILE_CONTENTS) -> str:
         """Return the certificates in the file that a setting names as PEM text, or "" if it is
         unset.
         """
-        return read_pem_setting(getattr(self, field), self.key(field), wanted)
+        return read_pem_certificates_file(getattr(self, field), self.full_key(field), wanted)
 
-    def custody(self) -> Custody:
+    def create_key_wrapper(self) -> Custody:
         """Create the `Custody` for these settings.
 
         No age identity is read and no key service is contacted until a key is needed.
         """
         raise NotImplementedError
 
-    def permissions(self, cluster: str, hosts: Sequence[str]) -> str:
+    def render_key_service_setup(self, cluster: str, hosts: Sequence[str]) -> str:
         """Return setup instructions for the key service's administrator, or "" if there are none.
 
         :param hosts: the names of the hosts that unlock their own volumes.
         """
         return ""
 
-    def at_boot(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
+    def boot_unwrap_config(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         """Return what a host needs to unwrap its keys at boot, or None if this kind cannot do that.
 
         :param imds: the URL of the EC2 instance metadata service, or empty for the default.

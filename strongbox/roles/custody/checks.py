@@ -31,7 +31,7 @@ def read_credential_file(path: str, what: str) -> str:
         raise CustodyError(f"{what} {path} {error}") from None
 
 
-def make_key_service_tls(ca: str, setting: str) -> ssl.SSLContext:
+def make_key_service_tls_context(ca: str, setting: str) -> ssl.SSLContext:
     """Return a TLS client context that verifies a key service the same way on every Python version.
 
     By default Python 3.13 rejects CA certificates without key usage, which ``openssl req -x509``

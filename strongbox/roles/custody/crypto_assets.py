@@ -12,8 +12,8 @@ from strongbox.roles.custody import age_identity
 from strongbox.roles.custody.inventory_entries import (
     InventoryKeyUse,
     make_age_key_entry,
+    make_key_service_key_entry,
     make_kms_key_entry,
-    make_service_key_entry,
     make_vault_key_entry,
 )
 from strongbox.roles.custody.settings import CUSTODIANS, CustodySettings
@@ -35,7 +35,7 @@ def list_wrapping_keys(settings: CustodySettings, ask: bool) -> tuple[KeyAsset, 
         "wrapping key", "wraps machine keys and key backups", KeyKind.WRAPPING, ask
     )
     return (
-        *_KEY_LISTERS.get(settings.kind, _list_generic_keys)(settings, use),
+        *_KEY_LISTERS.get(settings.kind, _list_unknown_backend_keys)(settings, use),
         *_list_previous_keys(settings),
     )
 
@@ -65,15 +65,15 @@ def _list_kmip_keys(settings: CustodySettings, use: InventoryKeyUse) -> Iterator
     from strongbox.roles.custody.kmip.custody import KmipCustody
 
     def fetch_key_date(key: KeyAsset) -> KeyAsset:
-        custody = CUSTODIANS[settings.kind].custody(settings)
+        custody = CUSTODIANS[settings.kind].create_key_wrapper(settings)
         assert isinstance(custody, KmipCustody)
-        return replace(key, created=custody.fetch_key_date())
+        return replace(key, created=custody.fetch_key_creation_date())
 
     rotation = (
         "create a key on the KMIP server, set custody_kmip_key to it, add the old one to "
         f"custody_kmip_old_keys, then {_REWRAP}"
     )
-    yield make_service_key_entry(
+    yield make_key_service_key_entry(
         use, settings.kmip_key, _describe_kmip_servers(settings), rotation, fetch_key_date
     )
 
@@ -82,9 +82,13 @@ def _describe_kmip_servers(settings: CustodySettings) -> str:
     return f"KMIP server {', '.join(settings.kmip_servers)}"
 
 
-def _list_generic_keys(settings: CustodySettings, use: InventoryKeyUse) -> Iterator[KeyAsset]:
+def _list_unknown_backend_keys(
+    settings: CustodySettings, use: InventoryKeyUse
+) -> Iterator[KeyAsset]:
     """Yield an undated inventory entry for a kind of custody that this module does not know."""
-    key = make_service_key_entry(use, settings.kind, settings.custody().describe(), "")
+    key = make_key_service_key_entry(
+        use, settings.kind, settings.create_key_wrapper().describe(), ""
+    )
     yield replace(key, date_error=f"custody_kind = {settings.kind!r} does not report dates")
 
 
@@ -95,7 +99,7 @@ def _list_previous_keys(settings: CustodySettings) -> Iterator[KeyAsset]:
     for key in settings.vault_old_keys:
         yield make_vault_key_entry(_FORMER, key, settings.vault_address, settings.vault_client)
     for key in settings.kmip_old_keys:
-        yield make_service_key_entry(_FORMER, key, _describe_kmip_servers(settings), "")
+        yield make_key_service_key_entry(_FORMER, key, _describe_kmip_servers(settings), "")
     if settings.kind != "local" and (settings.identity_file or settings.identity_command):
         yield from _list_age_keys(settings, _FORMER)
 

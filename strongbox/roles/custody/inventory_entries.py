@@ -59,7 +59,7 @@ def make_age_key_entry(
     )
 
 
-def make_service_key_entry(
+def make_key_service_key_entry(
     use: InventoryKeyUse,
     key: str,
     service: str,
@@ -97,7 +97,8 @@ def make_kms_key_entry(use: InventoryKeyUse, arn: str, endpoint: str = "") -> Ke
 
     rotation = f"aws kms rotate-key-on-demand {format_kms_cli_options(arn)}"
     return replace(
-        make_service_key_entry(use, arn, "AWS KMS", rotation, fetch_key_date), algorithm=AES_256_GCM
+        make_key_service_key_entry(use, arn, "AWS KMS", rotation, fetch_key_date),
+        algorithm=AES_256_GCM,
     )
 
 
@@ -168,7 +169,7 @@ def make_vault_key_entry(
         )
 
     rotation = f"vault write -address={address} -f {path}/rotate"
-    return make_service_key_entry(use, key, f"Vault at {address}", rotation, fetch_key_details)
+    return make_key_service_key_entry(use, key, f"Vault at {address}", rotation, fetch_key_details)
 
 
 #: A cached `make_kms_key_entry`, so that a key that all hosts use is queried once per run.

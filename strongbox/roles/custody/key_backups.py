@@ -38,7 +38,8 @@ _SAFE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 
 #: Aliases of `KeyBackupMetadata` that inventories and deploys of an earlier release use.
 Recovery = Header = KeyBackupMetadata
-#: A callback that receives a new backup and its `KeyBackupStore.digest` before the file is written.
+#: A callback that receives a new backup and its `KeyBackupStore.backup_sha256` before the file is
+#: written.
 Announce = Callable[[KeyBackupMetadata, str], None]
 
 
@@ -103,19 +104,19 @@ class KeyBackupStore:
     def decrypt_header(self, context: KeyContext, path: Path) -> bytes:
         """Return the decrypted LUKS header of a backup, for ``cryptsetup luksHeaderRestore``."""
         head, body = key_backup_file.read_key_backup(path)
-        _check_context_matches(head, replace(context, purpose=HEADER))
+        _check_backup_belongs_to_volume(head, replace(context, purpose=HEADER))
         return key_backup_file.decrypt_header_backup(
             head, body, self._custody.unwrap(head.wrapped, head.context)
         )
 
-    def digest(self, head: KeyBackupMetadata) -> str:
+    def backup_sha256(self, head: KeyBackupMetadata) -> str:
         """Return the SHA-256 of a key backup, regardless of the line ending of its first line."""
         stored, body = key_backup_file.read_key_backup(head.path)
         return hashlib.sha256(stored.to_json_line() + body).hexdigest()
 
-    def mark_unused(self, head: KeyBackupMetadata) -> Path:
+    def hide_unused_backup(self, head: KeyBackupMetadata) -> Path:
         """Rename a key backup to a hidden name that no command reads, and return the new path."""
-        path = head.path.with_name(f".unused-{self.digest(head)[:8]}-{head.path.name}")
+        path = head.path.with_name(f".unused-{self.backup_sha256(head)[:8]}-{head.path.name}")
         with translate_backup_os_errors(head.path):
             head.path.rename(path)
             atomic_write.sync_folder(path.parent)
@@ -151,7 +152,7 @@ class KeyBackupStore:
             with suppress(OSError):
                 folder.rmdir()
 
-    def list_volume_contexts(self, cluster: str) -> list[KeyContext]:
+    def list_backed_up_volumes(self, cluster: str) -> list[KeyContext]:
         """Return a `KeyContext`, with an empty purpose, for each volume of the cluster with a
         backup.
         """
@@ -241,7 +242,7 @@ class KeyBackupStore:
                 raise key_backup_file.damaged_backup_error(path)
             if match[1] == context.purpose:
                 head = key_backup_file.read_backup_metadata(path)
-                _check_context_matches(head, context)
+                _check_backup_belongs_to_volume(head, context)
                 backups.append(head)
         return sorted(backups, key=lambda head: head.epoch, reverse=True)
 
@@ -296,7 +297,7 @@ def _delete_partial_files(folder: Path) -> None:
             path.unlink(missing_ok=True)
 
 
-def _check_context_matches(head: KeyBackupMetadata, context: KeyContext) -> None:
+def _check_backup_belongs_to_volume(head: KeyBackupMetadata, context: KeyContext) -> None:
     if head.context != context:
         raise KeyBackupError(
             f"key backup {head.path} belongs to the {head.context}, not to the {context}: move it "

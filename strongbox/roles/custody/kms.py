@@ -145,7 +145,7 @@ class KmsCustodyBase(Custody):
         """
         # Without KeyId, KMS would use any key that the ciphertext names, even another account's.
         request = {"KeyId": key, "EncryptionContext": context.as_dict(), **given}
-        response = self._send(action, key, context, request)
+        response = self._send_kms_request(action, key, context, request)
         if response.get("KeyId") != key:
             raise CustodyError(
                 f"kms:{action} with KMS key {key} for the {context} was answered with another "
@@ -153,7 +153,7 @@ class KmsCustodyBase(Custody):
             )
         return bytes(response[wanted])
 
-    def _send(
+    def _send_kms_request(
         self, action: str, key: str, context: KeyContext, request: Mapping[str, Any]
     ) -> Mapping[str, Any]:
         """Send one request to KMS and return its response.

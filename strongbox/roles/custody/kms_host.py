@@ -122,7 +122,7 @@ class HostKmsCustody(KmsCustodyBase):
         super().__init__(keys)
         self._endpoints, self._imds = endpoints, imds
 
-    def _send(
+    def _send_kms_request(
         self, action: str, key: str, context: KeyContext, request: Mapping[str, Any]
     ) -> Mapping[str, Any]:
         body = json.dumps(request, default=lambda data: base64.b64encode(data).decode()).encode()
@@ -145,7 +145,7 @@ class HostKmsCustody(KmsCustodyBase):
     def _post_signed_request(self, action: str, key: str, body: bytes) -> tuple[int, bytes]:
         credentials, tls = (
             fetch_instance_credentials(self._imds),
-            checks.make_key_service_tls("", "the system"),
+            checks.make_key_service_tls_context("", "the system"),
         )
         headers = {
             "content-type": "application/x-amz-json-1.1", "x-amz-target": f"TrentService.{action}"
@@ -164,7 +164,7 @@ class HostKmsCustody(KmsCustodyBase):
         raise last_error
 
 
-def _legacy_endpoint(settings: Mapping[str, Any], key: str) -> str:
+def _endpoint_from_legacy_settings(settings: Mapping[str, Any], key: str) -> str:
     """Return the KMS endpoint for a key, from settings that an earlier release wrote.
 
     Those settings have an endpoint only for the first key's region, or none.
@@ -182,7 +182,7 @@ def at_boot(settings: Mapping[str, Any], _identity: str) -> HostKmsCustody:
     """
     keys = settings["kms_keys"]
     endpoints = settings.get("kms_endpoints") or {
-        key: [_legacy_endpoint(settings, key)] for key in keys
+        key: [_endpoint_from_legacy_settings(settings, key)] for key in keys
     }
     for url in (url for urls in endpoints.values() for url in urls):
         parts = urlsplit(url)

@@ -69,7 +69,7 @@ def check_role_arn(role: str) -> None:
         )
 
 
-def fill_role_account(key_arn: str, role: str) -> str:
+def fill_account_in_role_arn(key_arn: str, role: str) -> str:
     """Return a role ARN with its ACCOUNT placeholder and its partition taken from a KMS
     key's ARN.
     """
@@ -115,11 +115,14 @@ def build_wrapping_key_policy(key_arn: str, cluster: str, principals: KmsKeyPrin
         build_key_policy_statement("Administration", principals.admin, ADMINISTRATION),
         build_key_policy_statement("ControllerLooks", principals.controller, _READ_ACTIONS),
         build_key_policy_statement(
-            "ControllerUses", principals.controller, CONTROLLER, _context_condition(cluster=cluster)
+            "ControllerUses",
+            principals.controller,
+            CONTROLLER,
+            _encryption_context_condition(cluster=cluster),
         ),
         *(
             build_key_policy_statement(
-                f"HostUnlocks{number}", role, HOST, _host_key_condition(cluster, host)
+                f"HostUnlocks{number}", role, HOST, _host_volume_keys_condition(cluster, host)
             )
             for number, (host, role) in enumerate(sorted(principals.hosts.items()), 1)
         ),
@@ -153,14 +156,14 @@ def build_operator_kms_policy(key_arn: str, cluster: str) -> Policy:
     """
     return _build_role_policy(
         _build_allow_statement(_READ_ACTIONS, key_arn),
-        _build_allow_statement(CONTROLLER, key_arn, _context_condition(cluster=cluster)),
+        _build_allow_statement(CONTROLLER, key_arn, _encryption_context_condition(cluster=cluster)),
     )
 
 
 def build_host_kms_policy(key_arn: str, cluster: str, host: str) -> Policy:
     """Return the IAM policy that lets one host's instance role unwrap its own machine keys."""
     return _build_role_policy(
-        _build_allow_statement(HOST, key_arn, _host_key_condition(cluster, host))
+        _build_allow_statement(HOST, key_arn, _host_volume_keys_condition(cluster, host))
     )
 
 
@@ -187,11 +190,11 @@ def _build_allow_statement(
     return statement | ({"Condition": condition} if condition else {})
 
 
-def _host_key_condition(cluster: str, host: str) -> Policy:
+def _host_volume_keys_condition(cluster: str, host: str) -> Policy:
     """Return a policy condition that matches only one host's machine keys."""
-    return _context_condition(cluster=cluster, host=host, purpose="volume")
+    return _encryption_context_condition(cluster=cluster, host=host, purpose="volume")
 
 
-def _context_condition(**context: str) -> Policy:
+def _encryption_context_condition(**context: str) -> Policy:
     """Return a policy condition that matches keys wrapped with the given `KeyContext` fields."""
     return {"StringEquals": {f"{CONTEXT}:{field}": value for field, value in context.items()}}

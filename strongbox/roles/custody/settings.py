@@ -38,17 +38,21 @@ class CustodySettings(VaultSettings, KmipSettings, AwsKmsSettings, AgeSettings):
             raise ValueError(missing)
         return self
 
-    def custody(self) -> Custody:
-        combined = CUSTODIANS[self.kind].custody(self)
+    def create_key_wrapper(self) -> Custody:
+        combined = CUSTODIANS[self.kind].create_key_wrapper(self)
         for kind, custodian in CUSTODIANS.items():
             if kind != self.kind and any(getattr(self, field) for field in custodian.KEEP):
-                combined = MigratingCustody(combined, custodian.custody(self), custodian.SCHEME)
+                combined = MigratingCustody(
+                    combined, custodian.create_key_wrapper(self), custodian.SCHEME
+                )
         return combined
 
     def describe_missing_setting(self) -> str:
         """Return an error message for the first unset setting that wrapping requires, or ""."""
         needs = CUSTODIANS[self.kind].NEEDS.items()
-        missing = (f"{self.key(name)}: {why}" for name, why in needs if not getattr(self, name))
+        missing = (
+            f"{self.full_key(name)}: {why}" for name, why in needs if not getattr(self, name)
+        )
         return next(missing, "")
 
     @property
@@ -63,11 +67,13 @@ class CustodySettings(VaultSettings, KmipSettings, AwsKmsSettings, AgeSettings):
         ca = self.read_certificate_setting("vault_ca_file")
         return VaultClient(self.vault_address.rstrip("/"), self._read_credentials, ca)
 
-    def permissions(self, cluster: str, hosts: Sequence[str]) -> str:
-        return CUSTODIANS[self.kind].permissions(self, cluster, hosts)
+    def render_key_service_setup(self, cluster: str, hosts: Sequence[str]) -> str:
+        return CUSTODIANS[self.kind].render_key_service_setup(self, cluster, hosts)
 
-    def at_boot(self, cluster: str, host: str, imds: str = "") -> BootUnwrapConfig | None:
-        return CUSTODIANS[self.kind].at_boot(self, cluster, host, imds)
+    def boot_unwrap_config(
+        self, cluster: str, host: str, imds: str = ""
+    ) -> BootUnwrapConfig | None:
+        return CUSTODIANS[self.kind].boot_unwrap_config(self, cluster, host, imds)
 
 
 CUSTODIANS: dict[str, type[CustodyBackendSettings]] = {
@@ -75,4 +81,4 @@ CUSTODIANS: dict[str, type[CustodyBackendSettings]] = {
     for kind in reversed(CustodySettings.__bases__)
     if issubclass(kind, CustodyBackendSettings)
 }
-custody = CustodySettings.custody  # re-exported for deploys
+custody = CustodySettings.create_key_wrapper  # re-exported for deploys

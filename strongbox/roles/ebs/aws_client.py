@@ -465,7 +465,7 @@ class EbsAwsClient:
         )
         return str(response["SnapshotId"])
 
-    def set_stage_tag(self, volume: str, stage: ReencryptionStage) -> None:
+    def set_reencryption_stage_tag(self, volume: str, stage: ReencryptionStage) -> None:
         self.send_request(
             "ec2", "create_tags", Resources=[volume], Tags=[{"Key": STATE, "Value": stage.value}]
         )

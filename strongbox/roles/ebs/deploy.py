@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import barrier, is_in_limit, once_per_run
+from strongbox.engine.operations import barrier, is_host_in_limit, once_per_run
 from strongbox.roles.ebs import reconcile
 from strongbox.roles.ebs.operations import (
     BrokerControl,
@@ -15,22 +15,22 @@ from strongbox.roles.ebs.operations import (
     delete_replaced_volume,
     ensure_ebs_kms_key,
     ensure_volumes_attached,
+    fetch_reencryption_state,
     get_ebs_key_arn,
     get_shared_aws_client,
-    observe_reencryption,
-    query_or_abort,
     record_verified_volumes,
     reencrypt_volume,
+    run_query_or_abort_deploy,
 )
 from strongbox.roles.ebs.plan import (
     EbsRefusedError,
-    declared_device_problem,
+    explain_device_mismatch,
     find_usable_volume,
-    plan_all_or_refuse,
+    plan_each_collecting_errors,
 )
 from strongbox.roles.ebs.reencryption_plan import ReencryptionStep, next_reencryption_step
 from strongbox.services.lifecycle import loop_with_barriers
-from strongbox.services.restart_order import TurnCandidate, predict_turns
+from strongbox.services.restart_order import TurnCandidate, predict_restart_sequence
 
 
 def provision_ebs_volumes(hosts: Hosts) -> None:
@@ -39,8 +39,11 @@ def provision_ebs_volumes(hosts: Hosts) -> None:
     An unusable key or volume is refused before anything is changed.
     """
     _require_ebs_hosts(hosts)
-    once_per_run("EBS refusals", lambda: query_or_abort(lambda: _check_key_and_volumes(hosts)))
-    _ensure_key_then_wait(hosts)
+    once_per_run(
+        "EBS refusals",
+        lambda: run_query_or_abort_deploy(lambda: _refuse_unusable_key_or_volumes(hosts)),
+    )
+    _ensure_kms_key_with_barrier(hosts)
     if host.name in hosts:
         ensure_volumes_attached(name="EBS: volumes", hosts=hosts)
         record_verified_volumes(name="EBS: record verified volumes", hosts=hosts)
@@ -68,9 +71,11 @@ def reencrypt_ebs_volumes(
         return
     turns = once_per_run(
         "EBS order",
-        lambda: query_or_abort(lambda: _plan_reencryption_order(hosts, services, leader)),
+        lambda: run_query_or_abort_deploy(
+            lambda: _plan_reencryption_order(hosts, services, leader)
+        ),
     )
-    _ensure_key_then_wait(hosts)
+    _ensure_kms_key_with_barrier(hosts)
     for name, volume in loop_with_barriers(turns, lambda turn: f"{turn[0]} is in sync ({turn[1]})"):
         if host.name == name:
             reencrypt_volume(
@@ -88,7 +93,7 @@ def _require_ebs_hosts(hosts: Hosts) -> None:
         )
 
 
-def _ensure_key_then_wait(hosts: Hosts) -> None:
+def _ensure_kms_key_with_barrier(hosts: Hosts) -> None:
     """Reconcile the KMS key on the first host, while all other hosts wait."""
     if host.name == _first_host_in_run(hosts):
         ensure_ebs_kms_key(name="EBS: KMS key", hosts=hosts)
@@ -96,7 +101,7 @@ def _ensure_key_then_wait(hosts: Hosts) -> None:
 
 
 def _first_host_in_run(hosts: Hosts) -> str:
-    return next((name for name in sorted(hosts) if is_in_limit(name)), "")
+    return next((name for name in sorted(hosts) if is_host_in_limit(name)), "")
 
 
 def _volumes_in_run(hosts: Hosts) -> list[tuple[str, str]]:
@@ -104,12 +109,12 @@ def _volumes_in_run(hosts: Hosts) -> list[tuple[str, str]]:
     return [
         (name, volume)
         for name, node in sorted(hosts.items())
-        if is_in_limit(name)
+        if is_host_in_limit(name)
         for volume in node.settings.volumes
     ]
 
 
-def _check_key_and_volumes(hosts: Hosts) -> None:
+def _refuse_unusable_key_or_volumes(hosts: Hosts) -> None:
     """Raise `EbsRefusedError` if the existing KMS key or any existing volume must not be used."""
     aws, any_node = get_shared_aws_client(hosts), next(iter(hosts.values()))
     key = reconcile.inspect_kms_key(aws, any_node).arn
@@ -120,10 +125,10 @@ def _check_key_and_volumes(hosts: Hosts) -> None:
         node, volume = hosts[at[0]], at[1]
         place, mount = node.volume_ref(volume), node.mounts.get(volume)
         disk = find_usable_volume(place, node.settings, key, instances, volumes)
-        if disk and mount and (problem := declared_device_problem(place, disk.id, mount.device)):
+        if disk and mount and (problem := explain_device_mismatch(place, disk.id, mount.device)):
             raise EbsRefusedError(problem)
 
-    plan_all_or_refuse(_volumes_in_run(hosts), check)
+    plan_each_collecting_errors(_volumes_in_run(hosts), check)
 
 
 def _plan_reencryption_order(
@@ -135,7 +140,7 @@ def _plan_reencryption_order(
 
     def first_step(at: tuple[str, str]) -> ReencryptionStep | None:
         name, volume = at
-        reencryption = observe_reencryption(aws, name, hosts[name], volume, key, lambda: False)
+        reencryption = fetch_reencryption_state(aws, name, hosts[name], volume, key, lambda: False)
         step = next_reencryption_step(reencryption) if reencryption else None
         if step is not None and name not in services:
             raise EbsRefusedError(
@@ -149,11 +154,11 @@ def _plan_reencryption_order(
 
     steps = {
         at: step
-        for at, step in plan_all_or_refuse(_volumes_in_run(hosts), first_step).items()
+        for at, step in plan_each_collecting_errors(_volumes_in_run(hosts), first_step).items()
         if step
     }
     leader_host = leader() if len(steps) > 1 else None
-    turns = predict_turns(
+    turns = predict_restart_sequence(
         TurnCandidate(
             at,
             begun=step not in (ReencryptionStep.UNMOUNT, ReencryptionStep.STOP),

@@ -41,7 +41,9 @@ class EbsHost:
         return VolumeRef(self.cluster, self.hostname, volume)
 
 
-def render_verified_file(verified: Mapping[str, str]) -> list[ManagedDirectory | ManagedFile]:
+def render_verified_volumes_file(
+    verified: Mapping[str, str],
+) -> list[ManagedDirectory | ManagedFile]:
     """Return the file, and its directory, that tells the start guard which volumes are encrypted.
 
     :param verified: volume ID -> ARN of the KMS key under which AWS just reported it.

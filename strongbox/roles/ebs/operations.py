@@ -15,11 +15,11 @@ from pyinfra.api.operation import operation
 from strongbox.compat.arguments import accepts_former_args
 from strongbox.engine.operations import (
     Commands,
-    ensure_paths,
+    ensure_files_and_folders,
     host_error,
-    is_reporting_changes,
     once_per_run,
     require_fact,
+    should_print_changes,
 )
 from strongbox.engine.session import get_run_options
 from strongbox.operator_io.errors import OperatorError
@@ -32,7 +32,7 @@ from strongbox.roles.ebs.facts import (
     ObservedHostDisks,
     ebs_script_command,
 )
-from strongbox.roles.ebs.host_config import EbsHost, render_verified_file
+from strongbox.roles.ebs.host_config import EbsHost, render_verified_volumes_file
 from strongbox.roles.ebs.model import Ec2Instance, nvme_serial
 from strongbox.roles.ebs.plan import EbsRefusedError, find_nvme_device
 from strongbox.roles.ebs.reencryption_plan import (
@@ -52,7 +52,7 @@ _APPEAR_S = 60
 
 
 @accepts_former_args("question", "more")
-def query_or_abort(question: Callable[[], T]) -> T:
+def run_query_or_abort_deploy(question: Callable[[], T]) -> T:
     """Return the result of a read-only query; if it fails, stop the run before any change."""
     try:
         return question()
@@ -102,7 +102,7 @@ def ensure_ebs_kms_key(hosts: Hosts) -> Commands:
     if not plan.steps:
         host.noop(f"{plan.arn} is as declared")
         return
-    if is_reporting_changes():
+    if should_print_changes():
         for step in plan.steps:
             host.log(f"{plan.alias}: {step.value}")
     log = host.log
@@ -123,7 +123,7 @@ def ensure_volumes_attached(hosts: Hosts) -> Commands:
     if not missing:
         host.noop("volumes are attached")
         return
-    if is_reporting_changes():
+    if should_print_changes():
         for name, disk in missing.items():
             if disk is None:
                 host.log(f"volume {name!r} (new): create the volume")
@@ -156,7 +156,7 @@ def record_verified_volumes(hosts: Hosts) -> Commands:
                 "if it is detached again, look for DetachVolume in CloudTrail to see who detaches "
                 "it"
             )
-        if is_reporting_changes():
+        if should_print_changes():
             host.log("record the volumes as verified, once they are attached")
         yield StringCommand("true")
         return
@@ -165,7 +165,7 @@ def record_verified_volumes(hosts: Hosts) -> Commands:
     for name, volume in volumes.items():
         find_nvme_device(node.volume_ref(name), volume, observed.disks)
     verified = dict.fromkeys(volumes.values(), key)
-    yield from ensure_paths._inner(wanted=render_verified_file(verified))
+    yield from ensure_files_and_folders._inner(wanted=render_verified_volumes_file(verified))
 
 
 # Re-encryption
@@ -187,7 +187,7 @@ class BrokerControl:
     in_sync: str
 
 
-def observe_reencryption(
+def fetch_reencryption_state(
     aws: EbsAwsClient, name: str, node: EbsHost, volume: str, key: str, in_sync: Callable[[], bool]
 ) -> ReencryptionState | None:
     """Query AWS and the host for the state of a volume's re-encryption; None if it needs none.
@@ -244,14 +244,14 @@ def reencrypt_volume(hosts: Hosts, volume: str, service: BrokerControl) -> Comma
         )
 
     def replan() -> tuple[ReencryptionState | None, list[ReencryptionStep]]:
-        now = observe_reencryption(aws, host.name, node, volume, key, in_sync)
+        now = fetch_reencryption_state(aws, host.name, node, volume, key, in_sync)
         return now, list(plan_reencryption_steps(now)) if now else []
 
     now, steps = replan()
     if not steps:
         host.noop(f"volume {volume!r} is encrypted under the key")
         return
-    if is_reporting_changes():
+    if should_print_changes():
         for planned in steps:
             host.log(f"volume {volume!r}: {planned.value}")
     previous_step: ReencryptionStep | None = None
@@ -267,11 +267,11 @@ def reencrypt_volume(hosts: Hosts, volume: str, service: BrokerControl) -> Comma
         previous_step = step
         if state.is_executing:
             host.log(step.value)
-        yield from _commands_for_step(aws, node, now, step, service)
+        yield from _reencryption_step_commands(aws, node, now, step, service)
         now, steps = replan()
 
 
-def _commands_for_step(
+def _reencryption_step_commands(
     aws: EbsAwsClient,
     node: EbsHost,
     now: ReencryptionState,
@@ -292,8 +292,8 @@ def _commands_for_step(
             observed = observe_host_disks(host.name, node)
             find_nvme_device(now.place, now.new.id, observed.disks)
             others = _still_verified_volumes(aws, now, observed.verified)
-            yield from ensure_paths._inner(
-                wanted=render_verified_file({**others, now.new.id: now.key})
+            yield from ensure_files_and_folders._inner(
+                wanted=render_verified_volumes_file({**others, now.new.id: now.key})
             )
         case ReencryptionStep.MOUNT if now.new:
             new = nvme_serial(now.new.id)
@@ -337,7 +337,7 @@ def delete_replaced_volume(hosts: Hosts, volume: str) -> Commands:
     instances = [node.settings.instance for node in hosts.values()]
     existing = aws.list_volumes(node.cluster), aws.list_snapshots(node.cluster)
     snapshots = plan_old_volume_deletion(volume, get_ebs_key_arn(aws, node), instances, *existing)
-    if is_reporting_changes():
+    if should_print_changes():
         host.log(f"delete {volume} and {', '.join(snapshots) or 'no snapshot'}")
     yield _as_function_command(
         lambda: reconcile.delete_volume_and_snapshots(aws, volume, snapshots)

@@ -35,7 +35,7 @@ class EbsRefusedError(OperatorError):
     """An existing key or volume must not be used or changed. One line per reason, with the fix."""
 
 
-def plan_all_or_refuse(items: Iterable[K], plan: Callable[[K], V]) -> dict[K, V]:
+def plan_each_collecting_errors(items: Iterable[K], plan: Callable[[K], V]) -> dict[K, V]:
     """Call *plan* for every item, and return the results by item.
 
     :raises EbsRefusedError: if any item is refused, with the reasons for all refused items.
@@ -109,7 +109,7 @@ def plan_kms_key(
         steps = [KmsKeyStep.CREATE, KmsKeyStep.ALIAS]
         if settings.rotation_days:
             steps.append(KmsKeyStep.ROTATION)
-    elif reason := kms_key_problem(chosen):
+    elif reason := explain_unusable_kms_key(chosen):
         raise EbsRefusedError(reason)
     elif chosen.ours:
         if aliased is None:
@@ -138,7 +138,7 @@ def plan_kms_key(
     return steps
 
 
-def kms_key_problem(key: KmsKeyState) -> str:
+def explain_unusable_kms_key(key: KmsKeyState) -> str:
     """Return why volumes cannot be encrypted under a KMS key, or "" if they can."""
     if key.manager != "CUSTOMER":
         return (
@@ -205,19 +205,21 @@ def find_usable_volume(
             f"{place}: a re-encryption is not finished ({_format_volume_ids(tagged)}): run "
             "deploys/ebs_reencrypt.py"
         )
-    disk = find_volume_in_stage(place, tagged, ReencryptionStage.CURRENT)
+    disk = find_volume_by_stage_tag(place, tagged, ReencryptionStage.CURRENT)
     if disk is None:
         raise EbsRefusedError(
             f"{place}: {_format_volume_ids(tagged)} is marked as replaced but its replacement no "
             "longer exists: set its tag strongbox:state to current to use it, or remove its "
             "strongbox tags to get a new, empty volume"
         )
-    if reason := ebs_volume_problem(place, settings.volumes[place.volume], key, instance, disk):
+    if reason := explain_unusable_ebs_volume(
+        place, settings.volumes[place.volume], key, instance, disk
+    ):
         raise EbsRefusedError(reason)
     return disk
 
 
-def find_volume_in_stage(
+def find_volume_by_stage_tag(
     place: VolumeRef, tagged: Sequence[EbsDisk], *stages: ReencryptionStage
 ) -> EbsDisk | None:
     """Return the one volume that is in any of the given stages, or None.
@@ -238,7 +240,7 @@ def _format_volume_ids(disks: Sequence[EbsDisk]) -> str:
     return ", ".join(sorted(disk.id for disk in disks))
 
 
-def ebs_volume_problem(
+def explain_unusable_ebs_volume(
     place: VolumeRef, wanted: EbsVolume, key: str | None, instance: Ec2Instance, disk: EbsDisk
 ) -> str:
     """Return why an existing EBS volume cannot be used as declared, or "" if it can."""
@@ -329,7 +331,7 @@ def find_nvme_device(place: VolumeRef, volume: str, disks: Sequence[NvmeDisk]) -
     return matches[0].name
 
 
-def declared_device_problem(place: VolumeRef, volume: str, declared: str) -> str:
+def explain_device_mismatch(place: VolumeRef, volume: str, declared: str) -> str:
     """Return an error message if volumes_layout names a device other than the tagged volume, else
     "".
     """

@@ -20,7 +20,7 @@ from strongbox.roles.ebs.plan import (
     ObservedKmsKeys,
     find_free_device_name,
     find_usable_volume,
-    plan_all_or_refuse,
+    plan_each_collecting_errors,
     plan_kms_key,
 )
 from strongbox.roles.ebs.policy import build_ebs_key_policy, policy_to_json
@@ -85,13 +85,15 @@ def reconcile_kms_key(aws: EbsAwsClient, host: EbsHost, log: Log) -> str:
             )
         taken.append(step)
         log(step.value)
-        _apply_key_step(aws, host, plan, step)
+        _apply_kms_key_step(aws, host, plan, step)
         plan = aws.poll_until(replan, lambda plan: not set(taken) & set(plan.steps))
     assert plan.arn
     return plan.arn
 
 
-def _apply_key_step(aws: EbsAwsClient, host: EbsHost, plan: KmsKeyPlan, step: KmsKeyStep) -> None:
+def _apply_kms_key_step(
+    aws: EbsAwsClient, host: EbsHost, plan: KmsKeyPlan, step: KmsKeyStep
+) -> None:
     arn = plan.arn
     match step:
         case KmsKeyStep.CREATE:
@@ -127,7 +129,7 @@ def inspect_host_volumes(
     def plan(name: str) -> EbsDisk | None:
         return find_usable_volume(host.volume_ref(name), settings, key, *existing)
 
-    return key, plan_all_or_refuse(settings.volumes, plan)
+    return key, plan_each_collecting_errors(settings.volumes, plan)
 
 
 def inspect_ebs_volume(
@@ -213,11 +215,11 @@ def apply_reencryption_step(
         case ReencryptionStep.ATTACH if new:
             _attach_when_available(aws, place, new, now.instance)
         case ReencryptionStep.RETIRE if old:
-            aws.set_stage_tag(old.id, ReencryptionStage.REPLACED)
+            aws.set_reencryption_stage_tag(old.id, ReencryptionStage.REPLACED)
         case ReencryptionStep.SWAP if new:
-            aws.set_stage_tag(new.id, ReencryptionStage.SWAPPED)
+            aws.set_reencryption_stage_tag(new.id, ReencryptionStage.SWAPPED)
         case ReencryptionStep.FINISH if new:
-            aws.set_stage_tag(new.id, ReencryptionStage.CURRENT)
+            aws.set_reencryption_stage_tag(new.id, ReencryptionStage.CURRENT)
         case _:
             raise AssertionError(
                 f"{step} is not an AWS request; this is a bug in strongbox: report it"

@@ -21,7 +21,7 @@ from strongbox.roles.ebs.model import (
     ReencryptionStage,
     VolumeRef,
 )
-from strongbox.roles.ebs.plan import EbsRefusedError, find_volume_in_stage
+from strongbox.roles.ebs.plan import EbsRefusedError, find_volume_by_stage_tag
 
 
 class ReencryptionStep(Enum):
@@ -104,8 +104,8 @@ def derive_reencryption_state(
             f"{place}: {', '.join(invalid)}: the tag strongbox:state has an unknown value: restore "
             "its former value, which CloudTrail shows"
         )
-    new = find_volume_in_stage(place, tagged, ReencryptionStage.COPY, ReencryptionStage.SWAPPED)
-    current = find_volume_in_stage(place, tagged, ReencryptionStage.CURRENT)
+    new = find_volume_by_stage_tag(place, tagged, ReencryptionStage.COPY, ReencryptionStage.SWAPPED)
+    current = find_volume_by_stage_tag(place, tagged, ReencryptionStage.CURRENT)
     if new is None:
         if current is None or current.is_encrypted_with(key):
             return None
@@ -140,7 +140,7 @@ def plan_reencryption_steps(now: ReencryptionState) -> Iterator[ReencryptionStep
 
     :raises EbsRefusedError: if the state needs an operator's attention first.
     """
-    if refused := _find_blocking_problem(now):
+    if refused := _explain_blocked_reencryption(now):
         raise EbsRefusedError(f"{now.place}: {refused}")
     old, new, running, mounted = now.old, now.new, now.host.running, now.host.mounted
     to_swap = new is None or new.stage is not ReencryptionStage.SWAPPED
@@ -153,8 +153,8 @@ def plan_reencryption_steps(now: ReencryptionState) -> Iterator[ReencryptionStep
             running, mounted = False, ""
         yield ReencryptionStep.DETACH
     if new is None:
-        if not _is_complete(now.sealed):
-            if now.sealed is None and not _is_complete(now.plain):
+        if not _is_snapshot_complete(now.sealed):
+            if now.sealed is None and not _is_snapshot_complete(now.plain):
                 yield ReencryptionStep.SNAPSHOT
             yield ReencryptionStep.SEAL
         yield ReencryptionStep.CREATE
@@ -183,11 +183,11 @@ def plan_reencryption_steps(now: ReencryptionState) -> Iterator[ReencryptionStep
     yield ReencryptionStep.FINISH
 
 
-def _is_complete(snapshot: EbsSnapshot | None) -> bool:
+def _is_snapshot_complete(snapshot: EbsSnapshot | None) -> bool:
     return snapshot is not None and snapshot.state == "completed"
 
 
-def _find_blocking_problem(now: ReencryptionState) -> str:
+def _explain_blocked_reencryption(now: ReencryptionState) -> str:
     """Return why the re-encryption cannot safely continue, or "" if it can."""
     old, new = now.old, now.new
     if new is not None:

@@ -54,7 +54,7 @@ class EbsVolume(Settings):
     )
 
     @model_validator(mode="after")
-    def _validate_consistency(self) -> EbsVolume:
+    def _validate_size_and_iops_limits(self) -> EbsVolume:
         """Check size, IOPS and throughput against AWS's limits for the volume type."""
         smallest, fewest, most, per_gib = _LIMITS[self.type]
         if self.size_gib < smallest:

@@ -37,7 +37,7 @@ _AUTHORIZER_LOGGER = "kafka.authorizer.logger"  # logs denied requests at INFO
 _LEVELS = ("OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE", "ALL")
 
 
-def build_broker_query(declared: ExpectedHost) -> dict[str, Any] | None:
+def build_config_and_acl_requests(declared: ExpectedHost) -> dict[str, Any] | None:
     """Return the requests that `host/collect_state.py` sends to the host's broker; None without
     a broker.
     """
@@ -75,7 +75,7 @@ def build_znode_acl_query(declared: ExpectedHost) -> dict[str, Any] | None:
     }
 
 
-def _require_response(seen: ObservedHost, who: str, server: tuple[str, int]) -> Any:
+def _get_service_response_or_raise(seen: ObservedHost, who: str, server: tuple[str, int]) -> Any:
     """Return the response of the service `who`, or raise `InspectionError` if it did not answer."""
     reply = seen[who]
     if "error" in reply:
@@ -89,18 +89,18 @@ def _require_response(seen: ObservedHost, who: str, server: tuple[str, int]) -> 
 def _parse_broker_response(
     declared: ExpectedHost, seen: ObservedHost, question: int, read: Callable[[bytes], T]
 ) -> T:
-    """Decode, with `read`, the broker's response to the request of `build_broker_query` at index
-    `question`.
+    """Decode, with `read`, the broker's response to the request of `build_config_and_acl_requests`
+    at index `question`.
     """
-    broker = _require_broker(declared)
-    answers = _require_response(seen, "kafka", (broker.hostname, broker.port))
+    broker = _get_expected_broker(declared)
+    answers = _get_service_response_or_raise(seen, "kafka", (broker.hostname, broker.port))
     try:
         return read(base64.b64decode(answers[question]))
     except ProtocolError as error:
         raise InspectionError(str(error)) from None
 
 
-def _require_broker(declared: ExpectedHost) -> ExpectedBroker:
+def _get_expected_broker(declared: ExpectedHost) -> ExpectedBroker:
     assert declared.broker is not None
     return declared.broker
 
@@ -118,7 +118,7 @@ def effective_log_level(logger: str, levels: Mapping[str, str]) -> str:
     "PCI 8.3.2", "SI-11", where=lambda declared: declared.broker,
 )  # fmt: skip
 def check_logger_levels(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    levels = _require_broker(declared).levels
+    levels = _get_expected_broker(declared).levels
     findings, broker_loggers = (
         [],
         _parse_broker_response(declared, seen, 1, kafka_api.parse_config_entries),
@@ -168,8 +168,8 @@ def check_authorizer_logging(declared: ExpectedHost, seen: ObservedHost) -> Chec
     "No TLS, SASL, listener or authorizer setting of the broker was changed at run time",
     "PCI 2.2.6", "CM-6", where=lambda declared: declared.broker,
 )  # fmt: skip
-def check_dynamic_settings(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    properties = _require_broker(declared).properties
+def check_no_security_overrides(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    properties = _get_expected_broker(declared).properties
     configs = _parse_broker_response(declared, seen, 0, kafka_api.parse_config_entries)
 
     def is_as_in_file(name: str, value: str | None) -> bool:
@@ -221,9 +221,9 @@ def check_wildcard_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResu
     where=lambda declared: declared.broker and declared.broker.zookeeper,
 )  # fmt: skip
 def check_znode_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    broker = _require_broker(declared)
+    broker = _get_expected_broker(declared)
     assert broker.zookeeper is not None
-    response = _require_response(seen, "zookeeper", broker.zookeeper)
+    response = _get_service_response_or_raise(seen, "zookeeper", broker.zookeeper)
     if not response["acls"]:
         raise InspectionError(
             f"ZooKeeper has no Kafka znodes under {broker.chroot}: check the chroot in the "

@@ -140,7 +140,7 @@ class _CbomComponents:
             f"key/{key.id}", key.name, "related-crypto-material", details,
             kind=key.kind,
             creation_date="recorded" if key.created else "declared" if created else "unknown",
-            cryptoperiod_until=self._periods.last_day(key),
+            cryptoperiod_until=self._periods.last_valid_day(key),
         )  # fmt: skip
         self._add_occurrence(ref, key, location)
         return ref
@@ -163,14 +163,14 @@ class _CbomComponents:
         details = {
             "type": protocol.family,
             "version": protocol.version,
-            "cipherSuites": [_describe_cipher_suite(name) for name in protocol.suites],
+            "cipherSuites": [_build_cipher_suite_entry(name) for name in protocol.suites],
             "cryptoRefArray": [self._add_algorithm(group) for group in protocol.groups],
         }
         ref, exchange = f"protocol/{protocol.id}", protocol.key_exchange or "unknown"
         return self._add_component(ref, protocol.name, "protocol", details, key_exchange=exchange)
 
 
-def _describe_cipher_suite(name: str) -> Json:
+def _build_cipher_suite_entry(name: str) -> Json:
     number = _SUITE_NUMBERS.get(name)
     if number is None:
         return {"name": name}

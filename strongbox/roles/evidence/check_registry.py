@@ -32,14 +32,14 @@ def define_check(
     return lambda judge: HostCheck(Check(id, claim, serves), judge, where)
 
 
-def collect_checks(*modules: Mapping[str, object]) -> tuple[HostCheck, ...]:
+def collect_checks_from_modules(*modules: Mapping[str, object]) -> tuple[HostCheck, ...]:
     """Return the checks in the given module namespaces, in the order of their definition."""
     return tuple(
         item for names in modules for item in names.values() if isinstance(item, HostCheck)
     )
 
 
-def require_probe_value(value: Any) -> Any:
+def unwrap_probe_value_or_raise(value: Any) -> Any:
     """Return one value of a probe's result.
 
     :raises InspectionError: if the probe reported an error in its place.

@@ -541,7 +541,7 @@ class RequirementCoverage(NamedTuple):
     checks: list[Check]
 
     @property
-    def number(self) -> str:
+    def code_without_prefix(self) -> str:
         """The requirement's code without the framework's prefix, such as "4.2.1" for "PCI
         4.2.1".
         """

@@ -23,7 +23,7 @@ from pyinfra import inventory, logger
 from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.compliance.checks import PassEvidence
-from strongbox.engine.operations import NoResponseError, run_unlogged
+from strongbox.engine.operations import NoResponseError, run_as_root_unlogged
 from strongbox.engine.session import get_run_options
 from strongbox.roles.evidence import evaluate
 from strongbox.roles.evidence.model import (
@@ -34,7 +34,7 @@ from strongbox.roles.evidence.model import (
     ExpectedHost,
     InspectionError,
 )
-from strongbox.services.restart_order import TurnCandidate, predict_turns
+from strongbox.services.restart_order import TurnCandidate, predict_restart_sequence
 from strongbox.services.systemd import UPTIME
 
 _MESSAGES = 200
@@ -102,7 +102,7 @@ class CrashTestBroker:
     leads: Callable[[], bool] = lambda: False
 
 
-def run_test_step(
+def run_crash_test_script(
     of: str, step: str, script: str, stdin: str = "", hint: str = _BROKER_LOG
 ) -> list[str]:
     """Run a script as root on the host `of` and return its output lines, without logging either.
@@ -111,20 +111,20 @@ def run_test_step(
     :param hint: troubleshooting advice for that error.
     """
     try:
-        return run_unlogged(inventory.get_host(of), script, stdin).splitlines()
+        return run_as_root_unlogged(inventory.get_host(of), script, stdin).splitlines()
     except NoResponseError as error:
         raise InspectionError(
             f"could not {step} on {of}: {error}; {hint}, then run again"
         ) from None
 
 
-def _run_canary_probe(
+def _run_canary_search_on_host(
     of: str, mode: str, question: Mapping[str, Any], canary: str
 ) -> dict[str, Any]:
     """Run `host/canary_search.py` in the given mode on the host `of`, and return its result."""
     argv = ["python3", "-I", "-c", _PROGRAM, mode, json.dumps(question)]
     step, hint = _MODES[mode]
-    return dict(json.loads(run_test_step(of, step, shlex.join(argv), canary, hint)[-1]))
+    return dict(json.loads(run_crash_test_script(of, step, shlex.join(argv), canary, hint)[-1]))
 
 
 def run_crash_tests(
@@ -148,18 +148,18 @@ def run_crash_tests(
         raise InspectionError("\n".join(dict.fromkeys(forbidden)))
     first, topic = min(brokers), f"strongbox-canary-{secrets.token_hex(4)}"
     try:
-        return _run_test_sequence(hosts, brokers, topic)
+        return _run_canary_and_crash_steps(hosts, brokers, topic)
     finally:
         # A leftover topic costs little, and a failure to delete it must not hide the results.
         with suppress(InspectionError):
-            run_test_step(
+            run_crash_test_script(
                 first,
                 "delete the canary topic",
                 f"kafka-cli topics --delete --if-exists --topic {topic}",
             )
 
 
-def _run_test_sequence(
+def _run_canary_and_crash_steps(
     hosts: Mapping[str, ExpectedHost], brokers: Mapping[str, CrashTestBroker], topic: str
 ) -> list[CheckAnswer]:
     """Send the canaries, crash each broker in turn, then search all hosts for leaks."""
@@ -170,9 +170,11 @@ def _run_test_sequence(
     captures = _capture_canary_traffic(hosts, min(brokers), topic, canary)
     for name in hosts:
         answers += evaluate.evaluate_check(
-            NETWORK, name, partial(_check_packet_capture, captures[name])
+            NETWORK, name, partial(_check_no_canary_in_capture, captures[name])
         )
-    turns = predict_turns(TurnCandidate(name, leads=item.leads()) for name, item in brokers.items())
+    turns = predict_restart_sequence(
+        TurnCandidate(name, leads=item.leads()) for name, item in brokers.items()
+    )
     for (name,) in turns:
         broker = brokers[name]
         logger.info(f"--> {name}: testing ptrace attach, out of memory and crash")
@@ -211,7 +213,7 @@ def _capture_canary_traffic(
 
     def capture(name: str) -> dict[str, Any]:
         try:
-            return _run_canary_probe(name, "network", question, canary)
+            return _run_canary_search_on_host(name, "network", question, canary)
         except InspectionError as error:
             return {"error": str(error)}
         except Exception as error:
@@ -223,25 +225,27 @@ def _capture_canary_traffic(
     wait = f"for i in $(seq 300); do test -e {ready} && exit; sleep 0.2; done; exit 1"
     for name in hosts:
         try:
-            run_test_step(name, "start the packet capture within 60 s", wait, hint=_RAW_SOCKETS)
+            run_crash_test_script(
+                name, "start the packet capture within 60 s", wait, hint=_RAW_SOCKETS
+            )
         except InspectionError as error:
             result = captures[name].value or {}
             raise InspectionError(str(result.get("error", error))) from None
     replicas = min(3, sum(item.broker is not None for item in hosts.values()))
-    run_test_step(
+    run_crash_test_script(
         first,
         f"create the canary topic {topic}",
         f"kafka-cli topics --create --if-not-exists --topic {topic} --partitions 3 "
         f"--replication-factor {replicas}",
     )
     messages = "".join(f"{canary} {number}\n" for number in range(_MESSAGES))
-    run_test_step(
+    run_crash_test_script(
         first,
         "produce the canary messages",
         f"kafka-cli console-producer --topic {topic}",
         messages,
     )
-    consumed = run_test_step(
+    consumed = run_crash_test_script(
         first,
         "consume the canary messages",
         f"kafka-cli console-consumer --topic {topic} --from-beginning --max-messages {_MESSAGES} "
@@ -261,7 +265,7 @@ def _capture_canary_traffic(
             "import socket,sys; socket.socket(socket.AF_INET, socket.SOCK_DGRAM)"
             ".sendto(sys.argv[1].encode(), (sys.argv[2], 9))"
         )
-        run_test_step(
+        run_crash_test_script(
             other,
             f"send the UDP packet that ends {name}'s capture",
             shlex.join(["python3", "-I", "-c", send_marker, end_marker, hosts[name].hostname]),
@@ -270,7 +274,7 @@ def _capture_canary_traffic(
     return {name: greenlet.get() for name, greenlet in captures.items()}
 
 
-def _check_packet_capture(said: Mapping[str, Any]) -> CheckResult:
+def _check_no_canary_in_capture(said: Mapping[str, Any]) -> CheckResult:
     """Check that a host's packet capture is complete and has no plaintext canary."""
     if "error" in said:
         raise InspectionError(str(said["error"]))
@@ -286,10 +290,14 @@ def _check_packet_capture(said: Mapping[str, Any]) -> CheckResult:
 
 def _check_ptrace_denied(name: str, user: str) -> CheckResult:
     """Check that neither ``nobody`` nor the service's user can attach to the broker's process."""
-    (pid,) = run_test_step(name, "read the broker's process ID", "systemctl show -P MainPID kafka")
+    (pid,) = run_crash_test_script(
+        name, "read the broker's process ID", "systemctl show -P MainPID kafka"
+    )
     if not int(pid):
         raise InspectionError(f"the broker is not running on {name}: start it, then run again")
-    can_attach = _run_canary_probe(name, "trace", {"pid": int(pid), "users": ["nobody", user]}, "")
+    can_attach = _run_canary_search_on_host(
+        name, "trace", {"pid": int(pid), "users": ["nobody", user]}, ""
+    )
     findings = [f"user {item} can attach to the process" for item, can in can_attach.items() if can]
     return CheckResult(findings, PassEvidence(len(can_attach), f"tried as {', '.join(can_attach)}"))
 
@@ -327,8 +335,10 @@ def _crash_and_recover_broker(name: str, broker: CrashTestBroker) -> str:
     rejoin = f"get the broker back in sync within {broker.timeout_s} s"
     try:
         broker.gate()
-        (status,) = run_test_step(name, "run the broker's out-of-memory test", _OUT_OF_MEMORY)
-        run_test_step(
+        (status,) = run_crash_test_script(
+            name, "run the broker's out-of-memory test", _OUT_OF_MEMORY
+        )
+        run_crash_test_script(
             name,
             f"{rejoin} after the out-of-memory test",
             f"systemctl reset-failed kafka; systemctl restart kafka; {wait_in_sync}",
@@ -339,7 +349,9 @@ def _crash_and_recover_broker(name: str, broker: CrashTestBroker) -> str:
                 "-u kafka"
             )
         broker.gate()
-        run_test_step(name, f"{rejoin} after the crash test", f"{_CRASH}; sleep 1; {wait_in_sync}")
+        run_crash_test_script(
+            name, f"{rejoin} after the crash test", f"{_CRASH}; sleep 1; {wait_in_sync}"
+        )
     except (InspectionError, PyinfraError) as error:
         return str(error)
     return ""
@@ -362,7 +374,7 @@ def _search_host_for_leaks(
         # Pass a duration, because the journal and files have the times of the host's own clock.
         ago = int(time.monotonic() - began) + 1
         file_search.update(
-            _run_canary_probe(name, "files", {"folders": folders, "ago": ago}, canary)
+            _run_canary_search_on_host(name, "files", {"folders": folders, "ago": ago}, canary)
         )
         return CheckResult(
             [f"canary found in {path}" for path in file_search["holding"]],
@@ -385,7 +397,9 @@ def _search_host_for_leaks(
         )
 
     def check_disks() -> CheckResult:
-        disk_search = _run_canary_probe(name, "disks", {"holding": declared.folders}, canary)
+        disk_search = _run_canary_search_on_host(
+            name, "disks", {"holding": declared.folders}, canary
+        )
         if not disk_search["disks"]:
             raise InspectionError(
                 "the host has no disk of its own that could be read, as in a container: run "

@@ -106,12 +106,12 @@ class CryptoInventory:
         undated = {
             key.id: today
             for key, _ in entries
-            if isinstance(key, KeyAsset) and key.kind and key.has_editable_date
+            if isinstance(key, KeyAsset) and key.kind and key.is_creation_date_forgeable
         }
         return CryptoInventory(today, [*entries], gaps, periods, {**undated, **first_listed})
 
     @property
-    def ignored_dates(self) -> list[str]:
+    def ignored_key_date_warnings(self) -> list[str]:
         """A warning for each declared key date that has no effect.
 
         Empty if the inventory has gaps, as a gap could hide the key that a date belongs to.
@@ -145,7 +145,7 @@ class CryptoInventory:
         )
 
     def _build_key_row(self, key: KeyAsset) -> KeyRow:
-        last_day = self.periods.last_day(key)
+        last_day = self.periods.last_valid_day(key)
         deadlines = [f"cryptoperiod until {last_day}"] if last_day else []
         algorithm = key.algorithm.name
         if isinstance(key, CertificateAsset):
@@ -155,7 +155,8 @@ class CryptoInventory:
             algorithm += f", {key.bits}-bit key"
         return KeyRow(
             key.name, key.purpose, key.place, algorithm, key.protection, self._format_key_age(key),
-            ", ".join(deadlines), bool(last_day and last_day < self.today), _source_label(key),
+            ", ".join(deadlines), bool(last_day and last_day < self.today),
+            _label_observed_or_declared(key),
         )  # fmt: skip
 
     def _format_key_age(self, key: KeyAsset) -> str:
@@ -172,7 +173,7 @@ class CryptoInventory:
             (
                 ProtocolRow(
                     it.name, it.purpose, it.place, it.suites, tuple(g.name for g in it.groups),
-                    it.key_exchange or "unknown", _source_label(it),
+                    it.key_exchange or "unknown", _label_observed_or_declared(it),
                 ),
                 host,
             )
@@ -181,7 +182,7 @@ class CryptoInventory:
         )  # fmt: skip
 
     @property
-    def classical(self) -> dict[str, str]:
+    def quantum_vulnerable_assets(self) -> dict[str, str]:
         """The assets that rely on classical (not post-quantum) public-key cryptography, by use."""
         by_use: dict[str, dict[str, None]] = {}
 
@@ -222,14 +223,14 @@ class CryptoInventory:
         data["observed"] = data.pop("is_observed")
         if isinstance(asset, KeyAsset):
             data["declared_date"] = None if asset.created else self.periods.creation_date(asset)
-            data["cryptoperiod_until"] = self.periods.last_day(asset)
+            data["cryptoperiod_until"] = self.periods.last_valid_day(asset)
         return {
             name: value.isoformat() if isinstance(value, datetime.date) else value
             for name, value in data.items()
         }
 
 
-def _source_label(asset: Asset) -> str:
+def _label_observed_or_declared(asset: Asset) -> str:
     return "observed" if asset.is_observed else "declared"
 
 

@@ -16,7 +16,12 @@ from pyinfra.api.exceptions import OperationError, PyinfraError
 from rich.console import Console
 
 from strongbox.compliance.crypto_assets import AssetListing
-from strongbox.engine.operations import is_in_limit, observe_paths, once_per_run, write_file_command
+from strongbox.engine.operations import (
+    get_path_states,
+    is_host_in_limit,
+    once_per_run,
+    write_file_command,
+)
 from strongbox.engine.plan import ManagedFile
 from strongbox.engine.session import get_run_options
 from strongbox.roles.evidence import crash_test, evaluate, port_assets
@@ -27,7 +32,7 @@ from strongbox.roles.evidence.facts import (
     build_port_scan_query,
     validate_probe_response,
 )
-from strongbox.roles.evidence.key_age import render_rotation_metrics
+from strongbox.roles.evidence.key_age import render_rotation_due_metrics
 from strongbox.roles.evidence.model import (
     CheckAnswer,
     CheckOutcome,
@@ -36,7 +41,7 @@ from strongbox.roles.evidence.model import (
     InspectionError,
 )
 from strongbox.roles.evidence.report import VerificationReport, print_report, store_report
-from strongbox.roles.evidence.stored_reports import load_first_listed_dates
+from strongbox.roles.evidence.stored_reports import load_key_first_seen_dates
 
 Hosts = Mapping[str, ExpectedHost]
 
@@ -49,10 +54,10 @@ def verify_cluster(cluster: str, hosts: Hosts, unreachable: Mapping[str, str], f
 
     :param unreachable: the reason why each other host cannot be inspected, by host name.
     """
-    left_out = [name for name in sorted(hosts) if not is_in_limit(name)]
+    left_out = [name for name in sorted(hosts) if not is_host_in_limit(name)]
     hosts = {name: item for name, item in hosts.items() if name not in left_out}
     if host.name in hosts:
-        _inspect_host_once(host.name, hosts, unreachable)
+        _inspect_host_cached(host.name, hosts, unreachable)
     once_per_run(
         "verification", lambda: _evaluate_and_report(cluster, hosts, unreachable, folder, left_out)
     )
@@ -93,10 +98,10 @@ def _evaluate_and_report(
 
     :param proven: results of the crash tests, to include in the report.
     """
-    observations = {name: _inspect_host_once(name, hosts, unreachable) for name in sorted(hosts)}
+    observations = {name: _inspect_host_cached(name, hosts, unreachable) for name in sorted(hosts)}
     now = datetime.datetime.now(datetime.UTC)
     answers = [*evaluate.evaluate_all_checks(hosts, observations, now), *proven]
-    first_listed_days = load_first_listed_dates(Path(folder) / cluster)
+    first_listed_days = load_key_first_seen_dates(Path(folder) / cluster)
     report = VerificationReport.from_results(
         cluster, hosts, observations, answers, now, left_out, first_listed_days
     )
@@ -117,10 +122,10 @@ def _evaluate_and_report(
     for name, declared in hosts.items():
         if declared.metrics and name not in unreachable and not get_run_options().dry:
             host_answers = [answer for answer in answers if answer.host == name]
-            _write_host_metrics(declared, host_answers, observations[name].assets, now)
+            _write_verification_metrics(declared, host_answers, observations[name].assets, now)
 
 
-def _write_host_metrics(
+def _write_verification_metrics(
     declared: ExpectedHost,
     answers: Sequence[CheckAnswer],
     keys: AssetListing,
@@ -135,7 +140,7 @@ def _write_host_metrics(
         "switched_off": len({item.check for item in answers if item.outcome is CheckOutcome.OFF}),
     }
     text = "".join(f"strongbox_verification_{name} {value}\n" for name, value in metrics.items())
-    text += render_rotation_metrics(keys.assets, declared.cryptoperiods)
+    text += render_rotation_due_metrics(keys.assets, declared.cryptoperiods)
     path = f"{declared.metrics}/verified.prom"
     command = write_file_command(
         ManagedFile(path, text.encode(), declared.user, declared.user, "640")
@@ -146,7 +151,7 @@ def _write_host_metrics(
         )
 
 
-def _inspect_host_once(name: str, hosts: Hosts, unreachable: Mapping[str, str]) -> HostInspection:
+def _inspect_host_cached(name: str, hosts: Hosts, unreachable: Mapping[str, str]) -> HostInspection:
     """Return a host's probe results, collected once per run. Concurrent callers wait for
     the first.
     """
@@ -158,9 +163,11 @@ def _inspect_host_once(name: str, hosts: Hosts, unreachable: Mapping[str, str]) 
 def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
     """Run all probes and role checks on a host. A failure is recorded in the result's `problem`."""
     declared = hosts[name]
-    targets = evaluate.list_scan_targets(hosts, name)
+    targets = evaluate.list_ports_to_scan(hosts, name)
     try:
-        response = _run_probe(name, "collect_state", build_host_state_query(declared))
+        response = _run_probe_program_on_host(
+            name, "collect_state", build_host_state_query(declared)
+        )
     except InspectionError as error:
         # On a host without Python the roles' probes return defaults meant for planning, which are
         # no evidence.
@@ -170,13 +177,15 @@ def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
         for item in declared.questions
         for answer in evaluate.evaluate_check(item.check, name, item.evaluate)
     ]
-    assets = declared.assets() + _probe_port_assets(declared)
+    assets = declared.assets() + _scan_ports_for_tls_inventory(declared)
     try:
         host_state = dict(validate_probe_response("collect_state", response))
-        host_state["paths"] = _probe_paths(name, [item.path for item in declared.managed])
+        host_state["paths"] = _read_remote_path_states(
+            name, [item.path for item in declared.managed]
+        )
         wire = validate_probe_response(
             "port_scan",
-            _run_probe(name, "port_scan", build_port_scan_query(declared, targets)),
+            _run_probe_program_on_host(name, "port_scan", build_port_scan_query(declared, targets)),
             len(targets),
         )
         return HostInspection(host_state, wire, answers, assets=assets)
@@ -184,28 +193,30 @@ def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
         return HostInspection(answers=answers, problem=str(error), assets=assets)
 
 
-def _probe_port_assets(declared: ExpectedHost) -> AssetListing:
+def _scan_ports_for_tls_inventory(declared: ExpectedHost) -> AssetListing:
     """Return the inventory entries for the TLS versions and cipher suites of the host's ports."""
     try:
-        response = _run_probe(
+        response = _run_probe_program_on_host(
             declared.name, "cipher_suites", port_assets.build_cipher_scan_query(declared)
         )
     except InspectionError as error:
         response = {"error": str(error)}
-    return port_assets.list_port_assets(declared, response)
+    return port_assets.list_tls_inventory_entries(declared, response)
 
 
-def _probe_paths(name: str, paths: Sequence[str]) -> Mapping[str, Any]:
+def _read_remote_path_states(name: str, paths: Sequence[str]) -> Mapping[str, Any]:
     """Return the state of each path on a host, or an ``error`` entry as `host/collect_state.py`
     does.
     """
     try:
-        return observe_paths(paths, name=name)
+        return get_path_states(paths, name=name)
     except PyinfraError as error:
         return {"error": str(error)}
 
 
-def _run_probe(name: str, program: str, asked: Mapping[str, Any]) -> Mapping[str, Any]:
+def _run_probe_program_on_host(
+    name: str, program: str, asked: Mapping[str, Any]
+) -> Mapping[str, Any]:
     """Run a program of ``host/`` on a host with `asked` as its input, and return its response.
 
     :raises InspectionError: if the connection is lost or the program fails.

@@ -17,7 +17,7 @@ from strongbox.roles.evidence import (
     process_checks,
     wire_checks,
 )
-from strongbox.roles.evidence.check_registry import HostCheck, collect_checks
+from strongbox.roles.evidence.check_registry import HostCheck, collect_checks_from_modules
 from strongbox.roles.evidence.model import (
     Check,
     CheckAnswer,
@@ -34,7 +34,7 @@ from strongbox.roles.evidence.wire_checks import ScannedPort
 # log, so only this many hosts of each service test them. Each service takes part because the hosts
 # of one may have no route to the port.
 REJECTION_TESTERS = 2
-CHECKS = collect_checks(*map(vars, (file_checks, process_checks, broker_checks)))
+CHECKS = collect_checks_from_modules(*map(vars, (file_checks, process_checks, broker_checks)))
 ALL = tuple(item.check for item in (*CHECKS, *wire_checks.CHECKS))
 CLEAN, COULD_NOT_TELL, FINDINGS = 0, 1, 2
 
@@ -62,7 +62,7 @@ class ScanTarget:
     roots: str = ""
 
 
-def list_scan_targets(declared: Mapping[str, ExpectedHost], asking: str) -> list[ScanTarget]:
+def list_ports_to_scan(declared: Mapping[str, ExpectedHost], asking: str) -> list[ScanTarget]:
     """Return the ports that the host `asking` scans on all other hosts.
 
     The list begins with the next host by name, so concurrent scans begin at different hosts.
@@ -126,7 +126,7 @@ def evaluate_all_checks(
         (name, observed.wire) for name, observed in looked.items() if observed.wire
     ):
         for target, answer in zip(
-            list_scan_targets(declared, scanner), wire["answers"], strict=True
+            list_ports_to_scan(declared, scanner), wire["answers"], strict=True
         ):
             answers[target.host, target.port][scanner] = answer
     for name, expected in sorted(declared.items()):
@@ -139,7 +139,7 @@ def evaluate_all_checks(
         host_answers = _evaluate_applicable_checks(
             CHECKS, expected, observed.host, observed.problem
         )
-        results += _apply_weaker_settings(
+        results += _mark_switched_off_checks(
             expected,
             [
                 *host_answers,
@@ -155,7 +155,7 @@ def _outcome_if_uninspected(claim: RoleCheck, problem: str) -> tuple[CheckOutcom
     return (CheckOutcome.OFF, (claim.off,)) if claim.off else (CheckOutcome.UNKNOWN, (problem,))
 
 
-def _apply_weaker_settings(
+def _mark_switched_off_checks(
     declared: ExpectedHost, answers: Sequence[CheckAnswer]
 ) -> list[CheckAnswer]:
     """Replace the pass of each check that a weaker setting switches off. Findings remain."""

@@ -80,7 +80,7 @@ def build_host_state_query(declared: ExpectedHost) -> dict[str, Any]:
     return {
         **{name: getattr(declared, name) for name in _AS_DECLARED},
         "paths": [item.path for item in declared.managed],
-        "kafka": broker_checks.build_broker_query(declared),
+        "kafka": broker_checks.build_config_and_acl_requests(declared),
         "zookeeper": broker_checks.build_znode_acl_query(declared),
         # Folders that the service writes to must belong to it alone, as in `roles.hardening`.
         "trees": {

@@ -11,7 +11,7 @@ from strongbox.roles.evidence.check_registry import (
     ObservedHost,
     define_check,
     join_truncated,
-    require_probe_value,
+    unwrap_probe_value_or_raise,
 )
 from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
 from strongbox.system.archive import SOFTWARE
@@ -26,7 +26,7 @@ def _existing_managed_paths(
     type.
     """
     for item in declared.managed:
-        state = require_probe_value(seen["paths"])[item.path]
+        state = unwrap_probe_value_or_raise(seen["paths"])[item.path]
         if state.kind is _expected_file_type(item):
             yield item, state
 
@@ -50,7 +50,7 @@ def _expected_file_type(item: Managed) -> PathKind:
 def check_file_content(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     findings = []
     for item in declared.managed:
-        state = require_probe_value(seen["paths"])[item.path]
+        state = unwrap_probe_value_or_raise(seen["paths"])[item.path]
         if state.kind is PathKind.ABSENT:
             findings.append(f"{item.path} is missing")
         elif state.kind is not _expected_file_type(item):
@@ -88,7 +88,7 @@ def check_file_modes(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     return CheckResult(findings, _count_managed_paths(declared, seen))
 
 
-def _make_anomaly_check(kind: str, words: str) -> CheckFunction:
+def _make_file_anomaly_check(kind: str, words: str) -> CheckFunction:
     """Return a check function that reports one kind of anomaly in the service's folders.
 
     :param kind: the anomaly as `host/collect_state.py` names it, such as ``link`` or ``setid``.
@@ -99,7 +99,7 @@ def _make_anomaly_check(kind: str, words: str) -> CheckFunction:
         findings, count = [], 0
         trees = {tree: item for tree, item in seen["below"].items() if tree != SOFTWARE}
         for scan in trees.values():
-            count += require_probe_value(scan)["count"]
+            count += unwrap_probe_value_or_raise(scan)["count"]
             anomalies = scan["odd"].get(kind)
             if anomalies:
                 findings.append(
@@ -118,25 +118,25 @@ def _make_anomaly_check(kind: str, words: str) -> CheckFunction:
 check_files_private = define_check(
     "files.private", "Other users of the host have no access to the service's files",
     "PCI 10.3.1", "164.312(a)(1)", "AC-3", "AU-9",
-)(_make_anomaly_check("open", "accessible to other users"))  # fmt: skip
+)(_make_file_anomaly_check("open", "accessible to other users"))  # fmt: skip
 check_foreign_owners = define_check(
     "files.foreign",
     "The service alone owns its writable folders; it or root owns its other files",
     "PCI 10.3.2", "AC-3", "AU-9",
-)(_make_anomaly_check("foreign", "owned by another user or group"))  # fmt: skip
+)(_make_file_anomaly_check("foreign", "owned by another user or group"))  # fmt: skip
 check_symlinks = define_check(
     "files.links", "The service's folders contain no symbolic links", "AC-3", "SC-28"
-)(_make_anomaly_check("link", "symbolic links"))
+)(_make_file_anomaly_check("link", "symbolic links"))
 check_special_files = define_check(
     "files.special", "The service's folders contain no devices, pipes or sockets", "AC-3"
-)(_make_anomaly_check("special", "special files"))
+)(_make_file_anomaly_check("special", "special files"))
 check_setid_bits = define_check(
     "files.setid", "No setuid, setgid or sticky bit in the service's folders", "AC-6"
-)(_make_anomaly_check("setid", "setuid, setgid or sticky bit set"))
+)(_make_file_anomaly_check("setid", "setuid, setgid or sticky bit set"))
 check_heap_dump_files = define_check(
     "files.dumps", "The service's folders contain no heap dump (*.hprof)", "SC-4", "SI-11"
 )(
-    _make_anomaly_check(
+    _make_file_anomaly_check(
         "dump", "heap dump, which holds keys and messages in plaintext until it is removed"
     )
 )
@@ -148,7 +148,7 @@ check_heap_dump_files = define_check(
 )  # fmt: skip
 def check_posix_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     managed = [item.path for item, state in _existing_managed_paths(declared, seen) if state.acl]
-    tree_result = _make_anomaly_check("acl", "has a POSIX ACL")(declared, seen)
+    tree_result = _make_file_anomaly_check("acl", "has a POSIX ACL")(declared, seen)
     managed_findings = [f"has a POSIX ACL: {join_truncated(managed)}"] if managed else []
     return CheckResult(
         [*tree_result.wrong, *managed_findings], tree_result.seen, tree_result.unclear
@@ -165,7 +165,7 @@ def check_software_integrity(declared: ExpectedHost, seen: ObservedHost) -> Chec
         raise InspectionError(
             f"{SOFTWARE}: not found: run deploys/site.py, which installs the software"
         )
-    anomalies = require_probe_value(seen["below"][SOFTWARE])["odd"]
+    anomalies = unwrap_probe_value_or_raise(seen["below"][SOFTWARE])["odd"]
     findings = [
         f"{description}: {join_truncated(anomalies[kind]['paths'], anomalies[kind]['count'])}"
         for kind, description in (
@@ -176,8 +176,8 @@ def check_software_integrity(declared: ExpectedHost, seen: ObservedHost) -> Chec
         if kind in anomalies
     ]
     installations = {
-        folder: require_probe_value(state)
-        for folder, state in require_probe_value(seen["installed"]).items()
+        folder: unwrap_probe_value_or_raise(state)
+        for folder, state in unwrap_probe_value_or_raise(seen["installed"]).items()
     }
     findings += [
         f"changed since installation: {join_truncated(state['changed'])}"
@@ -202,7 +202,7 @@ def check_software_integrity(declared: ExpectedHost, seen: ObservedHost) -> Chec
     where=lambda declared: declared.guard,
 )  # fmt: skip
 def check_folders_encrypted(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    guard_result = require_probe_value(seen["guard"])
+    guard_result = unwrap_probe_value_or_raise(seen["guard"])
     message = guard_result["said"].removeprefix("strongbox guard: ")
     findings = (
         [message or f"the start guard exited with {guard_result['status']}"]

@@ -48,7 +48,7 @@ class FailurePeriod:
         return bool(self.mended and self.exempted_by)
 
     @property
-    def state(self) -> str:
+    def status_label(self) -> str:
         """The label that precedes the failure's duration, such as "fixed after"."""
         ended = "exempted after" if self.exempted_by else "fixed after"
         return ended if self.mended else "not fixed for"
@@ -57,7 +57,7 @@ class FailurePeriod:
     def hosts(self) -> list[str]:
         return sorted({host for hosts in self.words.values() for host in hosts})
 
-    def lasted(self, until: datetime.datetime) -> datetime.timedelta:
+    def duration(self, until: datetime.datetime) -> datetime.timedelta:
         """Return the failure's duration, counted up to `until` if it is still open."""
         return (self.mended or until) - self.found
 
@@ -80,16 +80,16 @@ class CheckHistory:
     settings: Sequence[str] = ()
 
     @property
-    def outcome(self) -> CheckOutcome:
+    def latest_outcome(self) -> CheckOutcome:
         return self.seen[-1][1]
 
     @property
-    def checked(self) -> datetime.datetime:
+    def last_checked_at(self) -> datetime.datetime:
         """The time of the last report that has this check. Not every report has every check."""
         return self.seen[-1][0]
 
     @property
-    def untold(self) -> int:
+    def unknown_outcome_count(self) -> int:
         """The number of reports with an unknown outcome since the check began to pass."""
         return sum(
             outcome is CheckOutcome.UNKNOWN
@@ -183,46 +183,49 @@ class ReportHistory:
     renamed: Mapping[str, str] = field(default_factory=dict)
 
     @property
-    def cluster(self) -> str:
+    def cluster_name(self) -> str:
         return self.reports[-1].cluster
 
     @property
-    def newest(self) -> datetime.datetime:
+    def latest_report_time(self) -> datetime.datetime:
         """The time of the latest report."""
         return self.reports[-1].time
 
-    def declared(self, choice: WeakerSettingPeriod) -> list[SettingCommit]:
+    def commits_changing_setting(self, choice: WeakerSettingPeriod) -> list[SettingCommit]:
         """Return the commits that changed a weaker setting, up to the end of its period."""
         commits = self.commits.get(choice.setting, ())
         return [item for item in commits if choice.ended is None or item.time <= choice.ended]
 
     @cached_property
-    def shown(self) -> list[StoredReport]:
+    def reports_in_date_range(self) -> list[StoredReport]:
         """The reports within the range of days."""
         return [item for item in self.reports if self.begins <= item.time.date() <= self.ends]
 
     @cached_property
-    def courses(self) -> list[CheckHistory]:
+    def check_histories(self) -> list[CheckHistory]:
         """The history of each check, the worst outcome first."""
         found = _build_check_histories(self.reports)
         order = list(CheckOutcome)
-        return sorted(found, key=lambda item: (order.index(item.outcome), item.id))
+        return sorted(found, key=lambda item: (order.index(item.latest_outcome), item.id))
 
     @cached_property
-    def current(self) -> list[CheckHistory]:
+    def current_check_histories(self) -> list[CheckHistory]:
         """The checks that the cluster has now: those in the last complete report or a later one."""
         complete = [report for report in self.reports if not report.left_out]
         since = (complete[-1] if complete else self.reports[0]).time
-        return [course for course in self.courses if course.checked >= since]
+        return [course for course in self.check_histories if course.last_checked_at >= since]
 
-    def count(self, outcome: CheckOutcome) -> int:
+    def count_checks_with_outcome(self, outcome: CheckOutcome) -> int:
         """Return how many current checks have this outcome."""
-        return sum(course.outcome is outcome for course in self.current)
+        return sum(course.latest_outcome is outcome for course in self.current_check_histories)
 
     @property
-    def is_unknown(self) -> bool:
+    def has_unknown_check_outcome(self) -> bool:
         """Whether any current check has an unknown outcome, or there is no current check."""
-        return bool(self.count(CheckOutcome.UNKNOWN)) or not self.current
+        return (
+            bool(self.count_checks_with_outcome(CheckOutcome.UNKNOWN))
+            or not self.current_check_histories
+        )
 
     @property
     def first_day(self) -> datetime.date:
@@ -234,7 +237,7 @@ class ReportHistory:
         """The failures within the range of days: open ones first, then the most recent."""
         in_range = [
             failure
-            for course in self.courses
+            for course in self.check_histories
             for failure in course.failures
             if failure.mended is None or failure.mended.date() >= self.begins
         ]
@@ -242,30 +245,30 @@ class ReportHistory:
         return sorted(in_range, key=lambda item: item.mended is not None)
 
     @property
-    def open(self) -> list[FailurePeriod]:
+    def unresolved_failures(self) -> list[FailurePeriod]:
         """The failures that have not ended."""
         return [item for item in self.failures if item.mended is None]
 
     @property
-    def exempted(self) -> int:
+    def exempted_failure_count(self) -> int:
         """The number of failures that ended by a setting's exemption and not by a fix."""
         return sum(item.is_exempted for item in self.failures)
 
     @cached_property
-    def choices(self) -> list[WeakerSettingPeriod]:
+    def weaker_setting_periods(self) -> list[WeakerSettingPeriod]:
         """The weaker settings in use during the range of days, those still in use first."""
         in_range = [
             item
-            for item in _build_weaker_periods(self.reports, self.renamed)
+            for item in _build_weaker_setting_periods(self.reports, self.renamed)
             if item.ended is None or item.ended.date() >= self.begins
         ]
         return sorted(in_range, key=lambda item: (item.ended is not None, item.setting))
 
     @cached_property
-    def days(self) -> list[DaySummary]:
+    def day_summaries(self) -> list[DaySummary]:
         """A summary of each day from `first_day` to ``ends``."""
         reports: dict[datetime.date, list[StoredReport]] = {}
-        for report in self.shown:
+        for report in self.reports_in_date_range:
             reports.setdefault(report.time.date(), []).append(report)
         count = (self.ends - self.first_day).days + 1
         return [
@@ -274,10 +277,14 @@ class ReportHistory:
         ]
 
     @property
-    def months(self) -> list[list[DaySummary]]:
-        return [[*days] for _, days in groupby(self.days, lambda day: day.date.replace(day=1))]
+    def day_summaries_by_month(self) -> list[list[DaySummary]]:
+        return [
+            [*days] for _, days in groupby(self.day_summaries, lambda day: day.date.replace(day=1))
+        ]
 
-    def bar(self, course: CheckHistory) -> list[tuple[CheckOutcome | None, float]]:
+    def outcome_timeline_segments(
+        self, course: CheckHistory
+    ) -> list[tuple[CheckOutcome | None, float]]:
         """Return a check's worst outcome per day, as runs of equal days with their share of the
         period.
 
@@ -287,44 +294,45 @@ class ReportHistory:
         for time, outcome in course.seen:
             by_day.setdefault(time.date(), []).append(outcome)
         daily = [
-            worst_outcome(by_day[day.date]) if day.date in by_day else None for day in self.days
+            worst_outcome(by_day[day.date]) if day.date in by_day else None
+            for day in self.day_summaries
         ]
         return [(outcome, len([*run]) / len(daily)) for outcome, run in groupby(daily)]
 
     @property
-    def untold(self) -> int:
+    def days_without_report(self) -> int:
         """The number of days without a report."""
-        return sum(day.outcome is None for day in self.days)
+        return sum(day.outcome is None for day in self.day_summaries)
 
     @property
-    def unknown_days(self) -> int:
+    def inconclusive_day_count(self) -> int:
         """The number of days without findings that have unknown checks or only partial reports."""
-        return sum(day.outcome is CheckOutcome.UNKNOWN for day in self.days)
+        return sum(day.outcome is CheckOutcome.UNKNOWN for day in self.day_summaries)
 
     def as_json(self) -> str:
         return json.dumps(
             {
-                "cluster": self.cluster,
+                "cluster": self.cluster_name,
                 "from": self.begins.isoformat(),
                 "to": self.ends.isoformat(),
-                "reports": len(self.shown),
-                "days_without_report": self.untold,
-                "days_unknown": self.unknown_days,
+                "reports": len(self.reports_in_date_range),
+                "days_without_report": self.days_without_report,
+                "days_unknown": self.inconclusive_day_count,
                 "first_report": _format_timestamp(self.reports[0].time),
-                "report_sha256": {item.folder: item.sha256 for item in self.shown},
+                "report_sha256": {item.folder: item.sha256 for item in self.reports_in_date_range},
                 "not_counted": self.unread,
                 "claims": [
                     {
                         "id": item.id,
                         "claim": item.claim,
-                        "outcome": item.outcome,
-                        "last_checked": _format_timestamp(item.checked),
+                        "outcome": item.latest_outcome,
+                        "last_checked": _format_timestamp(item.last_checked_at),
                         "holds_since": _format_timestamp(item.since),
-                        "could_not_tell": item.untold,
-                        "current": item in self.current,
+                        "could_not_tell": item.unknown_outcome_count,
+                        "current": item in self.current_check_histories,
                         "switched_off_by": item.settings,
                     }
-                    for item in self.courses
+                    for item in self.check_histories
                 ],
                 "failures": [
                     {
@@ -334,7 +342,7 @@ class ReportHistory:
                         "found": _format_timestamp(item.found),
                         "mended": _format_timestamp(item.mended),
                         "exempted_by": item.exempted_by,
-                        "seconds": int(item.lasted(self.newest).total_seconds()),
+                        "seconds": int(item.duration(self.latest_report_time).total_seconds()),
                         "evidence": list(item.words),
                     }
                     for item in self.failures
@@ -346,10 +354,10 @@ class ReportHistory:
                         "ended": _format_timestamp(item.ended),
                         "commits": [
                             {**vars(commit), "time": _format_timestamp(commit.time)}
-                            for commit in self.declared(item)
+                            for commit in self.commits_changing_setting(item)
                         ],
                     }
-                    for item in self.choices
+                    for item in self.weaker_setting_periods
                 ],
             },
             indent=1,
@@ -358,30 +366,43 @@ class ReportHistory:
     @property
     def headline(self) -> str:
         count = len(self.failures)
-        fixed = count - len(self.open) - self.exempted
+        fixed = count - len(self.unresolved_failures) - self.exempted_failure_count
         fixed_text = "all fixed" if fixed == count else f"{fixed} fixed"
         parts = [count_with_noun(count, "failure"), fixed_text] if count else ["no findings"]
-        if self.exempted:
-            parts.append(f"{self.exempted} exempted by a setting")
-        if self.is_unknown:
+        if self.exempted_failure_count:
+            parts.append(f"{self.exempted_failure_count} exempted by a setting")
+        if self.has_unknown_check_outcome:
             parts.append("latest result incomplete")
-        if unverified := self.untold + self.unknown_days:
+        if unverified := self.days_without_report + self.inconclusive_day_count:
             parts.append(
-                f"{unverified} of {count_with_noun(len(self.days), 'day')} not fully verified"
+                f"{unverified} of {count_with_noun(len(self.day_summaries), 'day')} not fully "
+                "verified"
             )
         if self.first_day > self.begins:
             parts.append(f"no report before {self.first_day}")
         if self.unread:
             parts.append(count_with_noun(len(self.unread), "invalid report"))
-        if self.choices:
-            parts.append(count_with_noun(len(self.choices), "weaker setting"))
+        if self.weaker_setting_periods:
+            parts.append(count_with_noun(len(self.weaker_setting_periods), "weaker setting"))
         return ", ".join(parts)
 
     @property
-    def style(self) -> str:
+    def headline_css_class(self) -> str:
         """The CSS class of the headline: green only if nothing is missing or weakened."""
-        gaps = self.is_unknown or self.untold or self.unknown_days or self.unread or self.choices
-        return "bad" if self.open else "open" if gaps or self.exempted else "good"
+        gaps = (
+            self.has_unknown_check_outcome
+            or self.days_without_report
+            or self.inconclusive_day_count
+            or self.unread
+            or self.weaker_setting_periods
+        )
+        return (
+            "bad"
+            if self.unresolved_failures
+            else "open"
+            if gaps or self.exempted_failure_count
+            else "good"
+        )
 
     def as_html(self) -> str:
         """Render the history as one HTML page. Stored beside the reports, it links to
@@ -446,7 +467,7 @@ def _extend_check_history(
     outcome = (
         CheckOutcome.FINDING
         if failing
-        else worst_outcome([*outcomes.values(), _best_possible_outcome(course, report)])
+        else worst_outcome([*outcomes.values(), _outcome_cap_for_partial_report(course, report)])
     )
     off = (answer for answer in claim.answers if answer.outcome is CheckOutcome.OFF)
     course.settings = [*dict.fromkeys(line for answer in off for line in answer.evidence)]
@@ -465,7 +486,7 @@ def _extend_check_history(
                 if answer.host not in hosts:
                     hosts.append(answer.host)
             if answer.outcome is CheckOutcome.FINDING:
-                failure.off[answer.host] = _settings_in_force(
+                failure.off[answer.host] = _weakening_settings_of_host(
                     report, answer.host, by_host[answer.host]
                 )
         course.since = None
@@ -479,7 +500,7 @@ def _extend_check_history(
     course.seen.append((report.time, outcome))
 
 
-def _settings_in_force(
+def _weakening_settings_of_host(
     report: StoredReport, host: str, answers: Sequence[StoredAnswer]
 ) -> set[str]:
     """Return the settings that weaken a host or switch off its check, as ``name = value``.
@@ -492,19 +513,19 @@ def _settings_in_force(
     }
 
 
-def _best_possible_outcome(course: CheckHistory, report: StoredReport) -> CheckOutcome:
+def _outcome_cap_for_partial_report(course: CheckHistory, report: StoredReport) -> CheckOutcome:
     """Return the best outcome that a report can show for a check on the whole cluster.
 
     A report that leaves out hosts can only repeat what a complete one showed on the same day.
     """
     if not report.left_out:
         return CheckOutcome.HOLDS
-    is_same_day = bool(course.seen) and course.checked.date() == report.time.date()
-    is_settled = is_same_day and course.outcome in (CheckOutcome.HOLDS, CheckOutcome.OFF)
-    return course.outcome if is_settled else CheckOutcome.UNKNOWN
+    is_same_day = bool(course.seen) and course.last_checked_at.date() == report.time.date()
+    is_settled = is_same_day and course.latest_outcome in (CheckOutcome.HOLDS, CheckOutcome.OFF)
+    return course.latest_outcome if is_settled else CheckOutcome.UNKNOWN
 
 
-def _build_weaker_periods(
+def _build_weaker_setting_periods(
     reports: Sequence[StoredReport], renamed: Mapping[str, str]
 ) -> list[WeakerSettingPeriod]:
     """Return the period during which each weaker setting was listed in the reports."""

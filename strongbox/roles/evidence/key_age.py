@@ -10,8 +10,8 @@ from strongbox.compliance.crypto_assets import Asset, AssetListing, KeyAsset
 from strongbox.compliance.cryptoperiods import DATES_SETTING, SETTING, Cryptoperiods, is_in_future
 
 KEY_AGE = Check("keys.age", "No key is older than the cryptoperiod of its kind", ("PCI 3.7.4",))
-#: For each key with `KeyAsset.has_editable_date`, by its id: the day of the first report that
-#: listed it.
+#: For each key with `KeyAsset.is_creation_date_forgeable`, by its id: the day of the first report
+#: that listed it.
 FirstListed = Mapping[str, datetime.date]
 
 
@@ -28,7 +28,7 @@ def check_key_ages(
     ages: dict[str, list[int]] = {}
     for key in filter(periods.max_age_days, keys):
         created = periods.creation_date(key)
-        listed = first_listed.get(key.id) if key.has_editable_date else None
+        listed = first_listed.get(key.id) if key.is_creation_date_forgeable else None
         if problem := _describe_age_problem(key, created, listed, periods.max_age_days(key), today):
             findings.append(f"{key.name} {problem}")
         elif key.date_error:
@@ -77,7 +77,7 @@ def _describe_age_problem(
     return f"was created on {created}, {exceeded}" if (today - created).days > limit else ""
 
 
-def render_rotation_metrics(assets: Iterable[Asset], periods: Cryptoperiods) -> str:
+def render_rotation_due_metrics(assets: Iterable[Asset], periods: Cryptoperiods) -> str:
     """Return, for Prometheus, when the first key of each kind is due for rotation."""
     days: dict[str, list[datetime.date]] = {}
     for key in assets:

@@ -55,7 +55,7 @@ def classify_key_exchange(versions: Collection[str], groups: Collection[str]) ->
     return KeyExchange.HYBRID_ONLY if is_only else KeyExchange.OFFERS_HYBRID
 
 
-def list_port_assets(declared: ExpectedHost, said: Mapping[str, Any]) -> AssetListing:
+def list_tls_inventory_entries(declared: ExpectedHost, said: Mapping[str, Any]) -> AssetListing:
     """Return an inventory entry for each TLS version that each of the host's ports accepts.
 
     A port that could not be probed is listed with its declared versions.
@@ -66,11 +66,11 @@ def list_port_assets(declared: ExpectedHost, said: Mapping[str, Any]) -> AssetLi
         answers *= len(declared.listeners)
     listing = AssetListing()
     for listener, answer in zip(declared.listeners, answers, strict=True):
-        listing += _list_assets_of_port(declared.name, listener, answer)
+        listing += _list_tls_entries_of_port(declared.name, listener, answer)
     return listing
 
 
-def _list_assets_of_port(host: str, listener: Listener, answer: object) -> AssetListing:
+def _list_tls_entries_of_port(host: str, listener: Listener, answer: object) -> AssetListing:
     try:
         port = _PortScanResult.model_validate(answer)
     except ValidationError:

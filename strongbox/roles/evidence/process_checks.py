@@ -11,7 +11,7 @@ from strongbox.roles.evidence.check_registry import (
     ObservedHost,
     define_check,
     join_truncated,
-    require_probe_value,
+    unwrap_probe_value_or_raise,
 )
 from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
 from strongbox.services import advisories
@@ -27,11 +27,11 @@ def _missing_zookeeper_jar_error(declared: ExpectedHost) -> InspectionError:
     )
 
 
-def _require_process(declared: ExpectedHost, seen: ObservedHost) -> Mapping[str, Any]:
+def _get_running_process_or_raise(declared: ExpectedHost, seen: ObservedHost) -> Mapping[str, Any]:
     """Return the observed state of the service's process, or raise `InspectionError` if
     none runs.
     """
-    process = require_probe_value(seen["process"])
+    process = unwrap_probe_value_or_raise(seen["process"])
     if not process:
         raise InspectionError(
             f"the service is not running: see `journalctl -u {declared.unit}`, and start it with "
@@ -42,7 +42,7 @@ def _require_process(declared: ExpectedHost, seen: ObservedHost) -> Mapping[str,
 
 @define_check("service.runs", "The service is running and enabled at boot", "CM-6")
 def check_service_running(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    unit = require_probe_value(seen["unit"])
+    unit = unwrap_probe_value_or_raise(seen["unit"])
     findings = []
     if unit["ActiveState"] != "active":
         findings.append(f"{declared.unit} is {unit['ActiveState']}")
@@ -56,7 +56,7 @@ def check_service_running(declared: ExpectedHost, seen: ObservedHost) -> CheckRe
     "PCI 11.5.2", "CM-6", "SI-7",
 )  # fmt: skip
 def check_systemd_unit(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    unit = require_probe_value(seen["unit"])
+    unit = unwrap_probe_value_or_raise(seen["unit"])
     expected_path = f"/etc/systemd/system/{declared.unit}.service"
     findings = []
     if unit["FragmentPath"] != expected_path:
@@ -75,8 +75,8 @@ def check_systemd_unit(declared: ExpectedHost, seen: ObservedHost) -> CheckResul
 )  # fmt: skip
 def check_known_cves(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     arguments, versions = (
-        _require_process(declared, seen)["arguments"],
-        require_probe_value(seen["versions"]),
+        _get_running_process_or_raise(declared, seen)["arguments"],
+        unwrap_probe_value_or_raise(seen["versions"]),
     )
     in_use, off = {}, []
     if declared.unit != "zookeeper":
@@ -108,7 +108,7 @@ def check_known_cves(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     "PCI 6.3.3", "SI-2", where=lambda declared: "zookeeper" in declared.identities,
 )  # fmt: skip
 def check_zookeeper_version(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    version = require_probe_value(seen["versions"]).get("zookeeper", "")
+    version = unwrap_probe_value_or_raise(seen["versions"]).get("zookeeper", "")
     if not version:
         raise _missing_zookeeper_jar_error(declared)
     is_old = re.match(r"3\.([0-7]|8\.[0-5]|9\.[0-4])(\.|$)", version)
@@ -122,9 +122,9 @@ def check_zookeeper_version(declared: ExpectedHost, seen: ObservedHost) -> Check
     "The process was started with the declared configuration, and not an earlier one",
     "CM-6",
 )
-def check_config_current(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    _require_process(declared, seen)
-    recorded = require_probe_value(seen["started_with"])
+def check_running_config_is_current(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    _get_running_process_or_raise(declared, seen)
+    recorded = unwrap_probe_value_or_raise(seen["started_with"])
     findings = [
         f"the process was started with a different {name} and needs a restart: run deploys/site.py"
         for name, digest in declared.started_with.items()
@@ -140,11 +140,11 @@ def check_config_current(declared: ExpectedHost, seen: ObservedHost) -> CheckRes
     "Kafka and Connect report that they use the keystores and truststores on disk",
     "PCI 4.2.1", "SC-12", "SC-17", where=lambda declared: declared.stores,
 )  # fmt: skip
-def check_stores_loaded(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    _require_process(declared, seen)
+def check_keystores_loaded(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    _get_running_process_or_raise(declared, seen)
     findings = [
         f"the stores on disk are not in use: {reason}"
-        for reason in require_probe_value(seen["unused_stores"])
+        for reason in unwrap_probe_value_or_raise(seen["unused_stores"])
     ]
     return CheckResult(findings, "the stores that the process reports as loaded")
 
@@ -154,7 +154,7 @@ def check_stores_loaded(declared: ExpectedHost, seen: ObservedHost) -> CheckResu
     "PCI 7.2.5", "AC-6", "SC-39",
 )  # fmt: skip
 def check_process_privileges(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    process = _require_process(declared, seen)
+    process = _get_running_process_or_raise(declared, seen)
     status = process["status"]
     findings = []
     if process["user"] != declared.user:
@@ -179,7 +179,7 @@ def check_process_privileges(declared: ExpectedHost, seen: ObservedHost) -> Chec
     "PCI 7.2.5", "AC-3", "AC-6",
 )  # fmt: skip
 def check_group_membership(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    memberships = require_probe_value(seen["account"])
+    memberships = unwrap_probe_value_or_raise(seen["account"])
     findings = [f"{name} is in the group of {declared.user}" for name in memberships["members"]]
     findings += [f"{declared.user} is in the group {name}" for name in memberships["groups"]]
     return CheckResult(findings, f"accounts and groups of the host, for {declared.user}")
@@ -191,7 +191,7 @@ def check_group_membership(declared: ExpectedHost, seen: ObservedHost) -> CheckR
     "AC-6", "SC-4", "SC-39",
 )  # fmt: skip
 def check_process_sandbox(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    process = _require_process(declared, seen)
+    process = _get_running_process_or_raise(declared, seen)
     findings = []
     if not process["root_read_only"]:
         findings.append("the process can write to the root file system (ProtectSystem)")
@@ -207,7 +207,7 @@ def check_process_sandbox(declared: ExpectedHost, seen: ObservedHost) -> CheckRe
     "164.312(a)(2)(iv)", "SC-28",
 )  # fmt: skip
 def check_write_locations(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    paths = _require_process(declared, seen)["written"]
+    paths = _get_running_process_or_raise(declared, seen)["written"]
     findings = [f"the process writes to {join_truncated(paths)}"] if paths else []
     return CheckResult(findings, "open files of the running process")
 
@@ -217,9 +217,12 @@ def check_write_locations(declared: ExpectedHost, seen: ObservedHost) -> CheckRe
     "CM-6", "SI-7",
 )  # fmt: skip
 def check_process_arguments(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    actual, expected = _require_process(declared, seen)["arguments"], list(declared.command)
+    actual, expected = (
+        _get_running_process_or_raise(declared, seen)["arguments"],
+        list(declared.command),
+    )
     undeclared = [
-        _option_name(item) or "an argument that is not an option"
+        _jvm_option_name(item) or "an argument that is not an option"
         for item in actual
         if item not in expected
     ]
@@ -233,7 +236,7 @@ def check_process_arguments(declared: ExpectedHost, seen: ObservedHost) -> Check
     )
 
 
-def _option_name(argument: str) -> str:
+def _jvm_option_name(argument: str) -> str:
     """Return the name of a JVM option without its value, which may be a secret."""
     return re.split(r"[=:\s]", argument.removeprefix("-XX:"), maxsplit=1)[0][:60]
 
@@ -246,7 +249,7 @@ def _effective_jvm_flag(arguments: Sequence[str], name: str) -> str:
     return matches[-1] if matches else ""
 
 
-def _report_missing_flags(arguments: Sequence[str], flags: Sequence[str]) -> list[str]:
+def _list_missing_jvm_flags(arguments: Sequence[str], flags: Sequence[str]) -> list[str]:
     """Return a finding for each of the required ``-XX`` flags that is absent or overridden."""
     return [
         f"{flag} is not in effect"
@@ -270,9 +273,9 @@ _JVM_ACCESS_OPTIONS = re.compile(
     "PCI 2.2.6", "SC-4", "SI-11",
 )  # fmt: skip
 def check_dumps_disabled(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    process = _require_process(declared, seen)
+    process = _get_running_process_or_raise(declared, seen)
     arguments = process["arguments"]
-    findings = _report_missing_flags(arguments, _DUMPS)
+    findings = _list_missing_jvm_flags(arguments, _DUMPS)
     if process["core"] != ["0", "0"]:
         findings.append(f"the process can write a core dump (limits {' '.join(process['core'])})")
     error_file = _effective_jvm_flag(arguments, "ErrorFile").partition("=")[2]
@@ -289,10 +292,10 @@ def check_dumps_disabled(declared: ExpectedHost, seen: ObservedHost) -> CheckRes
     "PCI 2.2.4", "PCI 2.2.6", "CM-7", "SC-39",
 )  # fmt: skip
 def check_jvm_attach_disabled(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    arguments = _require_process(declared, seen)["arguments"]
-    findings = _report_missing_flags(arguments, _ATTACH)
+    arguments = _get_running_process_or_raise(declared, seen)["arguments"]
+    findings = _list_missing_jvm_flags(arguments, _ATTACH)
     findings += [
-        f"{_option_name(item)} gives access to the JVM"
+        f"{_jvm_option_name(item)} gives access to the JVM"
         for item in arguments
         if _JVM_ACCESS_OPTIONS.fullmatch(item)
     ]
@@ -316,7 +319,7 @@ _SECRET = re.compile(
     "PCI 2.2.6", "CM-7",
 )  # fmt: skip
 def check_process_environment(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    names = _require_process(declared, seen)["environment"]
+    names = _get_running_process_or_raise(declared, seen)["environment"]
     findings = [
         f"{name} is set"
         for name in names
@@ -335,7 +338,7 @@ def _is_loopback(address: str) -> bool:
 )  # fmt: skip
 def check_open_ports(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     expected = {f"tcp/{item.port}" for item in declared.listeners} | declared.ports
-    sockets = require_probe_value(seen["sockets"])
+    sockets = unwrap_probe_value_or_raise(seen["sockets"])
     findings = {
         f"{item['protocol']}/{item['port']} is open (user {item['user']}): stop the process that "
         "listens, or declare the port in evidence_open_ports"
@@ -354,10 +357,10 @@ def check_open_ports(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     "PCI 8.3.2", "SI-11", where=lambda declared: _REDACTION in declared.started_with,
 )  # fmt: skip
 def check_log_redaction(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    _require_process(declared, seen)
+    _get_running_process_or_raise(declared, seen)
     expected, recorded = (
         declared.started_with[_REDACTION],
-        require_probe_value(seen["started_with"]),
+        unwrap_probe_value_or_raise(seen["started_with"]),
     )
     findings = (
         []

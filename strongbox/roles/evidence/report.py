@@ -81,13 +81,13 @@ class CheckSummary:
         return self.answers[0].outcome
 
     @property
-    def holding(self) -> str:
+    def passed_hosts_text(self) -> str:
         """The number of hosts on which the check passed, as text such as "2 of 3"."""
         holds = sum(answer.outcome is CheckOutcome.HOLDS for answer in self.answers)
         return f"{holds} of {len({answer.host for answer in self.answers})}"
 
     @property
-    def settings(self) -> list[str]:
+    def disabling_settings(self) -> list[str]:
         """The settings that switch the check off on any host."""
         off = (answer for answer in self.answers if answer.outcome is CheckOutcome.OFF)
         return [*dict.fromkeys(line for answer in off for line in answer.evidence)]
@@ -204,27 +204,31 @@ class VerificationReport:
     @property
     def headline(self) -> str:
         passed = (
-            "all enabled checks passed" if self.count(CheckOutcome.OFF) else "all checks passed"
+            "all enabled checks passed"
+            if self.count_checks_with_outcome(CheckOutcome.OFF)
+            else "all checks passed"
         )
         return self._format_headline(passed, "some checks unknown", "weaker setting")
 
     @property
-    def totals(self) -> str:
+    def outcome_totals_text(self) -> str:
         """A line with the number of hosts, and of checks with each outcome."""
         parts = [
             f"{count} {word}"
             for outcome, word in _OUTCOME_LABELS.items()
-            if (count := self.count(outcome))
+            if (count := self.count_checks_with_outcome(outcome))
         ]
         hosts = count_with_noun(len(self.hosts), "host")
         down = f" ({', '.join(self.uninspected)} could not be inspected)" * bool(self.uninspected)
-        return f"{count_with_noun(len(self.claims), 'check')} on {hosts}: {', '.join(parts)}{down}"
+        return f"{count_with_noun(len(self.check_summaries), 'check')} on {hosts}: {', '.join(parts)}{down}"
 
     @property
     def _legacy_headline(self) -> str:
         """The headline in the original wording of ``report.json``, which scripts may compare."""
         passed = "every claim holds"
-        partly = sum(claim.has_run and claim.outcome is CheckOutcome.OFF for claim in self.claims)
+        partly = sum(
+            claim.has_run and claim.outcome is CheckOutcome.OFF for claim in self.check_summaries
+        )
         if partly and not self.weaker:  # with a weaker setting the headline is already qualified
             passed += f", but {partly} {'is' if partly == 1 else 'are'} switched off in part"
         return self._format_headline(passed, "not every claim could be checked", "weaker choice")
@@ -244,13 +248,13 @@ class VerificationReport:
         return ", ".join(parts)
 
     @property
-    def colour(self) -> str:
+    def headline_colour(self) -> str:
         if self.exit_code == CLEAN:
             return "yellow" if self.weaker or self.left_out else "green"
         return "red" if self.group_evidence(CheckOutcome.FINDING) else "yellow"
 
     @cached_property
-    def claims(self) -> list[CheckSummary]:
+    def check_summaries(self) -> list[CheckSummary]:
         """Each check with its answers, the worst outcome first."""
         by_check: dict[Check, list[CheckAnswer]] = {}
         for answer in self.answers:
@@ -263,20 +267,24 @@ class VerificationReport:
         return sorted(summaries, key=lambda claim: (order.index(claim.outcome), claim.check.id))
 
     @cached_property
-    def requirements(self) -> dict[str, list[RequirementCoverage]]:
+    def requirements_by_framework(self) -> dict[str, list[RequirementCoverage]]:
         """The compliance requirements for which the report has evidence, by framework."""
-        return map_checks_to_requirements(self.texts, (claim.check for claim in self.claims))
+        return map_checks_to_requirements(
+            self.texts, (claim.check for claim in self.check_summaries)
+        )
 
-    def codes(self, check: Check) -> list[str]:
+    def requirement_codes_for_check(self, check: Check) -> list[str]:
         """Return the codes of the compliance requirements for which a check is evidence."""
         return [
             item.code
-            for items in self.requirements.values()
+            for items in self.requirements_by_framework.values()
             for item in items
             if check in item.checks
         ]
 
-    def outcomes(self, requirements: Iterable[RequirementCoverage]) -> list[CheckOutcome]:
+    def worst_outcome_per_requirement(
+        self, requirements: Iterable[RequirementCoverage]
+    ) -> list[CheckOutcome]:
         """Return the worst outcome of each requirement's checks.
 
         A requirement is about the cluster, so it is unknown at best when hosts were left out.
@@ -287,30 +295,38 @@ class VerificationReport:
             off = [CheckOutcome.OFF] if self.short_of.get(requirement.code) else []
             results.append(
                 worst_outcome(
-                    [best, *off, *(claim.outcome for claim in self.claims_of(requirement))]
+                    [
+                        best,
+                        *off,
+                        *(claim.outcome for claim in self.checks_for_requirement(requirement)),
+                    ]
                 )
             )
         return results
 
-    def claims_of(self, requirement: RequirementCoverage) -> list[CheckSummary]:
+    def checks_for_requirement(self, requirement: RequirementCoverage) -> list[CheckSummary]:
         """Return the checks, with their answers, that are evidence for a requirement."""
-        return [claim for claim in self.claims if claim.check in requirement.checks]
+        return [claim for claim in self.check_summaries if claim.check in requirement.checks]
 
-    def settings_of(self, requirement: RequirementCoverage) -> list[str]:
+    def settings_disabling_requirement(self, requirement: RequirementCoverage) -> list[str]:
         """Return the settings that switch off a requirement or any of its checks."""
-        off = (setting for claim in self.claims_of(requirement) for setting in claim.settings)
+        off = (
+            setting
+            for claim in self.checks_for_requirement(requirement)
+            for setting in claim.disabling_settings
+        )
         return [*dict.fromkeys((*off, *self.short_of.get(requirement.code, ())))]
 
     @property
-    def switched_off(self) -> dict[str, list[Check]]:
+    def disabled_checks_by_setting(self) -> dict[str, list[Check]]:
         """The checks that each setting switches off."""
         by_setting: dict[str, list[Check]] = {}
-        for claim in self.claims:
-            for setting in claim.settings:
+        for claim in self.check_summaries:
+            for setting in claim.disabling_settings:
                 by_setting.setdefault(setting, []).append(claim.check)
         return dict(sorted(by_setting.items()))
 
-    def why(self, choice: str) -> Mapping[str, str]:
+    def get_risk_acceptance(self, choice: str) -> Mapping[str, str]:
         """Return the declared reason and expiry date of a weaker setting; empty if it has none."""
         return self.accepted.get(parse_setting_name(choice), {})
 
@@ -335,13 +351,13 @@ class VerificationReport:
             for (text, checks), names in hosts.items()
         ]
 
-    def count(self, outcome: CheckOutcome) -> int:
-        return sum(claim.outcome is outcome for claim in self.claims)
+    def count_checks_with_outcome(self, outcome: CheckOutcome) -> int:
+        return sum(claim.outcome is outcome for claim in self.check_summaries)
 
     @property
-    def holding(self) -> int:
+    def passed_check_count(self) -> int:
         """The number of checks that passed on all their hosts."""
-        return self.count(CheckOutcome.HOLDS)
+        return self.count_checks_with_outcome(CheckOutcome.HOLDS)
 
     @cached_property
     def cbom(self) -> bytes:
@@ -361,8 +377,8 @@ class VerificationReport:
                 "weaker_by_setting": self.weaker,
                 "accepted": self.accepted,
                 # For compatibility with scripts, "claims" has only the checks that ran.
-                "claims": [it.as_data() for it in self.claims if it.has_run],
-                "switched_off": [it.as_data() for it in self.claims if not it.has_run],
+                "claims": [it.as_data() for it in self.check_summaries if it.has_run],
+                "switched_off": [it.as_data() for it in self.check_summaries if not it.has_run],
                 "requirements": [
                     {
                         "text": text,
@@ -370,11 +386,13 @@ class VerificationReport:
                         "title": item.requirement.title,
                         "outcome": outcome,
                         "claims": [check.id for check in item.checks],
-                        "switched_off_by": self.settings_of(item),
+                        "switched_off_by": self.settings_disabling_requirement(item),
                         "not_shown": item.requirement.beyond,
                     }
-                    for text, items in self.requirements.items()
-                    for item, outcome in zip(items, self.outcomes(items), strict=True)
+                    for text, items in self.requirements_by_framework.items()
+                    for item, outcome in zip(
+                        items, self.worst_outcome_per_requirement(items), strict=True
+                    )
                 ],
                 "inventory": self.inventory.as_data(),
                 "cbom_sha256": hashlib.sha256(self.cbom).hexdigest(),
@@ -449,13 +467,15 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
          report.names(line.hosts), line.text)
         for line in report.group_evidence(CheckOutcome.UNKNOWN)
     ))  # fmt: skip
-    print_table("ignored dates", "yellow", ((line,) for line in report.inventory.ignored_dates))
+    print_table(
+        "ignored dates", "yellow", ((line,) for line in report.inventory.ignored_key_date_warnings)
+    )
     print_table("weaker settings", "yellow", (
         (report.names(hosts), choice) for choice, hosts in report.weaker.items()
     ))  # fmt: skip
     print_table("switched off", "default", (
         (setting, " ".join(check.id for check in checks))
-        for setting, checks in report.switched_off.items()
+        for setting, checks in report.disabled_checks_by_setting.items()
     ))  # fmt: skip
     marks = {
         CheckOutcome.HOLDS: ("✓", "green"),
@@ -465,8 +485,8 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
     }
     print_table("checks" if every else "failed checks", "default", (
         (Text.assemble(marks[claim.outcome], f" {claim.check.id}"), claim.check.claim,
-         claim.holding if every else f"passed on {claim.holding}")
-        for claim in sorted(report.claims, key=lambda claim: claim.check.id)
+         claim.passed_hosts_text if every else f"passed on {claim.passed_hosts_text}")
+        for claim in sorted(report.check_summaries, key=lambda claim: claim.check.id)
         if every or claim.outcome is CheckOutcome.FINDING
     ))  # fmt: skip
     software = (
@@ -474,7 +494,8 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
     )
     console.print(Text(f"\n{'; '.join([*software, f'checked by strongbox {report.strongbox}'])}"))
     console.print(
-        f"[bold {report.colour}]{report.cluster}: {report.headline}[/]. {report.totals}",
+        f"[bold {report.headline_colour}]{report.cluster}: {report.headline}[/]. "
+        f"{report.outcome_totals_text}",
         soft_wrap=True,
     )
 

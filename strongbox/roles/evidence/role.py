@@ -27,7 +27,7 @@ class KeyAgeCheckRole(HostRole):
     checks = (KEY_AGE,)
 
     @property
-    def claims(self) -> Iterable[RoleCheck]:
+    def role_checks(self) -> Iterable[RoleCheck]:
         if not self.here.cryptoperiods.days:
             return (disabled_check(KEY_AGE, f"{cryptoperiods.SETTING} is not set"),)
         return (RoleCheck(KEY_AGE, self._check_key_ages),)
@@ -35,9 +35,9 @@ class KeyAgeCheckRole(HostRole):
     def _check_key_ages(self) -> CheckResult:
         """Check the ages of the host's keys against their cryptoperiods."""
         cluster = self.here.cluster
-        listed = stored_reports.load_first_listed_dates(Path(cluster.evidence_dir) / cluster.name)
+        listed = stored_reports.load_key_first_seen_dates(Path(cluster.evidence_dir) / cluster.name)
         return check_key_ages(
-            self.here.assets, self.here.cryptoperiods, listed, cryptoperiods.today_utc()
+            self.here.crypto_assets, self.here.cryptoperiods, listed, cryptoperiods.today_utc()
         )
 
 
@@ -45,7 +45,7 @@ class SshAssetsRole(HostRole):
     """Contributes the SSH connection and the SSH host key to the cryptographic inventory."""
 
     @property
-    def assets(self) -> Iterator[Asset]:
+    def crypto_assets(self) -> Iterator[Asset]:
         """Yield the protocol and host key of this run's SSH connection.
 
         sshd may accept other algorithms from other clients.

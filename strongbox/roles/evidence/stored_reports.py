@@ -94,10 +94,12 @@ def load_stored_reports(place: Path) -> ReportArchive:
         except (OSError, ValueError) as error:
             reason = error.strerror if isinstance(error, OSError) else str(error)
             unread[folder.name] = reason or type(error).__name__
-    return ReportArchive(_infer_left_out_hosts(sorted(reports, key=lambda item: item.time)), unread)
+    return ReportArchive(
+        _infer_hosts_omitted_by_reports(sorted(reports, key=lambda item: item.time)), unread
+    )
 
 
-def _infer_left_out_hosts(reports: Sequence[StoredReport]) -> list[StoredReport]:
+def _infer_hosts_omitted_by_reports(reports: Sequence[StoredReport]) -> list[StoredReport]:
     """Fill in ``left_out`` for the reports of early releases, which did not record it.
 
     A missing host was left out if both an earlier and a later report have it.
@@ -141,11 +143,11 @@ def _load_report(folder: Path) -> StoredReport:
             "folder from your archive, or move it away"
         )
     raw = json.loads(data)
-    _verify_html_and_cbom(folder, sums, raw.get("cbom_sha256"))
+    _verify_html_and_cbom_checksums(folder, sums, raw.get("cbom_sha256"))
     return replace(report, folder=folder.name, sha256=digest, names_left_out="left_out" in raw)
 
 
-def _verify_html_and_cbom(folder: Path, sums: Sequence[str], cbom_sha256: object) -> None:
+def _verify_html_and_cbom_checksums(folder: Path, sums: Sequence[str], cbom_sha256: object) -> None:
     """Raise ValueError if report.html or the CBOM does not match its recorded checksum.
 
     report.html may be missing, as it only presents the content of report.json.
@@ -167,7 +169,7 @@ def _modified_file_error(name: str, source: str) -> ValueError:
     )
 
 
-def find_latest_evidence(place: Path, host: str, claim: str) -> Sequence[str]:
+def find_latest_check_evidence(place: Path, host: str, claim: str) -> Sequence[str]:
     """Return a check's evidence for a host from the newest report in which it passed or failed.
 
     The result is empty if there is no such report.
@@ -188,7 +190,7 @@ def find_latest_evidence(place: Path, host: str, claim: str) -> Sequence[str]:
     return ()
 
 
-def load_first_listed_dates(place: Path) -> dict[str, datetime.date]:
+def load_key_first_seen_dates(place: Path) -> dict[str, datetime.date]:
     """Return the day on which a report first listed each key, by key ID.
 
     Every report carries these dates forward, so only the newest valid one is used.

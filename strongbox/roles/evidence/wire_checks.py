@@ -17,7 +17,7 @@ from strongbox.engine.listener import LOGIN, Listener
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
 from strongbox.roles.evidence.check_registry import (
     CheckFunction,
-    collect_checks,
+    collect_checks_from_modules,
     define_check,
     join_truncated,
 )
@@ -50,7 +50,7 @@ class ScannedPort:
     now: datetime.datetime
 
     @property
-    def reachable_answers(self) -> dict[str, Mapping[str, Any]]:
+    def connected_scans_by_host(self) -> dict[str, Mapping[str, Any]]:
         """The scan results of the hosts that could connect to the port, by host name."""
         return {name: item for name, item in self.answers.items() if "absent" not in item}
 
@@ -64,13 +64,13 @@ def _check_ports_reachable(declared: ExpectedHost, ports: Sequence[ScannedPort])
                 "no other host could probe the ports: check that at least one other host of the "
                 "inventory is reachable over SSH"
             )
-        if not port.reachable_answers and not port.listener.optional:
+        if not port.connected_scans_by_host and not port.listener.optional:
             reasons = {str(item["absent"]) for item in port.answers.values()}
             findings.append(f"port {port.listener.port}: {', '.join(sorted(reasons))}")
     reached_counts = [
-        (port.listener.port, len(port.reachable_answers))
+        (port.listener.port, len(port.connected_scans_by_host))
         for port in ports
-        if port.reachable_answers
+        if port.connected_scans_by_host
     ]
     return CheckResult(
         findings,
@@ -92,7 +92,7 @@ class PortObservation(NamedTuple):
 PortCheckFunction = Callable[[PortObservation], Iterator[str]]
 
 
-def _for_each_scan(
+def _apply_check_to_each_scan(
     tell: Callable[[Mapping[str, Any]], str], about: Callable[[Listener], bool] = lambda _: True
 ) -> Callable[[PortCheckFunction], CheckFunction]:
     """Return a decorator that applies a check of one scan result to all scans of a host's ports.
@@ -110,7 +110,7 @@ def _for_each_scan(
             unclear: list[str] = []
             for port in filter(lambda port: about(port.listener), ports):
                 number, observations, errors = port.listener.port, [], []
-                for name, answer in port.reachable_answers.items():
+                for name, answer in port.connected_scans_by_host.items():
                     try:
                         for line in judge(PortObservation(declared, port, answer)):
                             findings.setdefault(f"port {number} {line}", []).append(name)
@@ -125,7 +125,7 @@ def _for_each_scan(
                     evidence.append(
                         f"port {number} from {count_with_noun(len(observations), 'host')}: {text}"
                     )
-                elif not errors and (port.reachable_answers or not port.listener.optional):
+                elif not errors and (port.connected_scans_by_host or not port.listener.optional):
                     unclear.append(f"port {number}: no other host could test it")
             return CheckResult(
                 [
@@ -146,7 +146,7 @@ def _for_each_scan(
     "No declared port answers without TLS",
     "PCI 2.2.7", "PCI 4.2.1", "PCI 8.3.2", "164.312(e)(1)", "164.312(e)(2)(ii)", "SC-8", "SC-8(1)",
 )  # fmt: skip
-@_for_each_scan(lambda answer: str(answer["plain"]["why"]) if "plain" in answer else "")
+@_apply_check_to_each_scan(lambda answer: str(answer["plain"]["why"]) if "plain" in answer else "")
 def _check_plaintext_rejected(at: PortObservation) -> Iterator[str]:
     if "plain" in at.answer and not _was_client_rejected(at.answer["plain"], "a plaintext request"):
         yield "answers in plaintext"
@@ -157,7 +157,9 @@ def _check_plaintext_rejected(at: PortObservation) -> Iterator[str]:
     "Every declared port accepts only the declared TLS versions, and none below 1.2",
     "PCI 4.2.1", "164.312(e)(2)(ii)", "SC-8(1)", "SC-13",
 )  # fmt: skip
-@_for_each_scan(lambda answer: (answer["met"].get("version") or "none") if "old" in answer else "")
+@_apply_check_to_each_scan(
+    lambda answer: (answer["met"].get("version") or "none") if "old" in answer else ""
+)
 def _check_tls_versions(at: PortObservation) -> Iterator[str]:
     old = at.answer.get("old")
     if old:
@@ -178,7 +180,7 @@ def _check_tls_versions(at: PortObservation) -> Iterator[str]:
         )
 
 
-def classify_scanned_exchange(answer: Mapping[str, Any]) -> str:
+def classify_scanned_key_exchange(answer: Mapping[str, Any]) -> str:
     """Classify a port's key exchange as "classical", "offers hybrid" or "hybrid only".
 
     The result is empty if the port named no group. The preferred group does not show that others
@@ -192,7 +194,7 @@ def classify_scanned_exchange(answer: Mapping[str, Any]) -> str:
 
 
 def _describe_key_exchange(answer: Mapping[str, Any]) -> str:
-    if kind := classify_scanned_exchange(answer):
+    if kind := classify_scanned_key_exchange(answer):
         return f"key exchange: {kind}, {answer['group']}"
     return "key exchange: classical" if answer["met"].get("version") == "TLSv1.2" else ""
 
@@ -207,7 +209,9 @@ def _describe_negotiated_cipher(answer: Mapping[str, Any]) -> str:
     "Every declared port uses ciphers with forward secrecy and authenticated encryption",
     "PCI 4.2.1", "164.312(e)(2)(ii)", "SC-8(1)", "SC-13",
 )  # fmt: skip
-@_for_each_scan(lambda answer: _describe_negotiated_cipher(answer) if "weak" in answer else "")
+@_apply_check_to_each_scan(
+    lambda answer: _describe_negotiated_cipher(answer) if "weak" in answer else ""
+)
 def _check_cipher_suites(at: PortObservation) -> Iterator[str]:
     if at.answer.get("weak"):
         yield "accepts ciphers without forward secrecy or authenticated encryption"
@@ -223,14 +227,14 @@ def _check_cipher_suites(at: PortObservation) -> Iterator[str]:
         )
 
 
-@_for_each_scan(
+@_apply_check_to_each_scan(
     lambda answer: _describe_key_exchange(answer) if "group" in answer else "",
     lambda listener: listener.hybrid,
 )
-def _check_classical_rejected(at: PortObservation) -> Iterator[str]:
+def _check_classical_kex_rejected(at: PortObservation) -> Iterator[str]:
     if "group" not in at.answer:
         return
-    kind = classify_scanned_exchange(at.answer)
+    kind = classify_scanned_key_exchange(at.answer)
     accepted = at.answer["group"] if kind == "classical" else at.answer.get("classical")
     if accepted := accepted or at.answer.get("old"):
         yield (
@@ -250,7 +254,7 @@ def _check_classical_rejected(at: PortObservation) -> Iterator[str]:
     "SC-8(1)", "SC-13", where=lambda declared: any(item.hybrid for item in declared.listeners),
 )  # fmt: skip
 def _check_hybrid_key_exchange(declared: ExpectedHost, ports: Sequence[ScannedPort]) -> CheckResult:
-    result = _check_classical_rejected(declared, ports)
+    result = _check_classical_kex_rejected(declared, ports)
     return replace(result, seen=f"{result.seen}; {_STAYS_CLASSICAL}") if result.seen else result
 
 
@@ -275,7 +279,9 @@ def _parse_presented_certificate(answer: Mapping[str, Any]) -> x509.Certificate:
     "Every declared port presents a certificate that chains to the expected CA",
     "PCI 4.2.1", "164.312(d)", "IA-3", "IA-9", "SC-17",
 )  # fmt: skip
-@_for_each_scan(lambda answer: _parse_presented_certificate(answer).issuer.rfc4514_string())
+@_apply_check_to_each_scan(
+    lambda answer: _parse_presented_certificate(answer).issuer.rfc4514_string()
+)
 def _check_certificate_issuer(at: PortObservation) -> Iterator[str]:
     if at.port.listener.authority in at.declared.external_roots:
         yield from _check_external_ca_chain(at)
@@ -325,7 +331,9 @@ def _check_external_ca_chain(at: PortObservation) -> Iterator[str]:
     "The certificate of every declared port has the name that clients verify as a SAN",
     "PCI 4.2.1", "164.312(d)", "IA-3", "IA-9",
 )  # fmt: skip
-@_for_each_scan(lambda answer: _parse_presented_certificate(answer).subject.rfc4514_string())
+@_apply_check_to_each_scan(
+    lambda answer: _parse_presented_certificate(answer).subject.rfc4514_string()
+)
 def _check_certificate_sans(at: PortObservation) -> Iterator[str]:
     leaf = _parse_presented_certificate(at.answer)
     try:
@@ -347,7 +355,7 @@ def _check_certificate_sans(at: PortObservation) -> Iterator[str]:
     "The certificate of every declared port is valid, and not yet due for renewal",
     "PCI 4.2.1", "SC-12", "SC-17",
 )  # fmt: skip
-@_for_each_scan(
+@_apply_check_to_each_scan(
     lambda answer: f"until {_parse_presented_certificate(answer).not_valid_after_utc:%Y-%m-%d}"
 )
 def _check_certificate_expiry(at: PortObservation) -> Iterator[str]:
@@ -384,7 +392,9 @@ def _has_mtls_port(declared: ExpectedHost) -> bool:
     "Ports that require mTLS reject clients without a certificate",
     "PCI 7.3.3", "164.312(a)(1)", "164.312(d)", "AC-3", "IA-3", where=_has_mtls_port,
 )  # fmt: skip
-@_for_each_scan(lambda answer: str(answer["met"]["why"]), lambda listener: listener.certificate)
+@_apply_check_to_each_scan(
+    lambda answer: str(answer["met"]["why"]), lambda listener: listener.certificate
+)
 def _check_client_cert_required(at: PortObservation) -> Iterator[str]:
     if not _was_client_rejected(at.answer["met"], "a client without a certificate"):
         yield "accepts clients without a certificate"
@@ -396,7 +406,7 @@ def _check_client_cert_required(at: PortObservation) -> Iterator[str]:
     "PCI 7.3.3", "164.312(a)(1)", "164.312(d)", "AC-3",
     where=lambda declared: any(item.protocol == LOGIN for item in declared.listeners),
 )  # fmt: skip
-@_for_each_scan(
+@_apply_check_to_each_scan(
     lambda answer: str(answer["met"]["why"]), lambda listener: listener.protocol == LOGIN
 )
 def _check_login_required(at: PortObservation) -> Iterator[str]:
@@ -409,7 +419,7 @@ def _check_login_required(at: PortObservation) -> Iterator[str]:
     "Ports that require mTLS reject a certificate from a CA that is not declared for them",
     "PCI 7.3.3", "164.312(a)(1)", "164.312(d)", "AC-3", "IA-3", where=_has_mtls_port,
 )  # fmt: skip
-@_for_each_scan(
+@_apply_check_to_each_scan(
     lambda answer: str(answer["other"]["why"]) if "other" in answer else "",
     lambda listener: listener.certificate,
 )
@@ -419,4 +429,4 @@ def _check_other_ca_rejected(at: PortObservation) -> Iterator[str]:
         yield f"accepts a client certificate from another CA ({other['authority']})"
 
 
-CHECKS = collect_checks(vars())
+CHECKS = collect_checks_from_modules(vars())

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 from pyinfra import host
 
-from strongbox.engine.operations import ensure_paths, host_distro
+from strongbox.engine.operations import ensure_files_and_folders, host_distro
 from strongbox.roles.hardening import heap_dumper
 from strongbox.roles.hardening.files import (
     HardenedHost,
@@ -29,10 +29,12 @@ def harden_kernel(node: HardenedHost) -> None:
     then.
     """
     if files := render_needrestart_override(node.unit, host_distro()):
-        ensure_paths(name="Hardening: disable automatic restarts by needrestart", wanted=files)
+        ensure_files_and_folders(
+            name="Hardening: disable automatic restarts by needrestart", wanted=files
+        )
     if node.settings.kernel_unprotected:
         return
-    ensure_paths(name="Hardening: files", wanted=render_hardening_files(node.settings))
+    ensure_files_and_folders(name="Hardening: files", wanted=render_hardening_files(node.settings))
     ensure_kernel_hardened(name="Hardening: kernel, swap and hibernation", settings=node.settings)
 
 
@@ -41,7 +43,7 @@ def restrict_file_permissions(node: HardenedHost) -> None:
     ensure_files_private(name="Hardening: file ownership and permissions", node=node)
 
 
-def record_installed_software(node: HardenedHost) -> None:
+def record_software_checksums(node: HardenedHost) -> None:
     """Write the manifests of the installed software. Call this after installing all of it, and
     before running any.
     """

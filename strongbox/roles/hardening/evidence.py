@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from strongbox.compliance.checks import InspectionError, PassEvidence
-from strongbox.engine.fact_cache import get_cached, make_probe
+from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.operations import host_distro, require_fact
 from strongbox.roles.hardening import plan
 from strongbox.roles.hardening.facts import make_kernel_probe
@@ -19,7 +19,8 @@ _CONFIGURATION = "systemd/coredump.conf"
 
 def _get_kernel_state(name: str, settings: HardeningSettings) -> KernelState:
     return require_fact(
-        get_cached(make_kernel_probe(settings, name), name), f"the kernel's settings on {name}"
+        get_cached_or_query(make_kernel_probe(settings, name), name),
+        f"the kernel's settings on {name}",
     )
 
 
@@ -65,8 +66,10 @@ def find_memory_dump_risks(name: str, settings: HardeningSettings) -> list[str]:
     systemd-coredump.
     """
     observed = _get_kernel_state(name, settings)
-    probe = make_probe(probe_systemd_config, _CONFIGURATION, blank=dict[str, str]())
-    config = require_fact(get_cached(probe, name), f"the core dump configuration of {name}")
+    probe = make_probe_query(probe_systemd_config, _CONFIGURATION, blank=dict[str, str]())
+    config = require_fact(
+        get_cached_or_query(probe, name), f"the core dump configuration of {name}"
+    )
     units = (*plan.SLEEP_TARGETS, *host_distro(name).takes_cores)
     findings = [f"{unit} is not masked" for unit in units if unit not in observed.masked]
     if observed.crash_kernel and not settings.kdump_allowed:
@@ -84,8 +87,8 @@ def _get_time_source(name: str) -> TimeSource:
 
     :raises InspectionError: if neither chronyd nor systemd-timesyncd runs.
     """
-    probe = make_probe(probe_time_source, blank=TimeSource("", []))
-    source = require_fact(get_cached(probe, name), f"the time source of {name}")
+    probe = make_probe_query(probe_time_source, blank=TimeSource("", []))
+    source = require_fact(get_cached_or_query(probe, name), f"the time source of {name}")
     if not source.keeper:
         raise InspectionError(
             f"neither chronyd nor systemd-timesyncd synchronizes the clock of {name}: enable one "

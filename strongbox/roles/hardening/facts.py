@@ -9,14 +9,14 @@ from collections.abc import Sequence
 
 from pyinfra.api.command import StringCommand
 
-from strongbox.engine.fact_cache import HostQuery, make_probe
+from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.operations import host_distro
 from strongbox.roles.hardening import plan
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host.heap import HeapDumpState, probe_heap_dump_state
 from strongbox.roles.hardening.host.kernel import KernelState, probe_kernel_state
-from strongbox.roles.hardening.host.permissions import probe_file_permissions
+from strongbox.roles.hardening.host.permissions import find_wrong_permission_files
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.system.archive import SOFTWARE
 
@@ -30,7 +30,7 @@ def make_kernel_probe(settings: HardeningSettings, name: str = "") -> HostQuery[
         [*plan.get_desired_sysctls(settings)],
         [*plan.UNITS, *host_distro(name).takes_cores],
     )
-    return make_probe(
+    return make_probe_query(
         probe_kernel_state, keys, units, blank=KernelState(dict.fromkeys(keys, plan.UNKNOWN))
     )
 
@@ -41,19 +41,19 @@ def make_permissions_probe(node: HardenedHost) -> HostQuery[list[str]]:
     It finds service files that another user owns or can access, and software that users other than
     root can change. Missing directories are ignored.
     """
-    own = match_non_private_files(node.unit).split()
+    own = build_non_private_find_expr(node.unit).split()
     searches = [
         [*node.folders, "-xdev", "-mindepth", "1", *own],
         [node.state, *own],
         [SOFTWARE, *CHANGEABLE.split()],
     ]
-    return make_probe(probe_file_permissions, searches, blank=[])
+    return make_probe_query(find_wrong_permission_files, searches, blank=[])
 
 
 def make_heap_dump_probe(node: HardenedHost, folder: str) -> HostQuery[HeapDumpState]:
     """Return the probe for whether the service's Java heap can be dumped to *folder* now."""
     no_process = HeapDumpState(0, -1, dump=False, free_kib=0, process_kib=0, exposed="")
-    return make_probe(
+    return make_probe_query(
         probe_heap_dump_state, node.unit, node.root, folder, node.guard, blank=no_process
     )
 
@@ -71,7 +71,7 @@ def build_find_command(folders: Sequence[str], state: str) -> StringCommand:
     )  # fmt: skip
 
 
-def match_foreign_owner(user: str) -> str:
+def build_wrong_owner_find_expr(user: str) -> str:
     """Return a `find` expression for files whose owner or group is not *user*."""
     return f"( ! -user {user} -o ! -group {user} )"
 
@@ -83,9 +83,9 @@ ACCESSIBLE_TO_OTHERS = "( ! -type l -perm /7077 )"
 #: For `find`: files that group or others can write, or with a setuid, setgid or sticky bit.
 WRITABLE = "( ! -type l -perm /7022 )"
 #: For `find`: files that users other than root can change.
-CHANGEABLE = f"( {match_foreign_owner('root')} -o {WRITABLE} )"
+CHANGEABLE = f"( {build_wrong_owner_find_expr('root')} -o {WRITABLE} )"
 
 
-def match_non_private_files(user: str) -> str:
+def build_non_private_find_expr(user: str) -> str:
     """Return a `find` expression for files that *user* does not own, or that others can access."""
-    return f"( {match_foreign_owner(user)} -o {ACCESSIBLE_TO_OTHERS} )"
+    return f"( {build_wrong_owner_find_expr(user)} -o {ACCESSIBLE_TO_OTHERS} )"

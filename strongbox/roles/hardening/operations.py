@@ -9,17 +9,21 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import clear_fact_cache, get_cached, read_before_change
+from strongbox.engine.fact_cache import (
+    clear_fact_cache,
+    get_cached_or_query,
+    query_fresh_before_change,
+)
 from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.operations import (
     Commands,
+    get_path_states,
     host_distro,
     host_error,
-    is_reporting_changes,
-    observe_paths,
-    read_confirmed,
+    read_cached_or_recheck,
     report_change,
     require_fact,
+    should_print_changes,
     show_diff,
 )
 from strongbox.engine.plan import PathKind
@@ -30,11 +34,11 @@ from strongbox.roles.hardening.facts import (
     CHANGEABLE,
     WRITABLE,
     build_find_command,
+    build_non_private_find_expr,
+    build_wrong_owner_find_expr,
     make_heap_dump_probe,
     make_kernel_probe,
     make_permissions_probe,
-    match_foreign_owner,
-    match_non_private_files,
 )
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host.kernel import KernelState
@@ -51,7 +55,7 @@ def _plan_kernel_steps_or_stop(
     """Return the kernel hardening steps. Stop the run if the host has a problem that no step can
     fix.
     """
-    if refused := plan.find_kernel_blockers(settings, seen, host_distro().crash_kernel):
+    if refused := plan.find_unfixable_kernel_problems(settings, seen, host_distro().crash_kernel):
         raise host_error("\n    ".join(refused))
     return plan.plan_kernel_hardening(settings, seen, host_distro().takes_cores)
 
@@ -62,7 +66,8 @@ def check_kernel_can_be_hardened(settings: HardeningSettings) -> None:
     """
     if not settings.kernel_unprotected:
         _plan_kernel_steps_or_stop(
-            settings, require_fact(get_cached(make_kernel_probe(settings)), "the kernel's settings")
+            settings,
+            require_fact(get_cached_or_query(make_kernel_probe(settings)), "the kernel's settings"),
         )
 
 
@@ -71,7 +76,7 @@ def ensure_kernel_hardened(settings: HardeningSettings) -> Commands:
     """Configure sysctls, swap and sleep so that memory reaches neither a disk nor another
     process.
     """
-    seen = read_confirmed(
+    seen = read_cached_or_recheck(
         make_kernel_probe(settings),
         "the kernel's settings",
         lambda seen: bool(_plan_kernel_steps_or_stop(settings, seen)),
@@ -82,7 +87,7 @@ def ensure_kernel_hardened(settings: HardeningSettings) -> Commands:
         return
     clear_fact_cache()
     commands = [*_build_hardening_commands(seen, steps)]
-    if is_reporting_changes():
+    if should_print_changes():
         for description, _ in commands:
             host.log(description)
         if steps.fstab and state.config.DIFF:
@@ -152,18 +157,20 @@ def ensure_files_private(node: HardenedHost) -> Commands:
     """Make the service the owner and only user of the files in its directories, and let only root
     change the software.
     """
-    paths = read_confirmed(make_permissions_probe(node), "the modes of the service's files", bool)
+    paths = read_cached_or_recheck(
+        make_permissions_probe(node), "the modes of the service's files", bool
+    )
     if not paths:
         host.noop("file ownership and permissions are correct")
         return
     clear_fact_cache()
-    if is_reporting_changes():
+    if should_print_changes():
         for path in paths:
             is_software = path.startswith(f"{SOFTWARE}/") or path == SOFTWARE
             action = "modify it" if is_software else "access it"
             host.log(f"{path}: only {'root' if is_software else node.unit} may {action}")
     yield _build_make_private_command(node.unit, node.folders, node.state)
-    yield _build_lock_software_command(node.software)
+    yield _build_write_protect_command(node.software)
 
 
 def _build_make_private_command(
@@ -180,15 +187,20 @@ def _build_make_private_command(
         f"wanted='{ACCESSIBLE_TO_OTHERS} -exec chmod u-s,g-rwxs,o-rwxt {{}} +';", find_command
     )
     return StringCommand(
-        f"cd /; wanted='{match_foreign_owner(user)} -execdir chown -h {user}:{user} {{}} +';",
+        f"cd /; wanted='{build_wrong_owner_find_expr(user)} -execdir chown -h {user}:{user} {{}} "
+        "+';",
         find_command,
-        f"; setpriv --reuid={user} --regid={user} --clear-groups -- sh -c", QuoteString(modes),
-        f"; wanted='{match_non_private_files(user)}'; left=$(", find_command, "| head -n 1);",
-        _DIE, '[ -z "$left" ] || die "$left is still accessible to other users: see lsattr"',
-    )  # fmt: skip
+        f"; setpriv --reuid={user} --regid={user} --clear-groups -- sh -c",
+        QuoteString(modes),
+        f"; wanted='{build_non_private_find_expr(user)}'; left=$(",
+        find_command,
+        "| head -n 1);",
+        _DIE,
+        '[ -z "$left" ] || die "$left is still accessible to other users: see lsattr"',
+    )
 
 
-def _build_lock_software_command(folders: Sequence[str]) -> StringCommand:
+def _build_write_protect_command(folders: Sequence[str]) -> StringCommand:
     """Return the command that makes the software writable by root only, and compares it with its
     manifest.
 
@@ -197,14 +209,14 @@ def _build_lock_software_command(folders: Sequence[str]) -> StringCommand:
     """
     return StringCommand(
         f"wanted='{CHANGEABLE}'; [ -n \"$(find {SOFTWARE} $wanted 2>/dev/null)\" ] || exit 0;",
-        f"wanted='{match_foreign_owner('root')} -exec chown -h root:root {{}} +'; find {SOFTWARE} "
-        "$wanted;",
+        f"wanted='{build_wrong_owner_find_expr('root')} -exec chown -h root:root {{}} +'; find "
+        f"{SOFTWARE} $wanted;",
         f"wanted='{WRITABLE} -exec chmod u-s,g-ws,o-wt {{}} +'; find {SOFTWARE} $wanted; "
         f"for f in {' '.join(folders)}; do [ ! -d $f ] || chmod +t $f; done; {_DIE}",
         *(
             f'[ ! -d {folder} ] || [ ! -e {checksums} ] || {{ [ "$(cd {folder} && {LISTING} '
             f'| {_CONTENT})" = "$(<{checksums} {_CONTENT})" ] && '
-            f"{_build_manifest_command(folder)}; }} || "
+            f"{_build_checksum_list_command(folder)}; }} || "
             f'die "{folder} was writable by other users and has been modified: inspect it, move '
             f'it and {checksums} away, run again, and restart the service"; [ ! -d {folder} '
             f"] || chmod -t {folder};"
@@ -216,7 +228,7 @@ def _build_lock_software_command(folders: Sequence[str]) -> StringCommand:
 _CONTENT = "cut -d ' ' -f 2- | LC_ALL=C sort"
 
 
-def _build_manifest_command(folder: str) -> str:
+def _build_checksum_list_command(folder: str) -> str:
     path = checksum_list_path(folder)
     return (
         f"(umask 022; cd {folder} && {LISTING} >{path}.new && sync {path}.new && "
@@ -230,7 +242,7 @@ def ensure_software_manifests(folders: Sequence[str]) -> Commands:
 
     + folders: directories in `SOFTWARE`, each named after its content
     """
-    path_states = observe_paths([checksum_list_path(folder) for folder in folders])
+    path_states = get_path_states([checksum_list_path(folder) for folder in folders])
     missing = [
         folder
         for folder in folders
@@ -242,7 +254,7 @@ def ensure_software_manifests(folders: Sequence[str]) -> Commands:
     for folder in missing:
         report_change(f"write the software manifest {checksum_list_path(folder)}")
         # A deploy that was copied from an early release installs no plugins.
-        yield StringCommand(f"[ ! -d {folder} ] || {_build_manifest_command(folder)}")
+        yield StringCommand(f"[ ! -d {folder} ] || {_build_checksum_list_command(folder)}")
 
 
 @operation()
@@ -253,7 +265,7 @@ def write_heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
     """
     folder = heap_dumper.get_heap_dump_dir(node)
     dump_state = require_fact(
-        read_before_change(make_heap_dump_probe(node, folder)), "the state of the service"
+        query_fresh_before_change(make_heap_dump_probe(node, folder)), "the state of the service"
     )
     if dump_state.dump:
         host.noop(

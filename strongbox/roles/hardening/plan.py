@@ -56,7 +56,7 @@ def get_desired_sysctls(settings: HardeningSettings) -> dict[str, str]:
     }
 
 
-def find_kernel_blockers(
+def find_unfixable_kernel_problems(
     settings: HardeningSettings, seen: KernelState, crash_kernel: str = "kdump-tools"
 ) -> list[str]:
     """Return a message, with its remedy, for each kernel or swap problem that a deploy cannot fix.
@@ -118,7 +118,7 @@ def _describe_unencrypted_swap(seen: KernelState) -> list[str]:
     ]
 
 
-def _exceeds_minimum(seen: str, least: str) -> bool:
+def _is_sysctl_above_minimum(seen: str, least: str) -> bool:
     return seen != UNKNOWN and int(seen) > int(least)
 
 
@@ -131,15 +131,15 @@ def find_sysctls_to_change(
         for key, value in get_desired_sysctls(settings).items()
         if key in keys
         and seen.sysctl.get(key) != value
-        and not (key in AT_LEAST and _exceeds_minimum(seen.sysctl.get(key, UNKNOWN), value))
+        and not (key in AT_LEAST and _is_sysctl_above_minimum(seen.sysctl.get(key, UNKNOWN), value))
     }
 
 
 def plan_kernel_hardening(
     settings: HardeningSettings, seen: KernelState, takes_cores: Collection[str] = ()
 ) -> KernelHardeningSteps:
-    """Return the changes that harden the kernel. Call this only if `find_kernel_blockers` found no
-    problem.
+    """Return the changes that harden the kernel. Call this only if `find_unfixable_kernel_problems`
+    found no problem.
 
     :param takes_cores: the systemd units that collect core dumps.
     """

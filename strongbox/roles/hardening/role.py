@@ -68,18 +68,18 @@ class HardeningRole(HostRole):
 
     @cached_property
     def host(self) -> HardenedHost:
-        node, running = self.here.node, self.here.service_host
+        node, running = self.here.node, self.here.service_role_input
         root = running.layout.root
-        guard = self.here.guard(root)
+        guard = self.here.build_start_guard(root)
         return HardenedHost(
             settings=node.hardening,
             hostname=node.common.hostname,
             unit=node.unit,
-            folders=running.written,
+            folders=running.writable_folders,
             root=root,
             java=node.common.java,
             guard=guard.command if guard else "",
-            software=self.here.software,
+            software=self.here.software_folders,
         )
 
     @property
@@ -90,15 +90,15 @@ class HardeningRole(HostRole):
         ]
 
     @property
-    def questions(self) -> Iterable[HostQuery[Any]]:
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
         return make_kernel_probe(self.here.node.hardening), make_permissions_probe(self.host)
 
     @property
-    def obstacles(self) -> Iterable[Callable[[], object]]:
+    def prechecks(self) -> Iterable[Callable[[], object]]:
         return (partial(check_kernel_can_be_hardened, self.here.node.hardening),)
 
     @property
-    def claims(self) -> Iterator[RoleCheck]:
+    def role_checks(self) -> Iterator[RoleCheck]:
         settings = self.here.node.hardening
         host_args = self.here.name, settings
         yield RoleCheck(

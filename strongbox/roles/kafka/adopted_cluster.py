@@ -68,7 +68,7 @@ class AdoptedCluster(Settings):
     _phase: TakeoverPhase = PrivateAttr(TakeoverPhase.JOINED)
 
     @model_validator(mode="after")
-    def _validate_metadata_mode(self) -> Self:
+    def _require_zookeeper_or_kraft(self) -> Self:
         """Require either ZooKeeper with a protocol version, or KRaft controllers."""
         if bool(self.zookeeper) == bool(self.controllers):
             raise ValueError(
@@ -86,7 +86,7 @@ class AdoptedCluster(Settings):
         return hash(self.model_dump_json())
 
     @property
-    def phase(self) -> TakeoverPhase:
+    def takeover_phase(self) -> TakeoverPhase:
         """The phase of the takeover that the new brokers are configured for."""
         return self._phase
 

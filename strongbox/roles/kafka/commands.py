@@ -10,7 +10,7 @@ from strongbox.engine import bundler
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.services.java_service import StoreFilePaths
 from strongbox.services.jvm import port_listening_command
-from strongbox.services.kafka_node import store_credentials
+from strongbox.services.kafka_node import keystore_credential_paths
 
 _ANSWER_S, _ASK_S = 5, 120
 _LOGINS_S = 900  # a hundred logins take only seconds
@@ -20,35 +20,37 @@ _ASK, _USERS, _LARGEST = (
 )
 
 
-def build_connection_query(host: BrokerHost) -> str:
+def build_broker_connection_json(host: BrokerHost) -> str:
     """Return the JSON argument that tells host programs how to connect to the brokers."""
     return json.dumps({
         "broker": host.settings.broker_id,
-        "quorum": list(host.quorum.servers) if host.quorum and host.kraft else [],
-        "servers": host.bootstrap,
-        **_query_credentials(host),
+        "quorum": list(host.quorum.servers) if host.quorum and host.is_kraft_mode else [],
+        "servers": host.bootstrap_servers,
+        **_tls_stores_for_broker_queries(host),
     })  # fmt: skip
 
 
-def _query_credentials(host: BrokerHost) -> dict[str, str]:
+def _tls_stores_for_broker_queries(host: BrokerHost) -> dict[str, str]:
     """Return the TLS stores for querying brokers; none while an adopted cluster's brokers
     remain.
     """
-    return store_credentials(None if host.settings.with_others else host.stores.internal)
+    return keystore_credential_paths(
+        None if host.settings.has_adopted_cluster_brokers else host.stores.internal
+    )
 
 
-def build_scram_query(host: BrokerHost) -> str:
+def build_scram_program_argument(host: BrokerHost) -> str:
     """Return the JSON argument of `roles/kafka/host/scram_users.py`. The broker needs a SCRAM
     listener.
     """
     listener = host.settings.scram_listeners[0]
-    store = host.stores.listening[listener.name]
+    store = host.stores.stores_by_listener_name[listener.name]
     return json.dumps({
         "host": host.common.hostname,
-        "servers": host.bootstrap,
+        "servers": host.bootstrap_servers,
         "login": listener.port,
         "shown": [store.keystore, store.password],
-        **_query_credentials(host),
+        **_tls_stores_for_broker_queries(host),
         "complete": host.settings.users_complete,
     })  # fmt: skip
 
@@ -58,7 +60,9 @@ def scram_users_command(host: BrokerHost, step: str) -> str:
 
     :param step: ``look`` to test them, ``set`` to set them.
     """
-    return bundler.bundled_program_command(_USERS, _LOGINS_S, build_scram_query(host), step)
+    return bundler.bundled_program_command(
+        _USERS, _LOGINS_S, build_scram_program_argument(host), step
+    )
 
 
 def partition_state_command(host: BrokerHost, until: str = "") -> str:
@@ -68,14 +72,14 @@ def partition_state_command(host: BrokerHost, until: str = "") -> str:
         `roles/kafka/host/partition_state.py`.
     """
     return bundler.bundled_program_command(
-        _ASK, _ASK_S, build_connection_query(host), *([until] if until else [])
+        _ASK, _ASK_S, build_broker_connection_json(host), *([until] if until else [])
     )
 
 
 def largest_topics_command(host: BrokerHost) -> str:
     """Return the root shell command that prints the largest topics on the broker's disks."""
     return bundler.bundled_program_command(
-        _LARGEST, _ASK_S, build_connection_query(host), *host.log_dirs
+        _LARGEST, _ASK_S, build_broker_connection_json(host), *host.log_dirs
     )
 
 
@@ -90,8 +94,8 @@ def listeners_ready_command(host: BrokerHost) -> str:
     port, client_port = host.settings.internal_port, host.settings.client_port
     return (
         f"{port_listening_command(port)} && "
-        f"{_handshake_command(host, internal, port, _client_cert_options(internal))} && "
-        f"{_handshake_command(host, client, client_port, vouching=(client.keystore,))}"
+        f"{_tls_handshake_test_command(host, internal, port, _client_cert_options(internal))} && "
+        f"{_tls_handshake_test_command(host, client, client_port, vouching=(client.keystore,))}"
     )
 
 
@@ -101,7 +105,7 @@ def _client_cert_options(store: StoreFilePaths) -> str:
     return f"{options} -pass file:{store.password}" if store.password else options
 
 
-def _handshake_command(
+def _tls_handshake_test_command(
     host: BrokerHost, store: StoreFilePaths, port: int, own: str = "", vouching: Sequence[str] = ()
 ) -> str:
     """Return a shell command that succeeds if a verified TLS handshake with the port does.

@@ -13,7 +13,7 @@ class LoginAssetsRole(HostRole):
     """Adds SCRAM passwords and OIDC signing keys to the cryptographic inventory."""
 
     @property
-    def assets(self) -> Iterator[Asset]:
+    def crypto_assets(self) -> Iterator[Asset]:
         settings = self.here.cluster.kafka
         if settings is None or not self.here.lists_cluster_assets:
             return

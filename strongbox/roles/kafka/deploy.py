@@ -9,8 +9,8 @@ from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.compat.arguments import accepts_former_args
-from strongbox.engine.fact_cache import get_cached
-from strongbox.engine.operations import is_in_limit, once_per_run, require_fact
+from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.operations import is_host_in_limit, once_per_run, require_fact
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka import config_check, plan
 from strongbox.roles.kafka.facts import ObservedBroker
@@ -19,9 +19,9 @@ from strongbox.roles.kafka.operations import (
     KAFKA,
     Brokers,
     check_restarts_possible,
-    fetch_cluster_report,
+    fetch_cluster_partition_state,
     find_unsafe_broker_changes,
-    get_planning_report,
+    get_cached_partition_state,
     init_new_log_dirs,
     sync_scram_users,
 )
@@ -30,24 +30,24 @@ from strongbox.services.lifecycle import OfHost
 restart_all, has_any_data = KAFKA.restart_all, KAFKA.has_any_data
 reload_certificates, reload_on_current_host = (
     KAFKA.reload_certificates,
-    KAFKA.reload_on_current_host,
+    KAFKA.reload_certs_on_current_host,
 )
 
 
 def configure(node: BrokerHost) -> None:
     """Write one broker's configuration and systemd unit, without restarting the broker."""
-    log_broker_warnings(node)
+    warn_of_cves_and_broker_config(node)
     if node.data_volumes:
         init_new_log_dirs(name="Kafka: log directories on new volumes", node=node)
     KAFKA.configure(node)
 
 
-def log_broker_warnings(node: BrokerHost) -> None:
+def warn_of_cves_and_broker_config(node: BrokerHost) -> None:
     """Warn of open CVEs, weak OIDC application checks and a rack that kafka_config overrides.
 
     Call on every host. Warnings about CVEs and OIDC are logged once per run.
     """
-    for line in (*node.faults, *node.settings.oidc_proof_warnings):
+    for line in (*node.faults, *node.settings.oidc_impersonation_warnings):
         once_per_run(line, partial(host.log, line, logger.warning))
     if (settings := node.settings).rack and settings.rack != settings.broker_rack:
         host.log(
@@ -66,7 +66,7 @@ def set_scram_passwords(brokers: Brokers) -> None:
     """Set the declared SCRAM passwords through one broker. Call on every host once
     brokers serve.
     """
-    if host.name != next(filter(is_in_limit, brokers), None):
+    if host.name != next(filter(is_host_in_limit, brokers), None):
         return
     node, settings = brokers[host.name], brokers[host.name].settings
     if settings.scram_listeners and (settings.users or settings.users_complete):
@@ -84,7 +84,7 @@ def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) ->
         raise OperationError("\n".join([*refused, "    Nothing was changed."]))
     if host.name in brokers:
         _check_config_would_start(observed[host.name], brokers[host.name])
-    start_stopped(brokers, stores_due, stores_usable, lambda _: False)
+    start_stopped_brokers(brokers, stores_due, stores_usable, lambda _: False)
     once_per_run(
         "restarts of brokers", lambda: _check_planned_restarts(observed, brokers, stores_usable)
     )
@@ -98,7 +98,7 @@ def _check_config_would_start(seen: ObservedBroker, node: BrokerHost) -> None:
     if not KAFKA.needs_restart(seen, node):
         return
     if reason := require_fact(
-        get_cached(config_check.make_config_check_probe(node)),
+        get_cached_or_query(config_check.make_config_check_probe(node)),
         "the result of Kafka's configuration test",
     ):
         raise OperationError(
@@ -112,13 +112,15 @@ def is_cluster_serving(brokers: Brokers, stores_usable: OfHost) -> bool:
     """Return whether the brokers respond and every partition can be read and written."""
     serving = [name for name, item in KAFKA.observe_all(brokers).items() if item.running]
     query_host = next(filter(stores_usable, serving), None)
-    partitions = fetch_cluster_report(query_host, brokers).partitions if query_host else None
+    partitions = (
+        fetch_cluster_partition_state(query_host, brokers).partitions if query_host else None
+    )
     return partitions is not None and plan.are_partitions_available(
-        partitions, next(iter(brokers.values())).settings.in_sync
+        partitions, next(iter(brokers.values())).settings.effective_min_isr
     )
 
 
-def start_stopped(
+def start_stopped_brokers(
     brokers: Brokers, stores_due: OfHost, stores_usable: OfHost, closed: OfHost
 ) -> None:
     """Start the stopped brokers, those with data first. Call on every host."""
@@ -152,17 +154,19 @@ def _check_planned_restarts(
     running = [name for name, item in seen.items() if item.running]
     stale = [
         name
-        for name in filter(is_in_limit, running)
+        for name in filter(is_host_in_limit, running)
         if KAFKA.needs_restart(seen[name], brokers[name])
     ]
     serving = (name for name in running if not seen[name].silent)
     if stale:
         query_host = next(filter(stores_usable, serving), None)
         check_restarts_possible(stale, query_host, brokers)
-        _warn_of_new_racks(get_planning_report(query_host, brokers).racks, brokers)
+        _warn_of_racks_not_yet_applied(
+            get_cached_partition_state(query_host, brokers).racks, brokers
+        )
 
 
-def _warn_of_new_racks(running: Mapping[int, str], brokers: Brokers) -> None:
+def _warn_of_racks_not_yet_applied(running: Mapping[int, str], brokers: Brokers) -> None:
     """Warn if brokers in ZooKeeper mode still run without their declared rack.
 
     :param running: the rack of each live broker, by ID; an empty string for none.
@@ -170,7 +174,7 @@ def _warn_of_new_racks(running: Mapping[int, str], brokers: Brokers) -> None:
     if lacking := [
         name
         for name, node in brokers.items()
-        if not node.kraft
+        if not node.is_kraft_mode
         and node.settings.broker_rack
         and running.get(node.settings.broker_id) == ""
     ]:

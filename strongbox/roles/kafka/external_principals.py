@@ -109,7 +109,7 @@ def _expand_subject_shorthand(value: object) -> object:
     return value if isinstance(value, dict) else {"subject": value}
 
 
-def _validate_claim_values(values: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_token_claim_values(values: tuple[str, ...]) -> tuple[str, ...]:
     for value in values:
         if not value.isprintable() or value != value.strip() or not value:
             raise ValueError(
@@ -128,7 +128,7 @@ class ExternalApplication(Settings):
         description="Subject (DN) of the application's certificate, in RFC 2253 form. List "
         "several while one replaces another.",
     )
-    value: Annotated[tuple[str, ...], AfterValidator(_validate_claim_values)] = Field(
+    value: Annotated[tuple[str, ...], AfterValidator(_validate_token_claim_values)] = Field(
         default=(),
         strict=False,
         description="Value of the provider's `claim` in the application's tokens. List several "
@@ -141,7 +141,7 @@ class ExternalApplication(Settings):
     )
 
     @property
-    def shown(self) -> tuple[str, ...]:
+    def subjects_or_token_claims(self) -> tuple[str, ...]:
         """The certificate subjects or token claim values that identify the application."""
         return self.subject or self.value
 
@@ -169,7 +169,7 @@ def render_principal_mapping(
         f"{listener} {name} {subject}\n"
         for listener, applications in sorted(listeners.items())
         for name, item in sorted(applications.items())
-        for subject in item.shown
+        for subject in item.subjects_or_token_claims
     ]
     lines += [
         f"{listener} @{domain} {claim}\n"

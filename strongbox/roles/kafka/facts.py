@@ -13,11 +13,15 @@ from functools import cached_property
 from pyinfra.api.command import StringCommand
 from typing_extensions import override
 
-from strongbox.engine.fact_cache import HostQuery, make_probe
+from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.engine.facts import END, SentinelFact
 from strongbox.roles.kafka.commands import largest_topics_command, partition_state_command
 from strongbox.roles.kafka.host.broker import ObservedBroker as ObservedBroker
-from strongbox.roles.kafka.host.broker import is_running_kafka_3, probe_broker, read_join_date
+from strongbox.roles.kafka.host.broker import (
+    is_running_kafka_3,
+    probe_broker,
+    read_cluster_join_date,
+)
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.plan import PartitionStatus
 
@@ -25,10 +29,10 @@ from strongbox.roles.kafka.plan import PartitionStatus
 def make_broker_probe(node: BrokerHost) -> HostQuery[ObservedBroker]:
     """Return the probe for a broker's unit state, files on disk and responsiveness."""
     store = node.stores.internal
-    return make_probe(
+    return make_probe_query(
         probe_broker,
         node.layout.service,
-        [*node.store_files],
+        [*node.keystore_and_truststore_files],
         node.properties,
         node.log_dirs,
         (node.common.hostname, node.settings.internal_port, store.keystore, store.password),
@@ -36,9 +40,9 @@ def make_broker_probe(node: BrokerHost) -> HostQuery[ObservedBroker]:
     )
 
 
-def make_kafka_3_probe(node: BrokerHost) -> HostQuery[bool]:
+def make_is_running_kafka_3_probe(node: BrokerHost) -> HostQuery[bool]:
     """Return the probe for whether the running broker process is Kafka 3."""
-    return make_probe(is_running_kafka_3, node.layout.service, blank=False)
+    return make_probe_query(is_running_kafka_3, node.layout.service, blank=False)
 
 
 def make_join_date_probe(folder: str) -> HostQuery[str]:
@@ -46,7 +50,7 @@ def make_join_date_probe(folder: str) -> HostQuery[str]:
 
     :param folder: the broker's log directory.
     """
-    return make_probe(read_join_date, folder, blank="")
+    return make_probe_query(read_cluster_join_date, folder, blank="")
 
 
 class LargestTopics(SentinelFact[list[tuple[str, int, Mapping[str, str | None]]]]):

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.clients.application_tokens import render_token_rules
+from strongbox.roles.clients.application_tokens import render_listener_token_rules
 from strongbox.roles.kafka import external_principals
 from strongbox.roles.kafka.layout import CLI, BrokerHost, broker_directories
 from strongbox.roles.kafka.oidc import MECHANISM
@@ -49,10 +49,14 @@ def render_broker_files(host: BrokerHost) -> list[ManagedDirectory | ManagedFile
         if listener.provider
     }
     principal_mapping = (
-        external_principals.render_principal_mapping(host.settings.outside, issuers, people)
+        external_principals.render_principal_mapping(
+            host.settings.external_apps_by_listener, issuers, people
+        )
         + "".join(
-            render_token_rules(
-                listener.name, listener.provider.effective_proof, listener.provider.required_scope
+            render_listener_token_rules(
+                listener.name,
+                listener.provider.required_app_token_claims,
+                listener.provider.required_scope,
             )
             for listener in host.settings.client_listeners
             if listener.provider
@@ -65,7 +69,7 @@ def render_broker_files(host: BrokerHost) -> list[ManagedDirectory | ManagedFile
             CLI, rendered.render_template("kafka-cli", tools=host.cli_tools), "root", "root", "755"
         ),
         # A running broker rereads this file, even if it still has a listener that was removed.
-        ManagedFile(host.applications, principal_mapping, "root", host.layout.service),
+        ManagedFile(host.principal_mapping_path, principal_mapping, "root", host.layout.service),
         *_render_service_files(rendered)[0],
     ]
 
@@ -84,9 +88,9 @@ def render_server_properties(host: BrokerHost) -> bytes:
     return _make_template_renderer(host).render_template("server.properties")
 
 
-def expected_start_digests(host: BrokerHost) -> dict[str, str]:
+def expected_config_digests(host: BrokerHost) -> dict[str, str]:
     """Return the digests that an up-to-date broker recorded at its start; see
-    `ServiceFileRenderer.render_with_unit`.
+    `ServiceFileRenderer.render_unit_and_startup_digests`.
     """
     return _render_service_files(_make_template_renderer(host))[1]
 
@@ -95,7 +99,7 @@ def _render_service_files(
     rendered: ServiceFileRenderer,
 ) -> tuple[list[ManagedFile], dict[str, str]]:
     """Return the files whose change needs a restart, and the digests to be recorded at a start."""
-    return rendered.render_with_unit(
+    return rendered.render_unit_and_startup_digests(
         *rendered.render_config_files("log4j.properties", "server.properties")
     )
 
@@ -111,7 +115,7 @@ def _listener_template_vars(host: BrokerHost, item: ClientListener) -> dict[str,
         protocols = ("TLSv1.3",)
         rules = [principal_mapping_rule("brokers", cluster, BROKER_PRINCIPAL)]
         # during a migration, KRaft controllers send requests to brokers in ZooKeeper mode
-        if host.quorum and not host.kraft:
+        if host.quorum and not host.is_kraft_mode:
             rules.append(principal_mapping_rule("controllers", cluster, CONTROLLER_PRINCIPAL))
         rules.append(principal_mapping_rule("operators", cluster, "$1@operators"))
     elif item.login:
@@ -144,7 +148,7 @@ def _listener_template_vars(host: BrokerHost, item: ClientListener) -> dict[str,
         "protocols": protocols,
         "hybrid": item.hybrid,
         "cipher_suites": (*TLS13, *(_TLS12 if "TLSv1.2" in protocols else ())),
-        "store": host.stores.listening[item.name],
+        "store": host.stores.stores_by_listener_name[item.name],
         "logins": logins,
         "principals": principals,
         "rules": rules,
@@ -164,7 +168,7 @@ _TEMPLATES.filters["property_value"] = _escape_property_value
 def _make_template_renderer(host: BrokerHost) -> ServiceFileRenderer:
     settings, port = host.settings, host.settings.internal_port
     internal = ClientListener(
-        "INTERNAL", port, True, False, "", port, hybrid=settings.is_internal_hybrid
+        "INTERNAL", port, True, False, "", port, hybrid=settings.is_internal_listener_hybrid_kex
     )
     template_vars = {
         "title": "broker",
@@ -178,7 +182,7 @@ def _make_template_renderer(host: BrokerHost) -> ServiceFileRenderer:
                 "reached": f"{name}://{host.common.hostname}:{port}",
                 "protocol": f"{name}:PLAINTEXT",
             }
-            for name, port in settings.plain.items()
+            for name, port in settings.plaintext_listener_ports.items()
         ],
         "store_type": store_type(host.stores.internal),
         "reference": password_reference,
@@ -186,7 +190,7 @@ def _make_template_renderer(host: BrokerHost) -> ServiceFileRenderer:
         "tls13": TLS13,
         "controller_principal": CONTROLLER_PRINCIPAL,
         "super_users": settings.super_user_principals,
-        "everybody_may": bool(settings.plain),
+        "everybody_may": bool(settings.plaintext_listener_ports),
         "keys": [item.provider.keys for item in settings.client_listeners if item.provider],
     }
     return ServiceFileRenderer(host, _TEMPLATES, template_vars)

@@ -29,7 +29,7 @@ class ListenerStores:
     added: Mapping[str, StoreFilePaths] = field(default_factory=dict)
 
     @property
-    def listening(self) -> Mapping[str, StoreFilePaths]:
+    def stores_by_listener_name(self) -> Mapping[str, StoreFilePaths]:
         """The stores of all listeners, by listener name."""
         return {"INTERNAL": self.internal, "CLIENT": self.client, **self.added}
 
@@ -66,14 +66,14 @@ class BrokerHost(JavaServiceHost):
     authorities: Callable[[str], Sequence[x509.Certificate]]
 
     @property
-    def kraft(self) -> bool:
+    def is_kraft_mode(self) -> bool:
         """Whether the broker runs in KRaft mode, without ZooKeeper."""
         return self.quorum is not None and self.ensemble is None
 
     @property
     def cli_tools(self) -> Sequence[CliTool]:
         """The tools that this broker's `kafka-cli` offers."""
-        if not self.kraft:
+        if not self.is_kraft_mode:
             return self.release.tools
         return [
             *(tool for tool in self.release.tools if "zookeeper" not in tool.name),
@@ -86,13 +86,13 @@ class BrokerHost(JavaServiceHost):
         return f"{self.layout.config}/server.properties"
 
     @property
-    def store_files(self) -> Sequence[str]:
+    def keystore_and_truststore_files(self) -> Sequence[str]:
         # The ZooKeeper store is left out: it is reread for each new connection.
-        stores = self.stores.listening.values()
+        stores = self.stores.stores_by_listener_name.values()
         return sorted(path for store in stores for path in (store.keystore, store.truststore))
 
     @property
-    def applications(self) -> str:
+    def principal_mapping_path(self) -> str:
         """The path of the file that maps external certificates and OIDC tokens to principals."""
         return f"{self.layout.config}/applications"
 
@@ -105,13 +105,13 @@ class BrokerHost(JavaServiceHost):
         return [f"{mount}/kafka" for mount in self.data_volumes] or [self.layout.data]
 
     @property
-    def written(self) -> Sequence[str]:
-        return list(dict.fromkeys([*super().written, *self.log_dirs]))
+    def writable_folders(self) -> Sequence[str]:
+        return list(dict.fromkeys([*super().writable_folders, *self.log_dirs]))
 
     @property
-    def bootstrap(self) -> list[str]:
+    def bootstrap_servers(self) -> list[str]:
         """The bootstrap servers: this broker first, then the others, for when this one is down."""
-        own = f"{self.common.hostname}:{self.settings.query_port}"
+        own = f"{self.common.hostname}:{self.settings.inter_broker_port}"
         return [own, *sorted(set(self.brokers) - {own})]
 
 

@@ -37,7 +37,7 @@ def _validate_issuer(value: str) -> str:
     return value
 
 
-def _validate_word(value: str) -> str:
+def _validate_single_word_value(value: str) -> str:
     if not _WORD.fullmatch(value):
         raise ValueError(
             f"{value[:80]!r} is not one word of letters, digits and ._~/:@+-: copy the value from "
@@ -47,7 +47,7 @@ def _validate_word(value: str) -> str:
 
 
 def _validate_scopes(value: str) -> str:
-    return " ".join(map(_validate_word, value.split()))
+    return " ".join(map(_validate_single_word_value, value.split()))
 
 
 def _validate_email_domains(values: tuple[str, ...]) -> tuple[str, ...]:
@@ -62,7 +62,7 @@ def _validate_email_domains(values: tuple[str, ...]) -> tuple[str, ...]:
 
 
 Url = Annotated[str, AfterValidator(_validate_https_url)]
-Word = Annotated[str, AfterValidator(_validate_word)]
+Word = Annotated[str, AfterValidator(_validate_single_word_value)]
 Domains = Annotated[tuple[str, ...], AfterValidator(_validate_email_domains)]
 
 
@@ -117,8 +117,8 @@ class OidcProvider(Settings):
     )
 
     @model_validator(mode="after")
-    def _check_token_restrictions(self) -> Self:
-        application_tokens.validate_application_proof(self.application_proof, self.claim)
+    def _validate_audience_and_claims(self) -> Self:
+        application_tokens.validate_app_token_claim_rules(self.application_proof, self.claim)
         if not (self.audience or self.scope):
             raise ValueError(
                 "without an 'audience', tokens for any other service would be accepted: set "
@@ -131,11 +131,11 @@ class OidcProvider(Settings):
         return hash((self.issuer, self.audience))  # application_proof is not hashable
 
     @property
-    def effective_proof(self) -> application_tokens.Proof:
+    def required_app_token_claims(self) -> application_tokens.Proof:
         """The claims that mark a token as an application's: as declared, or the
         provider's default.
         """
-        return self.application_proof or application_tokens.default_proof_for_issuer(
+        return self.application_proof or application_tokens.default_app_claims_for_issuer(
             self.issuer, self.claim
         )
 

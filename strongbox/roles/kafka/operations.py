@@ -18,17 +18,17 @@ from strongbox.engine import bundler
 from strongbox.engine.operations import (
     Commands,
     NoResponseError,
-    is_in_limit,
+    is_host_in_limit,
     once_per_run,
     report_change,
-    run_json_program,
+    run_and_parse_json,
 )
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka import placement, plan, scram_passwords
 from strongbox.roles.kafka.commands import (
-    build_connection_query,
+    build_broker_connection_json,
     listeners_ready_command,
     partition_state_command,
     scram_users_command,
@@ -40,7 +40,7 @@ from strongbox.roles.kafka.facts import (
     ObservedBroker,
     make_broker_probe,
 )
-from strongbox.roles.kafka.files import expected_start_digests, render_broker_files
+from strongbox.roles.kafka.files import expected_config_digests, render_broker_files
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.services.lifecycle import BatchRestartHooks, ServiceLifecycle
 from strongbox.services.restart_batches import ReplicaPlacement
@@ -52,7 +52,7 @@ _GIB = 1 << 30
 _MAX_QUERY_HOSTS = 3  # each of these hosts tries all brokers
 
 
-def in_sync_command(node: BrokerHost) -> str:
+def build_in_sync_check_command(node: BrokerHost) -> str:
     """Return a shell command that succeeds once the broker is in the ISR of all its partitions."""
     listening = listeners_ready_command(node)
     return f"{{ {listening}; }} && {partition_state_command(node, 'in')} 2>/dev/null"
@@ -65,7 +65,7 @@ def find_unsafe_broker_changes(seen: Mapping[str, ObservedBroker], brokers: Brok
     the brokers of this run are checked.
     """
     running = sorted(name for name, item in seen.items() if item.running)
-    in_this_run = [name for name in sorted(seen) if is_in_limit(name)]
+    in_this_run = [name for name in sorted(seen) if is_host_in_limit(name)]
     problems = []
     port_changes: dict[tuple[int, int], list[str]] = {}
     kraft = [name for name in in_this_run if seen[name].has_quorum]
@@ -130,7 +130,7 @@ def init_new_log_dirs(node: BrokerHost) -> Commands:
         configured = seen.log_dirs if seen.has_data else ()
         return [path for path in node.log_dirs if configured and path not in configured]
 
-    seen = KAFKA.observe_confirmed(node, lambda seen: bool(find_new_dirs(seen)))
+    seen = KAFKA.observe_fresh_if_change_due(node, lambda seen: bool(find_new_dirs(seen)))
     if not find_new_dirs(seen):
         host.noop("there are no new log directories")
         return
@@ -147,7 +147,7 @@ def init_new_log_dirs(node: BrokerHost) -> Commands:
     )
 
 
-def _prepare_empty_broker(brokers: Brokers, after_others: bool) -> Commands:
+def _prepare_empty_broker_start(brokers: Brokers, after_others: bool) -> Commands:
     """Prepare a broker without data for its start: format its storage, if it uses KRaft.
 
     :param after_others: other brokers have data, so first wait until this one has left all ISRs.
@@ -155,7 +155,7 @@ def _prepare_empty_broker(brokers: Brokers, after_others: bool) -> Commands:
     node = brokers[host.name]
     if after_others:
         yield from _wait_until_out_of_isrs(node, brokers)
-    if node.kraft and node.quorum:
+    if node.is_kraft_mode and node.quorum:
         yield StringCommand(node.quorum.format_storage_command(node, node.properties))
 
 
@@ -169,17 +169,19 @@ def _wait_until_out_of_isrs(node: BrokerHost, brokers: Brokers) -> Commands:
     outside this run.
     """
     broker = node.settings.broker_id
-    report = fetch_cluster_report(host.name, brokers)
+    report = fetch_cluster_partition_state(host.name, brokers)
     if report.partitions is None:
         raise OperationError(
             f"{host.name}: not started, as its data folder is empty, and no broker could report "
             f"whether it is still in the ISR of any partition: {report.problem}\n"
             "    Start the brokers that have data first, then run again."
         )
-    still_in_isr = plan.find_isr_memberships(report.partitions, broker)
+    still_in_isr = plan.find_partitions_with_isr_member(report.partitions, broker)
     if sole_replica := [item for item in still_in_isr if item.isr <= {broker}]:
         raise OperationError(
-            plan.format_data_loss_refusal(sole_replica, host.name, has_quorum=node.kraft)
+            plan.format_empty_broker_start_error(
+                sole_replica, host.name, has_quorum=node.is_kraft_mode
+            )
         )
     if not still_in_isr:
         return
@@ -195,7 +197,7 @@ def _wait_until_out_of_isrs(node: BrokerHost, brokers: Brokers) -> Commands:
     )
 
 
-def fetch_cluster_report(asked: str, brokers: Brokers) -> ClusterReport:
+def fetch_cluster_partition_state(asked: str, brokers: Brokers) -> ClusterReport:
     """Query the brokers from the host *asked*, and return the state of the partitions."""
     report = inventory.get_host(asked).get_fact(ClusterState, node=brokers[asked])
     return report or ClusterReport(
@@ -203,32 +205,32 @@ def fetch_cluster_report(asked: str, brokers: Brokers) -> ClusterReport:
     )
 
 
-def _fetch_report_via_any_host(name: str, brokers: Brokers) -> ClusterReport:
+def _fetch_partitions_via_any_host(name: str, brokers: Brokers) -> ClusterReport:
     """Query the cluster's state from the named host or, if that fails, from the other brokers.
 
     A host that was offline may have no certificate that the brokers accept.
     """
-    first = fetch_cluster_report(name, brokers)
+    first = fetch_cluster_partition_state(name, brokers)
     for other in sorted(brokers.keys() - {name}) if first.partitions is None else ():
-        if (report := fetch_cluster_report(other, brokers)).partitions is not None:
+        if (report := fetch_cluster_partition_state(other, brokers)).partitions is not None:
             return report
     return first
 
 
-def _blocking_partitions_for_host(
+def _partitions_blocking_restart(
     broker: str, partitions: Sequence[plan.PartitionStatus], brokers: Brokers
 ) -> list[plan.BlockingPartition]:
     settings = brokers[broker].settings
-    return plan.find_blocking_partitions(partitions, settings.broker_id, settings.in_sync)
+    return plan.find_blocking_partitions(partitions, settings.broker_id, settings.effective_min_isr)
 
 
-def _find_restart_refusal(name: str, brokers: Brokers) -> str:
+def _explain_unsafe_restart(name: str, brokers: Brokers) -> str:
     """Return why the broker cannot restart safely now; empty if it can, or unsafe ones
     are allowed.
     """
     if brokers[name].settings.allow_unsafe_restart:
         return ""
-    report = _fetch_report_via_any_host(name, brokers)
+    report = _fetch_partitions_via_any_host(name, brokers)
     if report.partitions is None:
         return (
             f"{name}: not restarted, as no broker could report whether the restart is safe for its "
@@ -238,7 +240,7 @@ def _find_restart_refusal(name: str, brokers: Brokers) -> str:
             "this broker.\n"
             "    To restart it anyway: --data kafka_allow_unsafe_restart=True"
         )
-    blocking = _blocking_partitions_for_host(name, report.partitions, brokers)
+    blocking = _partitions_blocking_restart(name, report.partitions, brokers)
     return plan.format_restart_refusal(blocking, name) if blocking else ""
 
 
@@ -251,7 +253,9 @@ def _is_a_broker_the_controller(brokers: Brokers) -> bool:
     node = next(iter(brokers.values()))
     if node.quorum is None:
         return True
-    return not (node.kraft or all(it.has_quorum for it in KAFKA.observe_all(brokers).values()))
+    return not (
+        node.is_kraft_mode or all(it.has_quorum for it in KAFKA.observe_all(brokers).values())
+    )
 
 
 def _find_controller_broker(brokers: Brokers) -> str | None:
@@ -262,9 +266,9 @@ def _find_controller_broker(brokers: Brokers) -> str | None:
         return None
     first = next(iter(brokers))
     leader = (
-        _fetch_report_via_any_host(first, brokers)
+        _fetch_partitions_via_any_host(first, brokers)
         if state.is_executing
-        else get_planning_report(first, brokers)
+        else get_cached_partition_state(first, brokers)
     ).controller
     return next((name for name, it in brokers.items() if it.settings.broker_id == leader), None)
 
@@ -286,13 +290,13 @@ def _max_restart_batch_size(brokers: Brokers) -> int:
     return max(1, min(limit, len(brokers) - settings[0].default_replication_factor))
 
 
-def _fetch_first_report(names: Sequence[str], brokers: Brokers) -> ClusterReport:
+def _fetch_partitions_trying_hosts(names: Sequence[str], brokers: Brokers) -> ClusterReport:
     """Query the cluster's state from the first few named hosts in turn, until one gets an
     answer.
     """
     report = ClusterReport(None, problem="no broker is running")
     for name in names[:_MAX_QUERY_HOSTS]:
-        if (report := fetch_cluster_report(name, brokers)).partitions is not None:
+        if (report := fetch_cluster_partition_state(name, brokers)).partitions is not None:
             break
     return report
 
@@ -302,23 +306,25 @@ def _fetch_replica_placement(brokers: Brokers) -> ReplicaPlacement | None:
     serving = [
         name for name, it in KAFKA.observe_all(brokers).items() if it.running and not it.silent
     ]
-    report = _fetch_first_report(serving, brokers)
+    report = _fetch_partitions_trying_hosts(serving, brokers)
     if report.partitions is None:
         return None
     ids = {name: node.settings.broker_id for name, node in brokers.items()}
     node = next(iter(brokers.values()))
     leader = report.controller if _is_a_broker_the_controller(brokers) else None
     return ReplicaPlacement(
-        placement.find_batch_conflicts(report.partitions, ids, node.settings.in_sync),
+        placement.find_restart_batch_conflicts(
+            report.partitions, ids, node.settings.effective_min_isr
+        ),
         racks={name: node.settings.broker_rack for name, node in brokers.items()},
         leader=next((name for name in ids if ids[name] == leader), None),
     )
 
 
-def _find_batch_stop_refusal(batch: Sequence[str], brokers: Brokers) -> str:
+def _explain_unsafe_batch_stop(batch: Sequence[str], brokers: Brokers) -> str:
     """Return why this batch of brokers cannot stop together now; empty if it can."""
     # Other hosts of the batch may be rebooting.
-    report = _fetch_first_report(
+    report = _fetch_partitions_trying_hosts(
         [host.name, *(name for name in brokers if name not in batch)], brokers
     )
     if report.partitions is None:
@@ -328,12 +334,12 @@ def _find_batch_stop_refusal(batch: Sequence[str], brokers: Brokers) -> str:
             "    Fix the cause and run again: the next run continues with these brokers."
         )
     ids = {name: brokers[name].settings.broker_id for name in batch}
-    return placement.explain_unsafe_batch(
-        report.partitions, ids, brokers[host.name].settings.in_sync
+    return placement.explain_unsafe_restart_batch(
+        report.partitions, ids, brokers[host.name].settings.effective_min_isr
     )
 
 
-def get_planning_report(asked: str | None, brokers: Brokers) -> ClusterReport:
+def get_cached_partition_state(asked: str | None, brokers: Brokers) -> ClusterReport:
     """Return the cluster's state as of planning. Only the first call in a run queries the brokers.
 
     :param asked: the host to query from; None if no host has usable keystores.
@@ -342,7 +348,8 @@ def get_planning_report(asked: str | None, brokers: Brokers) -> ClusterReport:
         None, problem="no host has a usable keystore to query the brokers with"
     )
     return once_per_run(
-        "brokers as planned", lambda: fetch_cluster_report(asked, brokers) if asked else no_report
+        "brokers as planned",
+        lambda: fetch_cluster_partition_state(asked, brokers) if asked else no_report,
     )
 
 
@@ -355,17 +362,19 @@ def check_restarts_possible(
     Waiting cannot help such a partition, so the run is refused before it changes anything.
 
     :param names: the hosts of the brokers that will restart.
-    :param asked: the host to query from (see `get_planning_report`), or a report that was already
-        fetched.
+    :param asked: the host to query from (see `get_cached_partition_state`), or a report that was
+        already fetched.
     """
     # After a killed run, possibly no broker answers. The health check before each restart queries
     # again.
-    report = asked if isinstance(asked, ClusterReport) else get_planning_report(asked, brokers)
+    report = (
+        asked if isinstance(asked, ClusterReport) else get_cached_partition_state(asked, brokers)
+    )
     for name in names:
         partitions = report.partitions_by_isr_member.get(brokers[name].settings.broker_id, ())
         never_safe = [
             item
-            for item in _blocking_partitions_for_host(name, partitions, brokers)
+            for item in _partitions_blocking_restart(name, partitions, brokers)
             if not item.is_temporary
         ]
         if never_safe and not brokers[name].settings.allow_unsafe_restart:
@@ -395,7 +404,7 @@ def sync_scram_users(node: BrokerHost) -> Commands:
     })  # fmt: skip
     diff: dict[str, list[tuple[str, str]]] = {}
     with suppress(NoResponseError):
-        diff = run_json_program(host, scram_users_command(node, "look"), passwords)
+        diff = run_and_parse_json(host, scram_users_command(node, "look"), passwords)
     # During planning, the SCRAM listener may not exist yet.
     to_set = diff.get("due", [(name, item) for name, slots in declared.items() for item in slots])
     if not to_set and not diff.get("gone"):
@@ -412,7 +421,7 @@ def _describe_largest_topics(name: str, brokers: Brokers) -> str:
     """Return the end of a disk usage warning that names the broker's largest topics, if known."""
     broker_host = inventory.get_host(name)
     largest = broker_host.get_fact(LargestTopics, node=brokers[name], _ignore_errors=True)
-    topics = "; ".join(plan.format_topic_usage(*item) for item in largest or ())
+    topics = "; ".join(plan.format_topic_size_and_retention(*item) for item in largest or ())
     return f", mostly with {topics}: see `strongbox help operations`" if topics else ""
 
 
@@ -422,10 +431,10 @@ def _find_resync_space_problem(name: str, brokers: Brokers) -> str:
     """
     node = brokers[name]
     command = bundler.bundled_program_command(
-        _REFILL, _REFILL_S, build_connection_query(node), *node.log_dirs
+        _REFILL, _REFILL_S, build_broker_connection_json(node), *node.log_dirs
     )
     try:
-        estimate = run_json_program(inventory.get_host(name), command)
+        estimate = run_and_parse_json(inventory.get_host(name), command)
     except NoResponseError:  # no broker is up to replicate from
         return ""
     free, topics = estimate["free"], Counter[str](estimate["topics"])
@@ -446,25 +455,25 @@ def _find_resync_space_problem(name: str, brokers: Brokers) -> str:
 KAFKA: ServiceLifecycle[BrokerHost, ObservedBroker] = ServiceLifecycle(
     "Kafka",
     wanted=render_broker_files,
-    started_with=expected_start_digests,
+    started_with=expected_config_digests,
     question=make_broker_probe,
-    ready=in_sync_command,
-    refuses=_find_restart_refusal,
+    ready=build_in_sync_check_command,
+    refuses=_explain_unsafe_restart,
     leader=_find_controller_broker,
-    prepare=_prepare_empty_broker,
+    prepare=_prepare_empty_broker_start,
     fills=_describe_largest_topics,
     overfills=_find_resync_space_problem,
     batching=BatchRestartHooks(
         most=_max_restart_batch_size,
         placement=_fetch_replica_placement,
-        refuses=_find_batch_stop_refusal,
+        refuses=_explain_unsafe_batch_stop,
     ),
 )
 # Deploys import these from here.
 start_and_wait, require_safe_to_stop, observe, outdated = (
     KAFKA.start_and_wait,
     KAFKA.require_safe_to_stop,
-    KAFKA.observe,
+    KAFKA.observe_host_state,
     KAFKA.needs_restart,
 )
 state_question = KAFKA.question

@@ -15,7 +15,7 @@ def _brokers_with_replica(partition: PartitionStatus) -> frozenset[int]:
     return partition.isr.union(partition.replicas)
 
 
-def find_batch_conflicts(
+def find_restart_batch_conflicts(
     partitions: Iterable[PartitionStatus], ids: Mapping[str, int], default_min_isr: int
 ) -> dict[str, set[str]]:
     """Return, for each host, the other hosts that must not be in its restart batch.
@@ -44,7 +44,7 @@ def find_batch_conflicts(
     }
 
 
-def explain_unsafe_batch(
+def explain_unsafe_restart_batch(
     partitions: Sequence[PartitionStatus], batch: Mapping[str, int], default_min_isr: int
 ) -> str:
     """Return why these brokers cannot be down together, or an empty string if they can.

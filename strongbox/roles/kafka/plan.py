@@ -165,7 +165,7 @@ def select_brokers_to_start_last(
     return set() if complete and len(empty) == len(seen) else empty
 
 
-def find_isr_memberships(
+def find_partitions_with_isr_member(
     partitions: Iterable[PartitionStatus], broker: int
 ) -> list[PartitionStatus]:
     """Return the partitions that count the broker as in sync, smallest ISR first.
@@ -177,7 +177,7 @@ def find_isr_memberships(
     return sorted(found, key=lambda item: (len(item.isr), item.topic, item.number))
 
 
-def format_data_loss_refusal(
+def format_empty_broker_start_error(
     found: Sequence[PartitionStatus], broker: str, has_quorum: bool = False
 ) -> str:
     """Return the error message for an empty broker that was the only in-sync replica of *found*.
@@ -202,7 +202,9 @@ def format_data_loss_refusal(
     )
 
 
-def format_topic_usage(topic: str, size: int, settings: Mapping[str, str | None]) -> str:
+def format_topic_size_and_retention(
+    topic: str, size: int, settings: Mapping[str, str | None]
+) -> str:
     """Return a phrase with a topic's size on disk and its retention."""
     days = int(settings.get("retention.ms") or 0) / 86_400_000
     max_bytes = int(settings.get("retention.bytes") or 0)

@@ -15,7 +15,7 @@ from strongbox.compliance.checks import (
 from strongbox.engine.host_role import HostRole
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka.facts import ClusterReport
-from strongbox.roles.kafka.operations import fetch_cluster_report
+from strongbox.roles.kafka.operations import fetch_cluster_partition_state
 from strongbox.roles.kafka.placement import find_rack_violations
 
 RACKS = Check(
@@ -63,7 +63,7 @@ class RackCheckRole(HostRole):
     checks = (RACKS,)
 
     @property
-    def claims(self) -> Iterator[RoleCheck]:
+    def role_checks(self) -> Iterator[RoleCheck]:
         # One broker knows all partitions.
         if not self.here.is_first_broker:
             return
@@ -72,5 +72,7 @@ class RackCheckRole(HostRole):
         if any(declared.values()):
             yield RoleCheck(
                 RACKS,
-                lambda: evaluate_rack_placement(fetch_cluster_report(name, brokers), declared),
+                lambda: evaluate_rack_placement(
+                    fetch_cluster_partition_state(name, brokers), declared
+                ),
             )

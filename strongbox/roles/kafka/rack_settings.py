@@ -17,7 +17,7 @@ def validate_rack_name(value: str) -> str:
     return value
 
 
-def find_missing_racks(racks: Mapping[str, str]) -> list[str]:
+def report_brokers_without_rack(racks: Mapping[str, str]) -> list[str]:
     """Return a message that names the brokers without a rack; an empty list if all have one.
 
     :param racks: by host; an empty string for none.

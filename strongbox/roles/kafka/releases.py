@@ -57,7 +57,7 @@ def is_release_identifiable(archive: Archive) -> bool:
     return bool(archive.names or _VERSION.search(archive.source))
 
 
-def version_too_old_to_migrate(archive: Archive) -> str:
+def find_version_too_old_for_kraft(archive: Archive) -> str:
     """Return the archive's Kafka version if it is too old for the migration to KRaft; else empty.
 
     The result is also empty for an archive that only hosts can read.

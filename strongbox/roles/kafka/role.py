@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.operations import ensure_paths, host_distro
+from strongbox.engine.operations import ensure_files_and_folders, host_distro
 from strongbox.engine.plan import ManagedFile
 from strongbox.roles.kafka.files import render_sudo_cli_wrapper
 
@@ -17,7 +17,7 @@ class KafkaCliWrapperRole(HostRole):
 
     def install(self) -> None:
         if found := [*self.files]:
-            ensure_paths(name="Kafka: kafka-cli in sudo's PATH", wanted=found)
+            ensure_files_and_folders(name="Kafka: kafka-cli in sudo's PATH", wanted=found)
 
     @property
     def files(self) -> Iterable[ManagedFile]:

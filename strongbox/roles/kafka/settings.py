@@ -25,7 +25,7 @@ from strongbox.roles.clients import application_tokens
 from strongbox.roles.kafka.adopted_cluster import AdoptedCluster
 from strongbox.roles.kafka.external_principals import Applications, ExternalApplication
 from strongbox.roles.kafka.oidc import Domains, OidcProvider
-from strongbox.roles.kafka.rack_settings import find_missing_racks, validate_rack_name
+from strongbox.roles.kafka.rack_settings import report_brokers_without_rack, validate_rack_name
 from strongbox.roles.kafka.scram_passwords import ScramUser, check_principal_names
 from strongbox.services import jvm, kafka_configs
 from strongbox.services.java_service import ServiceSettings
@@ -240,7 +240,7 @@ class ListenerSettings(Settings):
         check_principal_names(self.applications, "applications")
         owners: dict[str, str] = {}
         for name, application in self.applications.items():
-            for subject in application.shown:
+            for subject in application.subjects_or_token_claims:
                 if (owner := owners.setdefault(subject, name)) != name:
                     what = "the subject " if application.subject else ""
                     raise ValueError(
@@ -280,7 +280,7 @@ class ClientListener:
     hybrid: bool = False
 
     @property
-    def store(self) -> str:
+    def keystore_name(self) -> str:
         """The name of the listener's keystore and truststore.
 
         The name changes when the listener begins to trust external CAs, so that no broker ever
@@ -502,7 +502,7 @@ class KafkaSettings(ServiceSettings):
         return self
 
     @property
-    def is_internal_hybrid(self) -> bool:
+    def is_internal_listener_hybrid_kex(self) -> bool:
         return self.internal_key_exchange == "hybrid"
 
     def tls_protocols(self, entrance: ClientListener) -> tuple[str, ...]:
@@ -523,38 +523,46 @@ class KafkaSettings(ServiceSettings):
         return self.extra_properties.get("broker.rack", "")
 
     @property
-    def in_sync(self) -> int:
+    def effective_min_isr(self) -> int:
         """The brokers' min.insync.replicas: the adopted cluster's value while its brokers
         remain.
         """
-        source = self.joins if self.joins and self.with_others else self
+        source = self.joins if self.joins and self.has_adopted_cluster_brokers else self
         return source.min_insync_replicas
 
     @property
-    def with_others(self) -> bool:
+    def has_adopted_cluster_brokers(self) -> bool:
         """Whether brokers of an adopted cluster (kafka_joins) are still members."""
-        return self.joins is not None and self.joins.phase < TakeoverPhase.ALONE
+        return self.joins is not None and self.joins.takeover_phase < TakeoverPhase.ALONE
 
     @property
-    def plain(self) -> Mapping[str, int]:
+    def plaintext_listener_ports(self) -> Mapping[str, int]:
         """The ports of the adopted cluster's plaintext listeners by name, while they are open."""
         return (
-            self.joins.listeners if self.joins and self.joins.phase < TakeoverPhase.CLOSED else {}
+            self.joins.listeners
+            if self.joins and self.joins.takeover_phase < TakeoverPhase.CLOSED
+            else {}
         )
 
     @property
-    def between(self) -> str:
+    def inter_broker_listener_name(self) -> str:
         """The name of the inter-broker listener."""
-        return next(iter(self.plain)) if self.with_others else "INTERNAL"
+        return (
+            next(iter(self.plaintext_listener_ports))
+            if self.has_adopted_cluster_brokers
+            else "INTERNAL"
+        )
 
     @property
-    def query_port(self) -> int:
+    def inter_broker_port(self) -> int:
         """The port on which strongbox queries this broker: that of the inter-broker listener.
 
         While some brokers lack an INTERNAL listener, their partitions look offline on that
         listener.
         """
-        return self.plain.get(self.between, self.internal_port)
+        return self.plaintext_listener_ports.get(
+            self.inter_broker_listener_name, self.internal_port
+        )
 
     @property
     def client_listeners(self) -> tuple[ClientListener, ...]:
@@ -576,31 +584,33 @@ class KafkaSettings(ServiceSettings):
         return tuple(item for item in self.client_listeners if item.login)
 
     @property
-    def outside(self) -> dict[str, Mapping[str, ExternalApplication]]:
+    def external_apps_by_listener(self) -> dict[str, Mapping[str, ExternalApplication]]:
         """The applications that use an external CA's certificates or OIDC tokens, by listener."""
         listed = (item for item in self.client_listeners if item.issuers or item.provider)
         return {item.name: item.applications for item in listed}
 
     @property
-    def people(self) -> dict[str, tuple[str, ...]]:
+    def oidc_email_domains_by_listener(self) -> dict[str, tuple[str, ...]]:
         """The e-mail domains of the users who may log in through OIDC, by listener."""
         return {item.name: item.people for item in self.client_listeners if item.people}
 
     @property
-    def all_user_domains(self) -> frozenset[str]:
+    def all_oidc_email_domains(self) -> frozenset[str]:
         """The e-mail domains of the OIDC users of all listeners."""
-        return frozenset(chain(*self.people.values()))
+        return frozenset(chain(*self.oidc_email_domains_by_listener.values()))
 
     @property
-    def oidc_proof_warnings(self) -> list[str]:
+    def oidc_impersonation_warnings(self) -> list[str]:
         """A warning for each OIDC listener on which a user may pass as an application."""
         return [
-            application_tokens.missing_proof_warning(name, abbreviate(sorted(item.applications)))
+            application_tokens.user_token_as_app_warning(
+                name, abbreviate(sorted(item.applications))
+            )
             for name, item in self.listeners.items()
             if item.provider
             and item.applications
-            and not application_tokens.is_proof_sufficient(
-                item.provider.effective_proof, item.provider.claim
+            and not application_tokens.can_tell_app_from_user_tokens(
+                item.provider.required_app_token_claims, item.provider.claim
             )
         ]
 
@@ -696,7 +706,9 @@ def problems(hosts: Mapping[str, KafkaSettings]) -> list[str]:
     ]
     messages += _find_duplicate_addresses(hosts)
     if any(item.rack for item in hosts.values()):
-        messages += find_missing_racks({name: item.broker_rack for name, item in hosts.items()})
+        messages += report_brokers_without_rack(
+            {name: item.broker_rack for name, item in hosts.items()}
+        )
     factor = max((item.default_replication_factor for item in hosts.values()), default=0)
     old_broker_count = max(
         (len(item.joins.brokers) for item in hosts.values() if item.joins), default=0

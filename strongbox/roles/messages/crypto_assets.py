@@ -11,7 +11,7 @@ from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, KeyAsset,
 from strongbox.compliance.cryptoperiods import DATES_SETTING
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.clients.client_bundle import SIGNING_KEY
-from strongbox.roles.custody.backend import read_pem_setting
+from strongbox.roles.custody.backend import read_pem_certificates_file
 from strongbox.roles.custody.inventory_entries import (
     InventoryKeyUse,
     make_age_key_entry,
@@ -45,7 +45,7 @@ def list_message_keys(
         )
         if key not in encrypting:
             use = InventoryKeyUse("message key", f"only unwraps data keys of {topics}")
-        yield from _entries_for_key(settings, key, use, client)
+        yield from _inventory_entries_for_key(settings, key, use, client)
     if settings.topics:
         yield KeyAsset(
             id="message-data-keys",
@@ -59,7 +59,7 @@ def list_message_keys(
         )
 
 
-def _entries_for_key(
+def _inventory_entries_for_key(
     settings: MessagesSettings, key: str, use: InventoryKeyUse, client: Callable[[], VaultClient]
 ) -> Iterator[KeyAsset]:
     """Yield the key inventory entries for one message key: with age, one for each recipient."""
@@ -68,7 +68,7 @@ def _entries_for_key(
         yield make_kms_key_entry(use, name, settings.aws_endpoint)
     elif scheme == "vault":
         path = f"{settings.vault_namespace.strip('/')}/{name}".lstrip("/")
-        yield make_vault_key_entry(use, path, _vault_url_without_login(settings), client)
+        yield make_vault_key_entry(use, path, _vault_url_without_credentials(settings), client)
     else:
         rotation = (
             "have each reader create an identity with `python -m strongbox_messages reader FILE`, "
@@ -81,7 +81,7 @@ def _entries_for_key(
             yield make_age_key_entry(use, recipient, "messages_age_recipients", rotation)
 
 
-def _vault_url_without_login(settings: MessagesSettings) -> str:
+def _vault_url_without_credentials(settings: MessagesSettings) -> str:
     """Return Vault's address without a user name and password, which a report must not show."""
     url = urlsplit(settings.vault_address)
     return url._replace(netloc=url.netloc.rpartition("@")[2]).geturl().rstrip("/")
@@ -91,11 +91,11 @@ def _make_vault_client(settings: MessagesSettings, custody: CustodySettings) -> 
     """Return a Vault client with the operator's login: the applications' token is not available
     here.
     """
-    address = _vault_url_without_login(settings)
+    address = _vault_url_without_credentials(settings)
     if address == custody.vault_address.rstrip("/"):
         return custody.vault_client()
     login = partial(read_vault_token, _TOKEN_FILE, "write a token to that file")
-    ca = read_pem_setting(settings.vault_ca_file, "messages_vault_ca_file")
+    ca = read_pem_certificates_file(settings.vault_ca_file, "messages_vault_ca_file")
     return VaultClient(address, login, ca, "messages_vault_")
 
 
@@ -138,6 +138,6 @@ def list_writer_signing_keys(
                 protection="file permissions" if writer in connectors else "the application",
                 kind=None if index else KeyKind.SIGNING,
                 created=dates.get(key_id),
-                date_file=str(signing_keys.dates_path(folder, writer)),
+                date_file=str(signing_keys.key_dates_file_path(folder, writer)),
                 rotation=rotation,
             )

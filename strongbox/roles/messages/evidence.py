@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
 from strongbox.compliance.checks import CheckResult, PassEvidence, count_with_noun
-from strongbox.engine.fact_cache import HostQuery, get_cached
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.messages.facts import NULL, NewestMessages
@@ -32,15 +32,17 @@ def sample_recent_records(name: str, settings: MessagesSettings, folder: str) ->
     topics = "|".join(settings.topics).replace(".", "[.]").replace("*", ".*")
     arguments = {"topics": topics, "most": SAMPLES, "folder": folder}
     return require_fact(
-        get_cached(HostQuery(NewestMessages, arguments), name), "the newest messages"
+        get_cached_or_query(HostQuery(NewestMessages, arguments), name), "the newest messages"
     )
 
 
-def check_sampled_records(name: str, settings: MessagesSettings, folder: str) -> list[str]:
+def check_sampled_record_encryption(
+    name: str, settings: MessagesSettings, folder: str
+) -> list[str]:
     """Sample records on the named broker, and return a line for each deviation from the
     declaration.
     """
-    return find_record_deviations(settings, sample_recent_records(name, settings, folder))
+    return find_wrongly_encrypted_records(settings, sample_recent_records(name, settings, folder))
 
 
 def evaluate_message_encryption(
@@ -68,10 +70,12 @@ def evaluate_message_encryption(
         if encrypted
         else f"no record with a value could be sampled from {abbreviate([*settings.topics])}"
     )
-    if plain := sorted(topic for topic in others if settings.find_declaration(topic) is None):
+    if plain := sorted(topic for topic in others if settings.find_topic_settings(topic) is None):
         evidence += f"; declared topics without message encryption: {abbreviate(plain)}"
     return CheckResult(
-        find_record_deviations(settings, messages), PassEvidence(len(encrypted), evidence), off=off
+        find_wrongly_encrypted_records(settings, messages),
+        PassEvidence(len(encrypted), evidence),
+        off=off,
     )
 
 
@@ -85,13 +89,13 @@ def topics_allowing_plaintext(settings: MessagesSettings) -> dict[str, str]:
     }
 
 
-def find_record_deviations(settings: MessagesSettings, messages: Samples) -> list[str]:
+def find_wrongly_encrypted_records(settings: MessagesSettings, messages: Samples) -> list[str]:
     """Return one line for each way in which a topic's sampled records deviate from the
     declaration.
     """
     findings: dict[str, None] = {}
     for topic, value in messages:
-        declared = settings.find_declaration(topic)
+        declared = settings.find_topic_settings(topic)
         if declared is None or value == NULL.encode():
             continue
         if not value.startswith(_MAGIC):
@@ -104,7 +108,7 @@ def find_record_deviations(settings: MessagesSettings, messages: Samples) -> lis
             continue
         heads = {
             _encode_length_prefixed(
-                settings.domain, settings.source_topic(topic), writer, *key.split(":", 1)
+                settings.domain, settings.source_topic_of_mirror(topic), writer, *key.split(":", 1)
             ): key
             for writer in declared.writers
             for key in declared.keys

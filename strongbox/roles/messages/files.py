@@ -23,7 +23,7 @@ def topics_read_by(settings: MessagesSettings, name: str) -> list[str]:
     return [topic for topic, item in settings.topics.items() if name in item.readers]
 
 
-def build_message_properties(
+def build_encryption_properties(
     settings: MessagesSettings, name: str, key_file: str, accepted: Mapping[str, Sequence[str]]
 ) -> dict[str, str]:
     """Return one application's settings for the encryption libraries; empty if it has no topics.
@@ -33,7 +33,7 @@ def build_message_properties(
         of its writers, and their library refuses to read the topic.
     """
     writes, reads = topics_written_by(settings, name), topics_read_by(settings, name)
-    result = _header_properties(settings, reads)
+    result = _record_header_properties(settings, reads)
     if skipped := [session for topic in reads for session in settings.topics[topic].skip_sessions]:
         result["strongbox.skip.sessions"] = ",".join(dict.fromkeys(skipped))
     if writes and name in settings.join_secret_files:
@@ -57,13 +57,13 @@ def build_message_properties(
             value = getattr(settings, field)
             if value and (topic in reads or field != "age_identity_file"):
                 result[f"strongbox.{field.replace('_', '.')}"] = value
-    result |= _pattern_exclusions(settings, result, writes)
+    result |= _wildcard_exclusion_properties(settings, result, writes)
     if writes:
         result |= {"strongbox.writer": name, KEY_FILE: key_file}
     return {"strongbox.domain": settings.domain, **dict(sorted(result.items()))} if result else {}
 
 
-def _header_properties(settings: MessagesSettings, reads: Sequence[str]) -> dict[str, str]:
+def _record_header_properties(settings: MessagesSettings, reads: Sequence[str]) -> dict[str, str]:
     """Return the properties that list the record headers that a reader needs.
 
     If all its topics agree, this is the single property that libraries of every release understand.
@@ -78,7 +78,7 @@ def _header_properties(settings: MessagesSettings, reads: Sequence[str]) -> dict
     }
 
 
-def _pattern_exclusions(
+def _wildcard_exclusion_properties(
     settings: MessagesSettings, given: Mapping[str, str], writes: Sequence[str]
 ) -> dict[str, str]:
     """Return properties that keep an application's topic patterns off separately declared topics.
@@ -109,5 +109,5 @@ def _pattern_exclusions(
     return exclusions
 
 
-def render_message_properties(properties: Mapping[str, str]) -> bytes:
+def render_encryption_properties(properties: Mapping[str, str]) -> bytes:
     return "".join(f"{name} = {value}\n" for name, value in properties.items()).encode()

@@ -10,7 +10,7 @@ from typing import Any
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.backend import read_pem_setting
+from strongbox.roles.custody.backend import read_pem_certificates_file
 from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.custody.vault.client import VaultClient, VaultError
@@ -24,7 +24,7 @@ class KeyDisableError(OperatorError):
     """A message key cannot be disabled. The one-line message names the fix."""
 
 
-def find_key_to_disable(
+def make_message_key_disabler(
     settings: MessagesSettings, key: str, version: int, token_file: str
 ) -> ServedKey:
     """Look up a message key in AWS KMS or Vault, and return an object that can disable it.
@@ -128,7 +128,9 @@ class VaultKeyDisabler:
         # A local Vault Agent on the applications' machines may not run on this machine.
         self._else = f"; or, {manual_steps}" if settings.vault_address.startswith("http:") else ""
         try:
-            ca_certificates = read_pem_setting(settings.vault_ca_file, "messages_vault_ca_file")
+            ca_certificates = read_pem_certificates_file(
+                settings.vault_ca_file, "messages_vault_ca_file"
+            )
         except CustodyError as error:
             raise KeyDisableError(
                 f"{error}. The file is needed on this machine too, at the same path as on the "

@@ -11,7 +11,7 @@ from strongbox.roles.custody.kms_policy import (
     build_key_policy_statement,
     check_role_arn,
 )
-from strongbox.roles.custody.vault.policy import render_transit_rule
+from strongbox.roles.custody.vault.policy import render_transit_policy_rule
 from strongbox.roles.messages.settings import MessagesSettings
 
 # Lets the libraries look up when their token expires.
@@ -47,7 +47,7 @@ def build_message_kms_statements(
             if roles:
                 sid, condition = (
                     f"Messages{len(statements) + 1}",
-                    _topic_condition(settings, topic_names),
+                    _kms_condition_for_topics(settings, topic_names),
                 )
                 statements.append(
                     build_key_policy_statement(sid, roles, (f"kms:{action}",), condition)
@@ -75,14 +75,17 @@ def build_message_vault_policies(settings: MessagesSettings) -> dict[str, str]:
         application: "".join(
             (
                 _LOOKUP_SELF_RULE,
-                *(_render_topic_rule(settings, *path, topics) for path, topics in rules.items()),
+                *(
+                    _render_vault_rule_for_topics(settings, *path, topics)
+                    for path, topics in rules.items()
+                ),
             )
         )
         for application, rules in paths.items()
     }
 
 
-def _render_topic_rule(
+def _render_vault_rule_for_topics(
     settings: MessagesSettings, action: str, key: str, topics: Sequence[str]
 ) -> str:
     """Return the Vault policy block that allows an action with a key for the given topics only."""
@@ -95,13 +98,13 @@ def _render_topic_rule(
         and not any(own == name or _matches_pattern(name, own) for own in topics)
     ]
     data, denied = (
-        [item for name in names for item in _associated_data_values(settings.domain, name)]
+        [item for name in names for item in _vault_associated_data_globs(settings.domain, name)]
         for names in (topics, others)
     )
-    return f"{render_transit_rule(action, key, data, denied)}\n"
+    return f"{render_transit_policy_rule(action, key, data, denied)}\n"
 
 
-def _associated_data_values(domain: str, topic: str) -> list[str]:
+def _vault_associated_data_globs(domain: str, topic: str) -> list[str]:
     """Return the associated data, or globs for it, that the libraries send for a topic or pattern.
 
     The data is `DOMAIN/TOPIC` in base64, which encodes three bytes as four characters. A pattern's
@@ -125,7 +128,7 @@ def _matches_pattern(pattern: str, name: str) -> bool:
     return pattern.endswith("*") and name.startswith(pattern[:-1])
 
 
-def _topic_condition(settings: MessagesSettings, topics: Sequence[str]) -> Policy:
+def _kms_condition_for_topics(settings: MessagesSettings, topics: Sequence[str]) -> Policy:
     """Return the KMS policy condition that restricts a statement to the domain and given topics.
 
     :param topics: topic names, or one pattern.

@@ -25,35 +25,41 @@ class MessageEncryptionRole(HostRole):
     checks = (MESSAGES,)
 
     @property
-    def claims(self) -> Iterable[RoleCheck]:
+    def role_checks(self) -> Iterable[RoleCheck]:
         # One broker can read all topics.
         if not self.here.is_first_broker:
             return ()
-        if not self.here.cluster.messages.topics:
+        if not self.here.cluster.message_encryption_settings.topics:
             return (disabled_check(_UNUSED, "messages_topics is not set"),)
         return (RoleCheck(MESSAGES, self._check_records_encrypted),)
 
     @property
-    def assets(self) -> Iterator[Asset]:
+    def crypto_assets(self) -> Iterator[Asset]:
         cluster = self.here.cluster
-        if not (self.here.lists_cluster_assets and cluster.messages.topics):
+        if not (self.here.lists_cluster_assets and cluster.message_encryption_settings.topics):
             return
         ask = KeyKind.MESSAGE in self.here.cryptoperiods.days
-        yield from list_message_keys(cluster.messages, self.here.node.custody, ask)
+        yield from list_message_keys(
+            cluster.message_encryption_settings, self.here.node.custody, ask
+        )
         folder = cluster.ca_folder
         commands = {
             item.principal: item.command
-            for item in issued_certificates.load_identity_records(folder)
+            for item in issued_certificates.load_issued_cert_records(folder)
         }
         issued = folder / issued_certificates.FOLDER
         yield from list_writer_signing_keys(
-            cluster.messages, issued, commands, self.here.connector_secrets
+            cluster.message_encryption_settings, issued, commands, self.here.connector_secret_dirs
         )
 
     def _check_records_encrypted(self) -> CheckResult:
         """Sample recent records on this broker and check that they are encrypted as declared."""
         cluster = self.here.cluster
         messages = sample_recent_records(
-            self.here.name, cluster.messages, self.here.service_host.layout.tmp
+            self.here.name,
+            cluster.message_encryption_settings,
+            self.here.service_role_input.layout.tmp,
         )
-        return evaluate_message_encryption(cluster.messages, messages, cluster.access.topics)
+        return evaluate_message_encryption(
+            cluster.message_encryption_settings, messages, cluster.access_settings.topics
+        )

@@ -210,7 +210,7 @@ class MessagesSettings(RoleSettings):
                     )
                 full.add(mirror)
             for scheme, _, key_id in (key.partition(":") for key in topic.keys):
-                if missing := self._describe_missing_setting(scheme, key_id, topic):
+                if missing := self._find_setting_missing_for_key(scheme, key_id, topic):
                     raise ValueError(
                         f"{missing}, as topic {name} has the key {scheme}:{key_id}: set it (see "
                         "`strongbox help messages`)"
@@ -223,23 +223,23 @@ class MessagesSettings(RoleSettings):
             )
         return self
 
-    def find_declaration(self, topic: str) -> EncryptedTopic | None:
+    def find_topic_settings(self, topic: str) -> EncryptedTopic | None:
         """Return a topic's declaration, by exact name or else by the longest pattern; None without
         one.
 
         A mirrored topic has the declaration of its source topic.
         """
-        topic = self.source_topic(topic)
+        topic = self.source_topic_of_mirror(topic)
         names = (topic, *(f"{topic[:end]}*" for end in range(len(topic), 0, -1)))
         return next((self.topics[name] for name in names if name in self.topics), None)
 
-    def source_topic(self, topic: str) -> str:
+    def source_topic_of_mirror(self, topic: str) -> str:
         """Return the name of the topic that *topic* mirrors, or *topic* itself if it is not a
         mirror.
         """
         return next((name for name, item in self.topics.items() if topic in item.mirrors), topic)
 
-    def _describe_missing_setting(self, scheme: str, key_id: str, topic: EncryptedTopic) -> str:
+    def _find_setting_missing_for_key(self, scheme: str, key_id: str, topic: EncryptedTopic) -> str:
         if scheme == "age" and not self.age_recipients.get(key_id):
             return (
                 f"messages_age_recipients: an entry {key_id!r} with the readers' public keys is "
@@ -249,5 +249,7 @@ class MessagesSettings(RoleSettings):
             "age": ("age_identity_file",) if topic.readers else (),
             "vault": ("vault_address", "vault_token_file"),
         }
-        missing = [self.key(field) for field in needed.get(scheme, ()) if not getattr(self, field)]
+        missing = [
+            self.full_key(field) for field in needed.get(scheme, ()) if not getattr(self, field)
+        ]
         return f"{missing[0]}: is required" if missing else ""

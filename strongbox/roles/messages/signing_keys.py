@@ -3,7 +3,7 @@
 A private key is stored only in its writer's bundle. ``writer-NAME.pem`` on the operator's machine
 lists the public keys that readers accept, newest first; it holds no secret and is committed. The
 manifest of the ``clients`` CA authenticates these keys: callers sign a key into it before
-`add_accepted_key`, and check what `list_accepted_public_keys` returns against it.
+`add_accepted_public_key`, and check what `list_accepted_public_keys` returns against it.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from strongbox.roles.tls.pki.writer_keys import (
     SigningKeyError,
     encode_writer_public_key,
     load_writer_public_keys,
-    writer_keys_path,
+    writer_public_keys_path,
 )
 
 _Keys = Sequence[ec.EllipticCurvePublicKey]
@@ -40,14 +40,16 @@ def generate_signing_key() -> bytes:
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
-def add_accepted_key(folder: Path, writer: str, private: bytes) -> None:
+def add_accepted_public_key(folder: Path, writer: str, private: bytes) -> None:
     """Add the public half of a writer's private key to the keys that readers accept."""
     recorded = load_writer_public_keys(folder, writer)
     if missing := _public_key_if_new(recorded, writer, private):
         folder.mkdir(mode=0o755, exist_ok=True)
         spki = PublicFormat.SubjectPublicKeyInfo
         data = (item.public_bytes(Encoding.PEM, spki) for item in (*missing, *recorded))
-        atomic_write.write_atomically(writer_keys_path(folder, writer), b"".join(data), 0o644)
+        atomic_write.write_atomically(
+            writer_public_keys_path(folder, writer), b"".join(data), 0o644
+        )
 
 
 def signing_key_id(public: str) -> str:
@@ -58,7 +60,7 @@ def signing_key_id(public: str) -> str:
 def read_signing_key_dates(folder: Path, writer: str) -> dict[str, datetime.date]:
     """Return the recorded creation date of each of a writer's keys, by `signing_key_id`."""
     try:
-        stored = json.loads(dates_path(folder, writer).read_bytes())
+        stored = json.loads(key_dates_file_path(folder, writer).read_bytes())
         return {key: datetime.date.fromisoformat(day) for key, day in stored.items()}
     except (OSError, ValueError, TypeError, AttributeError):
         return {}  # the keys are then of unknown age
@@ -71,14 +73,14 @@ def record_signing_key_date(folder: Path, writer: str, private: bytes, day: date
         signing_key_id(derive_public_signing_key(writer, private)): day,
     }
     text = json.dumps(all_dates, indent=1, default=str)
-    atomic_write.write_atomically(dates_path(folder, writer), f"{text}\n".encode(), 0o644)
+    atomic_write.write_atomically(key_dates_file_path(folder, writer), f"{text}\n".encode(), 0o644)
 
 
-def dates_path(folder: Path, writer: str) -> Path:
+def key_dates_file_path(folder: Path, writer: str) -> Path:
     return folder / f"dates-{writer}.json"
 
 
-def is_recorded(folder: Path, writer: str, private: bytes) -> bool:
+def is_public_key_accepted(folder: Path, writer: str, private: bytes) -> bool:
     return not _public_key_if_new(load_writer_public_keys(folder, writer), writer, private)
 
 

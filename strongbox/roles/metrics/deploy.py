@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.engine.operations import ensure_archive_installed, ensure_paths
+from strongbox.engine.operations import ensure_archive_installed, ensure_files_and_folders
 from strongbox.roles.metrics.files import (
     UNIT,
     MetricsHost,
@@ -11,11 +11,11 @@ from strongbox.roles.metrics.files import (
 )
 from strongbox.roles.metrics.operations import (
     check_metrics_port_free,
+    ensure_exporter_installed,
     ensure_exporter_running,
-    exporter_installed,
     remove_exporter_config,
 )
-from strongbox.services.systemd import reload_command
+from strongbox.services.systemd import daemon_reload_command
 
 
 def set_up_metrics(node: MetricsHost | None, root: str) -> None:
@@ -33,9 +33,11 @@ def set_up_metrics(node: MetricsHost | None, root: str) -> None:
 def install_exporter(node: MetricsHost) -> None:
     """Install the node_exporter program, which needs no volume."""
     check_metrics_port_free(node)
-    exporter_installed(name="Metrics: install node_exporter", packages=node.packages)
-    if node.archive:
-        ensure_archive_installed(name="Metrics: node_exporter archive", archive=node.archive)
+    ensure_exporter_installed(name="Metrics: install node_exporter", packages=node.packages)
+    if node.exporter_archive:
+        ensure_archive_installed(
+            name="Metrics: node_exporter archive", archive=node.exporter_archive
+        )
 
 
 def configure_exporter(node: MetricsHost | None, root: str) -> None:
@@ -43,10 +45,10 @@ def configure_exporter(node: MetricsHost | None, root: str) -> None:
     if node is None:
         remove_exporter_config(name="Metrics: disabled", folders=exporter_directory_paths(root))
         return
-    ensure_paths(
+    ensure_files_and_folders(
         name="Metrics: configuration and units",
         wanted=render_exporter_files(node),
-        after=[reload_command(UNIT)],
+        after=[daemon_reload_command(UNIT)],
     )
 
 

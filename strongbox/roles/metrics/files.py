@@ -54,17 +54,17 @@ class MetricsHost:
     settings: MetricsSettings
 
     @property
-    def archive(self) -> Archive | None:
+    def exporter_archive(self) -> Archive | None:
         """The node_exporter release archive to install instead of a package, if one is declared."""
         return resolve_exporter_archive(self.settings)
 
     @property
     def packages(self) -> Sequence[str]:
-        return (PackageNeed.BUS,) if self.archive else PACKAGES
+        return (PackageNeed.BUS,) if self.exporter_archive else PACKAGES
 
     @property
-    def program(self) -> str:
-        return self.archive.held if self.archive else PROGRAM
+    def exporter_binary_path(self) -> str:
+        return self.exporter_archive.installed_marker_path if self.exporter_archive else PROGRAM
 
     @property
     def store(self) -> str:
@@ -106,8 +106,8 @@ def exporter_command(host: MetricsHost) -> str:
     collectors = ("cpu", "diskstats", "filesystem", "loadavg", "meminfo", "netdev", "time")
     return " ".join((
         # Before version 1.5, as in Ubuntu 22.04, the option has another name.
-        f"tls=--web.config.file; {host.program} $tls= --version >/dev/null 2>&1 ||",
-        f"tls=--web.config; exec {host.program} --log.level=warn",
+        f"tls=--web.config.file; {host.exporter_binary_path} $tls= --version >/dev/null 2>&1 ||",
+        f"tls=--web.config; exec {host.exporter_binary_path} --log.level=warn",
         f"--web.listen-address=:{host.port} $tls={_CONFIG} --collector.disable-defaults",
         *(f"--collector.{name}" for name in collectors),
         f'--collector.systemd "--collector.systemd.unit-include={host.service}[.]service"',

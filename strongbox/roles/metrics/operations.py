@@ -9,14 +9,14 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine import fact_cache
-from strongbox.engine.fact_cache import HostQuery, get_cached
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.operations import (
     Commands,
+    get_path_states,
     host_error,
     install_packages_command,
     make_prerequisites_query,
-    observe_paths,
-    read_confirmed,
+    read_cached_or_recheck,
     report_change,
     require_fact,
 )
@@ -30,7 +30,9 @@ _LISTENS = "grep -qsi ':{port:04X} 0*:0000 0A ' /proc/net/tcp /proc/net/tcp6"
 
 def check_metrics_port_free(node: MetricsHost) -> None:
     """Refuse the run, during planning, if another process listens on metrics_port."""
-    if require_fact(get_cached(make_exporter_probe(node)), "the state of metrics_port").taken:
+    if require_fact(
+        get_cached_or_query(make_exporter_probe(node)), "the state of metrics_port"
+    ).taken:
         raise host_error(
             f"metrics_port: another process listens on {node.port} (see `ss -ltnp 'sport = "
             f"{node.port}'`): choose another port. Nothing was changed"
@@ -38,12 +40,14 @@ def check_metrics_port_free(node: MetricsHost) -> None:
 
 
 @operation()
-def exporter_installed(packages: Sequence[str] = PACKAGES) -> Commands:
+def ensure_exporter_installed(packages: Sequence[str] = PACKAGES) -> Commands:
     """Install node_exporter with its packaged unit masked, which would otherwise start without TLS.
 
     + packages: node_exporter and its dependencies
     """
-    packages, _ = read_confirmed(make_prerequisites_query(packages, ()), "installed packages", any)
+    packages, _ = read_cached_or_recheck(
+        make_prerequisites_query(packages, ()), "installed packages", any
+    )
     if not packages:
         host.noop("node_exporter is installed")
         return
@@ -58,7 +62,7 @@ def ensure_exporter_running(node: MetricsHost) -> Commands:
 
     + node: the host's metrics configuration, for the port
     """
-    state = read_confirmed(
+    state = read_cached_or_recheck(
         make_exporter_probe(node),
         "the state of node_exporter",
         lambda seen: not _is_enabled_and_current(seen),
@@ -83,7 +87,7 @@ def make_exporter_probe(node: MetricsHost) -> HostQuery[ExporterState]:
         f"/etc/systemd/system/{UNIT}.service",
         ExporterState(False, False, taken=False),
     )
-    return fact_cache.make_probe(probe_exporter, UNIT, file, node.port, blank=not_installed)
+    return fact_cache.make_probe_query(probe_exporter, UNIT, file, node.port, blank=not_installed)
 
 
 @operation()
@@ -93,7 +97,7 @@ def remove_exporter_config(folders: Sequence[str]) -> Commands:
     + folders: its keystore directory and textfile directory
     """
     paths = [*PATHS, *folders]
-    states = observe_paths(paths)  # may include other paths
+    states = get_path_states(paths)  # may include other paths
     if all(states[path].kind is PathKind.ABSENT for path in paths):
         host.noop("metrics are disabled")
         return

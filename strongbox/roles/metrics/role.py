@@ -23,7 +23,7 @@ from strongbox.roles.metrics.files import MetricsHost
 from strongbox.roles.metrics.operations import check_metrics_port_free, make_exporter_probe
 from strongbox.roles.tls.certificates import StoreSpec
 from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.store_state import get_initial_stores, jitter_renew_fraction
+from strongbox.roles.tls.store_state import get_keystores_at_run_start, jitter_renew_fraction
 
 IDENTITY = Check(
     "metrics.identity",
@@ -48,7 +48,7 @@ class MetricsRole(HostRole):
         node = self.here.node
         if node.metrics.port is None:
             return None
-        guard = self.here.guard(self.here.root)
+        guard = self.here.build_start_guard(self.here.root)
         return MetricsHost(
             port=node.metrics.port,
             service=node.unit,
@@ -74,19 +74,27 @@ class MetricsRole(HostRole):
     def start(self) -> None:
         if self.here.name not in self.here.idle_controllers:
             deploy.start_exporter(self.host)
-        if self.host and not self.host.settings.drop_host_sans and self._find_host_sans():
+        if (
+            self.host
+            and not self.host.settings.drop_host_sans
+            and self._host_sans_in_exporter_cert()
+        ):
             warning = (
                 "node_exporter's certificates keep their host's name, so that Prometheus can still "
                 f"scrape, but can be used to impersonate the host's service: {_DROP_HOST_SANS}"
             )
             once_per_run("node_exporter has host SANs", partial(logger.warning, warning))
 
-    def _find_host_sans(self) -> list[str]:
+    def _host_sans_in_exporter_cert(self) -> list[str]:
         """Return the host's names and addresses that are SANs of node_exporter's current
         certificate.
         """
         assert self.host is not None
-        current = get_initial_stores(self.here.certificates).stores[self.host.store].leaf
+        current = (
+            get_keystores_at_run_start(self.here.certificates)
+            .stores[self.host.store]
+            .leaf_certificate
+        )
         common = self.here.node.common
         return (
             profiles.find_matching_sans(current, (common.hostname, *common.addresses))
@@ -99,26 +107,28 @@ class MetricsRole(HostRole):
         return (files.UNIT,) if self.host else ()
 
     @property
-    def folders(self) -> Iterable[ManagedDirectory]:
+    def folders_on_volumes(self) -> Iterable[ManagedDirectory]:
         return files.exporter_directories(self.host) if self.host else ()
 
     @property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
-        return [*self.folders, *files.render_exporter_files(self.host)] if self.host else ()
+        return (
+            [*self.folders_on_volumes, *files.render_exporter_files(self.host)] if self.host else ()
+        )
 
     @property
-    def looked_at(self) -> Iterable[str]:
-        program = self.host.program if self.host else files.PROGRAM
+    def inspected_paths(self) -> Iterable[str]:
+        program = self.host.exporter_binary_path if self.host else files.PROGRAM
         return *files.PATHS, program, *files.exporter_directory_paths(self.here.root)
 
     @property
-    def questions(self) -> Iterable[HostQuery[Any]]:
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
         if self.host is None:
             return ()
         return make_exporter_probe(self.host), make_prerequisites_query(self.host.packages, ())
 
     @property
-    def obstacles(self) -> Iterable[Callable[[], object]]:
+    def prechecks(self) -> Iterable[Callable[[], object]]:
         if self.host is None:
             return ()
         # These packages are installed separately from the others, after a unit is masked.
@@ -145,7 +155,7 @@ class MetricsRole(HostRole):
         return (Listener(self.host.port, "https", "cluster", server_name=profiles.EXPORTER_NAME),)
 
     @property
-    def claims(self) -> Iterable[RoleCheck]:
+    def role_checks(self) -> Iterable[RoleCheck]:
         if self.host is None:
             return ()
         return (RoleCheck(IDENTITY, self._find_impersonation_risk, "no SAN names the host"),)
@@ -155,11 +165,16 @@ class MetricsRole(HostRole):
         service.
         """
         assert self.host is not None
-        if get_initial_stores(self.here.certificates).stores[self.host.store].leaf is None:
+        if (
+            get_keystores_at_run_start(self.here.certificates)
+            .stores[self.host.store]
+            .leaf_certificate
+            is None
+        ):
             raise InspectionError(
                 "node_exporter has no readable certificate: run deploys/site.py to issue one"
             )
-        if names := self._find_host_sans():
+        if names := self._host_sans_in_exporter_cert():
             return [
                 f"node_exporter's certificate is valid for {', '.join(names)}: {_DROP_HOST_SANS}"
             ]

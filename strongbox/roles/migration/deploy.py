@@ -11,7 +11,7 @@ from strongbox.roles.migration.facts import ZookeeperMigrationFact
 from strongbox.roles.migration.operations import (
     force_zookeeper_resync,
     remove_migration_state,
-    require_migration_state,
+    unwrap_migration_state_or_raise,
     wait_until_phase_complete,
 )
 from strongbox.roles.migration.plan import (
@@ -41,7 +41,7 @@ def choose_migration_phase(
         )
         return target
 
-    return lifecycle.decide_next_phase(find)
+    return lifecycle.decide_next_migration_phase(find)
 
 
 def resync_zookeeper_metadata(
@@ -60,7 +60,7 @@ def resync_zookeeper_metadata(
             name="ZooKeeper: sync metadata from the controllers",
             restart=restart,
             ensemble=ensemble,
-            before=require_migration_state(observed).epoch,
+            before=unwrap_migration_state_or_raise(observed).epoch,
             timeout_s=timeout_s,
         )
     barrier(
@@ -68,7 +68,7 @@ def resync_zookeeper_metadata(
     )
 
 
-def return_control_to_brokers(ensemble: ZookeeperAccess | None) -> None:
+def revert_to_zookeeper_controller(ensemble: ZookeeperAccess | None) -> None:
     """Remove KRaft's state from ZooKeeper, so that a broker becomes the controller.
 
     Call on every host once all controllers are stopped.

@@ -12,7 +12,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import Commands, host_error, report_change, require_fact
-from strongbox.engine.wait_status import waiting_for
+from strongbox.engine.wait_status import track_wait_status
 from strongbox.roles.migration.facts import ZookeeperMigrationFact
 from strongbox.roles.migration.plan import (
     MigrationStatus,
@@ -20,10 +20,12 @@ from strongbox.roles.migration.plan import (
     explain_incomplete_phase,
 )
 from strongbox.services.kafka_node import ZookeeperAccess
-from strongbox.services.lifecycle import wait_for_phase
+from strongbox.services.lifecycle import wait_until_migration_phase_done
 
 
-def require_migration_state(seen: ZookeeperMigrationState | str | None) -> ZookeeperMigrationState:
+def unwrap_migration_state_or_raise(
+    seen: ZookeeperMigrationState | str | None,
+) -> ZookeeperMigrationState:
     """Return the migration state that was read from ZooKeeper, or raise the reason why it
     was not.
     """
@@ -44,7 +46,7 @@ def remove_migration_state(ensemble: ZookeeperAccess) -> Commands:
     observed = host.get_fact(ZookeeperMigrationFact, ask=ensemble.admin_command("look"))
     # A new cluster's ZooKeeper is not running yet during planning.
     if state.is_executing or isinstance(observed, ZookeeperMigrationState):
-        if not require_migration_state(observed).left:
+        if not unwrap_migration_state_or_raise(observed).left:
             host.noop("ZooKeeper has no migration state")
             return
         report_change("remove the KRaft migration state from ZooKeeper")
@@ -72,10 +74,12 @@ def force_zookeeper_resync(
     for _ in range(2):
         yield from restart()
         deadline = time.monotonic() + timeout_s / 2
-        with waiting_for("the active controller to write its metadata to ZooKeeper"):
+        with track_wait_status("the active controller to write its metadata to ZooKeeper"):
             while time.monotonic() < deadline:
                 if (
-                    require_migration_state(host.get_fact(ZookeeperMigrationFact, ask=query)).epoch
+                    unwrap_migration_state_or_raise(
+                        host.get_fact(ZookeeperMigrationFact, ask=query)
+                    ).epoch
                     > before
                 ):
                     return
@@ -95,6 +99,6 @@ def wait_until_phase_complete(
     + standing: returns the migration's current status
     + timeout_s: how long to wait
     """
-    yield from wait_for_phase._inner(
+    yield from wait_until_migration_phase_done._inner(
         problem=lambda: explain_incomplete_phase(standing()), timeout_s=timeout_s
     )

@@ -148,7 +148,7 @@ def next_migration_phase(of: MigrationStatus, back: bool, finalise: str) -> Migr
     """
     phase, zookeeper = of.phase, of.known
     if back:
-        return _rollback_phase(of)
+        return _choose_rollback_target_phase(of)
     if of.unsettled or (phase is MigrationPhase.ZOOKEEPER and zookeeper.left):
         return phase
     if problem := explain_incomplete_phase(of):
@@ -183,7 +183,7 @@ def next_migration_phase(of: MigrationStatus, back: bool, finalise: str) -> Migr
     return MigrationPhase(phase + 1)
 
 
-def _rollback_phase(of: MigrationStatus) -> MigrationPhase | str:
+def _choose_rollback_target_phase(of: MigrationStatus) -> MigrationPhase | str:
     """Return the phase to roll back to, or the reason why a rollback is impossible."""
     if of.phase is MigrationPhase.FINAL:
         return (

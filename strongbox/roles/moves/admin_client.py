@@ -110,9 +110,9 @@ class BrokerRelay:
 
     def transport_to(self, server: str) -> Transport:
         """Return a function that sends one request to *server* and returns the response."""
-        return lambda frame: self.require_responses({server: [frame]})[0]
+        return lambda frame: self.send_requests_or_raise({server: [frame]})[0]
 
-    def require_responses(self, frames: Mapping[str, Sequence[bytes]]) -> list[bytes]:
+    def send_requests_or_raise(self, frames: Mapping[str, Sequence[bytes]]) -> list[bytes]:
         """Send the request frames, and return the responses of all servers as one list.
 
         :raises ProtocolError: if a server does not respond.
@@ -141,7 +141,7 @@ class BrokerRelay:
             if not self.old:
                 raise _make_no_response_error(responses[server] for server in failed)
             # Old brokers close the connection on a request version that they do not know.
-            old_responses = self.require_responses(
+            old_responses = self.send_requests_or_raise(
                 {server: [describe_log_dirs_request(old=True)] for server in failed}
             )
             log_dirs |= {
@@ -178,7 +178,7 @@ class ObservedAssignment:
     tries: Mapping[str, bool] = field(default_factory=dict)
 
     @property
-    def brokers(self) -> dict[int, BrokerCapacity]:
+    def broker_capacities(self) -> dict[int, BrokerCapacity]:
         """The capacity and rack of each live broker. An unreported capacity counts as the
         average.
         """
@@ -323,7 +323,7 @@ def alter_replica_log_dirs(
             for path, names in by_path.items()
             for topics in _batch_partitions_by_topic(names)
         ]
-    for answer in relay.require_responses(frames):
+    for answer in relay.send_requests_or_raise(frames):
         for topic in _TO_DISKS.parse_response(answer)["topics"]:
             for item in topic["partitions"]:
                 _raise_unless_tolerated(item, f"{topic['name']}-{item['number']}", _NOT_THERE_YET)
@@ -383,7 +383,7 @@ def _alter_broker_configs(
         for id_, settings in changes.items()
         if id_ in seen.addresses
     }
-    for answer in relay.require_responses(frames):
+    for answer in relay.send_requests_or_raise(frames):
         for item in ALTER_CONFIGS.parse_response(answer)["items"]:
             _raise_unless_tolerated(item, f"broker {item['name']}", *passing)
 
@@ -397,11 +397,12 @@ def _find_brokers_with_setting(
         for id_, server in seen.addresses.items()
     }
     return [
-        int(name) for name in _resources_with_override(relay.require_responses(frames), OF_BROKER)
+        int(name)
+        for name in _resources_with_config_override(relay.send_requests_or_raise(frames), OF_BROKER)
     ]
 
 
-def _resources_with_override(answers: Iterable[bytes], source: int) -> list[str]:
+def _resources_with_config_override(answers: Iterable[bytes], source: int) -> list[str]:
     """Return the brokers or topics in DescribeConfigs responses that have a value from *source*."""
     return [
         name
@@ -459,7 +460,7 @@ def _format_throttled_replicas(replicas: Sequence[str]) -> str:
     return text if len(text) < 1 << 15 else "*"
 
 
-def find_settings_to_preserve(
+def find_topic_configs_to_preserve(
     relay: BrokerRelay, seen: ObservedAssignment, topics: Collection[str]
 ) -> dict[str, Settings]:
     """Return the overrides that the topics need to keep their settings after a move.
@@ -470,7 +471,9 @@ def find_settings_to_preserve(
     if not topics:
         return {}
     any_topic = describe_configs_request(TOPIC, min(topics), synonyms=True)
-    answers = relay.require_responses({server: [any_topic] for server in seen.addresses.values()})
+    answers = relay.send_requests_or_raise(
+        {server: [any_topic] for server in seen.addresses.values()}
+    )
     defaults = [
         {item.name: item.of_broker for item in parse_config_entries(answer)} for answer in answers
     ]
@@ -489,7 +492,7 @@ def find_settings_to_preserve(
         for id_, names in by_leader.items()
     }
     overrides: dict[str, dict[str, str | None]] = {}
-    for topic, settings in _parse_config_responses(relay.require_responses(frames)):
+    for topic, settings in _parse_config_responses(relay.send_requests_or_raise(frames)):
         topic_overrides = overrides.setdefault(topic, {})
         for item in settings:
             if item.name in differing and item.source != OF_TOPIC:
@@ -516,7 +519,9 @@ def find_leftover_throttles(relay: BrokerRelay, seen: ObservedAssignment) -> Lef
     ]
     return LeftoverThrottles(
         _find_brokers_with_setting(relay, seen, _RATES[0]),
-        _resources_with_override(relay.require_responses({seen.controller: requests}), OF_TOPIC),
+        _resources_with_config_override(
+            relay.send_requests_or_raise({seen.controller: requests}), OF_TOPIC
+        ),
         _find_brokers_with_setting(relay, seen, _CORDONED),
     )
 

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 
 from pyinfra import host
 
-from strongbox.engine.operations import barrier, host_error, is_in_limit
+from strongbox.engine.operations import barrier, host_error, is_host_in_limit
 from strongbox.roles.moves.move_assessment import DesiredPlacement
 from strongbox.roles.moves.operations import (
     cancel_all_reassignments,
-    make_broker_relay,
+    make_kafka_request_relay,
     reassign_partitions,
-    run_connectivity_test,
+    run_broker_replication_test,
     stop_and_disable_service,
     unregister_drained_brokers,
 )
@@ -21,9 +21,9 @@ from strongbox.roles.moves.operations import (
 def check_broker_connectivity(wanted: DesiredPlacement, questions: Mapping[str, str]) -> None:
     """Test that every broker can replicate from every other one. Call on every host."""
     if host.name == (relay_host := next(iter(questions))):
-        run_connectivity_test(
+        run_broker_replication_test(
             name="Kafka: test connectivity between brokers",
-            ask=make_broker_relay(relay_host, questions[relay_host]),
+            ask=make_kafka_request_relay(relay_host, questions[relay_host]),
             wanted=wanted,
         )
     barrier(
@@ -35,7 +35,7 @@ def check_broker_connectivity(wanted: DesiredPlacement, questions: Mapping[str, 
 def unregister_removed_brokers(wanted: DesiredPlacement, questions: Mapping[str, str]) -> None:
     """Unregister the decommissioned brokers. Call on every host once they are stopped."""
     if host.name == (relay_host := next(iter(questions))):
-        broker_relay = make_broker_relay(relay_host, questions[relay_host])
+        broker_relay = make_kafka_request_relay(relay_host, questions[relay_host])
         unregister_drained_brokers(
             name="Kafka: unregister removed brokers", ask=broker_relay, wanted=wanted
         )
@@ -51,19 +51,19 @@ def move_partitions_and_drain(
     """
     to_remove = set[str]() if wanted.old else {wanted.names[id_] for id_ in wanted.off}
     relay_host = next(
-        (name for name in questions if is_in_limit(name) and name not in to_remove), None
+        (name for name in questions if is_host_in_limit(name) and name not in to_remove), None
     )
     if relay_host is None:
         raise host_error(
             "the run needs at least one broker that stays in the cluster, to send the requests: "
             "check --limit, --exclude and move_off"
         )
-    if left_out := [name for name in to_remove if name in questions and not is_in_limit(name)]:
+    if left_out := [name for name in to_remove if name in questions and not is_host_in_limit(name)]:
         raise host_error(
             f"{', '.join(left_out)} is being removed, so it must be in the run: check --limit and "
             "--exclude"
         )
-    broker_relay = make_broker_relay(relay_host, questions[relay_host])
+    broker_relay = make_kafka_request_relay(relay_host, questions[relay_host])
     if host.name == relay_host:
         if cancel:
             cancel_all_reassignments(name="Kafka: cancel partition reassignments", ask=broker_relay)

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import gevent
 
-from strongbox.engine.wait_status import waiting_for
+from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.kafka_api import (
     ProtocolError,
@@ -30,7 +30,7 @@ from strongbox.roles.moves.move_assessment import (
     NO_LEADER,
     DesiredPlacement,
     MoveAssessment,
-    find_disk_moves,
+    find_moves_between_log_dirs,
     format_partition_count,
     sum_bytes_by_broker,
 )
@@ -54,7 +54,7 @@ def retry_broker_request(act: Callable[[], T], for_s: float = _PATIENCE_S) -> T:
     :raises ProtocolError: if it still fails after *for_s* seconds.
     """
     deadline = time.monotonic() + for_s
-    with waiting_for("the brokers to answer") as wait:
+    with track_wait_status("the brokers to answer") as wait:
         while True:
             try:
                 return act()
@@ -93,14 +93,14 @@ def execute_reassignment(relay: BrokerRelay, found: MoveAssessment) -> Iterator[
     while found.has_pending_moves:
         retry_broker_request(prepare_brokers)
         yield from _run_reassignments(relay, found)
-        yield from _wait_for_disk_moves(relay, found)
-        found = retry_broker_request(partial(_plan_late_partitions, relay, desired))
+        yield from _wait_for_log_dir_moves(relay, found)
+        found = retry_broker_request(partial(_plan_moves_for_new_partitions, relay, desired))
         if not found.goal:
             break
     retry_broker_request(clean_up)
 
 
-def _plan_late_partitions(relay: BrokerRelay, wanted: DesiredPlacement) -> MoveAssessment:
+def _plan_moves_for_new_partitions(relay: BrokerRelay, wanted: DesiredPlacement) -> MoveAssessment:
     """Plan moves for partitions that still have a replica on a drained broker, or only extra ones.
 
     Topics created during the run can land there if Kafka cannot cordon brokers.
@@ -121,7 +121,7 @@ def _run_reassignments(relay: BrokerRelay, found: MoveAssessment) -> Iterator[st
     desired, observed, pending = found.wanted, found.seen, dict(found.goal)
     partitions, controller = observed.partitions, observed.controller
     moving: Mapping[TopicPartition, Sequence[int]] = observed.moving
-    total = sum(found.incoming_bytes.values()) or 1
+    total = sum(found.incoming_bytes_by_broker.values()) or 1
     last_progress = last_report = time.monotonic()
     while pending or moving:
         wait_note = ""
@@ -184,11 +184,11 @@ def _check_moves_can_finish(
         raise ProtocolError(f"{abbreviate(leaderless)}: {NO_LEADER}")
 
 
-def _wait_for_disk_moves(relay: BrokerRelay, found: MoveAssessment) -> Iterator[str]:
+def _wait_for_log_dir_moves(relay: BrokerRelay, found: MoveAssessment) -> Iterator[str]:
     """Wait for the replicas that move between a broker's disks, yielding progress messages."""
     last_progress = last_report = time.monotonic()
     for id_ in found.target_log_dirs:
-        left = find_disk_moves(found, id_)
+        left = find_moves_between_log_dirs(found, id_)
         while left:
             ask = relay.transport_to(found.seen.addresses[id_])
             dirs = retry_broker_request(
@@ -222,12 +222,12 @@ def _find_controller_address(relay: BrokerRelay) -> str:
         return ""
 
 
-def remove_stopped_brokers(relay: BrokerRelay, wanted: DesiredPlacement) -> Iterator[str]:
+def finish_broker_decommission(relay: BrokerRelay, wanted: DesiredPlacement) -> Iterator[str]:
     """Wait until the drained brokers are down, move any new partitions off them, and unregister
     them.
     """
     deadline = time.monotonic() + _LEAVES_S
-    with waiting_for("the stopped brokers to leave the cluster"):
+    with track_wait_status("the stopped brokers to leave the cluster"):
         while runs := {
             *(observed := retry_broker_request(partial(fetch_assignment, relay))).addresses
         } & {*wanted.off}:
@@ -238,7 +238,7 @@ def remove_stopped_brokers(relay: BrokerRelay, wanted: DesiredPlacement) -> Iter
                     "kafka), and run again"
                 )
             gevent.sleep(_PAUSE_S)
-    if (late := retry_broker_request(partial(_plan_late_partitions, relay, wanted))).goal:
+    if (late := retry_broker_request(partial(_plan_moves_for_new_partitions, relay, wanted))).goal:
         yield from execute_reassignment(relay, late)
     for id_ in wanted.off if wanted.registers else ():
         retry_broker_request(
@@ -248,7 +248,7 @@ def remove_stopped_brokers(relay: BrokerRelay, wanted: DesiredPlacement) -> Iter
     yield f"{wanted.format_broker_names(wanted.off)} has left the cluster{hint}"
 
 
-def cancel_and_clean_up(relay: BrokerRelay) -> Iterator[str]:
+def cancel_moves_and_clear_throttles(relay: BrokerRelay) -> Iterator[str]:
     """Cancel the reassignments in progress, and lift throttles and cordons. Finished moves stay."""
     initial = retry_broker_request(partial(fetch_assignment, relay))
 

@@ -74,17 +74,17 @@ class DesiredPlacement:
     def format_broker_names(self, ids: Iterable[int]) -> str:
         return ", ".join(self.names.get(id_, f"broker {id_}") for id_ in sorted(ids))
 
-    def replication_factors(self, seen: ObservedAssignment) -> dict[TopicPartition, int]:
+    def target_replication_factors(self, seen: ObservedAssignment) -> dict[TopicPartition, int]:
         """Return each partition's target replica count, not counting `beside` brokers."""
         factors = {}
         for name, partition in seen.partitions.items():
-            current = len(self._regular_replicas(partition.replicas)) or min(
+            current = len(self._without_extra_replicas(partition.replicas)) or min(
                 len(partition.replicas), self.most
             )
             factors[name] = self.copies.get(name.topic, max(self.least, current))
         return factors
 
-    def _regular_replicas(self, replicas: Sequence[int]) -> tuple[int, ...]:
+    def _without_extra_replicas(self, replicas: Sequence[int]) -> tuple[int, ...]:
         """Return the replicas; if `beside` is set, without those and undeclared brokers."""
         if not self.beside:
             return (*replicas,)
@@ -98,16 +98,18 @@ class DesiredPlacement:
         :param stay: topics whose leaders must not change for the sake of balance.
         """
         excluded = {*self.off, *self.beside}
-        eligible = {id_: item for id_, item in seen.brokers.items() if id_ not in excluded}
+        eligible = {
+            id_: item for id_, item in seen.broker_capacities.items() if id_ not in excluded
+        }
         if not eligible:
             return {}
         regular = {
-            name: ReplicaSet(self._regular_replicas(item.replicas), item.size)
+            name: ReplicaSet(self._without_extra_replicas(item.replicas), item.size)
             for name, item in seen.partitions.items()
         }
         planned = {name: item.replicas for name, item in regular.items()}
         planned |= plan_replica_placement(
-            regular, eligible, self.replication_factors(seen), self.even, stay
+            regular, eligible, self.target_replication_factors(seen), self.even, stay
         )
         keep = {*self.beside} - {*self.off}
         goal = {
@@ -144,7 +146,7 @@ class MoveAssessment:
         return find_added_replicas(self.goal, self.seen.partitions)
 
     @cached_property
-    def incoming_bytes(self) -> Counter[int]:
+    def incoming_bytes_by_broker(self) -> Counter[int]:
         """The bytes that each broker will receive, including reassignments in progress."""
         return sum_bytes_by_broker(
             self.seen, [*self.added_replicas.items(), *self.seen.moving.items()]
@@ -170,7 +172,7 @@ class MoveAssessment:
         return {id_: places for id_, places in by_broker.items() if places}
 
     @property
-    def min_duration_s(self) -> float:
+    def min_copy_duration_s(self) -> float:
         """The minimum time in seconds that the copying takes at the throttled rate."""
         sent, rate = Counter[int](), self.wanted.rate
         for name, new in self.added_replicas.items():
@@ -182,7 +184,9 @@ class MoveAssessment:
             for name, write_rate in self.written.items()
         )  # fmt: skip
         return max(
-            max([*self.incoming_bytes.values(), *sent.values(), 0]) / rate, *partition_times, 0
+            max([*self.incoming_bytes_by_broker.values(), *sent.values(), 0]) / rate,
+            *partition_times,
+            0,
         )
 
     @property
@@ -224,7 +228,7 @@ def assess_reassignment(relay: BrokerRelay, wanted: DesiredPlacement) -> MoveAss
             if (name in assessment.added_replicas or new[0] != observed.leaders.get(name))
             and not name.topic.startswith("__")
         }
-        settings = admin_client.find_settings_to_preserve(relay, observed, topics)
+        settings = admin_client.find_topic_configs_to_preserve(relay, observed, topics)
         # Keep the leaders of topics whose leaders already have different defaults, if nothing is
         # copied.
         differ = {topic for topic, values in settings.items() if None in values.values()}
@@ -269,7 +273,7 @@ def find_reassignment_problems(found: MoveAssessment) -> list[str]:
         ]
     stay, counts = (
         len(observed.addresses.keys() - off - {*wanted.beside}),
-        wanted.replication_factors(observed),
+        wanted.target_replication_factors(observed),
     )
     if large := sorted({name.topic for name, count in counts.items() if count > stay}):
         return [
@@ -310,7 +314,7 @@ def find_reassignment_problems(found: MoveAssessment) -> list[str]:
         for name, new in found.goal.items()
     ]
     outgoing_bytes = sum_bytes_by_broker(observed, removed)
-    for id_, size in sorted(found.incoming_bytes.items()):
+    for id_, size in sorted(found.incoming_bytes_by_broker.items()):
         total = sum(item.total for item in observed.folders.get(id_, ()))
         free = sum(item.free for item in observed.folders.get(id_, ()))
         size -= sum(
@@ -354,8 +358,8 @@ def format_reassignment_plan(found: MoveAssessment) -> list[str]:
         lines.append(f"already being reassigned: {format_partition_count(len(found.seen.moving))}")
     if copies:
         size, duration = (
-            _format_size(sum(found.incoming_bytes.values())),
-            _format_duration(found.min_duration_s),
+            _format_size(sum(found.incoming_bytes_by_broker.values())),
+            _format_duration(found.min_copy_duration_s),
         )
         lines.append(
             f"to other brokers: {format_partition_count(len(copies))}, {size} to copy in about "
@@ -365,17 +369,19 @@ def format_reassignment_plan(found: MoveAssessment) -> list[str]:
         lines.append(
             f"to another leader, or with fewer replicas: {format_partition_count(len(others))}"
         )
-    if shifted := [name for id_ in found.target_log_dirs for name in find_disk_moves(found, id_)]:
+    if shifted := [
+        name for id_ in found.target_log_dirs for name in find_moves_between_log_dirs(found, id_)
+    ]:
         lines.append(f"to another disk of the same broker: {format_partition_count(len(shifted))}")
     lines += [
         f"{topic} keeps {name} = {value} as an override, as its new brokers have another default"
         for topic, settings in found.settings.items()
         for name, value in settings.items()
     ]
-    return lines + _format_broker_changes(found)
+    return lines + _format_broker_load_changes(found)
 
 
-def find_disk_moves(found: MoveAssessment, broker: int) -> dict[TopicPartition, str]:
+def find_moves_between_log_dirs(found: MoveAssessment, broker: int) -> dict[TopicPartition, str]:
     """Return the target directory of each replica that moves between the broker's disks."""
     incoming = {name for name, new in found.added_replicas.items() if broker in new}
     return {
@@ -383,7 +389,7 @@ def find_disk_moves(found: MoveAssessment, broker: int) -> dict[TopicPartition, 
     }
 
 
-def _format_broker_changes(found: MoveAssessment) -> list[str]:
+def _format_broker_load_changes(found: MoveAssessment) -> list[str]:
     """Return a line with partitions and bytes before and after for the brokers that change most."""
     observed = found.seen
     before = [(name, item.replicas) for name, item in observed.partitions.items()]

@@ -18,10 +18,10 @@ from strongbox.engine import bundler
 from strongbox.engine.operations import (
     Commands,
     NoResponseError,
-    is_lock_lost,
-    is_reporting_changes,
+    is_host_lock_lost,
     report_change,
-    run_unlogged,
+    run_as_root_unlogged,
+    should_print_changes,
 )
 from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.roles.moves import admin_client, executor, move_assessment
@@ -33,13 +33,13 @@ _RELAY = Path(__file__).parent / "host/relay.py"
 _LIMIT_S = 300
 
 
-def make_broker_relay(name: str, question: str) -> BrokerRelay:
+def make_kafka_request_relay(name: str, question: str) -> BrokerRelay:
     """Return a relay that sends Kafka requests through the named host."""
     command = bundler.bundled_program_command(_RELAY, _LIMIT_S, question)
 
     def run(frames: str) -> str:
         try:
-            return run_unlogged(inventory.get_host(name), command, frames)
+            return run_as_root_unlogged(inventory.get_host(name), command, frames)
         except NoResponseError as error:
             raise ProtocolError(
                 f"{name} could not query the brokers: {error}. Check that host and the SSH "
@@ -59,7 +59,7 @@ def _run_and_log_progress(state: Any, host: Any, lines: Callable[[], Iterator[st
     try:
         for line in lines():
             host.log(line)
-            if is_lock_lost(host):
+            if is_host_lock_lost(host):
                 raise ProtocolError(
                     "this run's lock is gone, so another run may be active: make sure that none "
                     "is, then run again"
@@ -86,7 +86,7 @@ def reassign_partitions(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
     if not (assessment.has_pending_moves or assessment.left.brokers or assessment.left.topics):
         host.noop("no partition needs to be reassigned")
         return
-    if is_reporting_changes():
+    if should_print_changes():
         for line in move_assessment.format_reassignment_plan(assessment):
             logger.info(f"{host.print_prefix}{line}")
     report_change("move partitions")
@@ -96,7 +96,7 @@ def reassign_partitions(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
 
 
 @operation()
-def run_connectivity_test(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
+def run_broker_replication_test(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
     """Test that every broker can replicate from every other one."""
     report_change("replicate an empty test partition from each broker to all others")
     yield FunctionCommand(_run_and_log_progress, (partial(replicate_test_topic, ask, wanted),), {})
@@ -106,7 +106,9 @@ def run_connectivity_test(ask: BrokerRelay, wanted: DesiredPlacement) -> Command
 def cancel_all_reassignments(ask: BrokerRelay) -> Commands:
     """Cancel all partition reassignments in progress."""
     report_change("cancel the reassignments in progress")
-    yield FunctionCommand(_run_and_log_progress, (partial(executor.cancel_and_clean_up, ask),), {})
+    yield FunctionCommand(
+        _run_and_log_progress, (partial(executor.cancel_moves_and_clear_throttles, ask),), {}
+    )
 
 
 @operation()
@@ -135,5 +137,5 @@ def unregister_drained_brokers(ask: BrokerRelay, wanted: DesiredPlacement) -> Co
                 return
     report_change(f"remove {wanted.format_broker_names(wanted.off)} from the cluster")
     yield FunctionCommand(
-        _run_and_log_progress, (partial(executor.remove_stopped_brokers, ask, wanted),), {}
+        _run_and_log_progress, (partial(executor.finish_broker_decommission, ask, wanted),), {}
     )

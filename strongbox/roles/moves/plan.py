@@ -69,11 +69,17 @@ def plan_replica_placement(
     """
     planner = _PlacementPlanner(partitions, brokers, stay)
     for name in sorted(partitions, key=lambda name: (-partitions[name].size, name)):
-        planner.fix_replica_set(name, (copies or {}).get(name, len(partitions[name].replicas)))
+        planner.fix_replica_count_and_racks(
+            name, (copies or {}).get(name, len(partitions[name].replicas))
+        )
     for _ in range(_PASSES if even else 0):
         # One kind of move can make another possible, so repeat until nothing moves.
         if not any(
-            [planner.balance_bytes(), planner.balance_replica_counts(), planner.balance_leaders()]
+            [
+                planner.balance_disk_usage(),
+                planner.balance_replica_counts(),
+                planner.balance_leaders(),
+            ]
         ):
             break
     return {
@@ -154,43 +160,56 @@ class _PlacementPlanner:
         self.count = dict.fromkeys(brokers, 0)
         for name, replicas in self.replicas.items():
             for broker in replicas:
-                self._adjust_load(broker, name, 1)
+                self._adjust_broker_load(broker, name, 1)
         self.racks = {item.rack for item in brokers.values()}
         self.whole = sum(self.bytes.values()) or 1
         self.copies = sum(self.count.values()) or 1
         capacity = sum(item.capacity for item in brokers.values())
         self.share = {id_: item.capacity / capacity for id_, item in brokers.items()}
 
-    def _adjust_load(self, broker: int, name: TopicPartition, more: int) -> None:
+    def _adjust_broker_load(self, broker: int, name: TopicPartition, more: int) -> None:
         if broker in self.brokers:
             self.bytes[broker] += more * self.size[name]
             self.count[broker] += more
 
-    def fix_replica_set(self, name: TopicPartition, copies: int) -> None:
+    def fix_replica_count_and_racks(self, name: TopicPartition, copies: int) -> None:
         """Give a partition *copies* replicas, all on eligible brokers and in as many racks as
         possible.
         """
         replicas = self.replicas[name]
         while len(replicas) > copies and len(replicas) > 1:
             self._replace_replica(
-                name, max(replicas[1:], key=lambda broker: self._removal_priority(broker, replicas))
+                name,
+                max(
+                    replicas[1:],
+                    key=lambda broker: self._replica_removal_priority(broker, replicas),
+                ),
             )
         for broker in [*replicas]:
             if broker not in self.brokers:
-                self._replace_replica(name, broker, self._choose_broker(replicas, without=broker))
-        while len(replicas) < copies and (new := self._choose_broker(replicas)) is not None:
+                self._replace_replica(
+                    name, broker, self._choose_broker_for_replica(replicas, without=broker)
+                )
+        while (
+            len(replicas) < copies
+            and (new := self._choose_broker_for_replica(replicas)) is not None
+        ):
             self._replace_replica(name, None, new)
         for broker in reversed([*replicas]):
             racks = Counter(self._get_rack(item) for item in replicas)
             if len(racks) == min(len(replicas), len(self.racks)):
                 break
             if racks[self._get_rack(broker)] > 1:
-                self._replace_replica(name, broker, self._choose_broker(replicas, without=broker))
+                self._replace_replica(
+                    name, broker, self._choose_broker_for_replica(replicas, without=broker)
+                )
 
     def _get_rack(self, broker: int) -> str | None:
         return self.brokers[broker].rack if broker in self.brokers else None
 
-    def _removal_priority(self, broker: int, replicas: Sequence[int]) -> tuple[bool, int, float]:
+    def _replica_removal_priority(
+        self, broker: int, replicas: Sequence[int]
+    ) -> tuple[bool, int, float]:
         """Return a sort key that is highest for the replica to drop first.
 
         The order is: an ineligible broker, a shared rack, the fullest broker.
@@ -205,7 +224,9 @@ class _PlacementPlanner:
         load = self.bytes[broker] / self.whole + self.count[broker] / self.copies
         return load / self.share[broker]
 
-    def _choose_broker(self, replicas: Sequence[int], without: int | None = None) -> int | None:
+    def _choose_broker_for_replica(
+        self, replicas: Sequence[int], without: int | None = None
+    ) -> int | None:
         """Return the best broker for another replica: in an unused rack if possible, and least
         loaded.
         """
@@ -228,7 +249,7 @@ class _PlacementPlanner:
         replicas[at : at + 1] = [] if new is None else [new]
         for broker, more in ((old, -1), (new, 1)):
             if broker is not None:
-                self._adjust_load(broker, name, more)
+                self._adjust_broker_load(broker, name, more)
 
     def _movable_partitions(self, old: int, new: int) -> Collection[TopicPartition]:
         """Return the partitions worth trying to move from broker *old* to broker *new*.
@@ -245,7 +266,7 @@ class _PlacementPlanner:
         others = {self._get_rack(item) for item in replicas if item != old}
         return self._get_rack(new) == self._get_rack(old) or self._get_rack(new) not in others
 
-    def _shares_and_tolerances(
+    def _fair_shares_and_tolerances(
         self, whole: int, least: float
     ) -> tuple[dict[int, float], dict[int, float]]:
         """Return each broker's fair share of *whole*, and its tolerated deviation, at least
@@ -268,13 +289,13 @@ class _PlacementPlanner:
             items.sort()
         return by_broker
 
-    def balance_bytes(self) -> int:
+    def balance_disk_usage(self) -> int:
         """Move replicas to balance the brokers' disk usage, and return the number of moves.
 
         Each move takes the largest partition that overshoots neither broker's share, or else the
         smallest that helps.
         """
-        shares, slack = self._shares_and_tolerances(sum(self.bytes.values()), LITTLE)
+        shares, slack = self._fair_shares_and_tolerances(sum(self.bytes.values()), LITTLE)
         by_broker = self._index_replicas_by_broker()
 
         def move(source: int, target: int, half: float) -> bool:
@@ -300,7 +321,7 @@ class _PlacementPlanner:
         """Move the smallest partitions to balance replica counts, and return the number
         of moves.
         """
-        shares, slack = self._shares_and_tolerances(sum(self.bytes.values()), LITTLE)
+        shares, slack = self._fair_shares_and_tolerances(sum(self.bytes.values()), LITTLE)
         by_broker = self._index_replicas_by_broker()
 
         def move(source: int, target: int, half: float) -> bool:
@@ -320,7 +341,7 @@ class _PlacementPlanner:
             return False
 
         return _balance_greedily(
-            self.count, *self._shares_and_tolerances(sum(self.count.values()), 1), move
+            self.count, *self._fair_shares_and_tolerances(sum(self.count.values()), 1), move
         )
 
     def balance_leaders(self) -> int:
@@ -347,7 +368,9 @@ class _PlacementPlanner:
                     return True
             return False
 
-        return _balance_greedily(leading, *self._shares_and_tolerances(len(self.replicas), 1), move)
+        return _balance_greedily(
+            leading, *self._fair_shares_and_tolerances(len(self.replicas), 1), move
+        )
 
 
 def _balance_greedily(
@@ -411,7 +434,7 @@ def plan_log_dirs(
     for name in sorted(new, key=lambda name: (-new[name], name)):
         usage = [(planner.bytes[at] + new[name]) / disk.total for at, disk in enumerate(disks)]
         planner._replace_replica(name, None, usage.index(min(usage)))
-    planner.balance_bytes()
+    planner.balance_disk_usage()
     return {
         name: disks[at].path
         for name, (at,) in planner.replicas.items()

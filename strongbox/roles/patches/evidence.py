@@ -6,7 +6,7 @@ import datetime
 from collections.abc import Callable, Sequence
 
 from strongbox.compliance.checks import InspectionError
-from strongbox.engine.fact_cache import HostQuery, get_cached
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.operations import host_distro, require_fact
 from strongbox.roles.patches import plan
 from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
@@ -29,9 +29,11 @@ class OverdueUpdatesCheck:
     def get_pending_updates(self) -> PendingUpdates:
         arguments = {**self.arguments, "manager": host_distro(self.name).manager.name}
         question = HostQuery(PendingUpdatesFact, arguments)
-        return require_fact(get_cached(question, self.name), f"the pending updates of {self.name}")
+        return require_fact(
+            get_cached_or_query(question, self.name), f"the pending updates of {self.name}"
+        )
 
-    def group_by_first_reported(self) -> dict[datetime.date, list[str]]:
+    def group_updates_by_first_seen(self) -> dict[datetime.date, list[str]]:
         """Return the pending security updates, grouped by the date on which they were first
         reported.
         """
@@ -45,7 +47,10 @@ class OverdueUpdatesCheck:
 
         :raises CouldNotLook: if no known update is overdue, but the list may be incomplete.
         """
-        pending, today = self.group_by_first_reported(), datetime.datetime.now(datetime.UTC).date()
+        pending, today = (
+            self.group_updates_by_first_seen(),
+            datetime.datetime.now(datetime.UTC).date(),
+        )
         if any((today - day).days > self.days for day in pending):
             return [
                 f"not installed within {self.days} days: {plan.format_pending_updates(pending)}"
@@ -59,6 +64,6 @@ class OverdueUpdatesCheck:
 
     def describe_pending_updates(self) -> str:
         return (
-            plan.format_pending_updates(self.group_by_first_reported())
+            plan.format_pending_updates(self.group_updates_by_first_seen())
             or "no security update is missing"
         )

@@ -21,11 +21,11 @@ from strongbox.engine.operations import (
     Commands,
     NoResponseError,
     host_distro,
-    is_reporting_changes,
     once_per_run,
     report_change,
     require_fact,
-    run_unlogged,
+    run_as_root_unlogged,
+    should_print_changes,
 )
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
@@ -94,7 +94,7 @@ def install_updates(node: PatchTarget) -> Commands:
     + node: the host and its safety checks
     """
     planned = _get_planned_updates(node)
-    if is_reporting_changes() and planned.problem:
+    if should_print_changes() and planned.problem:
         host.log(
             f"the list of pending updates may be incomplete: {planned.problem}", logger.warning
         )
@@ -115,7 +115,7 @@ def install_updates(node: PatchTarget) -> Commands:
     stop, is_java = StringCommand(f"systemctl stop {node.unit}.service"), False
     if planned.packages:
         # Download while the service still runs, as this may take long or fail.
-        yield StringCommand(manager.fetch_updates())
+        yield StringCommand(manager.download_updates_command())
         # The pending updates may have changed since the run began.
         current = node.fetch_pending_updates()
         reboots = reboots or _needs_reboot(node, current)
@@ -124,7 +124,7 @@ def install_updates(node: PatchTarget) -> Commands:
                 yield from node.opens()
             node.gate()  # last, as a key service may take long to answer
             yield stop
-        yield StringCommand(manager.update())
+        yield StringCommand(manager.install_updates_command())
     current = node.fetch_pending_updates(whole=False)
     if reboots or current.kernel:
         yield from node.opens()
@@ -173,7 +173,7 @@ def _reboot_and_reconnect(state: Any, host: Any) -> bool:
     if not old_boot_id:
         host.log("the host does not respond, so it was not rebooted: run again", logger.error)
         return False
-    _run_ignoring_failure(host, "systemctl reboot")
+    _run_command_ignoring_failure(host, "systemctl reboot")
     while time.monotonic() < deadline:
         gevent.sleep(_AGAIN_S)
         host.connector.disconnect()
@@ -196,10 +196,10 @@ def _reboot_and_reconnect(state: Any, host: Any) -> bool:
 
 def _read_boot_id(host: Any) -> str:
     """Return the kernel's boot ID, which changes with each boot; empty if it cannot be read."""
-    return _run_ignoring_failure(host, "cat /proc/sys/kernel/random/boot_id")
+    return _run_command_ignoring_failure(host, "cat /proc/sys/kernel/random/boot_id")
 
 
-def _run_ignoring_failure(host: Any, command: str) -> str:
+def _run_command_ignoring_failure(host: Any, command: str) -> str:
     with suppress(NoResponseError):
-        return run_unlogged(host, command).strip()
+        return run_as_root_unlogged(host, command).strip()
     return ""

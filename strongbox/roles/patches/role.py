@@ -23,10 +23,10 @@ class PatchCheckRole(HostRole):
     checks = (UPDATES,)
 
     @property
-    def claims(self) -> Iterator[RoleCheck]:
+    def role_checks(self) -> Iterator[RoleCheck]:
         days = self.here.node.patch.within_days
         if days:
-            before = partial(self.here.previous_evidence, UPDATES.id)
+            before = partial(self.here.find_previous_check_evidence, UPDATES.id)
             check = OverdueUpdatesCheck(
                 self.here.name, self.here.java, self.here.node.unit, days, before
             )

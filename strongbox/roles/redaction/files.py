@@ -17,7 +17,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Literal
 
-from strongbox.roles.redaction.rules import RedactionRule, parse_marked_example
+from strongbox.roles.redaction.rules import RedactionRule, extract_example_secrets
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.services.log4j import RedactedLog4j2Config, RedactedLogConfig
 
@@ -100,7 +100,7 @@ class Redactor:
     worker: bool = False
 
     @cached_property
-    def digest(self) -> str:
+    def sources_and_rules_digest(self) -> str:
         """The SHA-256 of the sources, scripts, rules and logger level limits that decide what is
         masked.
         """
@@ -113,7 +113,7 @@ class Redactor:
     @property
     def _source_files(self) -> dict[str, bytes]:
         return _read_sources_and_scripts(self.log4j) | (
-            _read_connect_sources(self.log4j) if self.worker else {}
+            _read_connect_java_sources(self.log4j) if self.worker else {}
         )
 
     @property
@@ -122,11 +122,13 @@ class Redactor:
 
     @property
     def directory(self) -> str:
-        return f"{BASE}/{self.digest[:16]}"
+        return f"{BASE}/{self.sources_and_rules_digest[:16]}"
 
     def build_source_archive(self) -> bytes:
         """Return a tar archive of the redactor's Java sources and scripts."""
-        rules = _render_rules_java(self.rules, self._logger_level_limits, self.digest).encode()
+        rules = _render_rules_java(
+            self.rules, self._logger_level_limits, self.sources_and_rules_digest
+        ).encode()
         buffer = io.BytesIO()
         with tarfile.open(fileobj=buffer, mode="w") as tar:
             for name, content in {**self._source_files, f"{_SOURCES}/Rules.java": rules}.items():
@@ -152,7 +154,7 @@ class Redactor:
             more="".join(f" {libs}/{name}*.jar" for name in _OF_WORKERS if self.worker),
         )
 
-    def make_log_config(self, unit: str, settings: RedactionSettings) -> RedactedLogConfig:
+    def make_log4j_config(self, unit: str, settings: RedactionSettings) -> RedactedLogConfig:
         """Return the log4j configuration with which the service *unit* logs through this
         redactor.
         """
@@ -160,7 +162,7 @@ class Redactor:
         return config_class(
             unit,
             self.directory,
-            self.digest,
+            self.sources_and_rules_digest,
             self._logger_level_limits,
             settings.log_file_mib,
             settings.log_files,
@@ -186,7 +188,7 @@ def _read_sources_and_scripts(log4j: int) -> dict[str, bytes]:
     }
 
 
-def _read_connect_sources(log4j: int) -> dict[str, bytes]:
+def _read_connect_java_sources(log4j: int) -> dict[str, bytes]:
     sources = {}
     for path in sorted(_JAVA.glob("connect/*.java")):
         content = path.read_bytes()
@@ -202,7 +204,7 @@ def _render_rules_java(
     hidden = []
     for rule in rules:
         for example in rule.hides:
-            text, secrets = parse_marked_example(example)
+            text, secrets = extract_example_secrets(example)
             hidden += [(rule.name, text, secret) for secret in secrets]
     tables: dict[str, Sequence[tuple[str, ...]]] = {
         "PATTERNS": [(rule.name, rule.pattern) for rule in rules],

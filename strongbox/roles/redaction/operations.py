@@ -8,7 +8,7 @@ from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.operations import Commands, observe_paths, report_change
+from strongbox.engine.operations import Commands, get_path_states, report_change
 from strongbox.engine.plan import PathKind
 from strongbox.roles.redaction.files import Redactor
 
@@ -23,7 +23,7 @@ def ensure_redactor_installed(redactor: Redactor, java: str, libs: str) -> Comma
     target = redactor.directory
     # The directory appears by one rename after all tests have passed, so if it exists, it is
     # correct.
-    if observe_paths([target])[target].kind is PathKind.DIRECTORY:
+    if get_path_states([target])[target].kind is PathKind.DIRECTORY:
         host.noop(f"{target} is installed")
         return
     report_change(f"install {len(redactor.rules)} redaction rules into {target}")

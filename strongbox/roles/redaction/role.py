@@ -22,14 +22,14 @@ class LogRetentionRole(HostRole):
     checks = (LOGS_RETAINED,)
 
     @property
-    def claims(self) -> Iterator[RoleCheck]:
+    def role_checks(self) -> Iterator[RoleCheck]:
         settings = self.here.node.redaction
         if settings.log_days:
-            log_location = self.here.name, self.here.service_host.layout.logs
+            log_location = self.here.name, self.here.service_role_input.layout.logs
             yield RoleCheck(
                 LOGS_RETAINED,
                 partial(evidence.find_short_log_retention, *log_location, settings),
-                partial(evidence.describe_log_coverage, *log_location),
+                partial(evidence.describe_log_start_dates, *log_location),
             )
         else:
             yield disabled_check(LOGS_RETAINED, "redaction_log_days is not set")

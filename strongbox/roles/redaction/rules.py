@@ -56,12 +56,12 @@ class RedactionRule(BaseModel):
     def _compiled_pattern(self) -> re.Pattern[str]:
         return re.compile(self.pattern, re.ASCII)
 
-    def mask(self, text: str) -> str:
+    def mask_matches(self, text: str) -> str:
         if not self._compiled_pattern.groups:
             return self._compiled_pattern.sub(MASK, text)
         return self._compiled_pattern.sub(lambda found: (found[1] or "") + MASK, text)
 
-    def find_problem(self) -> str:
+    def validate_against_examples(self) -> str:
         """Test the rule against its examples and ordinary log lines. Return why it is invalid, or
         an empty string.
         """
@@ -78,16 +78,16 @@ class RedactionRule(BaseModel):
                     "pattern more specific"
                 )
         for example in self.hides:
-            text, secrets = parse_marked_example(example)
+            text, secrets = extract_example_secrets(example)
             if not secrets or min(map(len, secrets)) < _LEAST_SECRET:
                 return (
                     f"needs « and » around {_LEAST_SECRET} characters or more of {example!r}, to "
                     "mark the secret in that example"
                 )
-            if any(secret in self.mask(text) for secret in secrets):
+            if any(secret in self.mask_matches(text) for secret in secrets):
                 return f"does not hide {example!r}, which is listed in 'hides': correct the pattern"
         for example in self.spares:
-            if self.mask(example) != example:
+            if self.mask_matches(example) != example:
                 return (
                     f"masks {example!r}, which is listed in 'spares': make its pattern more "
                     "specific"
@@ -95,7 +95,7 @@ class RedactionRule(BaseModel):
         return ""
 
 
-def parse_marked_example(example: str) -> tuple[str, list[str]]:
+def extract_example_secrets(example: str) -> tuple[str, list[str]]:
     """Return a test example without its « » marks, and the secrets that they enclose."""
     return _SECRET.sub(r"\1", example), _SECRET.findall(example)
 
@@ -103,7 +103,7 @@ def parse_marked_example(example: str) -> tuple[str, list[str]]:
 def redact_log_text(text: str, rules: Iterable[RedactionRule]) -> str:
     """Return the text with all rules applied, as the redactor on the hosts would write it."""
     for rule in rules:
-        text = rule.mask(text)
+        text = rule.mask_matches(text)
     return text
 
 
@@ -114,7 +114,9 @@ def load_redaction_rules(more: Path | None = None) -> tuple[RedactionRule, ...]:
     """
     rules = [*_read_rules_file(DEFAULT), *(_read_rules_file(more) if more else ())]
     problems = [
-        f"rule {rule.name!r} {problem}" for rule in rules if (problem := rule.find_problem())
+        f"rule {rule.name!r} {problem}"
+        for rule in rules
+        if (problem := rule.validate_against_examples())
     ]
     counts = Counter(rule.name for rule in rules).items()
     problems += [

@@ -29,7 +29,9 @@ _OFF = "tls_ca_key_service is not set, so CA keys are files that the CA passphra
 _ROTATE = "rotate this CA (`strongbox help ca-keys`)"
 
 
-def check_ca_keys(settings: TlsSettings, cluster: str, dry: bool = False) -> CheckResult:
+def check_ca_keys_not_exportable(
+    settings: TlsSettings, cluster: str, dry: bool = False
+) -> CheckResult:
     """Check that each CA key in use is in a key service and cannot be exported, and that no stray
     keys remain.
     """
@@ -41,14 +43,16 @@ def check_ca_keys(settings: TlsSettings, cluster: str, dry: bool = False) -> Che
         raise InspectionError(str(error)) from None
     used = [ca for ca in generations if ca.stage is not RotationStage.RETIRED]
     findings = (
-        list(_find_key_file_problems(settings, generations)) if settings.ca_key_service else []
+        list(_find_passphrase_dependencies(settings, generations))
+        if settings.ca_key_service
+        else []
     )
     unknown, passed = list[str](), list[str]()
     for ca in used:
         if not ca.reference:
             continue
         try:
-            location, problem = _inspect_service_key(ca, ca.reference, settings, dry)
+            location, problem = _inspect_ca_key_in_service(ca, ca.reference, settings, dry)
         except OperatorError as error:
             unknown.append(f"{ca.id}: {error}")
             continue
@@ -58,7 +62,7 @@ def check_ca_keys(settings: TlsSettings, cluster: str, dry: bool = False) -> Che
     for declared in settings.ca_key_services:
         try:
             is_old = declared != settings.ca_key_service
-            findings += _find_stray_service_keys(
+            findings += _find_orphaned_keys_in_service(
                 get_key_service_client(declared), is_old, cluster, generations
             )
         except OperatorError as error:
@@ -68,7 +72,7 @@ def check_ca_keys(settings: TlsSettings, cluster: str, dry: bool = False) -> Che
     return CheckResult(findings, PassEvidence(len(passed), "; ".join(passed)), unknown, off)
 
 
-def _find_key_file_problems(
+def _find_passphrase_dependencies(
     settings: TlsSettings, generations: Sequence[CertificateAuthority]
 ) -> Iterator[str]:
     """Yield a finding for each CA key file or setting that still depends on the CA passphrase."""
@@ -86,13 +90,13 @@ def _find_key_file_problems(
         )
 
 
-def _inspect_service_key(
+def _inspect_ca_key_in_service(
     item: CertificateAuthority, held: KeyReference, settings: TlsSettings, dry: bool
 ) -> tuple[str, str]:
     """Return the location of a CA generation's key in a key service, and its problem, which is
     empty if it has none.
     """
-    for service in held.candidate_services(settings.ca_key_services):
+    for service in held.services_that_may_hold_key(settings.ca_key_services):
         if info := service.find(held.name):
             location = f"the key {held.name} in {service}"
             problems = [*info.exposure]
@@ -121,7 +125,7 @@ def _key_matches_certificate(
     return True
 
 
-def _find_stray_service_keys(
+def _find_orphaned_keys_in_service(
     service: KeyService, is_old: bool, cluster: str, generations: Sequence[CertificateAuthority]
 ) -> list[str]:
     """Report the cluster's keys in a service that belong to no CA in use, and an old service that

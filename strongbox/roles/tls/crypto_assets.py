@@ -23,7 +23,7 @@ from strongbox.roles.tls.key_services.settings import KeyServiceSettings
 from strongbox.roles.tls.pki import authority, issued_certificates
 from strongbox.roles.tls.pki.authority import CertificateAuthority, ClusterCas, RotationStage
 from strongbox.roles.tls.pki.profiles import get_common_name
-from strongbox.roles.tls.store_state import get_initial_stores
+from strongbox.roles.tls.store_state import get_keystores_at_run_start
 
 _CURVES = {"secp256r1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521"}
 _SIGNATURES = {
@@ -53,7 +53,7 @@ def describe_ca_key_protection(
     return f"the {access} of {ca.reference.describe_location(declared)}"
 
 
-def make_certificate_asset(
+def make_cert_inventory_entry(
     certificate: x509.Certificate, name: str, purpose: str, place: str, protection: str
 ) -> CertificateAsset:
     """Build the key inventory's entry for a certificate.
@@ -94,7 +94,7 @@ def _key_algorithm_and_bits(certificate: x509.Certificate) -> tuple[str, int]:
     return _SIGNATURES.get(oid, oid.dotted_string), 0
 
 
-def list_keystore_assets(
+def list_keystore_inventory_entries(
     certificates: HostCertificates,
     seen: ObservedHostStores,
     authorities: ClusterCas,
@@ -109,14 +109,16 @@ def list_keystore_assets(
     own_cas, unreadable = authorities.all_certificates(), []
     for base, store in certificates.stores.items():
         observed, name = seen.stores[base], base.rpartition("/")[2]
-        if observed.leaf is None:
+        if observed.leaf_certificate is None:
             unreadable.append(name)
             continue
         ports = ", ".join(str(listener.port) for listener in store.listeners)
         purpose = f"TLS on port {ports}" if ports else "TLS"
         path = certificates.get_store_paths(base).keystore
         yield replace(
-            make_certificate_asset(observed.leaf, f"certificate {name}", purpose, path, protection),
+            make_cert_inventory_entry(
+                observed.leaf_certificate, f"certificate {name}", purpose, path, protection
+            ),
             kind=KeyKind.CERTIFICATE,
             rotation=f"{RENEW} --data rotate=leaf --data rotate_ca={store.spec.authority}",
         )
@@ -124,19 +126,19 @@ def list_keystore_assets(
             if ca not in own_cas:
                 label = f"external CA {get_common_name(ca.subject)}"
                 use = "trusted CA" if ca in observed.trusted else "intermediate CA"
-                asset = make_certificate_asset(ca, label, use, f"store {name}", "its owner")
+                asset = make_cert_inventory_entry(ca, label, use, f"store {name}", "its owner")
                 yield replace(asset, material="public-key")
     if unreadable:
         raise InspectionError(f"keystore {', '.join(unreadable)} is missing or cannot be read")
 
 
-def list_ca_assets(
+def list_ca_inventory_entries(
     authorities: ClusterCas, services: Sequence[KeyServiceSettings] = ()
 ) -> Iterator[CertificateAsset]:
     """Yield an inventory entry for each CA generation that is not retired."""
     for ca in authorities.all_generations():
         if ca.stage is not RotationStage.RETIRED:
-            asset = make_certificate_asset(
+            asset = make_cert_inventory_entry(
                 ca.certificate, f"CA {ca.name} g{ca.generation}", "signs certificates",
                 describe_ca_key_location(ca), describe_ca_key_protection(ca, services),
             )  # fmt: skip
@@ -148,12 +150,12 @@ def list_ca_assets(
             yield replace(asset, is_on_host=False, kind=KeyKind.CA, rotation=rotation)
 
 
-def list_client_cert_assets(authorities: ClusterCas) -> Iterator[CertificateAsset]:
+def list_client_cert_inventory_entries(authorities: ClusterCas) -> Iterator[CertificateAsset]:
     """Yield an inventory entry for the newest certificate of each client bundle."""
-    for client in issued_certificates.load_identity_records(authorities.folder):
+    for client in issued_certificates.load_issued_cert_records(authorities.folder):
         if client.has_certificate:
             name = f"client certificate {client.principal} {client.listener}".strip()
-            asset = make_certificate_asset(
+            asset = make_cert_inventory_entry(
                 client.certificate, name, "mTLS client", "client bundle", "its holder"
             )
             if not any(
@@ -176,14 +178,17 @@ class CertificateAssetsRole(HostRole):
     """
 
     @property
-    def assets(self) -> Iterator[Asset]:
+    def crypto_assets(self) -> Iterator[Asset]:
         certificates = self.here.certificates
         authorities = authority.load_cluster_cas(
             certificates.settings.authority_dir, certificates.cluster
         )
         if self.here.lists_cluster_assets:
-            yield from list_ca_assets(authorities, certificates.settings.ca_key_services)
-            yield from list_client_cert_assets(authorities)
-        yield from list_keystore_assets(
-            certificates, get_initial_stores(certificates), authorities, self.here.file_protection
+            yield from list_ca_inventory_entries(authorities, certificates.settings.ca_key_services)
+            yield from list_client_cert_inventory_entries(authorities)
+        yield from list_keystore_inventory_entries(
+            certificates,
+            get_keystores_at_run_start(certificates),
+            authorities,
+            self.here.key_file_protection_text,
         )

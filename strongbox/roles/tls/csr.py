@@ -26,7 +26,11 @@ from strongbox.roles.tls.pki.external_ca import ExternalCaExchange
 from strongbox.roles.tls.pki.external_signer import SignerError, SignerUnavailableError
 from strongbox.roles.tls.pki.keys import KeyType, spki_sha256
 from strongbox.roles.tls.pki.profiles import LeafSpec
-from strongbox.roles.tls.plan import StoreDecision, decide_store_action, validate_signed_response
+from strongbox.roles.tls.plan import (
+    StoreDecision,
+    decide_keystore_action,
+    validate_external_ca_response,
+)
 from strongbox.roles.tls.store_diff import DesiredStore, format_certificate_time, renewal_due_time
 
 _SIGNING = RLock()
@@ -52,8 +56,10 @@ def sign_with_external_signer(
     if store_ref in failed:  # earlier in this run
         return unchanged
     if decision.request:
-        yield from create_host_csr(base, desired.spec, exchange, not observed.pending_key_sha256)
-        exchange = exchange.load_for_store(base.rpartition("/")[2])
+        yield from create_host_csr(
+            base, desired.spec, exchange, not observed.key_awaiting_cert_sha256
+        )
+        exchange = exchange.load_csr_and_response(base.rpartition("/")[2])
         public_key = spki_sha256(x509.load_pem_x509_csr(exchange.request))
         observed = replace(observed, new_spki_sha256=public_key)
     signer_env = {
@@ -64,7 +70,7 @@ def sign_with_external_signer(
     try:
         # One host at a time: some signers lock a folder.
         with _SIGNING:
-            days = certificates.settings.external_lifetime_days
+            days = certificates.settings.external_cert_lifetime_days
             sign = once_per_run(
                 f"signer for {days} days",
                 lambda: external_signer.make_external_signer(signer_settings, days),
@@ -77,7 +83,7 @@ def sign_with_external_signer(
                 outages.append(error)
                 raise
         signed_at = datetime.datetime.now(datetime.UTC)
-        chain, problem = validate_signed_response(observed, desired, exchange, signed_at)
+        chain, problem = validate_external_ca_response(observed, desired, exchange, signed_at)
         if not chain:
             cause = "it is for another key" if exchange.answer else "it is empty"
             raise SignerError(
@@ -87,10 +93,10 @@ def sign_with_external_signer(
         exchange = external_ca.save_signed_chain(exchange, chain)
         if note := describe_shortened_lifetime(chain[0], desired):
             host.log(f"{base}: {note}")
-        return decide_store_action(observed, replace(desired, external=exchange), signed_at)
+        return decide_keystore_action(observed, replace(desired, external=exchange), signed_at)
     except SignerError as error:
         failed[store_ref] = f"nothing new was signed: {error}"
-        if not (decision.is_usable and decision.current_certificate):
+        if not (decision.is_current_store_usable and decision.current_certificate):
             return replace(unchanged, waits=failed[store_ref])
         end = f"{decision.current_certificate.not_valid_after_utc:%Y-%m-%d %H:%M} UTC"
         failed[store_ref] += f"; the current certificate expires on {end}"
@@ -121,7 +127,7 @@ def create_host_csr(
     operator's machine.
     """
     if make_key:
-        path = keystores.pending_key_path(base)
+        path = keystores.key_awaiting_cert_path(base)
         key, new = QuoteString(path), QuoteString(f"{path}.strongbox-new")
         yield StringCommand(
             "umask 077 && rm -f", new, "&& openssl genpkey -quiet -algorithm",

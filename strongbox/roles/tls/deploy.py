@@ -14,12 +14,12 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import trust_anchors
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
-from strongbox.roles.tls.facts import make_stores_probe
-from strongbox.roles.tls.manifest_signing import sign_ca_directory
+from strongbox.roles.tls.facts import make_keystores_probe
+from strongbox.roles.tls.manifest_signing import sign_ca_directory_if_unsigned
 from strongbox.roles.tls.operations import (
-    get_run_keyring,
-    key_and_trust_stores,
+    get_shared_ca_keyring,
     remove_obsolete_store_files,
+    write_key_and_trust_stores,
 )
 from strongbox.roles.tls.pki import authority
 from strongbox.roles.tls.pki.authority import ClusterCas
@@ -31,33 +31,33 @@ from strongbox.roles.tls.store_diff import ObservedStore
 from strongbox.roles.tls.store_state import (
     CertificateError,
     HostStorePlan,
-    find_ca_mismatches,
-    get_host_store_plan,
-    get_initial_stores,
-    get_run_time,
+    find_ca_directory_mismatches,
+    get_cached_keystore_plan,
+    get_keystores_at_run_start,
+    get_renewal_reference_time,
 )
 
-question = make_stores_probe  # its former name
+question = make_keystores_probe  # its former name
 
 
-def distribute_stores(certificates: HostCertificates) -> None:
+def deploy_key_and_trust_stores(certificates: HostCertificates) -> None:
     """Write the host's keystores and truststores that are missing, incorrect or due for renewal.
 
     CA keys are opened before anything is changed on any host, and only if a certificate must be
     issued or the host gains a CA that nothing else authenticates. So a dry run, and a run that
     changes nothing, need no passphrase.
     """
-    before = get_host_store_plan(certificates)
-    require_matching_ca_directory(certificates, before.seen.stores)
+    before = get_cached_keystore_plan(certificates)
+    require_ca_dir_matches_host(certificates, before.seen.stores)
     reject_unusable_external_certs(certificates, before.decisions)
     issuers = {
         decision.wanted.spec.authority
         for decision in before.decisions.values()
         if decision.issue and not decision.wanted.external
     }
-    open_ca_keys(certificates, issuers)
-    sign_ca_directory(certificates)
-    key_and_trust_stores(
+    preload_ca_private_keys(certificates, issuers)
+    sign_ca_directory_if_unsigned(certificates)
+    write_key_and_trust_stores(
         name="TLS: keys, certificates and truststores",
         certificates=certificates,
         read=lambda: before,
@@ -65,7 +65,7 @@ def distribute_stores(certificates: HostCertificates) -> None:
 
 
 @accepts_former_args("name", "certificates", "seen")
-def require_matching_ca_directory(
+def require_ca_dir_matches_host(
     certificates: HostCertificates, seen: Mapping[str, ObservedStore]
 ) -> None:
     """Check that the CA directory on the operator's machine matches the CAs that the host uses.
@@ -76,8 +76,8 @@ def require_matching_ca_directory(
     authorities = authority.load_cluster_cas(
         certificates.settings.authority_dir, certificates.cluster
     )
-    for base, mismatch in find_ca_mismatches(
-        certificates, seen, authorities, get_run_time()
+    for base, mismatch in find_ca_directory_mismatches(
+        certificates, seen, authorities, get_renewal_reference_time()
     ).items():
         if mismatch:
             raise CertificateError(
@@ -86,10 +86,10 @@ def require_matching_ca_directory(
                 "here from another cluster, see `strongbox help rotation`. Nothing was changed on "
                 "any host"
             )
-    _authenticate_manifests(certificates, seen, authorities)
+    _authenticate_ca_manifests(certificates, seen, authorities)
 
 
-def _authenticate_manifests(
+def _authenticate_ca_manifests(
     certificates: HostCertificates,
     seen: trust_anchors.ObservedStoresByPath,
     authorities: ClusterCas,
@@ -100,15 +100,17 @@ def _authenticate_manifests(
     """
     try:
         manifests = trust_anchors.load_manifests_with_anchors(
-            certificates, seen, authorities, get_run_time()
+            certificates, seen, authorities, get_renewal_reference_time()
         )
         for ca_manifest, trusted in () if get_run_options().dry else manifests:
-            ca_manifest.authenticate(get_run_keyring(certificates.settings), trusted)
+            ca_manifest.authenticate(get_shared_ca_keyring(certificates.settings), trusted)
     except OperatorError as error:
         message = f"{certificates.name}: {error}. Nothing was changed on any host"
         raise CertificateError(message) from None
     unproven = [
-        ca for ca_manifest, trusted in manifests for ca in ca_manifest.list_unauthenticated(trusted)
+        ca
+        for ca_manifest, trusted in manifests
+        for ca in ca_manifest.list_unauthenticated_generations(trusted)
     ]
     for ca in (
         unproven if get_run_options().dry and any(store.trusted for store in seen.values()) else ()
@@ -121,15 +123,15 @@ def _authenticate_manifests(
     return [ca_manifest for ca_manifest, _ in manifests]
 
 
-def load_authenticated_manifest(certificates: HostCertificates, name: CaName) -> CaManifest:
+def load_authenticated_ca_manifest(certificates: HostCertificates, name: CaName) -> CaManifest:
     """Return the manifest of one of the host's CAs, authenticated with the host's stores as the
     trust anchor.
     """
     authorities = authority.load_cluster_cas(
         certificates.settings.authority_dir, certificates.cluster
     )
-    manifests = _authenticate_manifests(
-        certificates, get_initial_stores(certificates).stores, authorities
+    manifests = _authenticate_ca_manifests(
+        certificates, get_keystores_at_run_start(certificates).stores, authorities
     )
     return next(item for item in manifests if item.name is name)
 
@@ -137,7 +139,7 @@ def load_authenticated_manifest(certificates: HostCertificates, name: CaName) ->
 def open_manifest_signing_keys(certificates: HostCertificates, manifest: CaManifest) -> None:
     """Decrypt the keys that sign a new entry of the manifest, before anything is changed."""
     if manifest.signed:
-        open_ca_keys(
+        preload_ca_private_keys(
             certificates, [manifest.name], lost=[item.id for item in manifest.lost_key_generations]
         )
 
@@ -156,7 +158,7 @@ def reject_unusable_external_certs(
 
 
 @accepts_former_args("certificates", "cluster", "names", settings="certificates")
-def open_ca_keys(
+def preload_ca_private_keys(
     certificates: HostCertificates | TlsSettings,
     names: Collection[CaName],
     *,
@@ -179,33 +181,35 @@ def open_ca_keys(
         authorities = authority.load_cluster_cas(settings.authority_dir, cluster)
         for name in names:
             for ca in (
-                authorities.get_host_issuer(name, get_run_time()),
+                authorities.get_host_cert_issuer(name, get_renewal_reference_time()),
                 authorities.get_pending_successor(name),
             ):
                 if ca and ca.id not in lost:
-                    get_run_keyring(settings).get_private_key(ca)
+                    get_shared_ca_keyring(settings).get_private_key(ca)
     except OperatorError as error:
         raise CertificateError(f"{error}; nothing was changed on any host") from None
 
 
-def remove_old_stores(certificates: HostCertificates) -> None:
+def clean_up_stores_and_check_csrs(certificates: HostCertificates) -> None:
     """Remove undeclared stores and files of the other store type, then fail if a CSR went unsigned.
 
     Call this only when no process uses the old files: a running one reads them again whenever it
     reconnects.
     """
-    before = get_host_store_plan(certificates)
-    obsolete_stores_absent(name="TLS: remove old stores", certificates=certificates, before=before)
+    before = get_cached_keystore_plan(certificates)
+    remove_obsolete_keystores(
+        name="TLS: remove old stores", certificates=certificates, before=before
+    )
     fail_on_unsigned_csrs(name="TLS: every certificate was signed", certificates=certificates)
 
 
 @operation()
-def obsolete_stores_absent(certificates: HostCertificates, before: HostStorePlan) -> Commands:
+def remove_obsolete_keystores(certificates: HostCertificates, before: HostStorePlan) -> Commands:
     """Remove the host's unused stores, and files that are not of their store's declared type."""
     decisions = before.decisions.items()
     old = {
         base: certificates.get_store_type(base)
         for base, decision in decisions
-        if decision.has_other_type_files
+        if decision.has_wrong_format_files
     }
     yield from remove_obsolete_store_files(old, before.seen.unused)

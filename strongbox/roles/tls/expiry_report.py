@@ -10,7 +10,7 @@ from enum import StrEnum
 from cryptography import x509
 
 from strongbox.engine.listener import Listener
-from strongbox.roles.tls.facts import PortHandshake, describe_port_mismatch
+from strongbox.roles.tls.facts import PortHandshake, describe_served_cert_mismatch
 from strongbox.roles.tls.pki.authority import ClusterCas, RotationStage
 from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
 from strongbox.roles.tls.pki.profiles import get_common_name
@@ -95,11 +95,11 @@ def report_keystore_certificates(
     """Yield a report entry for the certificate in each of a host's keystores.
 
     :param fraction: renewal is due when less than this part of a certificate's lifetime remains.
-    :param strangers: the result of `describe_ca_mismatch` for each store.
+    :param strangers: the result of `describe_ca_directory_mismatch` for each store.
     """
     for base, store in seen.items():
         name = base.rpartition("/")[2]
-        leaf = store.leaf
+        leaf = store.leaf_certificate
         if leaf is None:
             problem = "cannot be read" if store.keystore else "there is none"
             remedy = SITE
@@ -134,7 +134,7 @@ def report_port_certificates(
     for base, listener in listeners:
         handshake = served.get(listener.port)
         if handshake is not None and handshake.leaf is not None:
-            problem = describe_port_mismatch(served, listener, seen[base]).removeprefix(
+            problem = describe_served_cert_mismatch(served, listener, seen[base]).removeprefix(
                 f"port {listener.port} "
             )
             name = f"{listener.port} {base.rpartition('/')[2]}"
@@ -171,7 +171,7 @@ def report_ca_certificates(
         name, certificate = authority.name, authority.certificate
         due = _ca_rotation_due_time(certificate, settings)
         problem = _describe_validity_problem(certificate, due, now)
-        if authority in authorities.list_superseded(name):
+        if authority in authorities.list_superseded_generations(name):
             remedy = RENEW
         elif problem == "expired":
             remedy = RECOVER
@@ -189,7 +189,7 @@ def report_ca_certificates(
         )
 
 
-def report_external_client_cas(
+def report_trusted_external_cas(
     file: str, issuers: Sequence[x509.Certificate], settings: TlsSettings, now: datetime.datetime
 ) -> Iterator[CertificateStatus]:
     """Yield a report entry for each external CA that a listener trusts."""
@@ -243,7 +243,7 @@ def report_client_certificates(
         # A client without a certificate has the CA's in its record, which no renewal extends.
         due = renewal_due_time(certificate, fraction) if identity.has_certificate else None
         problem = _describe_validity_problem(certificate, due, now) if due else ""
-        issuing = authorities.get_newest_at_stage(
+        issuing = authorities.get_newest_at_rotation_stage(
             identity.ca_name, RotationStage.OFFERED, RotationStage.ISSUING
         )
         if not problem and not is_issued_by(certificate, issuing.certificate):

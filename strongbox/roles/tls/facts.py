@@ -20,7 +20,7 @@ from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import override
 
 from strongbox.compat.arguments import accepts_former_args
-from strongbox.engine.fact_cache import HostQuery, make_probe, read_before_change
+from strongbox.engine.fact_cache import HostQuery, make_probe_query, query_fresh_before_change
 from strongbox.engine.facts import END, SentinelFact, lines_with_prefix, quote_shell_words
 from strongbox.engine.listener import Listener
 from strongbox.engine.operations import require_fact
@@ -51,7 +51,7 @@ class ObservedHostStores:
     unused: Sequence[str] = ()
 
 
-def parse_stores_report(there: HostStoresReport) -> ObservedHostStores:
+def parse_host_keystore_report(there: HostStoresReport) -> ObservedHostStores:
     """Parse the PEM text in a host's report on its stores into certificates and key digests."""
     observed = {
         base: ObservedStore(
@@ -107,15 +107,17 @@ class ClockOffset(SentinelFact[float]):
 CLOCK: HostQuery[float] = HostQuery(ClockOffset, {})
 
 
-def make_stores_probe(certificates: HostCertificates) -> HostQuery[HostStoresReport]:
+def make_keystores_probe(certificates: HostCertificates) -> HostQuery[HostStoresReport]:
     """Build the probe for the certificates, trusted CAs and public keys in a host's stores."""
-    queries = {base: asdict(_make_store_query(certificates, base)) for base in certificates.stores}
-    return make_probe(
+    queries = {
+        base: asdict(_make_keystore_probe_input(certificates, base)) for base in certificates.stores
+    }
+    return make_probe_query(
         probe_stores, queries, blank=HostStoresReport(dict.fromkeys(queries, StoreReport()), {}, [])
     )
 
 
-def _make_store_query(certificates: HostCertificates, base: str) -> StoreQuery:
+def _make_keystore_probe_input(certificates: HostCertificates, base: str) -> StoreQuery:
     paths = certificates.get_store_paths(base)
     (other,) = (
         keystores.build_store_paths(base, store_type)
@@ -126,18 +128,19 @@ def _make_store_query(certificates: HostCertificates, base: str) -> StoreQuery:
         paths.keystore,
         paths.truststore,
         paths.password,
-        keystores.pending_key_path(base),
+        keystores.key_awaiting_cert_path(base),
         [*other.all_paths()],
     )
 
 
 @accepts_former_args("name", "certificates")
-def fetch_current_stores(certificates: HostCertificates) -> ObservedHostStores:
+def fetch_keystores_uncached(certificates: HostCertificates) -> ObservedHostStores:
     """Read the host's keystores and truststores now, bypassing the cache."""
     name = certificates.name
-    return parse_stores_report(
+    return parse_host_keystore_report(
         require_fact(
-            read_before_change(make_stores_probe(certificates), name), f"the keystores on {name}"
+            query_fresh_before_change(make_keystores_probe(certificates), name),
+            f"the keystores on {name}",
         )
     )
 
@@ -147,9 +150,9 @@ class SigningRequest(SentinelFact[bytes]):
 
     @override
     def command(self, base: str, spec: LeafSpec) -> StringCommand:
-        names = map(format_san, spec.general_names)
+        names = map(format_san, spec.subject_alt_names)
         argv = [
-            "openssl", "req", "-new", "-sha256", "-key", keystores.pending_key_path(base),
+            "openssl", "req", "-new", "-sha256", "-key", keystores.key_awaiting_cert_path(base),
             "-subj", f"/O={spec.organization}/OU={spec.unit}/CN={spec.common_name}",
             "-addext", f"subjectAltName={','.join(names)}",
             "-addext", "keyUsage=critical,digitalSignature",
@@ -211,7 +214,7 @@ class PortHandshakes(SentinelFact[dict[int, PortHandshake]]):
         calls = [
             part
             for port, keystore in ports
-            for part in (f"\nask {port}", *_client_cert_arguments(keystore))
+            for part in (f"\nask {port}", *_s_client_cert_arguments(keystore))
         ]
         return StringCommand(
             f"patience={_HANDSHAKE_TIMEOUT_S}; name={shlex.quote(hostname)}",
@@ -230,14 +233,14 @@ class PortHandshakes(SentinelFact[dict[int, PortHandshake]]):
         return handshakes
 
 
-def _client_cert_arguments(store: StorePaths | None) -> list[QuoteString]:
+def _s_client_cert_arguments(store: StorePaths | None) -> list[QuoteString]:
     if store is None:
         return []
     password = ["-pass", f"file:{store.password}"] if store.password else []
     return quote_shell_words(["-cert", store.keystore, "-key", store.keystore, *password])
 
 
-def describe_port_mismatch(
+def describe_served_cert_mismatch(
     served: Mapping[int, PortHandshake], at: Listener, disk: ObservedStore
 ) -> str:
     """Describe how a port's certificate or accepted CAs differ from the store on disk; empty if
@@ -246,9 +249,9 @@ def describe_port_mismatch(
     handshake = served.get(at.port)
     if handshake is None or handshake.leaf is None:
         return "" if at.optional else f"port {at.port} does not answer"
-    if disk.leaf is None or not disk.trusted:
+    if disk.leaf_certificate is None or not disk.trusted:
         return f"port {at.port} presents a certificate whose files cannot be read"
-    if handshake.leaf != disk.leaf:
+    if handshake.leaf != disk.leaf_certificate:
         return f"port {at.port} presents a different certificate from the one on disk"
     names = {_normalize_ca_name(item.subject.rfc4514_string()) for item in disk.trusted}
     if handshake.accepts and {*map(_normalize_ca_name, handshake.accepts)} != names:
@@ -289,18 +292,18 @@ def fetch_port_handshakes(
 
 
 @accepts_former_args("name", "certificates", "patience_s")
-def find_port_mismatch(certificates: HostCertificates, *, patience_s: float = 0) -> str:
+def find_served_cert_mismatch(certificates: HostCertificates, *, patience_s: float = 0) -> str:
     """Return the first difference between the TLS state of the host's ports and its stores on disk;
     empty if none.
 
     :param patience_s: how long to wait for the ports to match.
     """
-    disk = fetch_current_stores(certificates).stores
+    disk = fetch_keystores_uncached(certificates).stores
     deadline = time.monotonic() + patience_s
     while True:
         handshakes = fetch_port_handshakes(certificates)
         mismatches = (
-            describe_port_mismatch(handshakes, listener, disk[base])
+            describe_served_cert_mismatch(handshakes, listener, disk[base])
             for base, listener in certificates.listeners
         )
         mismatch = next(filter(None, mismatches), "")

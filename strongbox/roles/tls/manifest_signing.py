@@ -14,7 +14,7 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import (
     Commands,
-    is_in_limit,
+    is_host_in_limit,
     once_per_run,
     report_change,
     write_file_command,
@@ -23,29 +23,31 @@ from strongbox.engine.plan import ManagedFile
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.host.stores import CA_SIGNED
-from strongbox.roles.tls.operations import MODE, get_run_keyring
+from strongbox.roles.tls.operations import MODE, get_shared_ca_keyring
 from strongbox.roles.tls.pki import authority, manifest, passphrase
 from strongbox.roles.tls.pki.manifest import CaManifest
-from strongbox.roles.tls.store_state import get_initial_stores, get_run_time
+from strongbox.roles.tls.store_state import get_keystores_at_run_start, get_renewal_reference_time
 
 _RECORD = b"The CA directory of this cluster is signed. strongbox refuses an unsigned one.\n"
 
 
-def sign_ca_directory(certificates: HostCertificates) -> None:
+def sign_ca_directory_if_unsigned(certificates: HostCertificates) -> None:
     """Sign an unsigned CA directory if this run can, and mark that on the host.
 
-    Call on every host, after `require_matching_ca_directory`.
+    Call on every host, after `require_ca_dir_matches_host`.
     """
-    signed_ca_directory(
+    sign_manifests_and_mark_host(
         name="TLS: signed CA directory",
         certificates=certificates,
         manifests=once_per_run("manifests", lambda: _load_all_manifests(certificates)),
-        recorded=any(store.ca_signed for store in get_initial_stores(certificates).stores.values()),
+        recorded=any(
+            store.ca_signed for store in get_keystores_at_run_start(certificates).stores.values()
+        ),
     )
 
 
 @operation()
-def signed_ca_directory(
+def sign_manifests_and_mark_host(
     certificates: HostCertificates, manifests: Sequence[CaManifest], recorded: bool
 ) -> Commands:
     """Sign the missing and outdated manifests, once for all hosts, then write the marker file on
@@ -72,7 +74,7 @@ def _load_all_manifests(certificates: HostCertificates) -> list[CaManifest]:
         certificates.settings.authority_dir, certificates.cluster
     )
     return [
-        manifest.load_checked_manifest(authorities, name, get_run_time())
+        manifest.load_manifest_covering_ca_dir(authorities, name, get_renewal_reference_time())
         for name in authorities.generations
     ]
 
@@ -86,46 +88,47 @@ def _sign_missing_manifests(
     A failure is only a warning, as a run that issues nothing does not depend on the passphrase.
     """
     if state.is_executing:
-        sign_ca_retirements(certificates)
+        drop_retired_cas_from_manifests(certificates)
     unsigned = [item for item in manifests if not item.signed]
     # A host that --limit leaves out might know that the directory was signed before.
-    sees_all = all(map(is_in_limit, inventory.hosts))
+    sees_all = all(map(is_host_in_limit, inventory.hosts))
     if not (
         sees_all and passphrase.is_passphrase_available(certificates.settings.passphrase_source)
     ):
         return not unsigned
-    keys = get_run_keyring(certificates.settings)
+    keys = get_shared_ca_keyring(certificates.settings)
     for item in unsigned:
         try:
-            entries = item.required_entries | item.load_output_entries()
+            entries = item.required_entries | item.load_bundle_folder_entries()
             if state.is_executing:
                 item.authenticate(keys).sign_and_write(
-                    entries, map(keys.get_private_key, item.signing_generations)
+                    entries, map(keys.get_private_key, item.generations_that_must_sign)
                 )
         except OperatorError as error:
             logger.warning(f"{item.path} was not created: {error}")
             return False
         status = "was signed (commit it)" if state.is_executing else "will be signed"
         logger.warning(
-            f"{item.path} {status}, taking on trust: {'; '.join(item.describe_unsigned(entries))}"
+            f"{item.path} {status}, taking on trust: "
+            f"{'; '.join(item.describe_unsigned_entries(entries))}"
         )
     return True
 
 
-def sign_ca_retirements(certificates: HostCertificates) -> None:
+def drop_retired_cas_from_manifests(certificates: HostCertificates) -> None:
     """Update the manifests that still list a retired CA generation as trusted, if the CA keys are
     available.
     """
-    if not authority.can_open_ca_keys(certificates.settings):
+    if not authority.has_passphrase_or_key_service(certificates.settings):
         return
     for ca_manifest in _load_all_manifests(certificates):
-        if ca_manifest.lists_retired_as_trusted:
+        if ca_manifest.still_trusts_retired_ca:
             try:
                 manifest.update_ca_manifest(
                     ca_manifest.authorities,
                     ca_manifest.name,
-                    get_run_keyring(certificates.settings),
-                    get_run_time(),
+                    get_shared_ca_keyring(certificates.settings),
+                    get_renewal_reference_time(),
                 )
             except OperatorError as error:
                 logger.warning(f"{ca_manifest.path} still lists a retired CA as trusted: {error}")

@@ -15,10 +15,10 @@ from strongbox.engine.operations import (
     Commands,
     fail_operation,
     host_error,
-    is_reporting_changes,
     once_per_run,
     report_change,
-    set_attributes_command,
+    set_owner_and_mode_command,
+    should_print_changes,
     show_diff,
     write_file_command,
 )
@@ -38,13 +38,13 @@ from strongbox.roles.tls.store_diff import (
     summarize_desired_certificate,
     summarize_truststore,
 )
-from strongbox.roles.tls.store_state import HostStorePlan, get_run_time
+from strongbox.roles.tls.store_state import HostStorePlan, get_renewal_reference_time
 
 MODE = "640"  # readable by the service's group, which has no other member
 
 
 @operation()
-def key_and_trust_stores(
+def write_key_and_trust_stores(
     certificates: HostCertificates,
     read: Callable[[], HostStorePlan],
     only_trust: bool = False,
@@ -75,20 +75,20 @@ def key_and_trust_stores(
         base: item
         for base, item in reading.decisions.items()
         if item.needs_immediate_reissue
-        or (item.trust_differs if only_trust else item.writes_truststore or item.request)
+        or (item.is_truststore_outdated if only_trust else item.writes_truststore or item.request)
     }
     waits = {} if only_trust else dict(reading.decisions)
     wrong_permissions = find_wrong_store_permissions(reading.seen, certificates.owner)
     if not due and not wrong_permissions:
-        if blockers := _report_pending_actions(waits):
+        if blockers := _report_stores_awaiting_action(waits):
             raise host_error(blockers)
         host.noop(f"{description} are up to date")
         return
     clear_fact_cache()
-    if is_reporting_changes():
+    if should_print_changes():
         _log_planned_changes(reading.seen, due, wrong_permissions)
     for path in wrong_permissions:
-        yield set_attributes_command(ManagedFile(path, b"", "root", certificates.owner, MODE))
+        yield set_owner_and_mode_command(ManagedFile(path, b"", "root", certificates.owner, MODE))
     if not state.is_executing:
         yield StringCommand(":")  # the rest needs CA keys, so it is not run while planning
         return
@@ -96,26 +96,26 @@ def key_and_trust_stores(
         certificates.settings.authority_dir, certificates.cluster
     )
     try:
-        _authenticate_added_cas(certificates, reading, authorities)
+        _authenticate_newly_trusted_cas(certificates, reading, authorities)
         for base, planned in due.items():
             # A host whose certificate is rejected needs both stores at once: Kafka does not load a
             # truststore that rejects its own certificate.
             with_key, decision = not only_trust or planned.needs_immediate_reissue, planned
             if with_key and planned.needs_external_signer:
                 decision = yield from sign_with_external_signer(certificates, base, planned)
-                if decision.is_usable or not goes_on:
+                if decision.is_current_store_usable or not goes_on:
                     waits[base] = decision
             yield from _write_truststore(certificates, base, decision, reading.seen)
             if with_key:
                 yield from _write_keystore_or_csr(certificates, base, decision, authorities)
     except OperatorError as error:
         raise host_error(str(error)) from None
-    if blockers := _report_pending_actions(waits):
+    if blockers := _report_stores_awaiting_action(waits):
         # Stop only this host: the others must still write their CSRs.
         yield FunctionCommand(fail_operation, (blockers,), {})
 
 
-def _authenticate_added_cas(
+def _authenticate_newly_trusted_cas(
     certificates: HostCertificates, reading: HostStorePlan, authorities: ClusterCas
 ) -> None:
     """Authenticate the CAs that are added to truststores, as the CA directory may have changed
@@ -132,20 +132,20 @@ def _authenticate_added_cas(
     # The external roots are covered by the manifest, which is authenticated below.
     known_cas = (
         *authorities.all_certificates(),
-        *external_ca.read_external_roots(authorities.folder, get_run_time()),
+        *external_ca.read_external_roots(authorities.folder, get_renewal_reference_time()),
     )
     if any(ca not in known_cas or ca in authorities.retired_certificates() for ca in gained):
         raise CaError(
             f"{authorities.folder} changed during the run: find out who changed this CA directory "
             "(git status), then run again"
         )
-    keys = get_run_keyring(certificates.settings)
+    keys = get_shared_ca_keyring(certificates.settings)
     trust_anchors.authenticate_host_cas(
-        certificates, reading.seen.stores, authorities, get_run_time(), keys
+        certificates, reading.seen.stores, authorities, get_renewal_reference_time(), keys
     )
 
 
-def get_run_keyring(settings: TlsSettings) -> CaKeyring:
+def get_shared_ca_keyring(settings: TlsSettings) -> CaKeyring:
     """Return the run's shared CA keyring, so that each CA key is opened at most once."""
     return once_per_run("keyring", lambda: CaKeyring.from_settings(settings))
 
@@ -193,7 +193,7 @@ def _log_planned_changes(
             new = (
                 summarize_certificate(signed[0])
                 if signed
-                else summarize_desired_certificate(decision.wanted, get_run_time())
+                else summarize_desired_certificate(decision.wanted, get_renewal_reference_time())
             )
             show_diff(base, old, new)
         if decision.writes_truststore:
@@ -211,7 +211,7 @@ def _write_truststore(
     """
     paths = certificates.get_store_paths(base)
     if paths.password and paths.password not in seen.files:
-        yield _write_store_command(
+        yield _build_store_write_command(
             certificates, paths.password, keystores.generate_store_password().encode()
         )
     if decision.writes_truststore:
@@ -219,7 +219,7 @@ def _write_truststore(
             certificates.get_store_type(base), decision.wanted.trusted
         )
         convert = partial(keystores.truststore_import_command, certificates.java, paths.password)
-        yield _write_store_command(
+        yield _build_store_write_command(
             certificates, paths.truststore, content, convert if paths.password else None
         )
 
@@ -232,32 +232,32 @@ def _write_keystore_or_csr(
     desired, spec = decision.wanted, decision.wanted.spec
     if desired.external and decision.request:  # the CSR is signed manually
         yield from create_host_csr(
-            base, spec, desired.external, not decision.seen.pending_key_sha256
+            base, spec, desired.external, not decision.seen.key_awaiting_cert_sha256
         )
     elif decision.signed:
         # Combine the key that the host generated with the chain that the external CA signed.
         key, content = (
-            keystores.pending_key_path(base),
+            keystores.key_awaiting_cert_path(base),
             keystores.encode_pem_certificates(decision.signed),
         )
         convert = partial(keystores.assemble_keystore_command, paths.password, key)
-        yield _write_store_command(certificates, paths.keystore, content, convert)
+        yield _build_store_write_command(certificates, paths.keystore, content, convert)
         yield StringCommand("rm -f", QuoteString(key))
     elif decision.issue:
         issuer, keys = (
-            authorities.get_host_issuer(spec.authority, get_run_time()),
-            get_run_keyring(certificates.settings),
+            authorities.get_host_cert_issuer(spec.authority, get_renewal_reference_time()),
+            get_shared_ca_keyring(certificates.settings),
         )
         content = keystores.encode_pem_keystore(
-            keys.issue_certificate(spec, issuer, desired.lifetime, get_run_time())
+            keys.issue_certificate(spec, issuer, desired.lifetime, get_renewal_reference_time())
         )
         convert = partial(keystores.pem_to_pkcs12_command, paths.password)
-        yield _write_store_command(
+        yield _build_store_write_command(
             certificates, paths.keystore, content, convert if paths.password else None
         )
 
 
-def _write_store_command(
+def _build_store_write_command(
     certificates: HostCertificates,
     path: str,
     content: bytes,
@@ -271,16 +271,18 @@ def _write_store_command(
     return write_file_command(file, convert)
 
 
-def _report_pending_actions(waits: Mapping[str, StoreDecision]) -> str:
+def _report_stores_awaiting_action(waits: Mapping[str, StoreDecision]) -> str:
     """Report the actions that stores are waiting for, such as an external CA's signature.
 
     Those of usable stores are logged as warnings. The others block the host, and are returned as
     one message.
     """
     messages = {
-        f"{base}: {item.waits}": item.is_usable for base, item in waits.items() if item.waits
+        f"{base}: {item.waits}": item.is_current_store_usable
+        for base, item in waits.items()
+        if item.waits
     }
-    if is_reporting_changes():
+    if should_print_changes():
         for text, usable in messages.items():
             if usable:
                 host.log(text, logger.warning)
@@ -288,7 +290,7 @@ def _report_pending_actions(waits: Mapping[str, StoreDecision]) -> str:
 
 
 @operation()
-def wrong_type_stores_absent(
+def remove_wrong_format_stores(
     bases: Sequence[str], store_type: StoreType, unused: Sequence[str] = ()
 ) -> Commands:
     """Remove the files of the given stores that are not of *store_type*.
@@ -309,12 +311,12 @@ def remove_obsolete_store_files(old: Mapping[str, StoreType], unused: Sequence[s
         return
     for base, kind in old.items():
         report_change(f"{base}: remove the files that are not {kind}")
-        yield _remove_store_command(base, [other for other in StoreType if other is not kind])
+        yield _build_store_remove_command(base, [other for other in StoreType if other is not kind])
     for base in unused:
         report_change(f"{base}: remove the key and truststore, which nothing uses")
-        yield _remove_store_command(base, StoreType, keystores.pending_key_path(base))
+        yield _build_store_remove_command(base, StoreType, keystores.key_awaiting_cert_path(base))
 
 
-def _remove_store_command(base: str, kinds: Iterable[StoreType], *more: str) -> StringCommand:
+def _build_store_remove_command(base: str, kinds: Iterable[StoreType], *more: str) -> StringCommand:
     files = [path for kind in kinds for path in keystores.build_store_paths(base, kind).all_paths()]
     return StringCommand("rm -f", *quote_shell_words([*files, *more]))

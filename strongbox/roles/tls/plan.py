@@ -66,7 +66,11 @@ class StoreDecision:
     @property
     def current_certificate(self) -> x509.Certificate | None:
         """The certificate now in the keystore, or None if there is no readable one."""
-        return None if StoreChangeReason.UNREADABLE in self.reasons else self.seen.leaf
+        return (
+            None
+            if StoreChangeReason.UNREADABLE in self.change_reasons
+            else self.seen.leaf_certificate
+        )
 
     @property
     def needs_external_signer(self) -> bool:
@@ -80,54 +84,54 @@ class StoreDecision:
     @property
     def writes_truststore(self) -> bool:
         """Whether the truststore is written, with or without a new keystore."""
-        return self.issue or self.trust_differs
+        return self.issue or self.is_truststore_outdated
 
     @property
-    def trust_differs(self) -> bool:
+    def is_truststore_outdated(self) -> bool:
         return bool(
-            self.reasons & {StoreChangeReason.TRUST_MISSING, StoreChangeReason.TRUST_CHANGED}
+            self.change_reasons & {StoreChangeReason.TRUST_MISSING, StoreChangeReason.TRUST_CHANGED}
         )
 
     @property
-    def has_other_type_files(self) -> bool:
+    def has_wrong_format_files(self) -> bool:
         """Whether files of the other store type exist, to be deleted once the new ones are in
         place.
         """
-        return StoreChangeReason.LEFT_OVER in self.reasons
+        return StoreChangeReason.LEFT_OVER in self.change_reasons
 
     @property
-    def is_usable(self) -> bool:
+    def is_current_store_usable(self) -> bool:
         """Whether the store works for connections as it is now, regardless of the planned
         action.
         """
-        return not self.reasons & _UNUSABLE
+        return not self.change_reasons & _UNUSABLE
 
     @property
     def needs_immediate_reissue(self) -> bool:
         """Whether peers no longer accept the store's certificate, and a new one is to be issued."""
         trusted = self.wanted.trusted
         dropped = (
-            StoreChangeReason.WRONG_ISSUER in self.reasons
+            StoreChangeReason.WRONG_ISSUER in self.change_reasons
             and not self.wanted.trusts_external_cas
             and not any(
                 is_issued_by(leaf, item) for leaf in self.seen.chain[:1] for item in trusted
             )
         )
-        return self.issue and (dropped or not self.is_usable)
+        return self.issue and (dropped or not self.is_current_store_usable)
 
     @property
-    def reasons(self) -> frozenset[StoreChangeReason]:
+    def change_reasons(self) -> frozenset[StoreChangeReason]:
         return frozenset(finding.reason for finding in self.findings)
 
     def __str__(self) -> str:
         return ", ".join(str(finding) for finding in self.findings) or "nothing to do"
 
 
-def decide_store_action(
+def decide_keystore_action(
     seen: ObservedStore, wanted: DesiredStore, now: datetime.datetime
 ) -> StoreDecision:
     """Compare a store's observed and desired state, and return the action to take."""
-    wanted = replace(wanted, spec=wanted.spec.for_renewal_of(seen.leaf))
+    wanted = replace(wanted, spec=wanted.spec.make_renewal_spec(seen.leaf_certificate))
     findings = [*compare_keystore(seen, wanted, now), *compare_truststore(seen, wanted)]
     if seen.left_over:
         findings.append(StoreDifference(StoreChangeReason.LEFT_OVER))
@@ -147,12 +151,12 @@ def _decide_with_external_ca(
     observed, desired, needed = decision.seen, decision.wanted, decision.issue
     decision = replace(decision, issue=False)
     request, answer = external.csr_path, external.signed_chain_path
-    signed, problem = validate_signed_response(observed, desired, external, now)
+    signed, problem = validate_external_ca_response(observed, desired, external, now)
     expects_certificate = bool(signed) or (needed and external.at_once)
     if (
         expects_certificate
-        and decision.is_usable
-        and (renewals := _list_needed_bundle_renewals(observed, external, signed[-1:], now))
+        and decision.is_current_store_usable
+        and (renewals := _list_client_renewal_commands(observed, external, signed[-1:], now))
     ):
         what = f"{answer} is not used yet" if signed else "no signature is requested yet"
         return replace(
@@ -170,8 +174,8 @@ def _decide_with_external_ca(
         )
     if not needed:
         return decision
-    if not observed.pending_key_sha256 or not external.has_matching_csr(
-        observed.pending_key_sha256, desired.spec
+    if not observed.key_awaiting_cert_sha256 or not external.has_matching_csr(
+        observed.key_awaiting_cert_sha256, desired.spec
     ):
         problem, decision = "", replace(decision, request=True)
     if external.at_once:
@@ -188,7 +192,7 @@ def _decide_with_external_ca(
     return replace(decision, waits=waits, refused=bool(problem))
 
 
-def validate_signed_response(
+def validate_external_ca_response(
     seen: ObservedStore, wanted: DesiredStore, external: ExternalCaExchange, now: datetime.datetime
 ) -> tuple[Chain, str]:
     """Validate the external CA's response for the host's pending key, and return ``(chain,
@@ -197,10 +201,10 @@ def validate_signed_response(
     The chain includes the root, and is empty if the response is unusable. Both are empty if no
     response has arrived for that key.
     """
-    if not seen.pending_key_sha256 or not external.answer:
+    if not seen.key_awaiting_cert_sha256 or not external.answer:
         return (), ""
     try:
-        chain = external.find_signed_chain(seen.pending_key_sha256)
+        chain = external.find_signed_chain(seen.key_awaiting_cert_sha256)
         if not chain:
             in_use = external.find_signed_chain(seen.key_spki_sha256)
             return (
@@ -209,7 +213,7 @@ def validate_signed_response(
             )
         # Check it as if it were already installed in the keystore.
         candidate = replace(
-            seen, keystore=True, chain=chain, key_spki_sha256=seen.pending_key_sha256
+            seen, keystore=True, chain=chain, key_spki_sha256=seen.key_awaiting_cert_sha256
         )
         findings = compare_keystore(candidate, wanted, now)
         problems = [str(item) for item in findings if item.reason not in EARLY_RENEWAL_REASONS]
@@ -218,7 +222,7 @@ def validate_signed_response(
         return (), str(error)
 
 
-def _list_needed_bundle_renewals(
+def _list_client_renewal_commands(
     seen: ObservedStore, external: ExternalCaExchange, root: Chain, now: datetime.datetime
 ) -> list[str]:
     """Return the renewal commands of the applications that do not trust the new certificate's root.
@@ -235,7 +239,7 @@ def _list_needed_bundle_renewals(
     return [item.command for item in external.identities if not roots & {*item.trusts}]
 
 
-def describe_ca_mismatch(
+def describe_ca_directory_mismatch(
     store: ObservedStore,
     known: Collection[x509.Certificate],
     trusted: Sequence[x509.Certificate],
@@ -252,11 +256,15 @@ def describe_ca_mismatch(
     """
     elsewhere = "which is not in the CA directory"
     issuers = (*known, *store.chain[1:])
-    if store.leaf and not outside and not any(is_issued_by(store.leaf, ca) for ca in issuers):
-        return f"was issued by {store.leaf.issuer.rfc4514_string()}, {elsewhere}"
-    ca_names = {_strip_generation(ca.subject) for ca in known}
+    if (
+        store.leaf_certificate
+        and not outside
+        and not any(is_issued_by(store.leaf_certificate, ca) for ca in issuers)
+    ):
+        return f"was issued by {store.leaf_certificate.issuer.rfc4514_string()}, {elsewhere}"
+    ca_names = {_ca_subject_without_generation(ca.subject) for ca in known}
     for ca in store.trusted:
-        if ca not in known and _strip_generation(ca.subject) in ca_names:
+        if ca not in known and _ca_subject_without_generation(ca.subject) in ca_names:
             return f"trusts {ca.subject.rfc4514_string()}, {elsewhere}"
     # A truststore gains a new generation beside the older ones, and loses those only once they are
     # retired. Trusting one again might mean trusting a leaked key.
@@ -267,6 +275,6 @@ def describe_ca_mismatch(
     return ""
 
 
-def _strip_generation(authority: x509.Name) -> str:
+def _ca_subject_without_generation(authority: x509.Name) -> str:
     """Return a CA's subject as text, without the generation number."""
     return re.sub(r" g\d+(?=,|$)", "", authority.rfc4514_string())

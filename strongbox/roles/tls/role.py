@@ -9,19 +9,19 @@ from collections.abc import Iterable
 from typing import Any
 
 from strongbox.compliance.checks import Check, CheckResult, PassEvidence, RoleCheck, count_with_noun
-from strongbox.engine.fact_cache import HostQuery, get_cached
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.engine.plan import PathKind
 from strongbox.engine.session import get_run_options
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import trust_anchors
-from strongbox.roles.tls.ca_key_check import CA_KEYS, check_ca_keys
+from strongbox.roles.tls.ca_key_check import CA_KEYS, check_ca_keys_not_exportable
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.facts import CLOCK, make_stores_probe
+from strongbox.roles.tls.facts import CLOCK, make_keystores_probe
 from strongbox.roles.tls.operations import MODE
 from strongbox.roles.tls.pki import authority
-from strongbox.roles.tls.store_state import get_host_store_plan, get_run_time
+from strongbox.roles.tls.store_state import get_cached_keystore_plan, get_renewal_reference_time
 
 CERTIFICATES = Check(
     "stores.certificates",
@@ -41,7 +41,7 @@ CLOCKS = Check(
 _MAX_CLOCK_OFFSET_S = 5  # close enough to order events on different hosts
 
 
-def find_ca_directory_problems(
+def find_unauthenticated_ca_files(
     certificates: HostCertificates, seen: trust_anchors.ObservedStoresByPath
 ) -> list[str]:
     """Return a finding for everything in the CA directory that the host's trusted CAs do not
@@ -52,18 +52,18 @@ def find_ca_directory_problems(
     )
     try:
         manifests = trust_anchors.load_manifests_with_anchors(
-            certificates, seen, authorities, get_run_time()
+            certificates, seen, authorities, get_renewal_reference_time()
         )
         unproven = [
             item
             for ca_manifest, trusted in manifests
-            for item in ca_manifest.list_unauthenticated(trusted)
+            for item in ca_manifest.list_unauthenticated_generations(trusted)
         ]
         unsigned = [
             it
             for ca_manifest, _ in manifests
             if not ca_manifest.signed
-            for it in ca_manifest.external_key_entries.values()
+            for it in ca_manifest.external_root_and_writer_entries.values()
         ]
     except OperatorError as error:
         return [str(error)]
@@ -85,48 +85,55 @@ class CertificatesRole(HostRole):
     checks = (CERTIFICATES, CA_KEYS, KEY_FILES, CLOCKS)
 
     @property
-    def questions(self) -> Iterable[HostQuery[Any]]:
-        return make_stores_probe(self.here.certificates), CLOCK
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
+        return make_keystores_probe(self.here.certificates), CLOCK
 
     @property
-    def claims(self) -> Iterable[RoleCheck]:
+    def role_checks(self) -> Iterable[RoleCheck]:
         return (
             RoleCheck(CERTIFICATES, self._check_certificates, self._count_checked_keystores),
             RoleCheck(CA_KEYS, self._check_ca_keys),
             RoleCheck(KEY_FILES, self._check_file_permissions, self._count_checked_files),
             RoleCheck(
-                CLOCKS, self._check_clock, f"it differs by less than {_MAX_CLOCK_OFFSET_S} seconds"
+                CLOCKS,
+                self._check_clock_skew,
+                f"it differs by less than {_MAX_CLOCK_OFFSET_S} seconds",
             ),
         )
 
     def _check_certificates(self) -> list[str]:
-        plan = get_host_store_plan(self.here.certificates)
+        plan = get_cached_keystore_plan(self.here.certificates)
         unused = [f"{base}: no declared service uses it" for base in plan.seen.unused]
         due = [
             f"{base}: {decision}"
             for base, decision in plan.decisions.items()
             if not decision.is_up_to_date
         ]
-        return find_ca_directory_problems(self.here.certificates, plan.seen.stores) + due + unused
+        return (
+            find_unauthenticated_ca_files(self.here.certificates, plan.seen.stores) + due + unused
+        )
 
     def _check_ca_keys(self) -> CheckResult:
         own = self.here.certificates
         return once_per_run(
-            "CA keys", lambda: check_ca_keys(own.settings, own.cluster, get_run_options().dry)
+            "CA keys",
+            lambda: check_ca_keys_not_exportable(own.settings, own.cluster, get_run_options().dry),
         )
 
     def _count_checked_keystores(self) -> PassEvidence:
-        count = len(get_host_store_plan(self.here.certificates).decisions)
+        count = len(get_cached_keystore_plan(self.here.certificates).decisions)
         return PassEvidence(count, count_with_noun(count, "keystore"))
 
     def _count_checked_files(self) -> PassEvidence:
-        count = len(get_host_store_plan(self.here.certificates).seen.files)
+        count = len(get_cached_keystore_plan(self.here.certificates).seen.files)
         return PassEvidence(
             count, f"owner and mode of {count_with_noun(count, 'file')} of keystores"
         )
 
-    def _check_clock(self) -> list[str]:
-        ahead = require_fact(get_cached(CLOCK, self.here.name), f"the clock of {self.here.name}")
+    def _check_clock_skew(self) -> list[str]:
+        ahead = require_fact(
+            get_cached_or_query(CLOCK, self.here.name), f"the clock of {self.here.name}"
+        )
         if abs(ahead) < _MAX_CLOCK_OFFSET_S:
             return []
         return [f"its clock is {abs(ahead):.0f} seconds {'ahead' if ahead > 0 else 'behind'}"]
@@ -135,6 +142,6 @@ class CertificatesRole(HostRole):
         expected = (PathKind.FILE, "root", self.here.certificates.owner, MODE)
         return [
             f"{path} is a {file.kind.value} of {file.owner}:{file.group} with mode {file.mode}"
-            for path, file in get_host_store_plan(self.here.certificates).seen.files.items()
+            for path, file in get_cached_keystore_plan(self.here.certificates).seen.files.items()
             if (file.kind, file.owner, file.group, file.mode) != expected
         ]

@@ -30,7 +30,7 @@ _WEAK_KEYS = {
 _OLD_STORES = {"jks": "JKS protects keys with a weak, proprietary scheme"}
 
 
-def _make_rejecting_validator(
+def _make_forbidden_value_validator(
     reasons: Mapping[str, str], choices: type[StrEnum]
 ) -> BeforeValidator:
     """Return a validator that rejects the values in *reasons*, explaining why and listing the valid
@@ -109,7 +109,7 @@ class ExternalSigner(Settings):
     approle: str = Field(default="auth/approle", description="Path of the AppRole auth method.")
 
     @model_validator(mode="after")
-    def _validate_signer_choice(self) -> Self:
+    def _require_command_or_vault(self) -> Self:
         """Validate that either a command or Vault is selected, with the fields that it needs."""
         if bool(self.command) == bool(self.vault):
             raise ValueError(
@@ -174,7 +174,7 @@ class TlsSettings(RoleSettings):
         description="Whether passphrase-encrypted CA keys are still used although "
         "tls_ca_key_service is set. Needed until those CAs are retired.",
     )
-    key_type: Annotated[KeyType, _make_rejecting_validator(_WEAK_KEYS, KeyType)] = Field(
+    key_type: Annotated[KeyType, _make_forbidden_value_validator(_WEAK_KEYS, KeyType)] = Field(
         default=KeyType.EC_P256,
         strict=False,
         description="Algorithm of new keys: ECDSA P-256, which has faster handshakes, or RSA with "
@@ -198,11 +198,13 @@ class TlsSettings(RoleSettings):
         description="A certificate is due for renewal when less than this fraction of its "
         "validity remains before it expires.",
     )
-    store_type: Annotated[StoreType, _make_rejecting_validator(_OLD_STORES, StoreType)] = Field(
-        default=StoreType.PEM,
-        strict=False,
-        description="Format of the keystores and truststores on the hosts: PEM, which has no "
-        "password that could leak, or PKCS#12, with a random password for each host.",
+    store_type: Annotated[StoreType, _make_forbidden_value_validator(_OLD_STORES, StoreType)] = (
+        Field(
+            default=StoreType.PEM,
+            strict=False,
+            description="Format of the keystores and truststores on the hosts: PEM, which has no "
+            "password that could leak, or PKCS#12, with a random password for each host.",
+        )
     )
     client_issuer: Literal["own", "external"] = Field(
         default="own",
@@ -257,7 +259,7 @@ class TlsSettings(RoleSettings):
         return tuple(filter(None, (self.ca_key_service, *self.ca_old_key_services)))
 
     @property
-    def external_lifetime_days(self) -> int | None:
+    def external_cert_lifetime_days(self) -> int | None:
         """The lifetime to request from an external signer: tls_leaf_days if it is set, else None
         for the CA's default.
         """

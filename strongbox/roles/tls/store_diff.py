@@ -21,7 +21,7 @@ from strongbox.roles.tls.pki.external_ca import (
     Chain,
     ExternalCaError,
     ExternalCaExchange,
-    describe_ca_capabilities,
+    describe_cert_signing_extensions,
 )
 from strongbox.roles.tls.pki.keystores import certificate_fingerprints
 from strongbox.roles.tls.pki.profiles import (
@@ -98,14 +98,14 @@ class ObservedStore:
     ca_signed: bool = False
 
     @property
-    def pending_key_sha256(self) -> str:
+    def key_awaiting_cert_sha256(self) -> str:
         """The digest of the key that awaits an external CA's certificate; empty if none, or already
         in the keystore.
         """
         return "" if self.new_spki_sha256 == self.key_spki_sha256 else self.new_spki_sha256
 
     @property
-    def leaf(self) -> x509.Certificate | None:
+    def leaf_certificate(self) -> x509.Certificate | None:
         """The keystore's own certificate, or None if there is no readable one."""
         return next(iter(self.chain), None)
 
@@ -172,7 +172,7 @@ def _compare_certificate(
         # directory.
         if any(is_issued_by(leaf, item) for item in (*wanted.known, *chain)):
             yield StoreDifference(
-                StoreChangeReason.WRONG_ISSUER, _format_name_change(leaf.issuer, issuer.subject)
+                StoreChangeReason.WRONG_ISSUER, _format_dn_change(leaf.issuer, issuer.subject)
             )
         else:
             yield StoreDifference(StoreChangeReason.FOREIGN, leaf.issuer.rfc4514_string())
@@ -180,15 +180,16 @@ def _compare_certificate(
         yield StoreDifference(StoreChangeReason.CHAIN_CHANGED, f"{len(chain)} more than expected")
     if leaf.subject != spec.subject:
         yield StoreDifference(
-            StoreChangeReason.SUBJECT_CHANGED, _format_name_change(leaf.subject, spec.subject)
+            StoreChangeReason.SUBJECT_CHANGED, _format_dn_change(leaf.subject, spec.subject)
         )
-    have, want = _formatted_sans(leaf), {format_san(item) for item in spec.general_names}
+    have, want = _formatted_sans(leaf), {format_san(item) for item in spec.subject_alt_names}
     if have != want:
         yield StoreDifference(StoreChangeReason.NAMES_CHANGED, _format_set_change(have, want))
     if _extended_key_usages(leaf) != set(spec.usages) or not _has_leaf_constraints(leaf, spec):
         yield StoreDifference(
             StoreChangeReason.USAGE_CHANGED,
-            f"{_format_usages(_extended_key_usages(leaf))} -> {_format_usages(set(spec.usages))}",
+            f"{_format_key_usages(_extended_key_usages(leaf))} -> "
+            f"{_format_key_usages(set(spec.usages))}",
         )
     key_type = keys.detect_key_type(leaf.public_key())
     if key_type is not spec.key_type:
@@ -225,11 +226,13 @@ def _compare_external_certificate(
         )
     if missing_usages := set(wanted.spec.usages) - _extended_key_usages(leaf):
         problems.append(
-            StoreDifference(StoreChangeReason.USAGE_CHANGED, f"+{_format_usages(missing_usages)}")
+            StoreDifference(
+                StoreChangeReason.USAGE_CHANGED, f"+{_format_key_usages(missing_usages)}"
+            )
         )
     elif not _allows_digital_signature(leaf):
         problems.append(StoreDifference(StoreChangeReason.USAGE_CHANGED, "+digitalSignature"))
-    if capabilities := describe_ca_capabilities(leaf):
+    if capabilities := describe_cert_signing_extensions(leaf):
         problems.append(
             StoreDifference(StoreChangeReason.IS_CA, f"{capabilities}; {SERVER_PROFILE}")
         )
@@ -353,12 +356,12 @@ _USAGE_NAMES = {
 }
 
 
-def _format_usages(usages: set[x509.ObjectIdentifier]) -> str:
+def _format_key_usages(usages: set[x509.ObjectIdentifier]) -> str:
     names = (_USAGE_NAMES.get(usage, usage.dotted_string) for usage in usages)
     return "+".join(sorted(names, reverse=True)) or "none"
 
 
-def _format_name_change(before: x509.Name, after: x509.Name) -> str:
+def _format_dn_change(before: x509.Name, after: x509.Name) -> str:
     return f"{before.rfc4514_string()} -> {after.rfc4514_string()}"
 
 
@@ -380,7 +383,7 @@ def summarize_certificate(certificate: x509.Certificate) -> list[str]:
         f"subject {certificate.subject.rfc4514_string()}",
         f"issuer {certificate.issuer.rfc4514_string()}",
         f"SANs {' '.join(sorted(_formatted_sans(certificate))) or 'none'}",
-        f"usages {_format_usages(_extended_key_usages(certificate))}",
+        f"usages {_format_key_usages(_extended_key_usages(certificate))}",
         f"key {keys.detect_key_type(certificate.public_key()) or 'another type'}",
         f"expires {format_certificate_time(certificate.not_valid_after_utc)}",
         f"serial {certificate.serial_number:040x}",
@@ -396,8 +399,8 @@ def summarize_desired_certificate(wanted: DesiredStore, now: datetime.datetime) 
     return [
         f"subject {spec.subject.rfc4514_string()}",
         f"issuer {wanted.issuer.subject.rfc4514_string()}",
-        f"SANs {' '.join(sorted(format_san(item) for item in spec.general_names)) or 'none'}",
-        f"usages {_format_usages(set(spec.usages))}",
+        f"SANs {' '.join(sorted(format_san(item) for item in spec.subject_alt_names)) or 'none'}",
+        f"usages {_format_key_usages(set(spec.usages))}",
         f"key {spec.key_type}",
         "expires "
         f"{format_certificate_time(compute_leaf_expiry(wanted.issuer, wanted.lifetime, now))}",

@@ -11,22 +11,26 @@ from cryptography import x509
 from pyinfra import logger
 
 from strongbox.compat.arguments import accepts_former_args
-from strongbox.engine.fact_cache import get_cached
+from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
 from strongbox.roles.tls.facts import (
     CLOCK,
     ObservedHostStores,
-    make_stores_probe,
-    parse_stores_report,
+    make_keystores_probe,
+    parse_host_keystore_report,
 )
 from strongbox.roles.tls.pki import authority, issued_certificates
 from strongbox.roles.tls.pki import external_ca as pki_external_ca
 from strongbox.roles.tls.pki.authority import ClusterCas
 from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError
 from strongbox.roles.tls.pki.profiles import CLOCK_SKEW, CaName
-from strongbox.roles.tls.plan import StoreDecision, decide_store_action, describe_ca_mismatch
+from strongbox.roles.tls.plan import (
+    StoreDecision,
+    decide_keystore_action,
+    describe_ca_directory_mismatch,
+)
 from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore, is_issued_by
 
 ZERO = datetime.timedelta()
@@ -47,7 +51,7 @@ class HostStorePlan:
 
 
 @accepts_former_args("name", "certificates")
-def get_host_store_plan(certificates: HostCertificates) -> HostStorePlan:
+def get_cached_keystore_plan(certificates: HostCertificates) -> HostStorePlan:
     """Return the state of the host's stores before this run changed any, with the decision for
     each.
 
@@ -55,12 +59,13 @@ def get_host_store_plan(certificates: HostCertificates) -> HostStorePlan:
     """
     name = f"stores of {certificates.name}"
     return once_per_run(
-        name, lambda: plan_host_stores(certificates, get_initial_stores(certificates))
+        name,
+        lambda: plan_host_keystore_actions(certificates, get_keystores_at_run_start(certificates)),
     )
 
 
 @accepts_former_args("name", "certificates")
-def get_initial_stores(certificates: HostCertificates) -> ObservedHostStores:
+def get_keystores_at_run_start(certificates: HostCertificates) -> ObservedHostStores:
     """Return the host's keystores and truststores as they were before this run changed any.
 
     :raises CertificateError: if the host's clock is too far off for new certificates.
@@ -73,11 +78,11 @@ def get_initial_stores(certificates: HostCertificates) -> ObservedHostStores:
 def _read_stores_and_check_clock(certificates: HostCertificates) -> ObservedHostStores:
     name = certificates.name
     report = require_fact(
-        get_cached(make_stores_probe(certificates), name), f"the keystores on {name}"
+        get_cached_or_query(make_keystores_probe(certificates), name), f"the keystores on {name}"
     )
-    observed = parse_stores_report(report)
+    observed = parse_host_keystore_report(report)
     ahead = datetime.timedelta(
-        seconds=round(require_fact(get_cached(CLOCK, name), f"the clock of {name}"))
+        seconds=round(require_fact(get_cached_or_query(CLOCK, name), f"the clock of {name}"))
     )
     if abs(ahead) < _CLOCK_WARNING_OFFSET:
         return observed
@@ -94,7 +99,7 @@ def _read_stores_and_check_clock(certificates: HostCertificates) -> ObservedHost
     return observed
 
 
-def plan_host_stores(
+def plan_host_keystore_actions(
     certificates: HostCertificates,
     seen: ObservedHostStores,
     renew_before: Mapping[CaName, datetime.datetime] | None = None,
@@ -103,12 +108,14 @@ def plan_host_stores(
 
     :param renew_before: see `build_desired_stores`.
     """
-    desired = build_desired_stores(certificates, get_run_time(), renew_before).items()
+    desired = build_desired_stores(certificates, get_renewal_reference_time(), renew_before).items()
     return HostStorePlan(
         seen,
         {
-            base: decide_store_action(
-                seen.stores[base], desired_store, _validity_check_time(seen.stores[base].leaf)
+            base: decide_keystore_action(
+                seen.stores[base],
+                desired_store,
+                _validity_check_time(seen.stores[base].leaf_certificate),
             )
             for base, desired_store in desired
         },
@@ -118,12 +125,15 @@ def plan_host_stores(
 def _validity_check_time(leaf: x509.Certificate | None) -> datetime.datetime:
     """Return the time at which to check a certificate's validity.
 
-    This is the run's `get_run_time`, unless the certificate became valid since: some external
-    signers do not backdate.
+    This is the run's `get_renewal_reference_time`, unless the certificate became valid since: some
+    external signers do not backdate.
     """
     if leaf is None:
-        return get_run_time()
-    return max(get_run_time(), min(leaf.not_valid_before_utc, datetime.datetime.now(datetime.UTC)))
+        return get_renewal_reference_time()
+    return max(
+        get_renewal_reference_time(),
+        min(leaf.not_valid_before_utc, datetime.datetime.now(datetime.UTC)),
+    )
 
 
 def build_desired_stores(
@@ -141,9 +151,9 @@ def build_desired_stores(
     authorities = authority.load_cluster_cas(settings.authority_dir, certificates.cluster)
     folder, external_ca = authorities.folder, None
     if settings.client_issuer == "external":
-        issued = issued_certificates.load_identity_records(folder)
+        issued = issued_certificates.load_issued_cert_records(folder)
         has_signer = settings.external_signer is not None
-        external_ca = pki_external_ca.load_external_ca_exchange(
+        external_ca = pki_external_ca.load_external_ca_csr_exchange(
             folder, certificates.hostname, issued, now, has_signer
         )
     # Externally signed certificates must still be recognised after a switch back to the cluster's
@@ -156,11 +166,11 @@ def build_desired_stores(
     for base, store in certificates.stores.items():
         spec, exchange = replace(store.spec, key_type=settings.key_type), None
         if external_ca and certificates.is_externally_signed(base):
-            exchange = external_ca.load_for_store(base.rpartition("/")[2])
+            exchange = external_ca.load_csr_and_response(base.rpartition("/")[2])
             spec = exchange.make_csr_spec(spec)
         desired[base] = DesiredStore(
             spec=spec,
-            issuer=authorities.get_host_issuer(store.spec.authority, now).certificate,
+            issuer=authorities.get_host_cert_issuer(store.spec.authority, now).certificate,
             known=issuers,
             trusted=_desired_trusted_cas(store, authorities, now),
             lifetime=datetime.timedelta(days=settings.leaf_days),
@@ -206,45 +216,45 @@ def jitter_renew_fraction(fraction: float, hostname: str) -> float:
     return fraction * (1 - share / 10)
 
 
-def get_run_time() -> datetime.datetime:
+def get_renewal_reference_time() -> datetime.datetime:
     """Return the time by which renewals are decided, which is fixed for all hosts of a run."""
     return once_per_run("now", lambda: datetime.datetime.now(datetime.UTC))
 
 
 @accepts_former_args("name", "certificates", "among")
-def has_store_updates(certificates: HostCertificates) -> bool:
+def will_update_service_keystores(certificates: HostCertificates) -> bool:
     """Return whether this run writes any store of the host's Java service."""
-    return any(item.writes_truststore for item in _java_service_decisions(certificates))
+    return any(item.writes_truststore for item in _java_keystore_decisions(certificates))
 
 
 @accepts_former_args("name", "certificates")
-def has_usable_stores(certificates: HostCertificates) -> bool:
+def has_usable_service_keystores(certificates: HostCertificates) -> bool:
     """Return whether all stores of the host's Java service work for connections before this run."""
-    return all(item.is_usable for item in _java_service_decisions(certificates))
+    return all(item.is_current_store_usable for item in _java_keystore_decisions(certificates))
 
 
-def _java_service_decisions(certificates: HostCertificates) -> list[StoreDecision]:
+def _java_keystore_decisions(certificates: HostCertificates) -> list[StoreDecision]:
     """Return the decisions for the stores of the host's Java service, leaving out other
     processes.
     """
-    decisions = get_host_store_plan(certificates).decisions.items()
+    decisions = get_cached_keystore_plan(certificates).decisions.items()
     return [item for base, item in decisions if base not in certificates.pem]
 
 
-def find_ca_mismatches(
+def find_ca_directory_mismatches(
     certificates: HostCertificates,
     seen: Mapping[str, ObservedStore],
     authorities: ClusterCas,
     now: datetime.datetime,
 ) -> dict[str, str]:
     """Return, for each store, any sign that the CA directory is another cluster's or outdated: see
-    `describe_ca_mismatch`.
+    `describe_ca_directory_mismatch`.
     """
     # An external root may have signed a host's certificate directly, before a switch back to the
     # cluster's own CA.
     roots = pki_external_ca.read_external_roots(authorities.folder, now)
     return {
-        base: describe_ca_mismatch(
+        base: describe_ca_directory_mismatch(
             seen[base],
             authorities.all_certificates(),
             authorities.trusted_certificates(store.spec.authority, now),

@@ -28,7 +28,7 @@ def load_manifests_with_anchors(
     host trust a generation again that it has dropped.
     """
     by_ca = {
-        name: manifest.load_checked_manifest(authorities, name, now)
+        name: manifest.load_manifest_covering_ca_dir(authorities, name, now)
         for name in authorities.generations
     }
     unsigned = [item for item in by_ca.values() if not item.signed]
@@ -47,7 +47,7 @@ def load_manifests_with_anchors(
         ]
         _reject_rolled_back_manifest(by_ca[name], trusted)
         # The issuer of a host's certificate is an anchor too, should its truststore be lost.
-        leaves = [store.leaf for store in ca_stores if store.leaf]
+        leaves = [store.leaf_certificate for store in ca_stores if store.leaf_certificate]
         issuers = [
             entry
             for entry in generations

@@ -39,12 +39,12 @@ _KINDS = {Purpose.VOLUME: KeyKind.MACHINE, Purpose.RECOVERY: KeyKind.RECOVERY}
 _RECOVERY_BITS = 256
 
 
-def list_luks_keys(volume: LuksVolume, header: LuksHeader) -> Iterator[KeyAsset]:
+def list_luks_key_inventory_entries(volume: LuksVolume, header: LuksHeader) -> Iterator[KeyAsset]:
     """Yield an inventory entry for the volume key and for the key of each keyslot.
 
     :raises CouldNotLook: if the header is missing or not authentic.
     """
-    pin = _verify_header_against_pin(volume, header)
+    pin = _verify_header_against_digest(volume, header)
     yield KeyAsset(
         id=make_asset_id("volume", pin.volume_key),
         name=f"volume key of {volume.volume}",
@@ -59,11 +59,11 @@ def list_luks_keys(volume: LuksVolume, header: LuksHeader) -> Iterator[KeyAsset]
         f"volumes_reencrypt_confirm={volume.name}",
     )
     for purpose in Purpose:
-        for index, token in enumerate(header.keys.bound(purpose)):
-            key = _describe_keyslot_key(volume, header, pin, token)
+        for index, token in enumerate(header.keyslots_and_tokens.bound(purpose)):
+            key = _make_keyslot_inventory_entry(volume, header, pin, token)
             # After an interrupted rotation the former key still opens the volume.
             yield replace(key, name=f"former {key.name}") if index else key
-    for slot in sorted(header.keys.unknown_keyslots):
+    for slot in sorted(header.keyslots_and_tokens.unknown_keyslots):
         if header.metadata["keyslots"][str(slot)]["type"] != "reencrypt":
             yield KeyAsset(
                 id=make_asset_id("keyslot", f"{volume.uuid} {slot}"),
@@ -75,7 +75,7 @@ def list_luks_keys(volume: LuksVolume, header: LuksHeader) -> Iterator[KeyAsset]
             )
 
 
-def describe_header_backup_key(volume: LuksVolume) -> KeyAsset:
+def make_backup_key_inventory_entry(volume: LuksVolume) -> KeyAsset:
     """Return the inventory entry for the key that encrypts the volume's header backup."""
     return KeyAsset(
         id=make_asset_id("backup", volume.uuid),
@@ -93,32 +93,32 @@ def find_keys_due_for_rotation(
 ) -> frozenset[Purpose]:
     """Return which of the volume's keyslot keys (machine, recovery) are due for rotation."""
     try:
-        pin = _verify_header_against_pin(volume, header)
-        current = filter(None, map(header.keys.get_current_token, Purpose))
-        keys = [_describe_keyslot_key(volume, header, pin, token) for token in current]
+        pin = _verify_header_against_digest(volume, header)
+        current = filter(None, map(header.keyslots_and_tokens.get_current_token, Purpose))
+        keys = [_make_keyslot_inventory_entry(volume, header, pin, token) for token in current]
         due = {key.kind for key in keys if periods.is_rotation_due(key, today)}
     except InspectionError:  # the rotation refuses this header, or pins it without dates
         due = {kind for kind in _KINDS.values() if kind in periods.days}
     return frozenset(purpose for purpose, kind in _KINDS.items() if kind in due)
 
 
-def _verify_header_against_pin(volume: LuksVolume, header: LuksHeader) -> Pin:
+def _verify_header_against_digest(volume: LuksVolume, header: LuksHeader) -> Pin:
     """Authenticate the LUKS header and return its pin. An unpinned header gets a pin computed from
     itself.
 
     :raises CouldNotLook: if the header is missing or not authentic.
     """
     unlisted = f"the keys of volume {volume.volume!r} cannot be listed"
-    if header.newest is None or header.newest.uuid != volume.uuid:
+    if header.newest_intact_copy is None or header.newest_intact_copy.uuid != volume.uuid:
         raise InspectionError(f"{unlisted}: {volume.device} does not have its LUKS header")
-    stored = trust.parse_stored_pin(volume, header)
+    stored = trust.parse_stored_header_pin(volume, header)
     try:
         return check_header(header.metadata, stored) if stored else pin_of(header.metadata)
     except HeaderMismatchError as error:
         raise InspectionError(f"{unlisted}: its LUKS header is not authentic: {error}") from None
 
 
-def _describe_keyslot_key(
+def _make_keyslot_inventory_entry(
     volume: LuksVolume, header: LuksHeader, pin: Pin, token: Token
 ) -> KeyAsset:
     """Return the inventory entry for the machine key or recovery key of a LUKS token."""
@@ -128,14 +128,14 @@ def _describe_keyslot_key(
     identity = entry.digest if token.wrapped else f"{volume.uuid} {token.epoch}"
     return KeyAsset(
         id=make_asset_id(kind, identity),
-        name=f"{token.purpose.label} of {volume.volume}",
+        name=f"{token.purpose.display_name} of {volume.volume}",
         purpose="opens the volume" if token.wrapped else "opens the volume in an emergency",
         place="LUKS2 token" if token.wrapped else "key backups, and any printed copy",
         algorithm=_get_keyslot_kdf(header, token.slot),
         bits=KEY_BYTES * 8 if token.wrapped else _RECOVERY_BITS,
         protection=f"the wrapping key{f' ({token.wrapped.scheme})' if token.wrapped else ''}",
         kind=kind,
-        created=_get_key_creation_date(pin, entry.identity),
+        created=_get_key_creation_date(pin, entry.stable_key_id),
         rotation=_ROTATE_DUE,
     )
 
@@ -153,7 +153,7 @@ def _get_key_creation_date(pin: Pin, identity: str) -> datetime.date | None:
         return None
 
 
-def describe_boot_credential(service: BootUnlockConfig) -> KeyAsset:
+def make_credential_inventory_entry(service: BootUnlockConfig) -> KeyAsset:
     """Return the inventory entry for the credential with which the host logs in to the key service
     at boot.
     """

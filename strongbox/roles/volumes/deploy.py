@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from strongbox.engine.operations import ensure_paths
+from strongbox.engine.operations import ensure_files_and_folders
 from strongbox.roles.volumes import files
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.operations import check_all_volumes_unlocked, ensure_volumes_mounted
@@ -21,8 +21,8 @@ def provision_volumes(volumes: VolumesHost, hosts: Mapping[str, VolumesHost]) ->
     if volumes.settings.unencrypted:
         return
     ensure_volumes_mounted(name="Volumes: encrypt, open and mount", volumes=volumes)
-    ensure_paths(
-        name="Volumes: install the start guard", wanted=files.render_start_guard_files(volumes)
+    ensure_files_and_folders(
+        name="Volumes: install the start guard", wanted=files.render_mount_check_files(volumes)
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from strongbox.compliance.checks import CheckResult, PassEvidence
-from strongbox.engine.fact_cache import get_cached, make_probe
+from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.host.commands import read_file_lines
 from strongbox.engine.operations import require_fact
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
@@ -13,7 +13,7 @@ from strongbox.roles.volumes.keys.operations import find_header_deviations, obse
 from strongbox.roles.volumes.luks2 import LuksHeader
 
 
-def check_luks_keys(name: str, host: VolumesHost) -> CheckResult:
+def check_luks_headers_and_backups(name: str, host: VolumesHost) -> CheckResult:
     """Compare each LUKS header and its key backups with the declaration. Unwraps no key."""
     headers = observe_luks_headers(name, host)
     findings = [
@@ -21,7 +21,7 @@ def check_luks_keys(name: str, host: VolumesHost) -> CheckResult:
         for volume, header in headers.items()
         for line in (
             *find_header_deviations(volume, header, host),
-            *find_outdated_wrapping(volume, header, host),
+            *find_keys_needing_rewrap(volume, header, host),
         )
     ]
     names = ", ".join(volume.volume for volume in headers)
@@ -30,10 +30,12 @@ def check_luks_keys(name: str, host: VolumesHost) -> CheckResult:
     )
 
 
-def find_outdated_wrapping(volume: LuksVolume, header: LuksHeader, host: VolumesHost) -> list[str]:
+def find_keys_needing_rewrap(
+    volume: LuksVolume, header: LuksHeader, host: VolumesHost
+) -> list[str]:
     """Report keys that are wrapped for other recipients, or under another key, than declared."""
     try:
-        tokens = assess_volume_keys(volume, header, host.records).tokens
+        tokens = assess_volume_keys(volume, header, host.key_backup_store).tokens
     except KEY_STEP_ERRORS:
         return []  # `find_header_deviations` reports it
     findings, custody = [], host.custody()
@@ -42,7 +44,7 @@ def find_outdated_wrapping(volume: LuksVolume, header: LuksHeader, host: Volumes
             "its machine key is not wrapped for the declared recipients or key, so former ones "
             "can still unwrap it: run deploys/rotate_volume_keys.py"
         )
-    if not host.records.is_current(volume.make_key_context("")):
+    if not host.key_backup_store.is_current(volume.make_encryption_context("")):
         findings.append(
             "its key backups are not wrapped for the declared recipients or key: run `strongbox "
             "custody rewrap`, or after removing a recipient, deploys/rotate_volume_keys.py --data "
@@ -56,17 +58,17 @@ def list_ebs_volume_ids(host: VolumesHost) -> list[str]:
     return [item.ebs_volume for item in host.settings.layout.values() if item.encryption == "ebs"]
 
 
-def read_recorded_ebs_keys(name: str, host: VolumesHost) -> dict[str, str]:
+def read_recorded_ebs_kms_keys(name: str, host: VolumesHost) -> dict[str, str]:
     """Return the KMS key that deploys/ebs.py recorded for each volume; empty if it has none."""
-    probe = make_probe(read_file_lines, str(EBS_VERIFIED_FILE), blank=list[str]())
-    record = require_fact(get_cached(probe, name), f"{EBS_VERIFIED_FILE} on {name}")
+    probe = make_probe_query(read_file_lines, str(EBS_VERIFIED_FILE), blank=list[str]())
+    record = require_fact(get_cached_or_query(probe, name), f"{EBS_VERIFIED_FILE} on {name}")
     recorded = dict(line.partition(" ")[::2] for line in record)
     return {volume: recorded.get(volume, "") for volume in list_ebs_volume_ids(host)}
 
 
-def check_ebs_keys(name: str, host: VolumesHost, kms_key: str) -> CheckResult:
+def check_ebs_kms_keys(name: str, host: VolumesHost, kms_key: str) -> CheckResult:
     """Compare the KMS keys that deploys/ebs.py recorded on the host with ``ebs_kms_key``."""
-    keys = read_recorded_ebs_keys(name, host)
+    keys = read_recorded_ebs_kms_keys(name, host)
     findings = [
         f"{volume} is encrypted with {key}, not with ebs_kms_key: run deploys/ebs_reencrypt.py"
         if key

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.engine.fact_cache import HostQuery, make_probe
+from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.disk import ObservedVolumes
 from strongbox.roles.volumes.host.status import probe_volumes
@@ -15,4 +15,4 @@ def make_volumes_probe(of: VolumesHost) -> HostQuery[ObservedVolumes]:
     targets = [
         (item.name, item.settings.device, item.mapping, item.mount) for item in of.desired_volumes
     ]
-    return make_probe(probe_volumes, targets, blank=ObservedVolumes({}, blind=True))
+    return make_probe_query(probe_volumes, targets, blank=ObservedVolumes({}, blind=True))

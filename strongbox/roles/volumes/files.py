@@ -44,7 +44,7 @@ class LuksVolume:
         """The volume's name in messages and confirmation settings: ``HOST/VOLUME``."""
         return f"{self.host}/{self.volume}"
 
-    def make_key_context(self, purpose: str) -> KeyContext:
+    def make_encryption_context(self, purpose: str) -> KeyContext:
         """Return the encryption context that binds a wrapped key to this volume and to
         *purpose*.
         """
@@ -74,12 +74,12 @@ class VolumesHost:
     cryptoperiods: Cryptoperiods = field(default_factory=Cryptoperiods)
 
     @property
-    def records(self) -> KeyBackupStore:
+    def key_backup_store(self) -> KeyBackupStore:
         """The store of recovery keys and header backups on the operator's machine."""
         return KeyBackupStore(self.records_dir, self.custody())
 
     @property
-    def volumes(self) -> list[LuksVolume]:
+    def luks_volumes(self) -> list[LuksVolume]:
         """The host's LUKS volumes, sorted by name. Volumes that only EBS encrypts are left out."""
         confirmed = self.settings.header_confirm
         return [
@@ -95,7 +95,7 @@ class VolumesHost:
     def desired_volumes(self) -> list[DesiredVolume]:
         return plan.list_desired_volumes(self.settings, self.cluster, self.hostname, self.base_dir)
 
-    def make_machine_key_context(self, volume: str) -> KeyContext:
+    def make_machine_key_wrap_context(self, volume: str) -> KeyContext:
         return KeyContext(self.cluster, self.hostname, volume, "volume")
 
 
@@ -111,7 +111,7 @@ def describe_volumes_by_uuid(cluster: str, hosts: Mapping[str, VolumesSettings])
     }
 
 
-def render_start_guard_files(host: VolumesHost) -> list[ManagedDirectory | ManagedFile]:
+def render_mount_check_files(host: VolumesHost) -> list[ManagedDirectory | ManagedFile]:
     """Return the start guard script, the list of volumes that it checks, and their directories."""
     declared = "# Written by strongbox: KIND MOUNT-POINT MAPPING-OR-EBS-VOLUME\n"
     for volume in host.desired_volumes:
@@ -175,7 +175,7 @@ def render_fstab_lines(host: VolumesHost) -> list[str]:
     return lines
 
 
-def get_guard_mounts_and_command(
+def get_unit_mounts_and_check_command(
     host: VolumesHost, folders: Sequence[str]
 ) -> tuple[tuple[str, ...], str]:
     """Return the mount points that a systemd unit needs to write to *folders*, and its start guard

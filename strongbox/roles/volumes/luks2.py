@@ -51,14 +51,14 @@ def parse_luks_summary(head: bytes) -> LuksSummary:
         return LuksSummary(_decode_c_string(head[_UUID1_AT : _UUID1_AT + 40]))
     sizes = AREAS if len(head) > 2 * AREA else [AREA]
     candidates = (parse_header_copies(head, size) for size in sizes)
-    copies = next((copies for copies in candidates if copies.newest), LuksHeader())
-    first, second, newest = copies.first, copies.second, copies.newest
+    copies = next((copies for copies in candidates if copies.newest_intact_copy), LuksHeader())
+    first, second, newest = copies.first, copies.second, copies.newest_intact_copy
     if newest is None:
         return LuksSummary("", damaged="both copies of the LUKS2 header are damaged")
     torn = "" if first and second else "second" if first else "first"
     differ = first and second and first.uuid != second.uuid
     damaged = "the two copies of the LUKS2 header belong to different volumes" if differ else ""
-    return LuksSummary(newest.uuid, newest.label, copies.keys, torn, damaged)
+    return LuksSummary(newest.uuid, newest.label, copies.keyslots_and_tokens, torn, damaged)
 
 
 @dataclass(frozen=True)
@@ -98,7 +98,7 @@ class LuksHeader:
     declared: tuple[str, ...] = ()
 
     @property
-    def newest(self) -> HeaderCopy | None:
+    def newest_intact_copy(self) -> HeaderCopy | None:
         """The intact header copy with the highest sequence number, which cryptsetup uses."""
         whole = [copy for copy in (self.first, self.second) if copy is not None]
         return max(whole, key=lambda copy: copy.sequence, default=None)
@@ -115,25 +115,29 @@ class LuksHeader:
 
         Its digest is a placeholder, because the new copy gets a random salt.
         """
-        if self.newest is None:
+        if self.newest_intact_copy is None:
             return self
-        claimed = frozenset({self.newest.uuid})
+        claimed = frozenset({self.newest_intact_copy.uuid})
         return replace(
-            self, first=self.newest, second=self.newest, claimed=claimed, image="repaired"
+            self,
+            first=self.newest_intact_copy,
+            second=self.newest_intact_copy,
+            claimed=claimed,
+            image="repaired",
         )
 
     @property
     def metadata(self) -> Mapping[str, Any]:
         """The JSON metadata of the newest header copy; empty if both are damaged."""
-        return self.newest.metadata if self.newest else {}
+        return self.newest_intact_copy.metadata if self.newest_intact_copy else {}
 
     @property
-    def keys(self) -> ObservedVolumeKeys:
+    def keyslots_and_tokens(self) -> ObservedVolumeKeys:
         """The keyslots and tokens in the header, without the state of the key backups."""
         return seen(self.metadata, self.image)
 
     @property
-    def requirements(self) -> tuple[str, ...]:
+    def mandatory_requirements(self) -> tuple[str, ...]:
         """The header's mandatory LUKS2 requirements, such as ``online-reencrypt-v2`` during a
         re-encryption.
         """
@@ -188,7 +192,7 @@ def _parse_json_strictly(text: str) -> Any:
     return json.loads(text, object_pairs_hook=reject_duplicate_keys)
 
 
-def list_backup_areas(metadata: Mapping[str, Any]) -> list[tuple[int, int]]:
+def list_header_backup_byte_ranges(metadata: Mapping[str, Any]) -> list[tuple[int, int]]:
     """Return the offset and size of each region that a header backup contains, in order.
 
     The last region is empty and marks the end. Malformed metadata is treated as having no keyslots.
@@ -211,7 +215,7 @@ def parse_header_backup(image: bytes) -> HeaderCopy | None:
     copies = parse_header_copies(image)
     if not copies.is_intact:
         return None
-    for at, size in list_backup_areas(copies.metadata)[1:]:
+    for at, size in list_header_backup_byte_ranges(copies.metadata)[1:]:
         # Key material looks random, so many zero bytes mean that it is missing.
         if image[at : at + size].count(0) * 16 > size or len(image) < at + size:
             return None

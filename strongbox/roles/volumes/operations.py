@@ -10,14 +10,19 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat.arguments import accepts_former_args
-from strongbox.engine.fact_cache import HostQuery, clear_fact_cache, get_cached, read_before_change
+from strongbox.engine.fact_cache import (
+    HostQuery,
+    clear_fact_cache,
+    get_cached_or_query,
+    query_fresh_before_change,
+)
 from strongbox.engine.operations import (
     Commands,
     host_error,
-    is_reporting_changes,
     once_per_run,
-    read_confirmed,
+    read_cached_or_recheck,
     require_fact,
+    should_print_changes,
     show_diff,
 )
 from strongbox.operator_io.errors import OperatorError
@@ -67,7 +72,7 @@ def make_volume_state_probe(volumes: VolumesHost) -> HostQuery[ObservedVolumes]:
 def observe_volumes(volumes: VolumesHost) -> ObservedVolumes:
     """Probe the current host and return the state of its volumes."""
     return require_fact(
-        read_before_change(make_volume_state_probe(volumes)), "the state of the volumes"
+        query_fresh_before_change(make_volume_state_probe(volumes)), "the state of the volumes"
     )
 
 
@@ -86,17 +91,19 @@ def _plan_or_refuse_volumes(
     results: dict[str, StepsOrRefusal] = {
         name: str(item) if isinstance(item, VolumeRefusal) else item for name, item in plans.items()
     }
-    for volume in volumes.volumes:
+    for volume in volumes.luks_volumes:
         steps, disk = results[volume.volume], disks[volume.volume]
         if isinstance(steps, list) and disk.luks and disk.luks.uuid == volume.uuid:
             try:
-                results[volume.volume] = _authenticate_and_add_pinning(volumes, volume, disk, steps)
+                results[volume.volume] = _verify_header_and_add_pin_step(
+                    volumes, volume, disk, steps
+                )
             except OperatorError as error:
                 results[volume.volume] = f"volume {volume.volume!r}: {error}"
     return results
 
 
-def _authenticate_and_add_pinning(
+def _verify_header_and_add_pin_step(
     volumes: VolumesHost, volume: LuksVolume, disk: ObservedDisk, steps: list[VolumeStep]
 ) -> list[VolumeStep]:
     """Authenticate a disk whose header has the volume's UUID, and return its steps, with a pinning
@@ -105,14 +112,14 @@ def _authenticate_and_add_pinning(
     :raises OperatorError: if the header or the key backups are not authentic.
     """
     if any(step.action is VolumeAction.FORMAT for step in steps):
-        trust.check_volume_never_used(volume, disk.header, volumes.records)
-    elif trust.needs_first_pin(volume, disk.header, volumes.records):
+        trust.check_volume_never_used(volume, disk.header, volumes.key_backup_store)
+    elif trust.needs_first_header_pin(volume, disk.header, volumes.key_backup_store):
         at = sum(step.action is VolumeAction.REPAIR for step in steps)
         return [*steps[:at], VolumeStep(VolumeAction.PIN, VolumeStepReason.UNPINNED), *steps[at:]]
     return steps
 
 
-def plan_volumes_or_stop(
+def plan_volume_steps_or_abort(
     volumes: VolumesHost, looked: ObservedVolumes
 ) -> dict[str, list[VolumeStep]]:
     """Return the steps for each volume, by name. Stop the run if any volume is refused."""
@@ -145,12 +152,12 @@ def check_all_volumes_unlocked(hosts: Hosts) -> None:
     ]
     if refused:
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))
-    locked = [name for name in sorted(hosts) if had_closed_volume(name, hosts)]
+    locked = [name for name in sorted(hosts) if had_locked_volume_at_planning(name, hosts)]
     if locked:
         raise OperationError(f"{', '.join(locked)}: {_CLOSED}")
 
 
-def had_closed_volume(name: str, hosts: Hosts) -> bool:
+def had_locked_volume_at_planning(name: str, hosts: Hosts) -> bool:
     """Return whether the named host had an existing but closed volume, or a refused one, when the
     run was planned.
     """
@@ -179,7 +186,7 @@ def _get_cached_volume_plans(name: str, hosts: Hosts) -> dict[str, StepsOrRefusa
 
     def probe_and_plan() -> dict[str, StepsOrRefusal]:
         observed = require_fact(
-            get_cached(make_volume_state_probe(volumes), name),
+            get_cached_or_query(make_volume_state_probe(volumes), name),
             f"the state of the volumes of {name}",
         )
         return _plan_or_refuse_volumes(volumes, observed)
@@ -196,9 +203,11 @@ def find_pending_header_writes(volumes: VolumesHost) -> dict[str, VolumeAction]:
     """
     if volumes.settings.unencrypted:
         return {}
-    steps = plan_volumes_or_stop(
+    steps = plan_volume_steps_or_abort(
         volumes,
-        require_fact(get_cached(make_volume_state_probe(volumes)), "the state of the volumes"),
+        require_fact(
+            get_cached_or_query(make_volume_state_probe(volumes)), "the state of the volumes"
+        ),
     )
     return {
         name: action
@@ -217,19 +226,19 @@ def ensure_volumes_mounted(volumes: VolumesHost, set_up: bool = True) -> Command
 
     + set_up: whether new volumes may be set up; otherwise only existing ones are opened
     """
-    observed = read_confirmed(
+    observed = read_cached_or_recheck(
         make_volume_state_probe(volumes),
         "the state of the volumes",
         lambda seen: (
-            any(plan_volumes_or_stop(volumes, seen).values())
-            or bool(_find_changed_table_blocks(volumes, seen))
+            any(plan_volume_steps_or_abort(volumes, seen).values())
+            or bool(_find_fstab_crypttab_changes(volumes, seen))
         ),
     )
     steps, blocks = (
-        plan_volumes_or_stop(volumes, observed),
-        _find_changed_table_blocks(volumes, observed),
+        plan_volume_steps_or_abort(volumes, observed),
+        _find_fstab_crypttab_changes(volumes, observed),
     )
-    new = [name for name, volume_steps in steps.items() if plan.is_first_setup(volume_steps)]
+    new = [name for name, volume_steps in steps.items() if plan.is_new_volume_setup(volume_steps)]
     if not set_up:
         blocks = {}
         for name in new:
@@ -239,7 +248,7 @@ def ensure_volumes_mounted(volumes: VolumesHost, set_up: bool = True) -> Command
         host.noop("volumes are mounted")
         return
     clear_fact_cache()
-    if is_reporting_changes():
+    if should_print_changes():
         _log_planned_changes(volumes, observed, steps, blocks)
     if not state.is_executing:
         yield StringCommand("true")  # planning only needs to know that something will change
@@ -252,20 +261,20 @@ def ensure_volumes_mounted(volumes: VolumesHost, set_up: bool = True) -> Command
             f"! systemctl is-enabled --quiet {volumes.unit} 2>/dev/null || "
             f"systemctl disable --quiet {volumes.unit}"
         )
-    interim_blocks = _drop_entries_of_new_volumes(volumes, observed, steps)
+    interim_blocks = _drop_fstab_lines_of_new_volumes(volumes, observed, steps)
     for path, lines in interim_blocks.items():
-        yield _build_table_block_command(path, lines)
+        yield _build_fstab_crypttab_command(path, lines)
     for volume in volumes.desired_volumes:
-        yield from _build_step_commands(
+        yield from _build_volume_step_commands(
             volumes, volume, observed.volumes[volume.name], steps[volume.name]
         )
     blocks |= {
         path: lines
-        for path, lines in _render_table_blocks(volumes, observed).items()
+        for path, lines in _render_fstab_crypttab_blocks(volumes, observed).items()
         if path in interim_blocks
     }
     for path, lines in blocks.items():
-        yield _build_table_block_command(path, lines)
+        yield _build_fstab_crypttab_command(path, lines)
 
 
 def _log_planned_changes(
@@ -283,17 +292,19 @@ def _log_planned_changes(
             show_diff(path, looked.blocks.get(path, []), lines)
 
 
-def _find_changed_table_blocks(
+def _find_fstab_crypttab_changes(
     volumes: VolumesHost, looked: ObservedVolumes
 ) -> dict[str, list[str]]:
     """Return the desired lines of strongbox's block in fstab and crypttab, for each file where they
     differ.
     """
-    lines = _render_table_blocks(volumes, looked)
+    lines = _render_fstab_crypttab_blocks(volumes, looked)
     return {path: new for path, new in lines.items() if new != looked.blocks.get(path, [])}
 
 
-def _render_table_blocks(volumes: VolumesHost, looked: ObservedVolumes) -> dict[str, list[str]]:
+def _render_fstab_crypttab_blocks(
+    volumes: VolumesHost, looked: ObservedVolumes
+) -> dict[str, list[str]]:
     """Return the desired lines of strongbox's block in fstab and crypttab, by file path."""
     rotational = {
         item.name: looked.get_disk(item.name).rotational for item in volumes.desired_volumes
@@ -304,7 +315,7 @@ def _render_table_blocks(volumes: VolumesHost, looked: ObservedVolumes) -> dict[
     }
 
 
-def _drop_entries_of_new_volumes(
+def _drop_fstab_lines_of_new_volumes(
     volumes: VolumesHost, looked: ObservedVolumes, steps: Mapping[str, list[VolumeStep]]
 ) -> dict[str, list[str]]:
     """Return the fstab and crypttab blocks that list a volume about to be set up, without those
@@ -316,7 +327,7 @@ def _drop_entries_of_new_volumes(
     new_sources = {
         source
         for item in volumes.desired_volumes
-        if item.is_luks and plan.is_first_setup(steps[item.name])
+        if item.is_luks and plan.is_new_volume_setup(steps[item.name])
         for source in (item.mapping, f"/dev/mapper/{item.mapping}")
     }
     filtered = {
@@ -326,18 +337,18 @@ def _drop_entries_of_new_volumes(
     return {path: lines for path, lines in filtered.items() if lines != looked.blocks[path]}
 
 
-def _build_step_commands(
+def _build_volume_step_commands(
     volumes: VolumesHost, item: DesiredVolume, seen: ObservedDisk, steps: list[VolumeStep]
 ) -> Commands:
     key: str | None = None  # of a volume that is formatted in this run, base64
     device = item.settings.device
-    new_label = plan.make_unfinished_label(item.name)
+    new_label = plan.make_unfinished_volume_label(item.name)
     for step in steps:
         match step.action:
             case VolumeAction.REPAIR:
                 yield _build_host_step_command("repair", device, item.uuid)
             case VolumeAction.PIN:
-                volume = next(keys for keys in volumes.volumes if keys.volume == item.name)
+                volume = next(keys for keys in volumes.luks_volumes if keys.volume == item.name)
                 yield make_key_action_command(volume, volumes, KeyExecutor.fetch_and_pin_header)
             case VolumeAction.CLOSE:
                 yield _build_host_step_command("close", device, item.uuid, new_label, item.mapping)
@@ -370,13 +381,13 @@ def _build_step_commands(
             case VolumeAction.FINISH:
                 kind = item.settings.filesystem
                 yield _build_host_step_command(
-                    "finish", device, item.uuid, item.label, item.mapping, kind
+                    "finish", device, item.uuid, item.luks_label, item.mapping, kind
                 )
 
 
 def _generate_machine_key(volumes: VolumesHost, item: DesiredVolume) -> tuple[str, Token]:
     try:
-        key, wrapped = volumes.custody().new_key(volumes.make_machine_key_context(item.name))
+        key, wrapped = volumes.custody().new_key(volumes.make_machine_key_wrap_context(item.name))
     except CustodyError as error:
         raise host_error(
             f"volume {item.name!r}: its machine key could not be created: {error}"
@@ -387,13 +398,15 @@ def _generate_machine_key(volumes: VolumesHost, item: DesiredVolume) -> tuple[st
 def _unwrap_machine_key(volumes: VolumesHost, item: DesiredVolume, token: Token | None) -> str:
     assert token is not None and token.wrapped is not None
     try:
-        key = volumes.custody().unwrap(token.wrapped, volumes.make_machine_key_context(item.name))
+        key = volumes.custody().unwrap(
+            token.wrapped, volumes.make_machine_key_wrap_context(item.name)
+        )
     except CustodyError as error:
         raise host_error(f"volume {item.name!r} stays closed: {error}") from None
     return encode_key_for_stdin(key)
 
 
-def _build_table_block_command(path: str, lines: list[str]) -> StringCommand:
+def _build_fstab_crypttab_command(path: str, lines: list[str]) -> StringCommand:
     return _build_host_step_command("block", path, str(len(lines)), stdin="\n".join(lines))
 
 

@@ -57,7 +57,7 @@ class PinEntry:
     fingerprint: str = ""
 
     @property
-    def identity(self) -> str:
+    def stable_key_id(self) -> str:
         """A stable identifier of the key: a machine key's digest, or a recovery key's fingerprint,
         which survives rewrapping.
         """
@@ -77,8 +77,8 @@ class Pin:
     :param adopted: digest of the header with its key material when it was adopted.
     :param reencrypted: a re-encryption has removed the recovery key's keyslot, and it has not been
         added again.
-    :param created: the day (UTC) on which each key was generated, by `PinEntry.identity` or by the
-        digest of a volume key. An adopted key has none. Hosts store these beside the pin.
+    :param created: the day (UTC) on which each key was generated, by `PinEntry.stable_key_id` or by
+        the digest of a volume key. An adopted key has none. Hosts store these beside the pin.
     """
 
     volume_key: str = ""
@@ -117,7 +117,7 @@ class Pin:
         """Return the highest pinned epoch for the purpose, or 0."""
         return max((item.epoch for item in self.list_entries(purpose)), default=0)
 
-    def get_backed_up_digests(self) -> set[str]:
+    def get_backed_up_header_digests(self) -> set[str]:
         """Return the digests of the headers in the pinned backups."""
         return {item.fingerprint for item in self.list_entries(BACKUP)}
 
@@ -133,9 +133,13 @@ class Pin:
         today = datetime.datetime.now(datetime.timezone.utc).date().isoformat()  # noqa: UP017
         return replace(self, created={**self.created, **dict.fromkeys(identities, today)})
 
-    def with_dates_of(self, other: Pin) -> Pin:
+    def with_key_creation_dates_from(self, other: Pin) -> Pin:
         """Return a copy of the pin with the creation dates that *other* has for this pin's keys."""
-        own = {self.volume_key, self.next_volume_key, *(item.identity for item in self.entries)}
+        own = {
+            self.volume_key,
+            self.next_volume_key,
+            *(item.stable_key_id for item in self.entries),
+        }
         return replace(self, created={key: day for key, day in other.created.items() if key in own})
 
     def without_entries(self, entries: Iterable[PinEntry]) -> Pin:
@@ -169,7 +173,7 @@ def pin_of(metadata: Mapping[str, Any]) -> Pin:
     """
     try:
         keys = seen(metadata)
-        pin = _pin_volume_keys_and_layout(metadata, keys)
+        pin = _digest_volume_keys_and_layout(metadata, keys)
     except HeaderMismatchError:
         raise
     except (AttributeError, KeyError, TypeError, ValueError):
@@ -199,8 +203,8 @@ def check_header(metadata: Mapping[str, Any], pin: Pin) -> Pin:
             token.wrapped and entry.digest != make_pin_entry_for_token(token).digest
         ):
             raise HeaderMismatchError(
-                f"token {token.id} has a {token.purpose.label} (epoch {token.epoch}) that is "
-                "retired or that strongbox did not write"
+                f"token {token.id} has a {token.purpose.display_name} (epoch {token.epoch}) that "
+                "is retired or that strongbox did not write"
             )
     epochs = {**pin.epochs, **header_pin.epochs}
     retired = [
@@ -217,7 +221,7 @@ def check_header(metadata: Mapping[str, Any], pin: Pin) -> Pin:
         adopted=pin.adopted,
         reencrypted=header_pin.reencrypted and has_moved,
     )
-    return advanced.without_entries(retired).with_dates_of(pin)
+    return advanced.without_entries(retired).with_key_creation_dates_from(pin)
 
 
 def check_no_swap_or_rollback(found: Pin, known: Pin) -> None:
@@ -241,12 +245,12 @@ def check_no_swap_or_rollback(found: Pin, known: Pin) -> None:
     for purpose, epoch in found.epochs.items():
         if epoch < known.epochs.get(purpose, 0):
             raise HeaderMismatchError(
-                f"it is from before a key rotation: its {Purpose(purpose).label} has epoch "
+                f"it is from before a key rotation: its {Purpose(purpose).display_name} has epoch "
                 f"{epoch}, and epoch {known.epochs[purpose]} has replaced that"
             )
 
 
-def _pin_volume_keys_and_layout(metadata: Mapping[str, Any], keys: ObservedVolumeKeys) -> Pin:
+def _digest_volume_keys_and_layout(metadata: Mapping[str, Any], keys: ObservedVolumeKeys) -> Pin:
     """Validate the header's ciphers and keyslots, and return a pin with only its volume keys and
     layout.
     """
@@ -260,7 +264,7 @@ def _pin_volume_keys_and_layout(metadata: Mapping[str, Any], keys: ObservedVolum
             raise HeaderMismatchError(f"its data cipher is {cipher!r}, not {CIPHER}")
     # A digest without a segment belongs to an unbound keyslot, or to a re-encryption's parameters.
     digests = [item for item in metadata["digests"].values() if item["segments"]]
-    _check_keyslots(metadata["keyslots"], digests, keys)
+    _check_keyslot_parameters(metadata["keyslots"], digests, keys)
     (last,) = [
         number
         for number, segment in segments.items()
@@ -276,7 +280,7 @@ def _pin_volume_keys_and_layout(metadata: Mapping[str, Any], keys: ObservedVolum
     return Pin(volume_keys[0], "".join(volume_keys[1:]), layout)
 
 
-def _check_keyslots(
+def _check_keyslot_parameters(
     keyslots: Mapping[str, Any], digests: list[Mapping[str, Any]], keys: ObservedVolumeKeys
 ) -> None:
     """Raise `HeaderMismatchError` for a keyslot with an unexpected cipher, key size, binding or

@@ -37,7 +37,7 @@ SMALLEST = {"xfs": 330 << 20, "ext4": 64 << 20}
 _CLOSED = OpenMapping(kernel="", uuid="")
 
 
-def make_unfinished_label(volume: str) -> str:
+def make_unfinished_volume_label(volume: str) -> str:
     """Return the LUKS label that a volume has from its formatting until it has a file system.
 
     A volume is mounted only once its label is final. One that still has this label has never held
@@ -59,7 +59,7 @@ class DesiredVolume:
     uuid: str
 
     @property
-    def label(self) -> str:
+    def luks_label(self) -> str:
         return label(self.name)
 
     @property
@@ -321,7 +321,7 @@ class VolumeStep:
         return f"{self.action.value}, as {self.why.value}"
 
 
-def is_first_setup(steps: Sequence[VolumeStep]) -> bool:
+def is_new_volume_setup(steps: Sequence[VolumeStep]) -> bool:
     """Return whether the steps set up a new volume, which has no data that other roles need for
     planning.
     """
@@ -334,7 +334,7 @@ def needs_unlocking(steps: Sequence[VolumeStep]) -> bool:
     inaccessible now.
     """
     closed = {VolumeAction.OPEN, VolumeAction.MOUNT}
-    return any(step.action in closed for step in steps) and not is_first_setup(steps)
+    return any(step.action in closed for step in steps) and not is_new_volume_setup(steps)
 
 
 def plan_host_volumes(
@@ -459,7 +459,7 @@ def _plan_existing_luks_volume(
     volume: DesiredVolume, seen: ObservedDisk, luks: LuksSummary
 ) -> list[VolumeStep] | VolumeRefusal:
     opened, mounted = seen.mapping or _CLOSED, seen.mount_point.state == "mounted"
-    new = luks.label == make_unfinished_label(volume.name)
+    new = luks.label == make_unfinished_volume_label(volume.name)
     is_first = seen.blkid == 0 and seen.type == "crypto_LUKS" and not seen.partition_table
     overwritten_by = seen.partition_table or seen.type or ", ".join(seen.signatures)
     foreign_holders = [*opened.holders, *(name for name in seen.holders if name != opened.kernel)]
@@ -481,10 +481,10 @@ def _plan_existing_luks_volume(
         return refusal
     if new and not mounted:
         # Formatting was interrupted before the first mount. The key may never have been stored.
-        setup_steps = _plan_setup_steps(VolumeStepReason.INTERRUPTED)
+        setup_steps = _plan_format_and_mount_steps(VolumeStepReason.INTERRUPTED)
         if seen.mapping:
             return [VolumeStep(VolumeAction.CLOSE, VolumeStepReason.INTERRUPTED), *setup_steps]
-        return _find_first_refusal(volume, seen, _list_in_use_problems(seen)) or setup_steps
+        return _find_first_refusal(volume, seen, _list_disk_in_use_problems(seen)) or setup_steps
     key = luks.keys.machine_key_token
     if key is None:
         problem = next(iter(luks.keys.damaged.values()), "") or (
@@ -529,7 +529,7 @@ def _plan_mount_steps(seen: ObservedDisk) -> list[VolumeStep]:
     return []
 
 
-def _plan_setup_steps(why: VolumeStepReason) -> list[VolumeStep]:
+def _plan_format_and_mount_steps(why: VolumeStepReason) -> list[VolumeStep]:
     then = (
         VolumeAction.OPEN,
         VolumeAction.MAKE_FILESYSTEM,
@@ -549,20 +549,22 @@ def _plan_new_disk(
     other data.
     """
     header_gone = (seen.mapping, VolumeRefusalReason.HEADER_GONE, "")
-    if refusal := _find_first_refusal(volume, seen, (header_gone, *_list_in_use_problems(seen))):
+    if refusal := _find_first_refusal(
+        volume, seen, (header_gone, *_list_disk_in_use_problems(seen))
+    ):
         return refusal
-    refusal = _find_first_refusal(volume, seen, _list_content_problems(volume, seen))
+    refusal = _find_first_refusal(volume, seen, _list_existing_data_problems(volume, seen))
     if refusal is None:
-        return _plan_setup_steps(
+        return _plan_format_and_mount_steps(
             VolumeStepReason.INTERRUPTED if seen.mark else VolumeStepReason.EMPTY
         )
     is_confirmed = seen.serial and confirmed == volume.format_wipe_confirmation(seen.serial)
     if refusal.reason in CONFIRMABLE and is_confirmed:
-        return _plan_setup_steps(VolumeStepReason.WIPE_CONFIRMED)
+        return _plan_format_and_mount_steps(VolumeStepReason.WIPE_CONFIRMED)
     return refusal
 
 
-def _list_in_use_problems(seen: ObservedDisk) -> Reasons:
+def _list_disk_in_use_problems(seen: ObservedDisk) -> Reasons:
     """Return the candidate refusals for a disk that is in use, or listed in fstab, crypttab or
     mdstat.
     """
@@ -575,7 +577,7 @@ def _list_in_use_problems(seen: ObservedDisk) -> Reasons:
     )
 
 
-def _list_content_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
+def _list_existing_data_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
     """Return the candidate refusals for existing content on the disk. Only a blank disk triggers
     none.
     """

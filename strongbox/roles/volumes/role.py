@@ -8,7 +8,7 @@ from functools import cached_property, partial
 from typing import Any
 
 from strongbox.compliance.checks import Check, InspectionError, RoleCheck, disabled_check
-from strongbox.compliance.crypto_assets import Asset, KeyKind, chain_assets
+from strongbox.compliance.crypto_assets import Asset, KeyKind, chain_asset_generators
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
@@ -63,11 +63,11 @@ class VolumesRole(HostRole):
         return (
             ()
             if self.here.volumes.settings.unencrypted
-            else files.render_start_guard_files(self.here.volumes)
+            else files.render_mount_check_files(self.here.volumes)
         )
 
     @property
-    def questions(self) -> Iterable[HostQuery[Any]]:
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
         return (
             ()
             if self.here.volumes.settings.unencrypted
@@ -75,24 +75,24 @@ class VolumesRole(HostRole):
         )
 
     @property
-    def claims(self) -> Iterator[RoleCheck]:
-        name, host, all_volumes = self.here.name, self.here.volumes, self.here.all_volumes
+    def role_checks(self) -> Iterator[RoleCheck]:
+        name, host, all_volumes = self.here.name, self.here.volumes, self.here.volumes_of_all_hosts
         if host.settings.unencrypted:  # see `roles.evidence.switched_off_checks`
             return
         find_deviations = partial(find_volume_deviations, name, all_volumes)
         yield RoleCheck(VOLUMES, find_deviations, f"volumes {', '.join(host.settings.layout)}")
         if evidence.list_ebs_volume_ids(host):
             kms_key = self.here.node.ebs.kms_key
-            yield RoleCheck(EBS_KEYS, partial(evidence.check_ebs_keys, name, host, kms_key))
-        if not host.volumes:
+            yield RoleCheck(EBS_KEYS, partial(evidence.check_ebs_kms_keys, name, host, kms_key))
+        if not host.luks_volumes:
             # Otherwise another host lists both checks.
             if not any(
-                other.volumes or other.settings.unencrypted for other in all_volumes.values()
+                other.luks_volumes or other.settings.unencrypted for other in all_volumes.values()
             ):
                 for check in (_NO_KEYS, KEYS_TESTED):
                     yield disabled_check(check, "volumes_layout has no LUKS volume")
             return
-        yield RoleCheck(VOLUME_KEYS, partial(evidence.check_luks_keys, name, host))
+        yield RoleCheck(VOLUME_KEYS, partial(evidence.check_luks_headers_and_backups, name, host))
         if days := self.here.node.custody.try_days:
             yield RoleCheck(
                 KEYS_TESTED,
@@ -103,19 +103,22 @@ class VolumesRole(HostRole):
             yield disabled_check(KEYS_TESTED, "custody_try_days is not set")
 
     @property
-    def assets(self) -> Iterator[Asset]:
+    def crypto_assets(self) -> Iterator[Asset]:
         name, host, periods = self.here.name, self.here.volumes, self.here.cryptoperiods.days
-        if host.volumes:
+        if host.luks_volumes:
             yield from list_wrapping_keys(self.here.node.custody, KeyKind.WRAPPING in periods)
         headers = observe_luks_headers(name, host)
-        yield from map(crypto_assets.describe_header_backup_key, headers)
+        yield from map(crypto_assets.make_backup_key_inventory_entry, headers)
         recorded = (
-            evidence.read_recorded_ebs_keys(name, host)
+            evidence.read_recorded_ebs_kms_keys(name, host)
             if evidence.list_ebs_volume_ids(host)
             else {}
         )
-        yield from chain_assets(
-            *(crypto_assets.list_luks_keys(volume, header) for volume, header in headers.items()),
+        yield from chain_asset_generators(
+            *(
+                crypto_assets.list_luks_key_inventory_entries(volume, header)
+                for volume, header in headers.items()
+            ),
             *(
                 _describe_ebs_kms_key(volume, arn, KeyKind.EBS in periods)
                 for volume, arn in recorded.items()
@@ -145,7 +148,7 @@ class BootUnlockRole(HostRole):
         }
         if settings.unlock != "boot" or not luks:
             return None
-        custody = self.here.node.custody.at_boot(
+        custody = self.here.node.custody.boot_unwrap_config(
             common.cluster, common.hostname, settings.unlock_imds
         )
         assert custody is not None  # see `strongbox.inventory.cluster`
@@ -167,11 +170,11 @@ class BootUnlockRole(HostRole):
         return boot.render_boot_unlock_files(self.host) if self.host else ()
 
     @property
-    def looked_at(self) -> Iterable[str]:
+    def inspected_paths(self) -> Iterable[str]:
         return boot.STATE_PATHS
 
     @property
-    def assets(self) -> Iterable[Asset]:
+    def crypto_assets(self) -> Iterable[Asset]:
         if self.host is None or not self.host.custody.by_identity:
             return ()
-        return (crypto_assets.describe_boot_credential(self.host),)
+        return (crypto_assets.make_credential_inventory_entry(self.host),)

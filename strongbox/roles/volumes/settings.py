@@ -65,7 +65,7 @@ def _validate_extra_keyslots(values: tuple[str, ...]) -> tuple[str, ...]:
     return values
 
 
-def _validate_host_volume_name(value: str) -> str:
+def _validate_host_slash_volume(value: str) -> str:
     host, _, volume = value.partition("/")
     if value and not (HOSTNAME.fullmatch(host) and _NAME.fullmatch(volume)):
         raise ValueError(f"{value!r} is not HOST/VOLUME (HOST is the host's common_hostname)")
@@ -211,7 +211,7 @@ class VolumesSettings(RoleSettings):
         "neither the machine key nor the recovery key. For one run, never in group_data: --data "
         "volumes_keyslot_confirm=HOST/VOLUME/NUMBER.",
     )
-    header_confirm: Annotated[str, AfterValidator(_validate_host_volume_name)] = Field(
+    header_confirm: Annotated[str, AfterValidator(_validate_host_slash_volume)] = Field(
         default="",
         description="Confirms that the LUKS header of one volume is accepted and pinned, although "
         "it cannot be authenticated. For one run, never in group_data: --data "
@@ -285,7 +285,7 @@ class VolumesSettings(RoleSettings):
         ]
 
     @property
-    def data_volumes(self) -> list[str]:
+    def log_dir_volume_names(self) -> list[str]:
         """The sorted names of the volumes for a broker's log directories; empty if `main` holds
         them.
         """

@@ -38,7 +38,7 @@ class Purpose(str, Enum):
     __str__ = str.__str__
 
     @property
-    def label(self) -> str:
+    def display_name(self) -> str:
         return "machine key" if self is Purpose.VOLUME else "recovery key"
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import is_in_limit, once_per_run
+from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.engine.plan import NodeRefusal
 from strongbox.roles.zookeeper import membership, plan
 from strongbox.roles.zookeeper.facts import ObservedZookeeper
@@ -14,18 +14,18 @@ from strongbox.roles.zookeeper.operations import (
     ZOOKEEPER,
     Ensemble,
     derive_server_states,
-    find_zookeeper_refusals,
+    find_zookeeper_stop_blockers,
 )
-from strongbox.services.lifecycle import Differs, OfHost, poll_until_clear
+from strongbox.services.lifecycle import Differs, OfHost, poll_until_no_problem
 
 configure, restart_all = ZOOKEEPER.configure, ZOOKEEPER.restart_all
 reload_certificates, reload_on_current_host = (
     ZOOKEEPER.reload_certificates,
-    ZOOKEEPER.reload_on_current_host,
+    ZOOKEEPER.reload_certs_on_current_host,
 )
 
 
-def roll_zookeepers(
+def start_and_roll_zookeepers(
     ensemble: Ensemble, brokers_have_data: Callable[[], bool], stores_due: OfHost, differs: Differs
 ) -> None:
     """Start stopped servers, then restart outdated ones, the leader last. Call on every host."""
@@ -49,7 +49,7 @@ def start_stopped(
     """
     observed, states = _observe_ensemble(ensemble, closed)
     has_data = {name: item.has_data for name, item in observed.items()}
-    start_last = plan.select_late_zookeepers(
+    start_last = plan.select_zookeepers_to_start_last(
         states,
         has_data,
         not any(has_data.values()) and brokers_have_data(),
@@ -79,7 +79,7 @@ def _check_changes_are_safe(
     """
     declared = {name: node.settings for name, node in ensemble.items()}
     problems = membership.find_unsafe_ensemble_changes(seen, declared, states)
-    larger = plan.find_unknown_server_refusal(states, ", ".join(sorted(states)), "changed")
+    larger = plan.find_undeclared_server_refusal(states, ", ".join(sorted(states)), "changed")
     if larger and not problems:
         problems = [str(larger)]
     # A server that is not serving may be started first; the health check before each restart then
@@ -88,9 +88,11 @@ def _check_changes_are_safe(
         outdated = [
             name
             for name in seen
-            if is_in_limit(name) and ZOOKEEPER.needs_restart(seen[name], ensemble[name])
+            if is_host_in_limit(name) and ZOOKEEPER.needs_restart(seen[name], ensemble[name])
         ]
-        if any(plan.find_ensemble_refusal(states, name) for name in outdated):
-            problems = poll_until_clear(lambda: find_zookeeper_refusals(outdated, ensemble))
+        if any(plan.find_quorum_risk_of_stopping(states, name) for name in outdated):
+            problems = poll_until_no_problem(
+                lambda: find_zookeeper_stop_blockers(outdated, ensemble)
+            )
     if problems:
         raise OperationError("\n    ".join([*problems, "Nothing was changed."]))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.engine.fact_cache import HostQuery, make_probe
+from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.roles.zookeeper.host.member import EnsemblePeer as EnsemblePeer
 from strongbox.roles.zookeeper.host.member import ObservedZookeeper as ObservedZookeeper
@@ -12,10 +12,10 @@ from strongbox.roles.zookeeper.host.member import probe_zookeeper
 def make_zookeeper_probe(node: ZookeeperHost) -> HostQuery[ObservedZookeeper]:
     """Return the probe for a server's unit state, files, and ``srvr`` and ``mntr`` output."""
     layout = node.layout
-    return make_probe(
+    return make_probe_query(
         probe_zookeeper,
         layout.service,
-        [*node.store_files],
+        [*node.keystore_and_truststore_files],
         f"{layout.config}/zoo.cfg",
         layout.data,
         (node.common.hostname, node.settings.client_port, node.store.password),

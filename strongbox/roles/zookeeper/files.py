@@ -54,7 +54,7 @@ class ZookeeperHost(JavaServiceHost):
     store: StoreFilePaths
 
     @property
-    def store_files(self) -> Sequence[str]:
+    def keystore_and_truststore_files(self) -> Sequence[str]:
         return self.store.keystore, self.store.truststore
 
 
@@ -63,9 +63,9 @@ def render_zookeeper_files(host: ZookeeperHost) -> list[ManagedDirectory | Manag
     return [*host.layout.directories(), *_render_service_files(host)[0]]
 
 
-def expected_start_digests(host: ZookeeperHost) -> dict[str, str]:
+def expected_startup_config_digests(host: ZookeeperHost) -> dict[str, str]:
     """Return the digests that an up-to-date server recorded at its start; see
-    `ServiceFileRenderer.render_with_unit`.
+    `ServiceFileRenderer.render_unit_and_startup_digests`.
     """
     return _render_service_files(host)[1]
 
@@ -75,7 +75,7 @@ def _render_service_files(host: ZookeeperHost) -> tuple[list[ManagedFile], dict[
     template_vars = {"store_type": store_type(host.store), "writable": [host.layout.root]}
     rendered = ServiceFileRenderer(host, _TEMPLATES, template_vars)
     myid = f"{host.settings.id}\n".encode()
-    return rendered.render_with_unit(
+    return rendered.render_unit_and_startup_digests(
         ManagedFile(f"{host.layout.data}/myid", myid, USER, USER, "600"),
         *rendered.render_config_files("log4j.properties", "zoo.cfg"),
     )
@@ -108,7 +108,7 @@ def four_letter_command(host: ZookeeperHost, *words: str) -> str:
     return f"for w in {' '.join(words)}; do {query}; done | {keep}"
 
 
-def ready_command(host: ZookeeperHost) -> str:
+def readiness_check_command(host: ZookeeperHost) -> str:
     """Return a root shell command that succeeds once the server serves as a member of the
     quorum.
     """

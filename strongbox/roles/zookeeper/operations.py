@@ -9,8 +9,8 @@ from strongbox.roles.zookeeper import plan
 from strongbox.roles.zookeeper.facts import ObservedZookeeper, make_zookeeper_probe
 from strongbox.roles.zookeeper.files import (
     ZookeeperHost,
-    expected_start_digests,
-    ready_command,
+    expected_startup_config_digests,
+    readiness_check_command,
     render_zookeeper_files,
 )
 from strongbox.services.lifecycle import ServiceLifecycle
@@ -34,20 +34,26 @@ def _derive_server_state(seen: ObservedZookeeper, outdated: bool) -> plan.Server
     return replace(plan.parse_server_state(seen.answer), as_declared=not outdated)
 
 
-def find_zookeeper_refusals(names: Iterable[str], ensemble: Ensemble) -> list[str]:
+def find_zookeeper_stop_blockers(names: Iterable[str], ensemble: Ensemble) -> list[str]:
     """Probe the ensemble now, and return a message for each named server that cannot stop
     safely.
     """
-    observed = {member: ZOOKEEPER.observe(member, ensemble, now=True) for member in ensemble}
+    observed = {
+        member: ZOOKEEPER.observe_host_state(member, ensemble, now=True) for member in ensemble
+    }
     # A server outside this run counts as down.
     present = {node.common.hostname for node in ensemble.values()}
     left_out = set(next(iter(ensemble.values())).members.values()) - present
     states = dict.fromkeys(left_out, plan.DOWN) | derive_server_states(observed, ensemble)
-    return [str(refusal) for name in names if (refusal := plan.find_ensemble_refusal(states, name))]
+    return [
+        str(refusal)
+        for name in names
+        if (refusal := plan.find_quorum_risk_of_stopping(states, name))
+    ]
 
 
 def _find_leader_host(ensemble: Ensemble) -> str | None:
-    observed = {name: ZOOKEEPER.observe(name, ensemble) for name in ensemble}
+    observed = {name: ZOOKEEPER.observe_host_state(name, ensemble) for name in ensemble}
     leads = (plan.ServerMode.LEADER, plan.ServerMode.STANDALONE)
     states = derive_server_states(observed, ensemble)
     return next((name for name, item in states.items() if item.role in leads), None)
@@ -56,10 +62,10 @@ def _find_leader_host(ensemble: Ensemble) -> str | None:
 ZOOKEEPER: ServiceLifecycle[ZookeeperHost, ObservedZookeeper] = ServiceLifecycle(
     "ZooKeeper",
     wanted=render_zookeeper_files,
-    started_with=expected_start_digests,
+    started_with=expected_startup_config_digests,
     question=make_zookeeper_probe,
-    ready=ready_command,
-    refuses=lambda name, ensemble: "".join(find_zookeeper_refusals([name], ensemble)),
+    ready=readiness_check_command,
+    refuses=lambda name, ensemble: "".join(find_zookeeper_stop_blockers([name], ensemble)),
     leader=_find_leader_host,
     to_start=lambda seen, outdated: plan.choose_start_action(
         _derive_server_state(seen, outdated), seen.enabled
@@ -68,4 +74,4 @@ ZOOKEEPER: ServiceLifecycle[ZookeeperHost, ObservedZookeeper] = ServiceLifecycle
     without_data="the remaining servers",
 )
 # Deploys import these from here.
-require_safe_to_stop, observe = ZOOKEEPER.require_safe_to_stop, ZOOKEEPER.observe
+require_safe_to_stop, observe = ZOOKEEPER.require_safe_to_stop, ZOOKEEPER.observe_host_state

@@ -91,7 +91,9 @@ class EnsembleRefusalReason(Enum):
     ENSEMBLE_EMPTY = "no ZooKeeper server has any data, but the brokers do"
 
 
-def find_ensemble_refusal(states: Mapping[str, ServerState], target: str) -> NodeRefusal | None:
+def find_quorum_risk_of_stopping(
+    states: Mapping[str, ServerState], target: str
+) -> NodeRefusal | None:
     """Return why stopping the server *target* now would endanger the quorum; None if it is safe.
 
     :param states: the current state of every server of the ensemble.
@@ -99,7 +101,7 @@ def find_ensemble_refusal(states: Mapping[str, ServerState], target: str) -> Nod
     state = states[target]
     if state.role in (ServerMode.DOWN, ServerMode.NOT_SERVING):
         return None
-    if larger := find_unknown_server_refusal(states, target):
+    if larger := find_undeclared_server_refusal(states, target):
         return larger
     if len(states) == 1:
         return None  # An ensemble of one has no quorum to protect; the operator chose that.
@@ -159,7 +161,7 @@ def _may_be_synced_voter(
     return not (without_vote and voters <= len(known_voters))
 
 
-def find_unknown_server_refusal(
+def find_undeclared_server_refusal(
     states: Mapping[str, ServerState], target: str, verb: str = "restarted"
 ) -> NodeRefusal | None:
     """Return a refusal if the ensemble has voters or a leader outside *states*; else None.
@@ -233,7 +235,7 @@ def choose_start_action(state: ServerState, enabled: bool) -> StartAction:
     return StartAction.NOTHING if enabled else StartAction.START
 
 
-def select_late_zookeepers(
+def select_zookeepers_to_start_last(
     states: Mapping[str, ServerState],
     has_data: Mapping[str, bool],
     brokers_have_data: bool = False,

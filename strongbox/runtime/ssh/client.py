@@ -137,11 +137,11 @@ class OpenSshClient(ssh_client.SSHClient):
                 config["sock"] = socket.create_connection((name, port), timeout)
             name, config["port"] = alias, 22
             overrides.pop("port", None)
-        (agent,) = resolved.get_paths("identityagent") or ["SSH_AUTH_SOCK"]
+        (agent,) = resolved.get_option_as_paths("identityagent") or ["SSH_AUTH_SOCK"]
         agent = self.usual_agent or "none" if agent == "SSH_AUTH_SOCK" else agent
         files, certificates = (
-            resolved.get_paths("identityfile"),
-            resolved.get_paths("certificatefile"),
+            resolved.get_option_as_paths("identityfile"),
+            resolved.get_option_as_paths("certificatefile"),
         )
         if agent == "none":
             overrides["allow_agent"] = False
@@ -150,10 +150,10 @@ class OpenSshClient(ssh_client.SSHClient):
                 agent, files, certificates, resolved["identitiesonly"] == "yes"
             )
         if "pkey" not in overrides:
-            config |= _make_key_arguments(files, certificates)
-        known_hosts_files = resolved.get_paths("userknownhostsfile") + resolved.get_paths(
-            "globalknownhostsfile"
-        )
+            config |= _make_paramiko_key_arguments(files, certificates)
+        known_hosts_files = resolved.get_option_as_paths(
+            "userknownhostsfile"
+        ) + resolved.get_option_as_paths("globalknownhostsfile")
         return (
             name,
             config,
@@ -207,7 +207,9 @@ def _read_public_key_blobs(files: Collection[str]) -> Iterator[bytes]:
             yield b64decode(Path(file).read_text().split()[1])
 
 
-def _make_key_arguments(files: Collection[str], certificates: Collection[str]) -> dict[str, Any]:
+def _make_paramiko_key_arguments(
+    files: Collection[str], certificates: Collection[str]
+) -> dict[str, Any]:
     """Return paramiko's ``pkey`` and ``key_filename`` arguments for the configured keys and
     certificates.
     """
@@ -220,7 +222,7 @@ def _make_key_arguments(files: Collection[str], certificates: Collection[str]) -
                 key = load_key_with_certificate(
                     file, certificate_filename=certificate, allow_prompt=False
                 )
-                if _read_certified_key(certificate) == key.get_base64():
+                if _read_certificate_public_key(certificate) == key.get_base64():
                     arguments.setdefault("pkey", key)
     # OpenSSH lists all default keys when none is configured.
     named = (
@@ -231,7 +233,7 @@ def _make_key_arguments(files: Collection[str], certificates: Collection[str]) -
     return arguments | ({"key_filename": named} if named else {})
 
 
-def _read_certified_key(certificate: str) -> str:
+def _read_certificate_public_key(certificate: str) -> str:
     """Return the public key that an SSH certificate file certifies, in base64."""
     identity = formats.load_ssh_public_identity(Path(certificate).read_bytes())
     key = identity.public_key() if isinstance(identity, formats.SSHCertificate) else identity

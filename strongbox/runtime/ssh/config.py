@@ -71,7 +71,7 @@ class ResolvedSshConfig:
         """Return the first value of the option `key`, or an empty string if it is not set."""
         return next(iter(self._said.get(key, ())), "")
 
-    def get_paths(self, key: str) -> list[str]:
+    def get_option_as_paths(self, key: str) -> list[str]:
         """Return the values of the option `key` as paths, with tokens, variables and ``~``
         expanded.
         """

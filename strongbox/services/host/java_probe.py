@@ -7,6 +7,6 @@ import shutil
 from strongbox.services.host.key_exchange import probe_process_key_exchange
 
 
-def is_restart_java_missing(unit: str, java: str, runtime: str = "/run") -> bool:
+def is_running_but_java_missing(unit: str, java: str, runtime: str = "/run") -> bool:
     """Return whether the service is running while the declared Java launcher does not exist."""
     return probe_process_key_exchange(unit, runtime).running and not shutil.which(java)

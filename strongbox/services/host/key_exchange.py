@@ -15,7 +15,7 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass
 
-from strongbox.protocol.tls_hello import has_hybrid_group, read_tls_record
+from strongbox.protocol.tls_hello import offers_hybrid_key_exchange, read_tls_record
 
 #: Files that HybridTls.java creates in the unit's runtime directory.
 OFFERED, REQUIRED = "hybrid-offered", "hybrid-required-"
@@ -60,23 +60,23 @@ def probe_process_key_exchange(unit: str, runtime: str = "/run") -> ProcessKeyEx
     return ProcessKeyExchange(True, OFFERED in names, requires)
 
 
-def probe_hybrid_clients(java: str) -> ClientHybridSupport:
+def probe_clients_for_hybrid_kex(java: str) -> ClientHybridSupport:
     return ClientHybridSupport(
-        java=program_offers_hybrid(java, *_SMALL_JVM, *_KEYTOOL),
-        python=python_offers_hybrid(),
-        openssl=program_offers_hybrid("openssl", "s_client", "-connect"),
+        java=program_offers_hybrid_kex(java, *_SMALL_JVM, *_KEYTOOL),
+        python=python_offers_hybrid_kex(),
+        openssl=program_offers_hybrid_kex("openssl", "s_client", "-connect"),
     )
 
 
-def python_offers_hybrid() -> bool:
+def python_offers_hybrid_kex() -> bool:
     sent = ssl.MemoryBIO()
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), sent, False, "probe")
     with suppress(ssl.SSLWantReadError):
         client.do_handshake()
-    return has_hybrid_group(sent.read())
+    return offers_hybrid_key_exchange(sent.read())
 
 
-def program_offers_hybrid(*command: str) -> bool | None:
+def program_offers_hybrid_kex(*command: str) -> bool | None:
     """Return whether a program's ClientHello offers a hybrid group, or None if it sends none.
 
     The program is made to connect to a loopback port.
@@ -91,7 +91,7 @@ def program_offers_hybrid(*command: str) -> bool | None:
                 hello = _accept_client_hello(server, client)
             finally:
                 client.kill()
-        return has_hybrid_group(hello) if hello else None
+        return offers_hybrid_key_exchange(hello) if hello else None
     return None
 
 

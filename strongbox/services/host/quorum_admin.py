@@ -82,7 +82,7 @@ def set_cluster_min_isr(value: str, ask: Transport) -> None:
         raise problem
 
 
-def fetch_cluster_identity(ask: Transport) -> tuple[str, str]:
+def fetch_cluster_id_and_leader(ask: Transport) -> tuple[str, str]:
     """Return the cluster ID, and the active controller as ``host:port`` or an empty string."""
     response = DESCRIBE_CLUSTER(ask, False, CONTROLLERS)
     servers = {item["id"]: f"{item['host']}:{item['port']}" for item in response["brokers"]}
@@ -100,7 +100,7 @@ def query_active_controller(question: dict[str, Any], of: Callable[[Transport], 
         return query_any_server(question, of)
     except OSError:
         with suppress(OSError):
-            _, server = query_any_server(question, fetch_cluster_identity)
+            _, server = query_any_server(question, fetch_cluster_id_and_leader)
             if server and server not in question["servers"]:
                 return query_any_server(question | {"servers": [server]}, of)
         raise
@@ -121,7 +121,7 @@ def probe_quorum_state(question: dict[str, Any]) -> dict[str, Any]:
     report: dict[str, Any] = {"answers": False, "quorum": None}
     with suppress(OSError):
         own = {"servers": [question["own"]] if question["own"] else []}
-        report["answers"] = bool(query_any_server(question | own, fetch_cluster_identity)[0])
+        report["answers"] = bool(query_any_server(question | own, fetch_cluster_id_and_leader)[0])
     with suppress(OSError):
         # Before Kafka 4, min.insync.replicas is set on each broker and not for the cluster.
         quorum_state = query_active_controller(
@@ -142,7 +142,9 @@ def probe_quorum_state(question: dict[str, Any]) -> dict[str, Any]:
     return report
 
 
-def add_own_voter(question: dict[str, Any], known: ObservedQuorum, ask: Transport) -> None:
+def add_local_controller_as_voter(
+    question: dict[str, Any], known: ObservedQuorum, ask: Transport
+) -> None:
     """Add this host's controller as a voter, replacing an earlier voter with its node ID.
 
     Kafka 4.2 and later do this by themselves. Kafka admits one voter at a time, so a controller
@@ -178,7 +180,7 @@ def upgrade_kraft_version(ask: Transport, only_tries: bool = False) -> None:
         ) from None
 
 
-def find_old_controllers(
+def find_controllers_before_kafka_4_4(
     controllers: Collection[int], question: dict[str, Any], ask: Transport
 ) -> list[int]:
     """Return those of the controllers that are too old to be unregistered. One that is down is
@@ -252,7 +254,7 @@ def poll_node_caught_up(question: dict[str, Any]) -> bool:
         if quorum_state.is_node_caught_up(question["node"], bool(question["own"])):
             return True
         if question["own"] and not question["votes"]:
-            add_own_voter(question, quorum_state, ask)
+            add_local_controller_as_voter(question, quorum_state, ask)
         return False
 
     with suppress(OSError):
@@ -267,7 +269,7 @@ def main(question: dict[str, Any], step: str) -> None:
         print(json.dumps(probe_quorum_state(question)))
     elif step == "id":
         try:
-            print(query_any_server(question, fetch_cluster_identity)[0])
+            print(query_any_server(question, fetch_cluster_id_and_leader)[0])
         except OSError as error:
             sys.exit(
                 f"no controller reports the cluster ID: {error}; check that the controllers are "
@@ -277,7 +279,9 @@ def main(question: dict[str, Any], step: str) -> None:
         retry_quorum_change(lambda: query_active_controller(question, upgrade_kraft_version))
     elif step.startswith("upgraded "):
         old = json.loads(step.partition(" ")[2])
-        if too_old := query_any_server(question, partial(find_old_controllers, old, question)):
+        if too_old := query_any_server(
+            question, partial(find_controllers_before_kafka_4_4, old, question)
+        ):
             sys.exit(
                 f"controllers {', '.join(map(str, too_old))} run a Kafka release before 4.4, and "
                 "could never be unregistered: upgrade them first. Nothing was changed"

@@ -57,7 +57,7 @@ class ServiceState:
         }
 
     @property
-    def has_current_stores(self) -> bool:
+    def has_current_keystores(self) -> bool:
         """Whether the process uses the stores on disk, or will once it starts.
 
         This is known even for an unresponsive process, which may resume at any moment.
@@ -66,7 +66,7 @@ class ServiceState:
         return not self.running or used == self.stores
 
 
-def read_service_fields(unit: str, data: list[str], stores: list[str]) -> dict[str, Any]:
+def read_common_service_state(unit: str, data: list[str], stores: list[str]) -> dict[str, Any]:
     """Return the fields of `ServiceState` that are read the same way for every service.
 
     :param data: the service's data folders.
@@ -78,7 +78,7 @@ def read_service_fields(unit: str, data: list[str], stores: list[str]) -> dict[s
         "under_way": unit_properties["ActiveState"] in _UNDER_WAY,
         "enabled": unit_properties["UnitFileState"] == "enabled",
         "started_with": read_startup_digests(unit),
-        "stores": compute_stores_digest(stores),
+        "stores": compute_keystores_digest(stores),
         "askable": all(Path(file).exists() and Path(file).stat().st_size for file in stores),
         "full": dict(filter(None, map(find_nearly_full_mount, data))),
     }
@@ -89,7 +89,7 @@ def read_unit_properties(unit: str, *names: str) -> dict[str, str]:
     return dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
 
 
-def is_older_than_files(time: str, *files: Path) -> bool:
+def is_time_before_file_changes(time: str, *files: Path) -> bool:
     """Return whether a time is before the last modification of any of the files.
 
     :param time: a timestamp as systemd shows it.
@@ -130,7 +130,7 @@ def read_runtime_file(unit: str, name: str) -> str:
         return ""
 
 
-def compute_stores_digest(stores: list[str]) -> str:
+def compute_keystores_digest(stores: list[str]) -> str:
     """Return one SHA-256 over the store files, as the unit's shell computes it
     (`services.java_service`).
 

@@ -6,8 +6,8 @@ import pytest
 
 from strongbox.cli.adopt_compatibility import (
     ExistingBroker,
-    derive_join_settings,
-    find_join_obstacles,
+    derive_new_broker_settings,
+    find_cluster_join_problems,
     find_old_broker_cves,
     find_plugin_warnings,
 )
@@ -129,7 +129,7 @@ def test_a_port_that_only_old_releases_advertise() -> None:
     ],
 )
 def test_what_is_in_the_way(found: ExistingBroker, said: str | None) -> None:
-    lines = find_join_obstacles({1: found, 2: found})
+    lines = find_cluster_join_problems({1: found, 2: found})
     assert lines == [] if said is None else said in lines[0]
     assert len(lines) == (said is not None)
     assert all(line.startswith("broker 1, 2: ") for line in lines)
@@ -143,7 +143,7 @@ def test_what_is_declared_is_taken_as_settings() -> None:
         2: member("old2:9092", **settings, log_segment_bytes="2000000",
                   advertised_listeners="PLAINTEXT://kafka.old:19092"),
     }  # fmt: skip
-    found = derive_join_settings(two)
+    found = derive_new_broker_settings(two)
     assert found == {
         "kafka_joins": {
             "brokers": {1: "old1:9092", 2: "kafka.old:19092"},
@@ -158,17 +158,17 @@ def test_what_is_declared_is_taken_as_settings() -> None:
 
 
 def test_controllers_of_ours_get_a_listener_beside_the_old_one() -> None:
-    found = derive_join_settings({1: member(level=33, **QUORUM)})
+    found = derive_new_broker_settings({1: member(level=33, **QUORUM)})
     assert found["controller_listener"] == "SECURED"
     other = QUORUM | {"controller.listener.names": "QUORUM"}
-    found = derive_join_settings({1: member(level=33, **other)})
+    found = derive_new_broker_settings({1: member(level=33, **other)})
     assert found["kafka_joins"]["controllers_listener"] == "QUORUM"
     assert "controller_listener" not in found
 
 
 def test_old_releases_name_a_port_in_place_of_listeners() -> None:
     found = member(listeners="", port="9192", zookeeper_connect="zk1, zk2:2182/")
-    joins = derive_join_settings({1: found})["kafka_joins"]
+    joins = derive_new_broker_settings({1: found})["kafka_joins"]
     assert joins["listeners"] == {"PLAINTEXT": 9192}
     assert joins["brokers"] == {1: "old1:9192"}
     assert joins["zookeeper"] == "zk1:2181,zk2:2182"
@@ -190,8 +190,8 @@ def test_names_of_listeners_are_taken_in_any_case() -> None:
         "advertised.listeners": "PLAINTEXT://old1:9092",
         "listener.security.protocol.map": "controller:plaintext, Plaintext:PLAINTEXT",
     })  # fmt: skip
-    assert find_join_obstacles({1: found}) == []
-    joins = derive_join_settings({1: found})["kafka_joins"]
+    assert find_cluster_join_problems({1: found}) == []
+    joins = derive_new_broker_settings({1: found})["kafka_joins"]
     assert joins["listeners"] == {"PLAINTEXT": 9092}
     assert "controllers_listener" not in joins
 
@@ -199,14 +199,14 @@ def test_names_of_listeners_are_taken_in_any_case() -> None:
 def test_brokers_with_different_listeners_are_told() -> None:
     other = member(listeners="PLAINTEXT://:9092,MORE://:9095",
                    listener_security_protocol_map="PLAINTEXT:PLAINTEXT,MORE:PLAINTEXT")  # fmt: skip
-    assert find_join_obstacles({1: member(), 2: other}) == [
+    assert find_cluster_join_problems({1: member(), 2: other}) == [
         "the brokers have different listeners: configure the same ones on all"
     ]
 
 
 def test_classes_stay_behind() -> None:
     found = {1: member(metric_reporters="com.example.Reporter")}
-    assert "kafka_config" not in derive_join_settings(found)
+    assert "kafka_config" not in derive_new_broker_settings(found)
     assert find_plugin_warnings(found) == [
         "metric.reporters = com.example.Reporter in the old cluster: the new brokers do not use it"
     ]
@@ -230,6 +230,6 @@ def test_the_listener_between_brokers_comes_first() -> None:
     found = member(listeners="APPS://:9092,BETWEEN://old1:9091",
                    inter_broker_listener_name="BETWEEN",
                    listener_security_protocol_map="APPS:PLAINTEXT,BETWEEN:PLAINTEXT")  # fmt: skip
-    joins = derive_join_settings({1: found})["kafka_joins"]
+    joins = derive_new_broker_settings({1: found})["kafka_joins"]
     assert list(joins["listeners"].items()) == [("BETWEEN", 9091), ("APPS", 9092)]
     assert joins["brokers"] == {1: "old1:9091"}

@@ -40,7 +40,7 @@ def test_what_a_topic_has_from_its_brokers_is_declared_but_for_what_keeps_messag
         ConfigEntry("unclean.leader.election.enable", "true", OF_TOPIC),
         ConfigEntry("message.downconversion.enable", "true", OF_BROKERS),
         ConfigEntry("remote.storage.enable", "true", OF_TOPIC),
-    ]).render_access_topics()  # fmt: skip
+    ]).render_access_topics_setting()  # fmt: skip
     assert declaration == (
         "access_topics = {\n"
         '    "orders": {"partitions": 2, "replicas": 3, "retention.ms": -1, '
@@ -58,19 +58,22 @@ def test_what_a_topic_has_from_its_brokers_is_declared_but_for_what_keeps_messag
 def test_brokers_that_differ_are_told_where_a_topic_goes_by_them():
     differ = {"retention.ms": "1000"}, {"retention.ms": "-1"}
     told = found([ConfigEntry("segment.ms", "1", OF_TOPIC)], *differ)
-    assert told.render_access_topics()[1] == [
+    assert told.render_access_topics_setting()[1] == [
         "retention.ms is 1000 on broker 1, -1 on broker 2: declare the correct value for topics "
         "that do not set it"
     ]
-    assert told.unreplicated_bytes == 20
+    assert told.single_replica_total_bytes == 20
     assert (
-        found([ConfigEntry("retention.ms", "1", OF_TOPIC)], *differ).render_access_topics()[1] == []
+        found([ConfigEntry("retention.ms", "1", OF_TOPIC)], *differ).render_access_topics_setting()[
+            1
+        ]
+        == []
     )
 
 
 def test_a_topic_with_few_copies_gets_as_many_as_others():
     known = ClusterMetadata({}, 1, [PartitionState("orders", 0, 1, [1, 2], [1, 2])])
-    assert ExistingCluster(known, {"orders": []}, {}).render_access_topics() == (
+    assert ExistingCluster(known, {"orders": []}, {}).render_access_topics_setting() == (
         'access_topics = {\n    "orders": {"partitions": 1},\n}\n',
         ["orders: replication factor 2 in the old cluster; the new brokers' default applies"],
     )
@@ -154,16 +157,16 @@ def test_controllers_are_asked_whether_others_may_vote(monkeypatch, level, why):
         assert only_tries
         raise ProtocolError("restart 2")
 
-    monkeypatch.setattr(adopt_query, "_fetch_metadata_level", lambda _: level)
+    monkeypatch.setattr(adopt_query, "_fetch_max_metadata_version", lambda _: level)
     monkeypatch.setattr(adopt_query, "upgrade_kraft_version", refuses)
-    assert re.fullmatch(why, adopt_query._find_new_voter_problem(bytes))
+    assert re.fullmatch(why, adopt_query._explain_new_voter_rejection(bytes))
 
 
 def test_the_right_to_try_that_is_asked_for_too(monkeypatch):
     def refuses(*_, **__):
         raise ProtocolError("Kafka answers with error 31", 31)
 
-    monkeypatch.setattr(adopt_query, "_fetch_metadata_level", lambda _: 33)
+    monkeypatch.setattr(adopt_query, "_fetch_max_metadata_version", lambda _: 33)
     monkeypatch.setattr(adopt_query, "upgrade_kraft_version", refuses)
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
@@ -171,7 +174,7 @@ def test_the_right_to_try_that_is_asked_for_too(monkeypatch):
             pytest.raises(BrokerQueryError, match="and Alter the cluster"),
             adopt_query._connect_to_broker(address) as a,
         ):
-            adopt_query._find_new_voter_problem(a)
+            adopt_query._explain_new_voter_rejection(a)
 
 
 def test_topics_whose_settings_are_not_shown_are_told_too():
@@ -180,7 +183,7 @@ def test_topics_whose_settings_are_not_shown_are_told_too():
     assert settings.keys() == {"orders"}
     names = ("orders", "salaries", "__consumer_offsets")
     known = ClusterMetadata({}, 1, [PartitionState(topic, 0, 1, [1], [1]) for topic in names])
-    assert ExistingCluster(known, settings, {}).hidden_topics_problem.startswith(
+    assert ExistingCluster(known, settings, {}).unreadable_topics_message.startswith(
         "salaries: these topics"
     )
 

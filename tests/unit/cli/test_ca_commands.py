@@ -49,7 +49,9 @@ def refused(cluster, reason, *words):
 
 
 def plant_writer_key():
-    signing_keys.add_accepted_key(CA / "issued", "payments", signing_keys.generate_signing_key())
+    signing_keys.add_accepted_public_key(
+        CA / "issued", "payments", signing_keys.generate_signing_key()
+    )
 
 
 def add_root():

@@ -77,7 +77,7 @@ def test_metrics_are_in_the_text_format():
 
 
 def test_a_remedy_is_told_once():
-    assert certs_report.list_remedies(overview()) == ["do this"]
+    assert certs_report.list_certificate_fixes(overview()) == ["do this"]
 
 
 def test_names_are_shown_as_they_are(monkeypatch):

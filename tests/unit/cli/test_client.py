@@ -185,7 +185,7 @@ def test_who_would_be_refused_with_a_token_gets_no_bundle(site, name, reason):
 def on_record(site):
     return [
         item.listener
-        for item in issued_certificates.load_identity_records(site.folder / "ca" / "payments")
+        for item in issued_certificates.load_issued_cert_records(site.folder / "ca" / "payments")
     ]
 
 
@@ -244,7 +244,7 @@ def as_released(site):
 
 def printed(site):
     """What a rotation tells the operator to run."""
-    (identity,) = issued_certificates.load_identity_records(site.folder / "ca" / "payments")
+    (identity,) = issued_certificates.load_issued_cert_records(site.folder / "ca" / "payments")
     return identity.command.replace("INVENTORY", "cluster.py").split()[1:]
 
 

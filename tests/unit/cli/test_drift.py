@@ -2,7 +2,7 @@ import json
 
 import pytest
 
-from strongbox.cli.drift_check import Drift, DriftUnknownError, parse_plan
+from strongbox.cli.drift_check import Drift, DriftUnknownError, parse_dry_run_changes
 
 
 def plan(*operations):
@@ -14,10 +14,10 @@ def test_only_operations_that_change_something_are_drift():
         {"name": "a", "hosts_with_change": []},
         {"name": "b", "hosts_with_change": ["k2", "k1"], "hosts_with_conditional_change": ["k3"]},
     )
-    assert parse_plan(text) == [Drift("b", ("k1", "k2"))]
+    assert parse_dry_run_changes(text) == [Drift("b", ("k1", "k2"))]
 
 
 @pytest.mark.parametrize("text", ["", "{", '{"plan": [{}]}', "{}", '{"plan": null}', "[]"])
 def test_an_incomplete_answer_is_never_no_drift(text):
     with pytest.raises(DriftUnknownError):
-        parse_plan(text)
+        parse_dry_run_changes(text)

@@ -18,7 +18,7 @@ from strongbox.cli.mirror_progress import (
     ClusterClient,
     PartitionRange,
     find_unmirrored_ranges,
-    report_last_mirrored,
+    report_last_mirrored_time,
 )
 from tests.examples import examples
 
@@ -62,7 +62,7 @@ def test_when_the_last_message_came_is_told_of_a_topic_that_keeps_its_own_time(s
                 poll=lambda _: said(0))  # fmt: skip
     assert (
         "was written 2023-11-14 22:13:20 UTC"
-        in report_last_mirrored("orders", ClusterClient("east", {}), west).line
+        in report_last_mirrored_time("orders", ClusterClient("east", {}), west).line
     )
 
 

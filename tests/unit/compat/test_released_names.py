@@ -130,7 +130,7 @@ def test_a_wildcard_import_has_former_and_current_names():
 
 def test_a_former_member_name_follows_overrides():
     class Own(RedactionRule):
-        def find_problem(self):
+        def validate_against_examples(self):
             return "overridden"
 
     assert Own(name="a", pattern="b", hides=(), spares=()).problem() == "overridden"

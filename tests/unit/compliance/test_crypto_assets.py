@@ -24,7 +24,7 @@ from strongbox.roles.evidence import port_assets, role, stored_reports
 from strongbox.roles.evidence.host import cipher_suites, port_scan
 from strongbox.roles.evidence.model import HostInspection
 from strongbox.roles.evidence.report import VerificationReport, store_report
-from strongbox.roles.volumes.crypto_assets import list_luks_keys
+from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.token import Purpose
 from strongbox.wiring import get_host_context
 from tests.cbom import validated
@@ -48,7 +48,7 @@ def probed(context):
             input=json.dumps({"ports": [target]}), capture_output=True, text=True, check=True,
         )  # fmt: skip
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return port_assets.list_port_assets(host, json.loads(said.stdout))
+    return port_assets.list_tls_inventory_entries(host, json.loads(said.stdout))
 
 
 def server(identities, *ciphers):
@@ -98,7 +98,7 @@ def test_a_port_that_cannot_be_probed_is_declared_and_a_gap(tmp_path):
 @pytest.mark.parametrize("said", [{}, {"ports": [None]}, {"ports": [{"versions": {"1.3": 1}}]}])
 def test_an_invalid_probe_result_is_a_gap(said):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster")])
-    assert "invalid" in port_assets.list_port_assets(host, said).gaps[0]
+    assert "invalid" in port_assets.list_tls_inventory_entries(host, said).gaps[0]
 
 
 @pytest.mark.parametrize(
@@ -127,11 +127,11 @@ def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp
     )
     site.client("payments")
     volume = SimulatedVolume.formatted(tmp_path / "records")
-    list(volume.life().run_steps_to_goal())
-    listing = get_host_context(site.cluster("cluster.py"), "kafka1").assets + probed(
+    list(volume.life().run_key_steps_until_done())
+    listing = get_host_context(site.cluster("cluster.py"), "kafka1").crypto_assets + probed(
         server(identities)
     )
-    listing += AssetListing(tuple(list_luks_keys(volume.keys, volume.header())))
+    listing += AssetListing(tuple(list_luks_key_inventory_entries(volume.keys, volume.header())))
     names = {item["name"] for item in cbom(report(listing), tmp_path / "out")["components"]}
     assert names >= {
         "CA cluster g1", "client certificate payments", "signing key of payments", "TLS 1.3",
@@ -146,7 +146,7 @@ def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp
     secrets += [keys[0].hex(), keys[1].decode(), "correct horse"]
     assert [secret for secret in secrets if secret in written] == []
     assert "quantum-safe" not in written
-    assert report(listing).inventory.classical.keys() == {
+    assert report(listing).inventory.quantum_vulnerable_assets.keys() == {
         "Key exchange", "Key exchange, not known to be hybrid", "Key wrapping with age (X25519)",
         "Signatures",
     }  # fmt: skip
@@ -155,16 +155,16 @@ def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp
 def test_reports_remember_since_when_an_undated_key_is_listed(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path / "records")
     listing, place = (
-        AssetListing(tuple(list_luks_keys(volume.keys, volume.header()))),
+        AssetListing(tuple(list_luks_key_inventory_entries(volume.keys, volume.header()))),
         tmp_path / "payments",
     )
     for days, keys in enumerate((listing, AssetListing(), listing)):  # the host is down on one day
         time = NOW + datetime.timedelta(days=days)
         last = store_report(
-            report(keys, time, first_listed=stored_reports.load_first_listed_dates(place)),
+            report(keys, time, first_listed=stored_reports.load_key_first_seen_dates(place)),
             str(tmp_path),
         )
-    assert stored_reports.load_first_listed_dates(place) == {
+    assert stored_reports.load_key_first_seen_dates(place) == {
         key.id: NOW.date() for key in listing.assets
     }
     assert f"unknown, in reports since {NOW.date()}" in (last / "report.html").read_text()
@@ -172,7 +172,7 @@ def test_reports_remember_since_when_an_undated_key_is_listed(tmp_path):
 
 def test_reports_of_releases_have_no_inventory_and_still_count():
     (place,) = (Path(__file__).parents[2] / "data/released/evidence").glob("*/")
-    assert stored_reports.load_first_listed_dates(place) == {}
+    assert stored_reports.load_key_first_seen_dates(place) == {}
     assert stored_reports.load_stored_reports(place).reports
 
 
@@ -223,7 +223,7 @@ HYBRID, X25519 = 0x11EC, 0x001D
 
 def enumerated(target):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return port_assets.list_port_assets(
+    return port_assets.list_tls_inventory_entries(
         host, {"ports": [cipher_suites.enumerate_tls_support(target)]}
     )
 
@@ -241,7 +241,7 @@ def test_a_port_s_key_exchange_is_in_all_files(tmp_path, refusal, groups, words,
     with tls_13_server(groups, refusal) as (target, hellos):
         listing = enumerated(target)
     assert len(hellos) == 2 + len(groups) + (3 if refusal else 9)
-    assert [*report(listing).inventory.classical] == classical
+    assert [*report(listing).inventory.quantum_vulnerable_assets] == classical
     *_, port = cbom(report(listing), tmp_path)["components"]
     assert port["properties"] == [{"name": "strongbox:key-exchange", "value": words}]
     for name in ("report.html", "report.json"):
@@ -289,7 +289,7 @@ def test_a_password_in_vault_s_address_is_not_listed(site):
         messages_vault_address=f"https://shop:{password}@vault.test:8200",
         messages_vault_token_file="/etc/token",
     )
-    listed = repr(get_host_context(site.cluster("cluster.py"), "kafka1").assets)
+    listed = repr(get_host_context(site.cluster("cluster.py"), "kafka1").crypto_assets)
     assert "Vault at https://vault.test:8200" in listed and password not in listed
 
 
@@ -302,7 +302,12 @@ def test_ssh_is_listed_as_classical(monkeypatch, tmp_path):
         connector = SimpleNamespace(client=SimpleNamespace(get_transport=lambda: transport))
         hosts = {"kafka1": SimpleNamespace(connector=connector)}
         monkeypatch.setattr(role, "inventory", SimpleNamespace(get_host=hosts.get))
-        listing = AssetListing(tuple(role.SshAssetsRole(SimpleNamespace(name="kafka1")).assets))
+        listing = AssetListing(
+            tuple(role.SshAssetsRole(SimpleNamespace(name="kafka1")).crypto_assets)
+        )
     found = report(listing)
-    assert found.inventory.classical == {"Key exchange": "SSH", "Signatures": "SSH host key"}
+    assert found.inventory.quantum_vulnerable_assets == {
+        "Key exchange": "SSH",
+        "Signatures": "SSH host key",
+    }
     assert f"key/ssh-{key.fingerprint}" in json.dumps(cbom(found, tmp_path))

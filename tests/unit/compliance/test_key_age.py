@@ -17,7 +17,7 @@ from strongbox.compliance.crypto_assets import (
     AssetListing,
     KeyAsset,
     KeyKind,
-    chain_assets,
+    chain_asset_generators,
     collect_assets,
 )
 from strongbox.compliance.cryptoperiods import Cryptoperiods, today_utc
@@ -26,7 +26,7 @@ from strongbox.roles.custody import age_identity
 from strongbox.roles.custody.crypto_assets import list_wrapping_keys
 from strongbox.roles.custody.inventory_entries import shared_kms_key
 from strongbox.roles.evidence import evaluate
-from strongbox.roles.evidence.key_age import KEY_AGE, check_key_ages, render_rotation_metrics
+from strongbox.roles.evidence.key_age import KEY_AGE, check_key_ages, render_rotation_due_metrics
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.evidence.report import print_report, store_report
 from strongbox.roles.messages.role import MessageEncryptionRole
@@ -35,7 +35,10 @@ from strongbox.roles.tls.pki import authority, ca_lifecycle, issued_certificates
 from strongbox.roles.tls.pki.keys import KeyType, generate_private_key
 from strongbox.roles.tls.pki.passphrase import Passphrase
 from strongbox.roles.volumes import evidence as volume_evidence
-from strongbox.roles.volumes.crypto_assets import find_keys_due_for_rotation, list_luks_keys
+from strongbox.roles.volumes.crypto_assets import (
+    find_keys_due_for_rotation,
+    list_luks_key_inventory_entries,
+)
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.role import VolumesRole
 from strongbox.roles.volumes.token import Purpose
@@ -129,7 +132,7 @@ def test_a_key_is_due_and_alerted_before_it_fails(limit, due_at):
         True,
     ]
     assert judged([due], periods.days).outcome is CheckOutcome.HOLDS
-    name, value = render_rotation_metrics([young, due, KEY], periods).split()
+    name, value = render_rotation_due_metrics([young, due, KEY], periods).split()
     assert name == 'strongbox_key_rotation_timestamp_seconds{kind="machine"}'
     assert datetime.datetime.fromtimestamp(int(value), datetime.UTC).date() == today_utc()
 
@@ -156,7 +159,9 @@ def test_a_kms_key(site, kms, monkeypatch, kind):
     arn = made_kms_key(kms)
     stored = kms_backends[arn.split(":")[4]]["eu-central-1"].keys[arn.rpartition("/")[2]]
     stored.creation_date = THEN.timestamp()
-    monkeypatch.setattr(volume_evidence, "read_recorded_ebs_keys", lambda *_: {"vol-01234567": arn})
+    monkeypatch.setattr(
+        volume_evidence, "read_recorded_ebs_kms_keys", lambda *_: {"vol-01234567": arn}
+    )
     settings = {
         "wrapping": {"custody_kind": "aws-kms", "custody_kms_key": arn},
         "message": {"messages_topics": {"orders": ORDERS | {"keys": [f"aws-kms:{arn}"]}}},
@@ -269,28 +274,33 @@ def test_a_signing_key(site):
 def test_a_client_certificate(site):
     site.client("billing")
     authorities = authority.load_cluster_cas("ca", "payments")
-    (issued,) = issued_certificates.load_identity_records(authorities.folder)
+    (issued,) = issued_certificates.load_issued_cert_records(authorities.folder)
     spec = profiles.client("payments", "billing")
     ca = authorities.generations[spec.authority][0]
 
     def record(key):
         issuer = ca_lifecycle.build_ca_certificate("payments", ca.name, 1, key, 3650, THEN)
         made = profiles.issue_leaf_certificate(spec, issuer, key, 2 * YEAR, THEN)
-        issued_certificates.save_identity_record(
+        issued_certificates.save_issued_cert_record(
             authorities.folder, replace(issued, certificate=made.certificate)
         )
-        return judged(crypto_assets.list_client_cert_assets(authorities))
+        return judged(crypto_assets.list_client_cert_inventory_entries(authorities))
 
     forged = record(generate_private_key(KeyType.EC_P256))
     assert forged.outcome is CheckOutcome.UNKNOWN and "is not from a CA of" in forged.evidence[0]
     keyring = authority.CaKeyring(lambda: Passphrase("correct horse battery staple"))
     run_printed(site, rotation(record(keyring.get_private_key(ca))))
-    assert judged(crypto_assets.list_client_cert_assets(authorities)).outcome is CheckOutcome.HOLDS
+    assert (
+        judged(crypto_assets.list_client_cert_inventory_entries(authorities)).outcome
+        is CheckOutcome.HOLDS
+    )
 
 
 def test_a_ca():
     """tests/lab/test_key_age.py runs this command, and that of a host certificate."""
-    old, new = (crypto_assets.list_ca_assets(make_cluster(it)[0]) for it in (THEN, THEN + YEAR))
+    old, new = (
+        crypto_assets.list_ca_inventory_entries(make_cluster(it)[0]) for it in (THEN, THEN + YEAR)
+    )
     command = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca --data rotate_ca=cluster"
     assert command in [line.partition("Rotate it: ")[2] for line in judged(old).evidence]
     assert judged(new).outcome is CheckOutcome.HOLDS
@@ -308,7 +318,7 @@ def test_an_edited_date_of_a_signing_key_is_refuted_by_an_earlier_report(site):
 
 def test_a_declared_date_that_a_report_refutes_does_not_keep_a_key_from_being_due(site):
     volume = SimulatedVolume.formatted(site.folder / "records")
-    keys = tuple(list_luks_keys(volume.keys, volume.header()))
+    keys = tuple(list_luks_key_inventory_entries(volume.keys, volume.header()))
 
     def due():
         here = broker(site, evidence_key_dates={key.id: str(today_utc()) for key in keys})
@@ -344,14 +354,20 @@ def test_an_ignored_date_is_pointed_out_and_is_no_finding(key, gaps, words):
 
 def test_a_former_key_is_listed_while_it_opens_the_volume(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path / "records")
-    list(volume.life().run_steps_to_goal())
-    goal = plan.compute_key_goal(
+    list(volume.life().run_key_steps_until_done())
+    goal = plan.compute_target_key_epochs(
         volume.life().fetch_header_and_keys()[1], frozenset({Purpose.VOLUME})
     )
     next(
-        step for step in volume.life().run_steps_to_goal(goal) if step.change is plan.KeyChange.BIND
+        step
+        for step in volume.life().run_key_steps_until_done(goal)
+        if step.change is plan.KeyChange.BIND
     )
-    keys = [it for it in list_luks_keys(volume.keys, volume.header()) if it.kind == "machine"]
+    keys = [
+        it
+        for it in list_luks_key_inventory_entries(volume.keys, volume.header())
+        if it.kind == "machine"
+    ]
     (line,) = judged(keys).evidence
     assert line.startswith("former machine key of main is of unknown age")
     periods = Cryptoperiods({"machine": 9})
@@ -363,5 +379,5 @@ def test_a_source_that_fails_does_not_hide_an_old_key_of_the_next():
         yield from ()
         raise InspectionError("no header")
 
-    listing = collect_assets(lambda: chain_assets(unreadable(), [KEY]))
+    listing = collect_assets(lambda: chain_asset_generators(unreadable(), [KEY]))
     assert listing == AssetListing((KEY,), ("no header",))

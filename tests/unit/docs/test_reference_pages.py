@@ -20,7 +20,7 @@ def test_the_settings_page_is_the_one_that_the_declarations_give():
 
 def test_the_page_of_refusals_is_the_one_that_the_code_gives():
     page = (PROJECT / "docs" / "refusals.md").read_text()
-    assert page == reference.render_refusals_page(), (
+    assert page == reference.render_disk_refusals_page(), (
         "strongbox refusals --markdown >docs/refusals.md"
     )
 
@@ -45,7 +45,7 @@ def test_every_setting_says_what_it_means():
         for item in row.flatten():
             assert len(item.meaning) > 10, item.key
     assert {row.key for row in reference.list_setting_rows()} == {
-        key for role in ROLES for key in role.setting_keys() if key not in FORMER_KEYS
+        key for role in ROLES for key in role.field_names_by_key() if key not in FORMER_KEYS
     }
 
 

@@ -14,7 +14,7 @@ import strongbox
 from strongbox.engine.bundler import bundle_program
 from strongbox.roles.access.host import reconcile
 from strongbox.roles.clients.standalone import check_connection, oidc_login
-from strongbox.roles.custody.backend import list_boot_modules
+from strongbox.roles.custody.backend import list_boot_unwrap_modules
 from strongbox.roles.evidence import host
 from strongbox.roles.kafka.host import partition_state, scram_users
 from strongbox.roles.volumes.boot import key_service, try_identity
@@ -79,9 +79,9 @@ def test_it_stands_alone(path, tmp_path):
 
 # In the archive of hosts that unlock themselves.
 MODULES = [
-    *list_boot_modules("kms_host", "kms", "https"),
-    *list_boot_modules("kmip.custody", "kmip.wire"),
-    *list_boot_modules("vault.custody", "vault.client"),
+    *list_boot_unwrap_modules("kms_host", "kms", "https"),
+    *list_boot_unwrap_modules("kmip.custody", "kmip.wire"),
+    *list_boot_unwrap_modules("vault.custody", "vault.client"),
     *PIN_MODULES,
 ]
 

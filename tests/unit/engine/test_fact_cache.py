@@ -14,13 +14,13 @@ from typing_extensions import override
 from strongbox.engine.fact_cache import (
     BatchedQueries,
     HostQuery,
-    announce_queries,
     clear_fact_cache,
-    get_cached,
-    read_before_change,
+    get_cached_or_query,
+    query_fresh_before_change,
+    register_prefetch_queries,
 )
 from strongbox.engine.facts import END, lines_before_sentinel
-from strongbox.engine.operations import NoResponseError, read_confirmed, run_json_program
+from strongbox.engine.operations import NoResponseError, read_cached_or_recheck, run_and_parse_json
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 
 ONE, TWO = NAMES[:2]
@@ -61,33 +61,37 @@ def step(made, name, number):
 
 def test_a_reading_holds_while_nothing_changes():
     with run(executing=True) as made, step(made, ONE, 1):
-        assert [get_cached(NOW), get_cached(NOW), get_cached(question("now"))] == [["it is"]] * 3
-        assert get_cached(THEN) == ["it was"]
+        assert [
+            get_cached_or_query(NOW),
+            get_cached_or_query(NOW),
+            get_cached_or_query(question("now")),
+        ] == [["it is"]] * 3
+        assert get_cached_or_query(THEN) == ["it was"]
         assert len(made.asked(ONE)) == 2
 
 
 def test_a_change_of_any_host_ends_all_readings():
     with run(executing=True) as made:
         with step(made, ONE, 1):
-            get_cached(NOW)
+            get_cached_or_query(NOW)
         with step(made, TWO, 2):
             clear_fact_cache()
         with step(made, ONE, 2):
             # The other host is being changed, so this says nothing of the time after.
-            get_cached(NOW)
-            get_cached(NOW)
+            get_cached_or_query(NOW)
+            get_cached_or_query(NOW)
             assert len(made.asked(ONE)) == 3
         with step(made, ONE, 3):
-            get_cached(NOW)
-            get_cached(NOW)
+            get_cached_or_query(NOW)
+            get_cached_or_query(NOW)
             assert len(made.asked(ONE)) == 4
 
 
 def _between():
     server.shell(commands=["change it"])
-    get_cached(NOW)
+    get_cached_or_query(NOW)
     server.shell(commands=["change it again"])
-    get_cached(NOW)
+    get_cached_or_query(NOW)
 
 
 @pytest.mark.parametrize(
@@ -102,19 +106,19 @@ def test_what_pyinfras_own_operations_change_ends_readings_too(other, arguments,
     with run(executing=False) as made:
         made.state.check_for_changes = False
         with made.on(ONE):
-            get_cached(NOW)
+            get_cached_or_query(NOW)
             add_op(made.state, other, host=made.state.inventory.get_host(ONE), **arguments)
         run_ops(made.state)
         with step(made, ONE, 1):
-            get_cached(NOW)
+            get_cached_or_query(NOW)
             assert len([command for command in made.asked(ONE) if "now" in command]) == times
 
 
 def test_a_plan_changes_nothing():
     with run(executing=False) as made, made.on(ONE):
-        get_cached(NOW)
+        get_cached_or_query(NOW)
         clear_fact_cache()
-        assert read_before_change(NOW) == ["it is"]
+        assert query_fresh_before_change(NOW) == ["it is"]
         assert len(made.asked(ONE)) == 1
 
 
@@ -123,21 +127,21 @@ def test_what_was_read_before_the_operator_was_asked_is_read_again(asks, command
     with run(executing=False) as made:
         made.state.check_for_changes = asks
         with made.on(ONE):
-            get_cached(NOW)
+            get_cached_or_query(NOW)
         made.state.is_executing = True
         with step(made, ONE, 1):
-            get_cached(NOW)
+            get_cached_or_query(NOW)
             assert len(made.asked(ONE)) == commands
 
 
 def test_what_decides_on_a_change_is_read_right_before_it():
     with run(executing=True) as made:
         with step(made, ONE, 1):
-            get_cached(NOW)
-            read_before_change(NOW)
+            get_cached_or_query(NOW)
+            query_fresh_before_change(NOW)
             assert len(made.asked(ONE)) == 1
         with step(made, ONE, 2):
-            read_before_change(NOW)
+            query_fresh_before_change(NOW)
             assert len(made.asked(ONE)) == 2
 
 
@@ -145,9 +149,9 @@ def test_what_decides_on_a_change_is_read_right_before_it():
 def test_an_earlier_answer_settles_only_that_nothing_changes(due, commands):
     with run(executing=True) as made:
         with step(made, ONE, 1):
-            get_cached(NOW)
+            get_cached_or_query(NOW)
         with step(made, ONE, 2):
-            assert read_confirmed(NOW, "it", lambda _: due) == ["it is"]
+            assert read_cached_or_recheck(NOW, "it", lambda _: due) == ["it is"]
             assert len(made.asked(ONE)) == commands
 
 
@@ -156,25 +160,25 @@ def test_a_host_is_asked_once_before_its_change_while_others_are_changed():
         with step(made, TWO, 1):
             clear_fact_cache()
         with step(made, ONE, 1):
-            assert read_confirmed(NOW, "it", lambda _: True) == ["it is"]
+            assert read_cached_or_recheck(NOW, "it", lambda _: True) == ["it is"]
             assert len(made.asked(ONE)) == 1
 
 
 def test_another_host_can_be_asked():
     with run(executing=False) as made, made.on(ONE):
-        assert get_cached(NOW, TWO) == ["it is"]
+        assert get_cached_or_query(NOW, TWO) == ["it is"]
         assert (made.asked(ONE), len(made.asked(TWO))) == ([], 1)
 
 
 def test_what_is_expected_is_asked_at_once_until_something_changes():
     with run(executing=True) as made:
         with step(made, ONE, 1):
-            announce_queries(NOW, THEN)
-            assert (get_cached(NOW), get_cached(THEN)) == (["it is"], ["it was"])
+            register_prefetch_queries(NOW, THEN)
+            assert (get_cached_or_query(NOW), get_cached_or_query(THEN)) == (["it is"], ["it was"])
             assert len(made.asked(ONE)) == 1
             clear_fact_cache()
         with step(made, ONE, 2):
-            get_cached(NOW)
+            get_cached_or_query(NOW)
             assert len(made.asked(ONE)) == 2
             assert "then" not in made.asked(ONE)[1]
 
@@ -184,8 +188,8 @@ def test_what_is_expected_is_asked_at_once_until_something_changes():
 )
 def test_what_was_not_answered_whole_is_asked_by_itself(together):
     with run(executing=False, together=together) as made, made.on(ONE):
-        announce_queries(NOW, THEN)
-        assert (get_cached(NOW), get_cached(THEN)) == (["it is"], ["it was"])
+        register_prefetch_queries(NOW, THEN)
+        assert (get_cached_or_query(NOW), get_cached_or_query(THEN)) == (["it is"], ["it was"])
         assert len(made.asked(ONE)) == 2
 
 
@@ -231,4 +235,4 @@ def test_no_answer_can_pass_for_another(shell):
 )
 def test_a_program_that_does_not_answer_is_no_empty_answer(said, why):
     with Run({ONE: {"ask": said}}) as made, pytest.raises(NoResponseError, match=f"^{why}$"):
-        run_json_program(made.state.inventory.get_host(ONE), "ask")
+        run_and_parse_json(made.state.inventory.get_host(ONE), "ask")

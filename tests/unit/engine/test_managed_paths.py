@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from strongbox.engine.operations import ensure_paths
+from strongbox.engine.operations import ensure_files_and_folders
 from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from tests.answers import answer
 from tests.unit.roles.kafka.test_operations import NAMES, Run
@@ -19,7 +19,7 @@ def commands(wanted):
     """On a host that has none of it."""
     nothing = answer({item.path: PathState(PathKind.ABSENT) for item in wanted})
     with Run({NAMES[0]: {"probe_paths": nothing}}) as made:
-        found = made.commands(NAMES[0], ensure_paths, wanted=wanted)
+        found = made.commands(NAMES[0], ensure_files_and_folders, wanted=wanted)
         assert len(made.asked(NAMES[0])) == 1
         return found
 

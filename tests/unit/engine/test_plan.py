@@ -17,7 +17,7 @@ from strongbox.engine.plan import (
     PathKind,
     PathState,
     PlanError,
-    plan_paths,
+    plan_path_changes,
 )
 
 FILE = ManagedFile("/etc/x/a", b"content", "root", "kafka", "640")
@@ -44,7 +44,7 @@ observations = st.builds(
 def test_a_plan_leads_to_what_was_wanted_or_refuses(file, folder):
     observed = {FILE.path: file, FOLDER.path: folder}
     try:
-        steps = plan_paths([FOLDER, FILE], observed)
+        steps = plan_path_changes([FOLDER, FILE], observed)
     except PlanError:
         assert file.kind not in (PathKind.FILE, PathKind.ABSENT) or folder.kind not in (
             PathKind.DIRECTORY,
@@ -57,24 +57,24 @@ def test_a_plan_leads_to_what_was_wanted_or_refuses(file, folder):
         if not step.write and isinstance(item, ManagedFile):
             assert observed[item.path].sha256 == item.sha256
         observed[item.path] = as_wanted(item)
-    assert plan_paths([FOLDER, FILE], observed) == []
+    assert plan_path_changes([FOLDER, FILE], observed) == []
 
 
 def test_a_path_that_was_not_read_is_not_taken_as_absent():
     with pytest.raises(PlanError, match="could not be read"):
-        plan_paths([FILE], {})
+        plan_path_changes([FILE], {})
 
 
 @pytest.mark.parametrize("kind", [PathKind.LINK, PathKind.DIRECTORY, PathKind.OTHER])
 def test_something_else_in_the_place_of_a_file_is_refused(kind):
     named = "device, socket or pipe" if kind is PathKind.OTHER else kind.value
     with pytest.raises(PlanError, match=f"/etc/x/a is a {named}"):
-        plan_paths([FILE], {FILE.path: PathState(kind)})
+        plan_path_changes([FILE], {FILE.path: PathState(kind)})
 
 
 def test_the_reason_names_what_differs():
     seen = PathState(PathKind.FILE, "kafka", "kafka", "666", FILE.sha256)
-    (step,) = plan_paths([FILE], {FILE.path: seen})
+    (step,) = plan_path_changes([FILE], {FILE.path: seen})
     assert step.reason == "owner kafka:kafka -> root:kafka, mode 666 -> 640"
     assert not step.write
 

@@ -14,28 +14,28 @@ from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 import strongbox
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.fact_cache import (
-    announce_queries,
     cached_probe_results,
-    get_cached,
-    make_probe,
+    get_cached_or_query,
+    make_probe_query,
     query_uncached,
+    register_prefetch_queries,
 )
-from strongbox.engine.host.text_files import probe_properties
+from strongbox.engine.host.text_files import probe_properties_file
 from strongbox.engine.probes import ProbeError, ProbeFact
 from strongbox.roles.hardening.host.kernel import (
     KernelState,
     probe_kernel_state,
     probe_systemd_config,
 )
-from strongbox.roles.hardening.host.permissions import probe_file_permissions
+from strongbox.roles.hardening.host.permissions import find_wrong_permission_files
 from tests.unit.engine.test_fact_cache import question as in_shell
 
 PACKAGE = Path(strongbox.__file__).parent
 PROGRAMS = sorted(path for path in PACKAGE.rglob("host/*.py") if not path.name.startswith("_"))
 KEY = "vm.max_map_count"
-KERNEL = make_probe(probe_kernel_state, [KEY], [], blank=KernelState({KEY: "?"}))
-LOOSE = make_probe(probe_file_permissions, [["/etc/passwd", "-perm", "/222"]], blank=[])
-BROKEN = make_probe(probe_kernel_state, ["net.ipv4.route.flush"], [], blank=KernelState({}))
+KERNEL = make_probe_query(probe_kernel_state, [KEY], [], blank=KernelState({KEY: "?"}))
+LOOSE = make_probe_query(find_wrong_permission_files, [["/etc/passwd", "-perm", "/222"]], blank=[])
+BROKEN = make_probe_query(probe_kernel_state, ["net.ipv4.route.flush"], [], blank=KernelState({}))
 SHELL = in_shell("echo from a shell")
 
 
@@ -61,7 +61,9 @@ def test_a_host_answers_with_what_the_function_returns(here):
 
 def test_a_question_is_as_long_as_it_has_to_be(here):
     """An argument of a command has no more than 128 KiB, and sudo gets all in one."""
-    asked = make_probe(probe_properties, "/none", ["x" * 200_000], blank={"no": "answer"})
+    asked = make_probe_query(
+        probe_properties_file, "/none", ["x" * 200_000], blank={"no": "answer"}
+    )
     assert query_uncached(asked, "@local") == {}
 
 
@@ -74,11 +76,14 @@ def test_all_that_is_expected_is_answered_by_one_process(here, monkeypatch):
         return run(connector, command, **arguments)
 
     monkeypatch.setattr(connects, "run_shell_command", recorded)
-    announce_queries(SHELL, KERNEL, BROKEN, LOOSE)
-    assert (get_cached(LOOSE), get_cached(SHELL)) == (["/etc/passwd"], ["from a shell"])
-    assert get_cached(KERNEL).sysctl == probe_kernel_state([KEY], []).sysctl
+    register_prefetch_queries(SHELL, KERNEL, BROKEN, LOOSE)
+    assert (get_cached_or_query(LOOSE), get_cached_or_query(SHELL)) == (
+        ["/etc/passwd"],
+        ["from a shell"],
+    )
+    assert get_cached_or_query(KERNEL).sysctl == probe_kernel_state([KEY], []).sysctl
     assert (
-        cached_probe_results(probe_file_permissions),
+        cached_probe_results(find_wrong_permission_files),
         cached_probe_results(probe_systemd_config),
     ) == ([["/etc/passwd"]], [])
     (command,) = ran

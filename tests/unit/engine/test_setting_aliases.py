@@ -6,7 +6,7 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.cli.common import CommandWithAliases, OptionAlias
-from strongbox.engine.setting_aliases import field_keys, replace_setting_names
+from strongbox.engine.setting_aliases import current_and_former_keys, replace_setting_names
 from strongbox.engine.settings import Settings, SettingsError
 from strongbox.inventory.cluster import FORMER_KEYS, ROLES, RawInventoryHost, build_cluster
 from strongbox.roles.evidence.model import parse_setting_name
@@ -70,7 +70,7 @@ def test_an_attribute_is_among_the_names_that_set_it():
     for model in models:
         models += model.__subclasses__()
         for attribute, field in model.model_fields.items():
-            assert attribute in field_keys(attribute, field), model
+            assert attribute in current_and_former_keys(attribute, field), model
     assert {*ROLES} < {*models}
 
 
@@ -180,7 +180,9 @@ def test_reports_have_the_name_of_the_folder_and_its_last_day_counts(written, ac
     assert {*map(parse_setting_name, choices)} == {"volumes_unencrypted", written}
     # A report takes the reasons from one host, which need not be a broker.
     assert expected["controller"].accepted[written]["reason"] == "a trial"
-    assert evidence._check_acceptance_expiry(declared.nodes["kafka1"], choices).evaluate().wrong
+    assert (
+        evidence._check_risk_acceptance_expiry(declared.nodes["kafka1"], choices).evaluate().wrong
+    )
 
 
 def test_two_reasons_for_one_setting_are_refused():

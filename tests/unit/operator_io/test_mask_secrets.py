@@ -2,11 +2,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.engine.host.text_files import read_masked_files
+from strongbox.engine.host.text_files import read_files_masking_secrets
 from strongbox.engine.plan import ManagedFile
 from strongbox.operator_io.mask_secrets import MASK, mask_config_secrets
 from strongbox.roles.kafka import files as kafka_files
-from strongbox.roles.redaction.rules import load_redaction_rules, parse_marked_example
+from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
 from strongbox.roles.zookeeper import files as zookeeper_files
 from tests.examples import examples
 from tests.unit.roles.kafka import test_files
@@ -89,7 +89,7 @@ OF_LOGS = {"login-modules", "refused-passwords", "card-numbers", "e-mail-address
     [text for rule in load_redaction_rules() if rule.name not in OF_LOGS for text in rule.hides],
 )
 def test_what_is_hidden_in_logs_is_hidden_in_diffs(example):
-    text, secrets = parse_marked_example(example)
+    text, secrets = extract_example_secrets(example)
     for separator in ("=", ": ", " "):
         line = f"before=1\nx.y{separator}{text}\nafter=1\n".encode()
         assert not [secret for secret in secrets if secret.encode() in mask_config_secrets(line)]
@@ -137,7 +137,7 @@ def test_a_host_masks_whatever_the_text_is(tmp_path):
     path = tmp_path / "server.properties"
     path.write_bytes(b"a=1\nssl.key.password=\xff\xfeCANARY\nssl.keystore.key=\\\nCANARY\nb=\xff\n")
     masked = [f"ssl.key.password={MASK}", f"ssl.keystore.key={MASK}"]
-    assert read_masked_files([str(path)]) == {str(path): ["a=1", *masked, "b=\ufffd"]}
+    assert read_files_masking_secrets([str(path)]) == {str(path): ["a=1", *masked, "b=\ufffd"]}
 
 
 @pytest.mark.parametrize("kind", ["pem", "pkcs12"])

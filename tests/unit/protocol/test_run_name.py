@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from strongbox import cli
 from strongbox.engine import bundler
 from strongbox.protocol import kafka_api
-from strongbox.protocol.run_name import set_run_name
+from strongbox.protocol.run_name import set_operator_deploy_tag
 from strongbox.roles.access.usage import UsageRecord, filter_application_usage
 
 
@@ -22,7 +22,7 @@ def operator(monkeypatch):
 
 
 def test_requests_name_the_run_until_it_ends():
-    with set_run_name("access.py"):
+    with set_operator_deploy_tag("access.py"):
         assert b"strongbox:anna@corp.example.com:access.py" in kafka_api.describe_acls_request()
     assert b"\0\x09strongbox" in kafka_api.describe_acls_request()
 
@@ -33,7 +33,7 @@ def test_a_program_on_a_host_inherits_the_name(tmp_path):
         '"""Prints."""\nfrom strongbox.protocol.kafka_api import request_client_id\n'
         "print(request_client_id())\n"
     )
-    with set_run_name("my deploy: $(new).py"):
+    with set_operator_deploy_tag("my deploy: $(new).py"):
         command = bundler.bundled_program_command(program, 600)
     printed = subprocess.check_output(["sh", "-c", command], text=True)
     assert printed == "strongbox:anna@corp.example.com:my_deploy____new_.py\n"

@@ -79,4 +79,4 @@ def test_several_and_others(tmp_path):
     ],
 )
 def test_a_command_is_no_deploy(words, is_deploy):
-    assert command_line.is_deploy(words) is is_deploy
+    assert command_line.is_deploy_invocation(words) is is_deploy

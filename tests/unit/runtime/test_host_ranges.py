@@ -49,7 +49,10 @@ def test_ranges_stand_for_exactly_the_names(series):
 
 def test_steps_waits_and_failures_fold_their_hosts():
     assert output_format.format_step("Start", MANY, {}, [*MANY, "zk1"]) == "Start [kafka1..27]"
-    assert output_format.format_wait(MANY, "Kafka", 7) == "kafka1..27: waiting for Kafka (7 s)"
+    assert (
+        output_format.format_waiting_message(MANY, "Kafka", 7)
+        == "kafka1..27: waiting for Kafka (7 s)"
+    )
     assert (
         next(output_format.format_step_failures("Start", dict.fromkeys(MANY, ())))
         == "kafka1..27 failed: Start"

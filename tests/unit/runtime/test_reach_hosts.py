@@ -29,9 +29,11 @@ HOST = {
 
 def test_a_mirror_with_these_packages_is_enough():
     cluster = build_cluster({"c": RawInventoryHost(["controllers"], HOST)})
-    at_boot = [item.at_boot(MagicMock(), "a", "kafka1", "") for item in CUSTODIANS.values()]
+    at_boot = [
+        item.boot_unwrap_config(MagicMock(), "a", "kafka1", "") for item in CUSTODIANS.values()
+    ]
     installed = [
-        *get_host_context(cluster, "c").base_setup.packages,
+        *get_host_context(cluster, "c").host_prerequisites.packages,
         *(
             name
             for custody in filter(None, at_boot)

@@ -163,11 +163,13 @@ def test_a_program_is_judged_by_its_client_hello():
         hello = tls_hello.build_client_hello(0x0303, (0x1302,), "localhost", groups)
         send = "import socket, sys; s = socket.create_connection(sys.argv[1].split(':')); "
         send += f"s.sendall({hello!r}); s.recv(1)"
-        assert on_host.program_offers_hybrid(sys.executable, "-S", "-c", send) is expected
-    assert on_host.program_offers_hybrid("false") is None
-    assert on_host.program_offers_hybrid("/nonexistent/java") is None
+        assert on_host.program_offers_hybrid_kex(sys.executable, "-S", "-c", send) is expected
+    assert on_host.program_offers_hybrid_kex("false") is None
+    assert on_host.program_offers_hybrid_kex("/nonexistent/java") is None
     listed = subprocess.run(["openssl", "list", "-kem-algorithms"], capture_output=True, check=True)
-    assert on_host.probe_hybrid_clients("false").openssl is (b"X25519MLKEM768" in listed.stdout)
+    assert on_host.probe_clients_for_hybrid_kex("false").openssl is (
+        b"X25519MLKEM768" in listed.stdout
+    )
 
 
 KRAFT = ("controllers", "brokers")
@@ -249,10 +251,10 @@ def port(*groups, tls12=False, drops=()):
 def test_a_hybrid_port_that_answers_a_classical_client_hello_is_a_finding(groups, tls12, kind):
     with port(*groups, tls12=tls12) as target:
         said = answer() | {
-            "group": port_scan.find_preferred_group(target),
-            "classical": port_scan.try_classical_exchange(target),
+            "group": port_scan.find_preferred_tls_group(target),
+            "classical": port_scan.try_classical_key_exchange(target),
         }
-    assert wire_checks.classify_scanned_exchange(said) == kind
+    assert wire_checks.classify_scanned_key_exchange(said) == kind
     assert outcomes(said, said) == {}
     expected = {} if kind == "hybrid only" else {"wire.hybrid": {CheckOutcome.FINDING}}
     assert outcomes(said, said, replace(LISTENER, hybrid=True)) == expected
@@ -268,10 +270,10 @@ def test_silence_is_no_pass(seen):
 def test_a_dropped_connection_is_no_refusal(groups, dropped):
     with port(*groups, tls12=dropped == 3, drops=[dropped]) as target:
         said = answer() | {
-            "group": port_scan.find_preferred_group(target),
-            "classical": port_scan.try_classical_exchange(target),
+            "group": port_scan.find_preferred_tls_group(target),
+            "classical": port_scan.try_classical_key_exchange(target),
         }
-    assert wire_checks.classify_scanned_exchange(said) == "offers hybrid"
+    assert wire_checks.classify_scanned_key_exchange(said) == "offers hybrid"
     found = outcomes(said, said, replace(LISTENER, hybrid=True))
     assert found == {"wire.hybrid": {CheckOutcome.UNKNOWN}}
 
@@ -291,7 +293,7 @@ def test_the_report_names_what_stays_classical():
     assert all(words in line for words in ("hybrid only", "SSH", "age", "signatures"))
 
 
-@pytest.mark.skipif(on_host.python_offers_hybrid(), reason="needs a Python that is refused")
+@pytest.mark.skipif(on_host.python_offers_hybrid_kex(), reason="needs a Python that is refused")
 def test_check_py_explains_the_alert(cluster, tmp_path):
     with port(MLKEM) as target:
         bundle = made(cluster, tmp_path, target["port"])

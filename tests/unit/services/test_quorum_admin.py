@@ -118,8 +118,10 @@ def test_a_controller_that_cannot_take_its_vote_is_given_it():
 
     question = {"node": 1002, "own": "c2:9096", "listeners": [["CONTROLLER", 9096]]}
     for voters in ([leader], [leader, old]):
-        quorum_admin.add_own_voter(question, kafka_api.ObservedQuorum(1001, voters, [new]), ask)
-    quorum_admin.add_own_voter(
+        quorum_admin.add_local_controller_as_voter(
+            question, kafka_api.ObservedQuorum(1001, voters, [new]), ask
+        )
+    quorum_admin.add_local_controller_as_voter(
         question, kafka_api.ObservedQuorum(1001, [leader], [old]), ask
     )  # it is not in step yet
     give, take = (
@@ -202,9 +204,9 @@ def test_controllers_that_could_never_be_forgotten_are_upgraded_first(stores, le
 
 def test_any_controller_tells_its_cluster_and_the_active_one():
     identifier = "yT2dNSqMQQmIXjyEIiYfBA"
-    assert quorum_admin.fetch_cluster_identity(lambda _: CONTROLLERS) == (
+    assert quorum_admin.fetch_cluster_id_and_leader(lambda _: CONTROLLERS) == (
         identifier,
         "localhost:19091",
     )
     without = CONTROLLERS.replace(bytes.fromhex("000003e903"), bytes.fromhex("ffffffff03"))
-    assert quorum_admin.fetch_cluster_identity(lambda _: without) == (identifier, "")
+    assert quorum_admin.fetch_cluster_id_and_leader(lambda _: without) == (identifier, "")

@@ -7,14 +7,17 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from strongbox.roles.kafka.placement import explain_unsafe_batch, find_batch_conflicts
+from strongbox.roles.kafka.placement import (
+    explain_unsafe_restart_batch,
+    find_restart_batch_conflicts,
+)
 from strongbox.roles.kafka.plan import PartitionStatus
 from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.restart_order import (
     TurnCandidate,
     plan_restart_batches,
-    predict_turns,
-    revise_batches,
+    predict_restart_sequence,
+    replan_batches_if_stale,
 )
 from tests.examples import examples
 
@@ -37,11 +40,13 @@ class Cluster:
     @property
     def placement(self):
         return ReplicaPlacement(
-            find_batch_conflicts(self.partitions, self.ids, MIN_ISR), self.racks, self.leader
+            find_restart_batch_conflicts(self.partitions, self.ids, MIN_ISR),
+            self.racks,
+            self.leader,
         )
 
     def refusal(self, batch):
-        return explain_unsafe_batch(
+        return explain_unsafe_restart_batch(
             self.partitions, {name: self.ids[name] for name in batch}, MIN_ISR
         )
 
@@ -187,7 +192,7 @@ def test_a_rack_that_exceeds_the_limit_is_divided():
 def test_with_a_limit_of_one_the_order_is_that_of_single_turns():
     cluster = rack_aware(12, most=1, leader="kafka03", down=frozenset({"kafka07"}))
     servers = [replace(it, leads=it.name == cluster.leader) for it in cluster.servers]
-    assert planned(cluster) == predict_turns(servers)
+    assert planned(cluster) == predict_restart_sequence(servers)
 
 
 def test_batches_are_planned_again_only_if_the_next_is_no_longer_right():
@@ -196,7 +201,9 @@ def test_batches_are_planned_again_only_if_the_next_is_no_longer_right():
     first, second = batches[0]
 
     def now(**changes):
-        return revise_batches(batches, cluster.servers, replace(cluster, **changes).placement, 100)
+        return replan_batches_if_stale(
+            batches, cluster.servers, replace(cluster, **changes).placement, 100
+        )
 
     assert now() == batches
     assert now(leader=first)[-1] == [first]

@@ -8,7 +8,11 @@ from strongbox.roles.ebs import deploy as ebs
 from strongbox.roles.ebs.reencryption_plan import ReencryptionStep
 from strongbox.roles.evidence import crash_test
 from strongbox.roles.evidence.crash_test import CrashTestBroker
-from strongbox.services.restart_order import TurnCandidate, choose_next_servers, predict_turns
+from strongbox.services.restart_order import (
+    TurnCandidate,
+    choose_next_servers_to_restart,
+    predict_restart_sequence,
+)
 from tests.unit.roles.evidence.test_checks import declared
 
 NAMES = "abcde"
@@ -43,7 +47,9 @@ def test_who_does_not_serve_restarts_first_and_who_leads_last(names, leader):
             TurnCandidate(it, due=it in due, serves=it in serving, leads=it == leader)
             for it in names
         ]
-        assert predict_turns(servers) == [[it] for it in by_restart(due, serving, leader)]
+        assert predict_restart_sequence(servers) == [
+            [it] for it in by_restart(due, serving, leader)
+        ]
 
 
 @pytest.mark.parametrize(("names", "leader"), [it for it in STATES if len(it[0]) < 5])
@@ -56,7 +62,7 @@ def test_all_start_before_any_restarts(names, leader):
             )
             for it in names
         ]
-        turns, starts = predict_turns(servers), by_start(names, empty)
+        turns, starts = predict_restart_sequence(servers), by_start(names, empty)
         assert [sorted(turn) for turn in turns[: len(starts)]] == starts
         assert turns[len(starts) :] == [[it] for it in by_restart({*names}, serving, leader)]
 
@@ -65,7 +71,7 @@ def test_who_leads_by_then_is_last():
     """The second comes to lead while the first has its turn."""
     left, had = {"a", "b", "c"}, []
     for leader in "abb":
-        had += choose_next_servers(
+        had += choose_next_servers_to_restart(
             TurnCandidate(it, due=it in left, leads=it == leader) for it in "abc"
         )
         left -= {*had}
@@ -78,7 +84,7 @@ def test_what_was_begun_is_finished_before_anything_else():
         TurnCandidate(("b", "main"), serves=False),
     )
     begun, other = TurnCandidate(("c", "main"), begun=True), TurnCandidate(("d", "main"))
-    turns = predict_turns([leads, down, begun, other])
+    turns = predict_restart_sequence([leads, down, begun, other])
     assert turns == [[it.name] for it in (begun, down, other, leads)]
 
 
@@ -99,7 +105,7 @@ def test_disks_are_exchanged_in_their_turns(monkeypatch, leader):
     monkeypatch.setattr(ebs, "get_shared_aws_client", lambda _: None)
     monkeypatch.setattr(ebs, "get_ebs_key_arn", lambda *_: "")
     monkeypatch.setattr(ebs, "_volumes_in_run", lambda hosts: [(name, "main") for name in hosts])
-    monkeypatch.setattr(ebs, "observe_reencryption", lambda _aws, name, *_: name)
+    monkeypatch.setattr(ebs, "fetch_reencryption_state", lambda _aws, name, *_: name)
     for kinds in product(
         (
             ReencryptionStep.STOP,
@@ -127,5 +133,5 @@ def test_the_leader_is_the_last_to_crash_for_a_proof(monkeypatch):
         for name in ("b", "a", "c")
     }
     hosts = {name: declared(name) for name in brokers}
-    crash_test._run_test_sequence(hosts, brokers, "topic")
+    crash_test._run_canary_and_crash_steps(hosts, brokers, "topic")
     assert crashed == ["b", "c", "a"]

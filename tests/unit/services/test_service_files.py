@@ -16,7 +16,7 @@ from strongbox.roles.controller import files as controller_files
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.zookeeper import files as zookeeper_files
-from strongbox.services.java_service import UnitGuard, stores_digest_command
+from strongbox.services.java_service import UnitGuard, keystores_digest_command
 from tests.unit.host_files import LOG, properties, written
 from tests.unit.roles.connect import test_files
 from tests.unit.roles.controller import test_files as controller_test_files
@@ -284,9 +284,9 @@ def test_what_a_start_records_is_what_the_next_run_expects(name, kind, tmp_path)
     stores = seen.pop("stores")
     # The process adds the rest when it redacts its log.
     assert seen | LOG.startup_digests == service.files.expected_start_digests(host)
-    assert run_below(tmp_path, stores_digest_command(host)).strip() == stores
+    assert run_below(tmp_path, keystores_digest_command(host)).strip() == stores
     (tmp_path / host.store_files[0].lstrip("/")).write_text("renewed")
-    assert run_below(tmp_path, stores_digest_command(host)).strip() != stores
+    assert run_below(tmp_path, keystores_digest_command(host)).strip() != stores
 
 
 @of_each_service

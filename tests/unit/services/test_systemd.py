@@ -11,9 +11,13 @@ import pytest
 
 from strongbox.engine.host.paths import open_nofollow
 from strongbox.services.host import service_state
-from strongbox.services.host.service_state import read_service_fields
-from strongbox.services.java_service import stores_digest_command
-from strongbox.services.systemd import reload_command, start_unit_commands, wait_for_reload_command
+from strongbox.services.host.service_state import read_common_service_state
+from strongbox.services.java_service import keystores_digest_command
+from strongbox.services.systemd import (
+    daemon_reload_command,
+    start_unit_commands,
+    wait_for_keystore_reload_command,
+)
 from tests.speed import until
 
 # Each pause takes 5 s, and the process has used so many hundredths of a second more.
@@ -110,7 +114,7 @@ def test_a_service_that_restarts_while_it_is_waited_for_is_heard(tmp_path):
     """systemd deletes its folder then, and makes another."""
     folder, waits = tmp_path / "run", tmp_path / "waits"
     folder.mkdir()
-    command = wait_for_reload_command("kafka", f"touch {waits}; echo new", 60)
+    command = wait_for_keystore_reload_command("kafka", f"touch {waits}; echo new", 60)
     script = str(command).replace("/run/strongbox-kafka", str(folder))
     (tmp_path / "date").write_text(SET_CLOCK)
     (tmp_path / "date").chmod(0o755)
@@ -128,14 +132,14 @@ def test_a_service_that_systemd_does_not_tell_of_is_not_taken_for_one_that_is_do
 ):
     tool(tmp_path, monkeypatch, "echo 'Failed to get properties: Connection timed out' >&2; exit 1")
     with pytest.raises(subprocess.CalledProcessError):
-        read_service_fields("kafka", [], [])
+        read_common_service_state("kafka", [], [])
 
 
 @pytest.mark.parametrize("state", ["is-enabled", "is-active", "is-new"])
 def test_changed_units_are_reloaded_once_before_the_start(tmp_path, monkeypatch, state):
     """`systemctl enable` reloads too, unless it is told not to."""
     tool(tmp_path, monkeypatch, f'case $1 in {state}) ;; is-*) exit 1 ;; *) echo "$*" ;; esac')
-    said = subprocess.check_output(["sh", "-c", reload_command("kafka")], text=True)
+    said = subprocess.check_output(["sh", "-c", daemon_reload_command("kafka")], text=True)
     assert said == "daemon-reload\n" * (state != "is-new")
     begin, _ = start_unit_commands("kafka", "start", "true", 60, "")
     assert str(begin).startswith("systemctl enable --quiet kafka.service && ")
@@ -150,7 +154,7 @@ def tool(folder, monkeypatch, does):
 @pytest.mark.parametrize("state", ["activating", "deactivating", "active", "inactive", "failed"])
 def test_a_service_is_under_way_while_systemd_starts_or_stops_it(tmp_path, monkeypatch, state):
     tool(tmp_path, monkeypatch, f"echo ActiveState={state}; echo UnitFileState=enabled")
-    assert read_service_fields("kafka", [], [])["under_way"] == state.endswith("ing")
+    assert read_common_service_state("kafka", [], [])["under_way"] == state.endswith("ing")
 
 
 def test_what_is_told_of_a_service(tmp_path, monkeypatch):
@@ -159,7 +163,7 @@ def test_what_is_told_of_a_service(tmp_path, monkeypatch):
     for path in stores:
         Path(path).write_text(path)
     node = SimpleNamespace(store_files=[shlex.quote(path) for path in stores])
-    as_in_units = subprocess.check_output(["sh", "-c", stores_digest_command(node)], text=True)
+    as_in_units = subprocess.check_output(["sh", "-c", keystores_digest_command(node)], text=True)
     run = tmp_path / "run"
     run.mkdir()
     (run / "started-with").write_text(f"config {'1' * 64}\nstores {'2' * 64}\nsecret CANARY\n")
@@ -167,7 +171,7 @@ def test_what_is_told_of_a_service(tmp_path, monkeypatch):
         service_state, "open_nofollow", lambda path: (run / Path(path).name).open("rb")
     )
     monkeypatch.setattr(service_state, "_FULL", 0)
-    seen = read_service_fields("kafka", [str(tmp_path), "/none"], stores)
+    seen = read_common_service_state("kafka", [str(tmp_path), "/none"], stores)
     assert (seen["running"], seen["enabled"], seen["askable"]) == (True, True, True)
     assert seen["stores"] == as_in_units.strip()
     assert seen["started_with"] == {"config": "1" * 64, "stores": "2" * 64}
@@ -175,10 +179,10 @@ def test_what_is_told_of_a_service(tmp_path, monkeypatch):
     assert seen["full"] == {used[-1]: int(used[-2].rstrip("%"))}
     (run / "stores").write_text(f"renewed {'3' * 64}\n")
     Path(stores[0]).write_text("")
-    seen = read_service_fields("kafka", [], stores)
+    seen = read_common_service_state("kafka", [], stores)
     assert (seen["started_with"]["renewed"], seen["askable"]) == ("3" * 64, False)
     Path(stores[0]).unlink()
-    assert not read_service_fields("kafka", [], stores)["askable"]
+    assert not read_common_service_state("kafka", [], stores)["askable"]
 
 
 def test_a_service_can_put_anything_into_its_folder(tmp_path, monkeypatch):
@@ -196,5 +200,5 @@ def test_a_link_in_place_of_a_store_is_none_that_a_service_uses(tmp_path):
     store, link = tmp_path / "a.pem", tmp_path / "b.pem"
     store.write_text("a")
     link.symlink_to(store)
-    digest = service_state.compute_stores_digest
+    digest = service_state.compute_keystores_digest
     assert digest([str(store), str(link)]) == digest([str(store)]) != digest([])

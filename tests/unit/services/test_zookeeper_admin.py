@@ -7,7 +7,7 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.roles.migration.facts import ZookeeperMigrationFact
-from strongbox.roles.migration.operations import require_migration_state
+from strongbox.roles.migration.operations import unwrap_migration_state_or_raise
 from strongbox.services.host import zookeeper_admin
 from strongbox.services.host.zookeeper_admin import (
     ClusterZnodes,
@@ -102,4 +102,4 @@ def test_why_zookeeper_does_not_answer_is_told():
     said = ZookeeperMigrationFact().process([str(ended.value), "--end--"])
 
     with pytest.raises(OperationError, match="No such file"), Run({}) as run, run.on(NAMES[0]):
-        require_migration_state(said)
+        unwrap_migration_state_or_raise(said)

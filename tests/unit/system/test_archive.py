@@ -129,7 +129,7 @@ def renew(folder, archive, sent):
     libs.mkdir()
     for name in ("kafka.jar", "zookeeper-3.8.4.jar", "zookeeper-jute-3.8.4.jar"):
         (libs / name).touch()
-    command = ["sh", "-c", f"umask 077; {archive.replace_jars_command}"]
+    command = ["sh", "-c", f"umask 077; {archive.replace_zookeeper_jars_command}"]
     subprocess.run(command, cwd=folder, input=sent, text=True, check=True, capture_output=True)
     assert {jar.stat().st_mode & 0o777 for jar in libs.glob("zoo*")} == {0o644}
     return {jar.name: hashlib.sha512(jar.read_bytes()).hexdigest()[:16] for jar in libs.iterdir()}
@@ -163,7 +163,7 @@ def test_why_nothing_was_installed_is_told_to_whoever_still_sends(tmp_path, base
     archive = Archive("kafka.tgz", DIGEST, outdated=True)
     script = _UNPACK.format(
         base=tmp_path / base, upload=tmp_path / "upload", fetch='echo other >"$work/archive"',
-        sha512=DIGEST, renew=archive.replace_jars_command, target=tmp_path / "target",
+        sha512=DIGEST, renew=archive.replace_zookeeper_jars_command, target=tmp_path / "target",
         holds="libs", unpack=archive.unpack_command,
     )  # fmt: skip
     with subprocess.Popen(["sh", "-c", script], stdin=PIPE, stderr=PIPE) as process:

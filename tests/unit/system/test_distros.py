@@ -33,7 +33,7 @@ STRONGBOX = Path(strongbox.__file__).parent
 def runs(run, **systems):
     """Has hosts say what they run, as sessions note it."""
     for name, told in systems.items():
-        session._store_host_info(run.state.inventory.get_host(name), told)
+        session._store_os_and_strongbox_version(run.state.inventory.get_host(name), told)
 
 
 def test_hosts_with_other_systems_are_refused_together_with_what_is_served():
@@ -91,7 +91,7 @@ def test_volumes_can_be_opened_whatever_a_host_runs():
         here = get_host_context(cluster, NAMES[0])
         assert here.volumes.desired_volumes and here.controllers
         with pytest.raises(OperationError, match="it runs Debian 99"):
-            here.base_setup  # noqa: B018
+            here.host_prerequisites  # noqa: B018
 
 
 def test_this_machine_says_what_it_runs():
@@ -101,7 +101,7 @@ def test_this_machine_says_what_it_runs():
         for shell in ("sh", "bash"):
             done = subprocess.run([shell, "-c", command], capture_output=True, text=True)
             host = SimpleNamespace(connector=SimpleNamespace())
-            session._store_host_info(host, done.stdout)
+            session._store_os_and_strongbox_version(host, done.stdout)
             is_known = command is told
             assert bool(host.connector.strongbox_system.strip()) == is_known, (shell, done)
 

@@ -204,11 +204,11 @@ def test_dnf_tells_what_is_missing_and_unknown_and_installs_the_rest(dnf):
 @needs_dnf
 def test_dnf_finds_updates_and_a_repository_that_cannot_be_reached(dnf, tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
-    assert Dnf().updates("/no/java") == {"packages": [], "java": False, "problem": ""}
+    assert Dnf().list_pending_updates("/no/java") == {"packages": [], "java": False, "problem": ""}
     with (tmp_path / "dnf.conf").open("a") as config:
         config.write(f"[later]\nname=later\nbaseurl=file://{tmp_path}/later\n")
         config.write(f"[away]\nname=away\nbaseurl=file://{tmp_path}/away\n")
-    found = Dnf().updates("/no/java")
+    found = Dnf().list_pending_updates("/no/java")
     assert sorted(found["packages"]) == ["kernel-core", "old"]
     assert [name for name in found["packages"] if Dnf.kernels.match(name)] == ["kernel-core"]
     assert f"{tmp_path}/away" in found["problem"]
@@ -221,7 +221,7 @@ def test_dnf_finds_updates_and_a_repository_that_cannot_be_reached(dnf, tmp_path
     # As an update that was killed leaves it.
     _, there = dnf(f"rpm -i {tmp_path}/later/noarch/old-2-1.noarch.rpm")
     assert there == ["kernel-core=1", "old=1", "old=2"]
-    _, there = dnf(f"{Dnf().fetch_updates()} && {Dnf().update()}")
+    _, there = dnf(f"{Dnf().download_updates_command()} && {Dnf().install_updates_command()}")
     # A kernel comes beside the one that runs.
     assert there == ["kernel-core=1", "kernel-core=2", "old=2"]
 
@@ -247,10 +247,10 @@ def test_dnf_tells_security_updates_from_bug_fixes_also_behind_a_pin(dnf, tmp_pa
         config.write(f"[dated]\nname=dated\nbaseurl=file://{tmp_path}/release-$releasever\n")
     manager = Dnf("dated", "--releasever=10")
     manager.pin = str(tmp_path / "pin")
-    update = f"{manager.fetch_updates()} && {manager.update()}"
+    update = f"{manager.download_updates_command()} && {manager.install_updates_command()}"
 
     (tmp_path / "pin").write_text("9\n")
-    found = manager.updates("/no/java")
+    found = manager.list_pending_updates("/no/java")
     # Nothing says that the update of plain is harmless.
     assert (found["packages"], sorted(found["security"])) == ([], ["kernel-core", "plain"])
     assert "old=1" in dnf(update)[1]
@@ -270,7 +270,7 @@ def test_dnf_takes_no_earlier_bug_fix_for_the_pending_update(dnf, tmp_path, monk
     with (tmp_path / "dnf.conf").open("a") as config:
         for folder in (newest, earlier):
             config.write(f"[{folder.name}]\nname={folder.name}\nbaseurl=file://{folder}\n")
-    assert "old" in Dnf().updates("/no/java")["security"]
+    assert "old" in Dnf().list_pending_updates("/no/java")["security"]
 
 
 _VERSIONS = """\
@@ -305,5 +305,5 @@ def test_a_later_update_hides_no_missing_one_for_security(monkeypatch):
         return _VERSIONS if words[-1] == "tzdata" else "release a=jammy-security"
 
     monkeypatch.setattr(package_managers, "run_package_tool", said)
-    found = package_managers.Apt().updates("/no/java")
+    found = package_managers.Apt().list_pending_updates("/no/java")
     assert (found["packages"], found["security"]) == (["libssl3", "tzdata"], ["libssl3"])

@@ -24,7 +24,7 @@ from strongbox.wiring.connectors import (
     build_connector_configs,
     plugin_problems,
     resolve_plugin_archives,
-    worker_rest_inputs,
+    rest_connection_by_worker,
 )
 from tests.unit.tls_support import YEAR, make_cluster
 
@@ -86,10 +86,10 @@ def test_readers_are_told_a_signing_key_as_they_will_be_once_it_is_on_record(tmp
     )
     assert not [*declared.ca_folder.iterdir()]
     of = declared.ca_folder / issued_certificates.FOLDER, "shop-db"
-    assert not signing_keys.is_recorded(*of, key)
-    signing_keys.add_accepted_key(*of, key)
-    assert signing_keys.is_recorded(*of, key)
-    assert not signing_keys.is_recorded(*of, signing_keys.generate_signing_key())
+    assert not signing_keys.is_public_key_accepted(*of, key)
+    signing_keys.add_accepted_public_key(*of, key)
+    assert signing_keys.is_public_key_accepted(*of, key)
+    assert not signing_keys.is_public_key_accepted(*of, signing_keys.generate_signing_key())
     assert without != planned == build_connector_configs(declared, {})
 
 
@@ -107,7 +107,7 @@ def test_a_mirror_is_told_both_clusters(tmp_path):
 
 
 def test_each_worker_can_ask_all():
-    found = worker_rest_inputs(cluster())
+    found = rest_connection_by_worker(cluster())
     assert [*found] == ["connect1", "connect2"]
     assert found["connect2"].at == "connect2:8083"
     assert found["connect2"].workers == ["connect1:8083", "connect2:8083"]
@@ -123,7 +123,7 @@ def test_a_plugin_lies_alone_in_its_folder(tmp_path):
     settings = {"archive": str(archive), "archive_sha512": "ab" * 64}
     found = resolve_plugin_archives(cluster(connect_plugins={"debezium": settings}))["debezium"]
     assert found.directory == f"/opt/strongbox/plugins/{'ab' * 8}/debezium"
-    assert found.base == f"/opt/strongbox/plugins/{'ab' * 8}"
+    assert found.install_base_dir == f"/opt/strongbox/plugins/{'ab' * 8}"
 
 
 def test_plugins_are_written_down_and_compared_like_other_software(tmp_path):
@@ -136,8 +136,12 @@ def test_plugins_are_written_down_and_compared_like_other_software(tmp_path):
         cluster(own, connect_plugins={"debezium": settings}, **kafka), "connect1"
     )
     plugin = f"/opt/strongbox/plugins/{'ab' * 8}/debezium"
-    assert here.hardening.software == [here.service_host.software, here.redactor.directory, plugin]
-    assert checksum_list_path(plugin) in here.base_setup.paths
+    assert here.hardening.software == [
+        here.service_role_input.software,
+        here.redactor.directory,
+        plugin,
+    ]
+    assert checksum_list_path(plugin) in here.host_prerequisites.paths
 
 
 def test_certificates_are_known_without_plugins():
@@ -168,12 +172,12 @@ def test_no_application_comes_by_the_workers_name(tmp_path):
     assert authentication_problems(declared) == []
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.get_host_issuer(CaName.CLIENTS, now)
+    issuer = authorities.get_host_cert_issuer(CaName.CLIENTS, now)
     issued = keyring.issue_certificate(
         profiles.client("a", "connect"), issuer, YEAR, now
     ).certificate
     declared.ca_folder.mkdir()
-    issued_certificates.save_identity_record(
+    issued_certificates.save_issued_cert_record(
         declared.ca_folder, issued_certificates.ClientIdentity("connect", False, issued, ())
     )
     assert "--forget connect" in authentication_problems(declared)[0]
@@ -189,12 +193,12 @@ def test_a_connector_shares_no_principal_unasked(tmp_path):
     )
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.get_host_issuer(CaName.CLIENTS, now)
+    issuer = authorities.get_host_cert_issuer(CaName.CLIENTS, now)
     issued = keyring.issue_certificate(
         profiles.client("a", "billing"), issuer, YEAR, now
     ).certificate
     of().ca_folder.mkdir()
-    issued_certificates.save_identity_record(
+    issued_certificates.save_issued_cert_record(
         of().ca_folder, issued_certificates.ClientIdentity("billing", False, issued, ())
     )
     assert "connectors: billing would share its principal" in authentication_problems(of())[0]
@@ -239,11 +243,11 @@ def test_the_rest_api_follows_super_users_and_revocations(tmp_path):
     )  # fmt: skip
     revocations.update(declared.ca_folder, add=["bob@operators", "billing"])
     found = rest_api_principals(declared, declared.nodes["connect1"])
-    assert found.entries == [
+    assert found.access_list_lines == [
         *(f"operator {name}@operators" for name in ("admin", "ann", "bob")),
         "viewer monitor@operators",
     ]
-    assert [it.path.rpartition("/")[2] for it in found.files()] == [
+    assert [it.path.rpartition("/")[2] for it in found.render_access_files()] == [
         "revoked-bob@operators",
         "operators",
     ]
@@ -276,12 +280,12 @@ def test_an_encrypted_connector_needs_no_declared_plugin(tmp_path):
         )  # fmt: skip
 
     here = get_host_context(of(), "connect1")
-    (base,) = here.service_host.worker.plugins
-    assert f"{base}/messages" in here.software
-    assert not get_host_context(of(False), "connect1").service_host.worker.plugins
+    (base,) = here.service_role_input.worker.plugins
+    assert f"{base}/messages" in here.software_folders
+    assert not get_host_context(of(False), "connect1").service_role_input.worker.plugins
     declared = get_host_context(
         of(connect_plugins={"own": own}), "connect1"
-    ).service_host.worker.plugins
+    ).service_role_input.worker.plugins
     assert declared == [f"/opt/strongbox/plugins/{'ab' * 8}"]
     kms = "aws-kms:arn:aws:kms:eu-west-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab"
     assert "declare a build with the AWS SDK" in plugin_problems(of(key=kms))[0]

@@ -74,11 +74,11 @@ def all_digest_lines(folder):
     """
     for name, (release, groups, settings) in CLUSTERS.items():
         for group in groups:
-            with patch.object(Redactor, "digest", property(lambda _: "0" * 64)):
+            with patch.object(Redactor, "sources_and_rules_digest", property(lambda _: "0" * 64)):
                 cluster = declare_cluster(folder, release, groups, settings)
                 host = get_host_context(cluster, f"{group}1")
                 lines = [*file_lines(host)]
-            for line in (f"classes {host.redactor.digest[:16]}", *lines):
+            for line in (f"classes {host.redactor.sources_and_rules_digest[:16]}", *lines):
                 yield f"{name} {group} {line}"
 
 

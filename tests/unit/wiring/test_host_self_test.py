@@ -36,7 +36,7 @@ def old_stat(tool):
 
 def test_the_guard_works_without_coreutils_9(tool):
     old_stat(tool)
-    assert self_test.run_self_tests([host_self_test.start_guard_trial()]) == []
+    assert self_test.run_self_tests([host_self_test.start_guard_self_test()]) == []
 
 
 def test_a_guard_that_needs_a_newer_program_fails(tool, monkeypatch):
@@ -47,16 +47,16 @@ def test_a_guard_that_needs_a_newer_program_fails(tool, monkeypatch):
     monkeypatch.setattr(
         scripts, "read_start_guard_script", lambda: newer.replace(b"number=$((", b": $((0)) #")
     )
-    (line,) = self_test.run_self_tests([host_self_test.start_guard_trial()])
+    (line,) = self_test.run_self_tests([host_self_test.start_guard_self_test()])
     assert line.startswith("the start guard failed: ") and "(?d:?d)" in line
 
 
 @pytest.mark.skipif(not shutil.which("cryptsetup", path="/usr/sbin"), reason="no cryptsetup")
 def test_cryptsetups_options_are_tried_on_a_file(tool):
-    assert self_test.run_self_tests([host_self_test.cryptsetup_trial()]) == []
+    assert self_test.run_self_tests([host_self_test.cryptsetup_self_test()]) == []
     refuses = "*--token-type*) echo '--token-type: unknown option' >&2; exit 1 ;;"
     tool("cryptsetup", f'case "$*" in {refuses} esac')
-    (line,) = self_test.run_self_tests([host_self_test.cryptsetup_trial()])
+    (line,) = self_test.run_self_tests([host_self_test.cryptsetup_self_test()])
     assert "--token-type: unknown option. To fix it, install cryptsetup 2.4" in line
 
 
@@ -65,10 +65,10 @@ def test_every_failure_is_listed_and_nothing_is_left(tool, tmp_path):
     tool("journalctl", 'case "$*" in *--follow*) echo no merge >&2; exit 1 ;; esac; echo step USER')
     self_test._WORK.mkdir()  # as a killed run leaves it
     programs, sandbox, journal = self_test.run_self_tests([
-        host_self_test.required_programs_trial(["sh", "no-such", "nor-this"]),
-        host_self_test.start_guard_trial(),
-        host_self_test.java_sandbox_trial("kafka", "/usr/bin/java"),
-        host_self_test.journal_query_trial("kafka"),
+        host_self_test.required_programs_self_test(["sh", "no-such", "nor-this"]),
+        host_self_test.start_guard_self_test(),
+        host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java"),
+        host_self_test.journal_query_self_test("kafka"),
     ])  # fmt: skip
     assert "not installed: no-such nor-this" in programs
     assert sandbox.startswith("Java in the service's sandbox failed: step USER")
@@ -79,7 +79,7 @@ def test_every_failure_is_listed_and_nothing_is_left(tool, tmp_path):
 def test_a_unit_that_systemd_does_not_even_run_refuses_no_host(tool):
     tool("systemctl", "echo Access denied >&2; exit 4")
     assert (
-        self_test.run_self_tests([host_self_test.java_sandbox_trial("kafka", "/usr/bin/java")])
+        self_test.run_self_tests([host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java")])
         == []
     )
 
@@ -89,7 +89,7 @@ def test_a_unit_that_systemd_cannot_load_fails_the_trial(tool):
     tool("systemctl", script)
     tool("journalctl", "true")
     (line,) = self_test.run_self_tests(
-        [host_self_test.java_sandbox_trial("kafka", "/usr/bin/java")]
+        [host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java")]
     )
     assert "has a bad setting" in line
 
@@ -98,7 +98,7 @@ def test_a_drop_in_may_name_folders_that_the_run_creates_later(tool, tmp_path):
     (tmp_path / "kafka.service.d").mkdir()
     text = "[Service]\nReadWritePaths=/srv/x/tiered\nExecPaths=/srv/x/native\nRuntimeDirectory=x\n"
     (tmp_path / "kafka.service.d/own.conf").write_text(text)
-    sandbox = host_self_test.java_sandbox_trial("kafka", "/usr/bin/java")
+    sandbox = host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java")
     assert self_test.render_test_unit(sandbox).endswith(sandbox.service)
 
 
@@ -106,6 +106,6 @@ def test_a_drop_in_changes_the_tried_sandbox_and_nothing_else(tool, tmp_path):
     (tmp_path / "kafka.service.d").mkdir()
     text = "[Service]\nPrivateUsers=no\nExecStart=\nExecStartPre=/bin/false\n"
     (tmp_path / "kafka.service.d/own.conf").write_text(text)
-    sandbox = host_self_test.java_sandbox_trial("kafka", "/usr/bin/java")
+    sandbox = host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java")
     assert "\nPrivateUsers=yes\n" in sandbox.service
     assert self_test.render_test_unit(sandbox).endswith(f"{sandbox.service}PrivateUsers=no\n")

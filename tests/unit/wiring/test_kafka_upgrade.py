@@ -89,7 +89,7 @@ def test_only_the_run_that_upgrades_warns(
 
     monkeypatch.setattr(kafka_upgrade, "host", SimpleNamespace(name="brokers1"))
     monkeypatch.setattr(kafka_upgrade, "inventory", SimpleNamespace(get_host=get_host))
-    monkeypatch.setattr(kafka_upgrade, "is_in_limit", lambda _: True)
+    monkeypatch.setattr(kafka_upgrade, "is_host_in_limit", lambda _: True)
     monkeypatch.setattr(kafka_upgrade, "once_per_run", lambda _, compute: compute())
     monkeypatch.setattr(kafka_upgrade, "logger", logging.getLogger(__name__))
     monkeypatch.setattr(type(kafka_upgrade.KAFKA), "observe_all", observe_all)

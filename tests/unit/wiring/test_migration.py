@@ -57,8 +57,8 @@ def declare(folder, groups, *jars, **settings):
 def configured(cluster, name):
     """As a host tells it that has the files."""
     here = get_host_context(cluster, name)
-    files = {item.path: item for item in here.service.life.wanted(here.service_host)}
-    text = files[here.service_host.properties].content.decode()
+    files = {item.path: item for item in here.service.life.wanted(here.service_role_input)}
+    text = files[here.service_role_input.properties].content.decode()
     return plan.node_migration_phase(parse_java_properties(text))
 
 
@@ -118,8 +118,8 @@ def test_controllers_answer_once_they_are_needed(declared, phase):
 def test_a_store_that_is_not_declared_may_still_be_in_use(declared, monkeypatch):
     """As while an authority outside has yet to sign for the one in its place."""
     seen = SimpleNamespace(seen=SimpleNamespace(unused=["tls/partners"], stores={}), decisions={})
-    monkeypatch.setattr(stores, "find_ca_directory_problems", lambda *_: [])
-    monkeypatch.setattr(stores, "get_host_store_plan", lambda *_: seen)
+    monkeypatch.setattr(stores, "find_unauthenticated_ca_files", lambda *_: [])
+    monkeypatch.setattr(stores, "get_cached_keystore_plan", lambda *_: seen)
     (asked,) = (
         item
         for item in build_expected_hosts(declared)["brokers1"].questions

@@ -52,12 +52,12 @@ def made(tmp_path):
         }
     )  # fmt: skip
     zookeeper, broker = get_host_context(cluster, "zk"), get_host_context(cluster, "kafka1")
-    assert zookeeper.zookeeper and broker.broker and broker.key_service
+    assert zookeeper.zookeeper and broker.broker and broker.boot_unlock_config
     return [
         *zookeeper_files.render_zookeeper_files(zookeeper.zookeeper),
         *kafka_files.render_broker_files(broker.broker),
-        *volumes_files.render_start_guard_files(broker.volumes),
-        *boot_files.render_boot_unlock_files(broker.key_service),
+        *volumes_files.render_mount_check_files(broker.volumes),
+        *boot_files.render_boot_unlock_files(broker.boot_unlock_config),
         *hardening_files.render_hardening_files(broker.hardening.settings),
     ]
 

@@ -14,7 +14,7 @@ import yaml
 from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.tls.pki import keys, keystores, profiles
-from strongbox.roles.tls.plan import decide_store_action
+from strongbox.roles.tls.plan import decide_keystore_action
 from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore
 from strongbox.wiring import get_host_context
 from tests.speed import HANGS_S
@@ -23,7 +23,7 @@ from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 NOW = datetime.datetime.now(datetime.UTC)
 AUTHORITIES, KEYRING = make_cluster(NOW)
-CA = AUTHORITIES.get_host_issuer(profiles.CaName.CLUSTER, NOW)
+CA = AUTHORITIES.get_host_cert_issuer(profiles.CaName.CLUSTER, NOW)
 HOST, ADDRESS = "kafka1.example.com", "10.0.0.1"
 BROKER = profiles.broker_internal(CLUSTER, HOST, [ADDRESS])
 # As releases issued it.
@@ -109,7 +109,7 @@ def decided(current, **settings):
     if current:
         made = issued(current).certificate
         seen = ObservedStore(True, (made,), keys.spki_sha256(made), True, trusted)
-    return decide_store_action(
+    return decide_keystore_action(
         seen, DesiredStore(store.spec, CA.certificate, trusted, trusted, YEAR, 0.3), NOW
     )
 
@@ -154,7 +154,7 @@ def test_a_corporate_certificate_of_the_forwarder_is_checked(tmp_path, changed, 
         zookeeper_archive=str(tmp_path / "kafka.tgz"), kafka_archive_sha512="0" * 128,
         zookeeper_archive_sha512="0" * 128,
     )  # fmt: skip
-    claims = get_host_context(declared, "kafka1").get_role(AuditRole).claims
+    claims = get_host_context(declared, "kafka1").get_role(AuditRole).role_checks
     (claim,) = (item for item in claims if item.check.id == "audit.identity")
     found = claim.ask()
     assert f"certificate for {reported}, so" in found[0] if reported else not found

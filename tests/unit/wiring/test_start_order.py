@@ -19,10 +19,10 @@ WITH_ZOOKEEPER = {"zookeeper": "old1:2181/old", "protocol": "2.8"}
 def assert_started(cluster):
     for name in (*cluster.brokers, *cluster.controllers):
         here = get_host_context(cluster, name)
-        unit = written(here.managed, f"{here.service.unit}.service").content.decode()
+        unit = written(here.managed_files_and_dirs, f"{here.service.unit}.service").content.decode()
         words = parse_unit_java_command(unit, "/usr/bin/java")
         assert words[-3:-1] == ["strongbox.Start", "kafka.Kafka"]
-        libs = f"{here.archive.libs}/*"
+        libs = f"{here.archive.libs_directory}/*"
         assert words[words.index("-cp") + 1] == f"{libs}:{here.redactor.directory}"
 
 

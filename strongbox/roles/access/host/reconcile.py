@@ -24,7 +24,7 @@ from typing import Any, TypeVar
 from strongbox.protocol.bootstrap import (
     Transport,
     fetch_cluster_metadata,
-    make_connector,
+    make_server_connect_function,
     query_any_server,
 )
 from strongbox.protocol.kafka_api import (
@@ -51,7 +51,7 @@ from strongbox.roles.access.plan import (
     ObservedAccess,
     estimate_throttling_s,
     find_partition_decreases,
-    find_replica_mismatches,
+    find_replication_factor_mismatches,
     is_super_user_quota,
     parse_desired_access,
     plan_access_changes,
@@ -205,7 +205,7 @@ def send_changes(
         )
     refused: list[RefusedChange] = []
     delay_s = 0.0
-    with make_connector(question)(found.controller) as ask:
+    with make_server_connect_function(question)(found.controller) as ask:
         for step in build_change_requests(found, changes, dry):
             if not Path("/proc", holder).exists():
                 sys.exit(
@@ -220,12 +220,12 @@ def send_changes(
     return refused, delay_s
 
 
-def permanent_errors(refused: Iterable[RefusedChange]) -> list[str]:
+def non_retriable_error_messages(refused: Iterable[RefusedChange]) -> list[str]:
     """Return the messages of the rejected changes for which a retry would not help."""
     return [str(item) for item in refused if item.code not in _RETRIABLE_ERRORS]
 
 
-def compare_access(question: dict[str, Any], wanted: DesiredAccess) -> dict[str, Any]:
+def diff_topics_acls_quotas(question: dict[str, Any], wanted: DesiredAccess) -> dict[str, Any]:
     """Return the pending changes, those that Kafka would reject, and the unchanged and undeclared
     items.
 
@@ -235,7 +235,7 @@ def compare_access(question: dict[str, Any], wanted: DesiredAccess) -> dict[str,
     changes = plan_access_changes(state, wanted)
     refused = find_partition_decreases(state, wanted)
     if not refused and (changes.topics or changes.partitions or changes.settings or changes.quotas):
-        refused = permanent_errors(send_changes(question, state, changes, dry=True)[0])
+        refused = non_retriable_error_messages(send_changes(question, state, changes, dry=True)[0])
     others = {
         "topics": sorted(state.topics.keys() - wanted.topics.keys() - wanted.delete),
         "rights": sorted(
@@ -260,7 +260,7 @@ def compare_access(question: dict[str, Any], wanted: DesiredAccess) -> dict[str,
         "changes": format_access_changes(changes, state), "refused": refused, "kept": kept,
         "others": others,
         "lasts_s": estimate_throttling_s(state, wanted, changes),
-        "replicas": find_replica_mismatches(state, wanted),
+        "replicas": find_replication_factor_mismatches(state, wanted),
         "absent": sorted(wanted.delete - state.topics.keys()),
     }  # fmt: skip
 
@@ -280,7 +280,7 @@ def reconcile_access(question: dict[str, Any], wanted: DesiredAccess, holder: st
             if not changes:
                 return
             refused, delay_s = send_changes(question, current, changes, False, holder)
-            if lines := permanent_errors(refused):
+            if lines := non_retriable_error_messages(refused):
                 sys.exit("\n".join(lines))
             if any(item.code == _TOO_FAST for item in refused):
                 time.sleep(delay_s + _REFILLS_S)
@@ -301,7 +301,7 @@ def reconcile_access(question: dict[str, Any], wanted: DesiredAccess, holder: st
         time.sleep(_PAUSE_S)
 
 
-def fetch_permissions(ask: Transport) -> dict[str, Any]:
+def fetch_acls_quotas_scram_users(ask: Transport) -> dict[str, Any]:
     """Fetch all ACLs, quotas and SCRAM user names from a broker."""
     return {
         "rights": [*parse_acls_response(ask(describe_acls_request()))],
@@ -313,9 +313,13 @@ def fetch_permissions(ask: Transport) -> dict[str, Any]:
 def main(question: dict[str, Any], step: str, holder: str) -> None:
     try:
         if step == "look":
-            print(json.dumps(query_any_server(question, fetch_permissions)))
+            print(json.dumps(query_any_server(question, fetch_acls_quotas_scram_users)))
         elif step == "compare":
-            print(json.dumps(compare_access(question, parse_desired_access(sys.stdin.read()))))
+            print(
+                json.dumps(
+                    diff_topics_acls_quotas(question, parse_desired_access(sys.stdin.read()))
+                )
+            )
         else:
             reconcile_access(question, parse_desired_access(sys.stdin.read()), holder)
     except (OSError, ProtocolError, subprocess.SubprocessError) as error:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongbox.engine.host.paths import sha256_of_file
-from strongbox.engine.host.text_files import probe_properties
+from strongbox.engine.host.text_files import probe_properties_file
 from strongbox.services.host.service_state import read_startup_digests, read_unit_properties
 
 # What a unit hashes when it starts: see
@@ -34,14 +34,14 @@ class SuperUsers:
 
 def probe_super_users(unit: str, unit_file: str, config_file: str) -> SuperUsers:
     """Return the principals that the service exempts from ACLs, or will at its next start."""
-    listed = probe_properties(config_file, ["super.users"]).get("super.users", "")
+    listed = probe_properties_file(config_file, ["super.users"]).get("super.users", "")
     stopped = read_unit_properties(unit, "ActiveState")["ActiveState"] in ("inactive", "failed")
-    if not stopped and not _has_current_config(unit, unit_file):
+    if not stopped and not _is_running_with_current_config(unit, unit_file):
         return SuperUsers(outdated=True)
     return SuperUsers([name.strip() for name in listed.split(";") if name.strip()])
 
 
-def _has_current_config(unit: str, unit_file: str) -> bool:
+def _is_running_with_current_config(unit: str, unit_file: str) -> bool:
     """Return whether the unit was started with the configuration files that are now on disk."""
     found = _HASHED.search(Path(unit_file).read_text())
     if not found:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from strongbox.roles.audit.host.events import AuditEvent, event_log_name, reported_loss
+from strongbox.roles.audit.host.events import AuditEvent, event_log_name, parse_reported_event_loss
 
 #: The sequence number and SHA-256 of an event, by the name of its log.
 Checkpoints = Mapping[str, Sequence[Any]]
@@ -89,7 +89,9 @@ def verify_log_chain(events: Iterable[AuditEvent | None], checkpoints: Checkpoin
         if last and link.previous and link.previous == last.previous:
             _record_break(summary.forked, link)
         elif last:
-            _check_link(summary, link, last if link.previous == last.digest else None)
+            _check_link_to_predecessor(
+                summary, link, last if link.previous == last.digest else None
+            )
         summary.newest, last = (link.sequence, link.digest), link
     return ChainReport([summary] if last else [], invalid_lines)
 
@@ -120,7 +122,7 @@ def verify_export_chains(
             if link.previous and link.previous in followed:
                 _record_break(summary.forked, link)
             else:
-                _check_link(summary, link, links.get(link.previous))
+                _check_link_to_predecessor(summary, link, links.get(link.previous))
             followed.add(link.previous)
         tips = (link for link in links.values() if link.digest not in followed)
         newest = max(tips)
@@ -140,7 +142,7 @@ def _add_to_summary(server: ChainSummary, event: AuditEvent, checkpoints: Checkp
     server.last = max(server.last, link.time)
     server.count += 1
     server.is_reformatted |= not event.is_original
-    loss = reported_loss(fields, 0)
+    loss = parse_reported_event_loss(fields, 0)
     server.lost += loss.count if loss and loss.is_gap else 0
     if server.name in checkpoints:
         server.compared_as = server.name
@@ -163,7 +165,9 @@ def _compare_with_checkpoint(so_far: str, link: _Link, sequence: int, expected: 
     return side if so_far in ("", side) else DIFFERS
 
 
-def _check_link(server: ChainSummary, link: _Link, predecessor: _Link | None) -> None:
+def _check_link_to_predecessor(
+    server: ChainSummary, link: _Link, predecessor: _Link | None
+) -> None:
     if not link.previous:
         _record_break(server.restarted, link)
     elif not predecessor or link.sequence != predecessor.sequence + 1:

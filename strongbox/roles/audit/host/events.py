@@ -69,7 +69,10 @@ def is_event(value: Any) -> bool:
         numbers.append(value["metadata"]["sequence"])
         bytes.fromhex(value["unmapped"]["previous"])
         objects = [*(value.get(key, {}) for key in _OBJECTS), *value.get("resources", [])]
-        objects += [_ocsf_object(value, "actor").get("user", {}), _ocsf_object(value, "device")]
+        objects += [
+            _get_nested_ocsf_object(value, "actor").get("user", {}),
+            _get_nested_ocsf_object(value, "device"),
+        ]
         return (
             all(isinstance(item, int) and 0 <= item < _YEAR_9999_MS for item in numbers)
             and all(isinstance(item, dict) for item in objects)
@@ -79,7 +82,7 @@ def is_event(value: Any) -> bool:
         return False
 
 
-def _ocsf_object(fields: Fields, name: str) -> Any:
+def _get_nested_ocsf_object(fields: Fields, name: str) -> Any:
     """Return an event's nested object *name*, which is under ``unmapped`` if its OCSF class lacks
     it.
     """
@@ -87,7 +90,7 @@ def _ocsf_object(fields: Fields, name: str) -> Any:
 
 
 def event_hostname(fields: Fields) -> str:
-    endpoint = fields.get("dst_endpoint") or _ocsf_object(fields, "device")
+    endpoint = fields.get("dst_endpoint") or _get_nested_ocsf_object(fields, "device")
     return str(endpoint.get("hostname", ""))
 
 
@@ -102,7 +105,7 @@ def event_log_name(fields: Fields) -> str:
 
 
 def event_principal(fields: Fields) -> str:
-    user = _ocsf_object(fields, "actor").get("user") or fields.get("user") or {}
+    user = _get_nested_ocsf_object(fields, "actor").get("user") or fields.get("user") or {}
     return str(user.get("name", ""))
 
 
@@ -125,7 +128,7 @@ def event_actor_names(fields: Fields) -> list[str]:
     return [name for name in (event_operator(fields), login, event_principal(fields)) if name]
 
 
-def event_subjects(fields: Fields) -> list[str]:
+def event_resources_and_operations(fields: Fields) -> list[str]:
     """Return the resources, commands and operation of an event, which ``--what`` is matched
     against.
     """
@@ -134,7 +137,7 @@ def event_subjects(fields: Fields) -> list[str]:
     return [*named, *commands, _api_operation(fields)]
 
 
-def is_change(fields: Fields) -> bool:
+def is_change_event(fields: Fields) -> bool:
     return bool(fields.get("unmapped", {}).get("change")) or _api_operation(fields).startswith(
         _CHANGES
     )
@@ -144,7 +147,7 @@ def _api_operation(fields: Fields) -> str:
     return str(fields.get("api", {}).get("operation", ""))
 
 
-def reported_loss(fields: Fields, previous_time: int) -> EventLoss | None:
+def parse_reported_event_loss(fields: Fields, previous_time: int) -> EventLoss | None:
     """Return the loss of events that an audit event reports, if any.
 
     :param previous_time: the time of the preceding event, used if the loss has no start time.

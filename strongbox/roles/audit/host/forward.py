@@ -28,7 +28,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.audit.host.journal import record_journal
+from strongbox.roles.audit.host.journal import copy_journal_to_audit_log
 from strongbox.roles.audit.host.log_files import (
     DeliveryOffsets,
     LogOffset,
@@ -110,7 +110,7 @@ class RelpSession:
                 )
             self.held += receive_or_raise(self.connection)
 
-    def records(self, batch: Batch) -> Iterator[LogOffset]:
+    def send_events(self, batch: Batch) -> Iterator[LogOffset]:
         """Send a batch of events, and yield the offset of each as it is acknowledged."""
         for place, line in batch:
             self._send(b"syslog", format_syslog_message(line, self.host), place)
@@ -133,7 +133,7 @@ class SyslogSession:
         self.connection, self.host = connection, host
         self.young: deque[tuple[float, Batch]] = deque()
 
-    def records(self, batch: Batch) -> Iterator[LogOffset]:
+    def send_events(self, batch: Batch) -> Iterator[LogOffset]:
         """Send a batch of events, and yield the offsets of earlier ones that now count as
         delivered.
 
@@ -249,7 +249,7 @@ class AuditForwarder:
                     for folder in self.config["folders"].values()
                     for item in read_lines_after(folder, sent.get(folder), _MOST)
                 ]
-                for folder, name, offset in link.records(batch):
+                for folder, name, offset in link.send_events(batch):
                     self.arrived[folder] = (name, offset)
                     # after each event, as a restart resends everything after the offset
                     self._save_offsets()
@@ -285,7 +285,7 @@ class AuditForwarder:
 
 def main() -> None:
     config = json.loads(Path(sys.argv[1]).read_bytes())
-    threading.Thread(target=record_journal, args=(config,), daemon=True).start()
+    threading.Thread(target=copy_journal_to_audit_log, args=(config,), daemon=True).start()
     if config["receiver"]:
         sender = AuditForwarder(config)
         signal.signal(signal.SIGTERM, sender.stop)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from strongbox.services.host.service_state import is_older_than_files, read_unit_properties
+from strongbox.services.host.service_state import is_time_before_file_changes, read_unit_properties
 
 
 def is_forwarder_current(unit: str, files: list[str]) -> bool:
@@ -17,5 +17,5 @@ def is_forwarder_current(unit: str, files: list[str]) -> bool:
     return (
         state["ActiveState"] == "active"
         and state["UnitFileState"] == "enabled"
-        and not is_older_than_files(state["ActiveEnterTimestamp"], *map(Path, files))
+        and not is_time_before_file_changes(state["ActiveEnterTimestamp"], *map(Path, files))
     )

@@ -24,14 +24,14 @@ from strongbox.roles.audit.host.journal_entries import (
     DROPPED,
     Entry,
     Rules,
+    build_events_lost_event,
     compile_redaction_rule,
-    entry_text,
+    entry_field_as_text,
     entry_to_event,
-    loss_event,
-    trim_entry,
+    trim_entry_fields,
 )
 from strongbox.roles.audit.host.log_files import apply_log_retention
-from strongbox.roles.audit.host.sudo import Runs, is_sudo_entry, sudo_events
+from strongbox.roles.audit.host.sudo import Runs, is_sudo_entry, sudo_entries_to_events
 from strongbox.roles.audit.host.writer import HOST_PART, HashChainWriter
 
 #: The facilities auth and authpriv, see syslog(3).
@@ -75,7 +75,7 @@ def follow_journal(unit: str, cursor: str) -> Iterator[Entry | None]:
                 buffer += chunk
                 if b"\n" in chunk:
                     *lines, buffer = buffer.split(b"\n")
-                    yield from (trim_entry(json.loads(line)) for line in lines)
+                    yield from (trim_entry_fields(json.loads(line)) for line in lines)
             if process.wait() != -signal.SIGTERM:  # as when systemd stops the unit
                 raise OSError(
                     f"journalctl exited with code {process.returncode}: check the journal with "
@@ -85,7 +85,7 @@ def follow_journal(unit: str, cursor: str) -> Iterator[Entry | None]:
             process.terminate()
 
 
-def normalize_cursor(cursor: str) -> str:
+def strip_cursor_sequence_numbers(cursor: str) -> str:
     """Return a cursor without the numbers that change when journald moves the entry to disk."""
     return re.sub("^s=[^;]*;i=[^;]*;", "", cursor)
 
@@ -93,7 +93,9 @@ def normalize_cursor(cursor: str) -> str:
 def entries_after_cursor(cursor: str, entries: Iterator[Entry | None]) -> Iterator[Entry | None]:
     """Yield the entries after *cursor*, with a notice first if the journal no longer has it."""
     first = next(filter(None, entries), None) if cursor else None
-    if first and normalize_cursor(entry_text(first, "__CURSOR")) != normalize_cursor(cursor):
+    if first and strip_cursor_sequence_numbers(
+        entry_field_as_text(first, "__CURSOR")
+    ) != strip_cursor_sequence_numbers(cursor):
         yield {
             **{key: value for key, value in first.items() if key.startswith("__")},
             "_UID": "0",
@@ -115,7 +117,7 @@ class UserLogBudgets:
         self.spent: dict[tuple[str, str], int] = {}
         self.notices: dict[tuple[str, str], dict[str, Any]] = {}
 
-    def try_charge(self, made: dict[str, Any]) -> bool:
+    def charge_event_if_within_budget(self, made: dict[str, Any]) -> bool:
         """Charge an event to its user's budget. If that is exceeded, count the event as lost and
         return False.
         """
@@ -131,7 +133,7 @@ class UserLogBudgets:
         if self.spent[key] <= _BUDGET_BYTES[budget]:
             return True
         if key not in self.notices:
-            notice = loss_event({}, 0, f"over the user's hourly budget for {budget}")
+            notice = build_events_lost_event({}, 0, f"over the user's hourly budget for {budget}")
             notice["unmapped"].update(uid=uid, loss="budget", budget=budget)
             start = made.get("start_time", made["time"])
             self.notices[key] = {**notice, "actor": {"user": {"name": user}}, "start_time": start}
@@ -140,7 +142,7 @@ class UserLogBudgets:
         notice.update(time=made["time"], end_time=made["time"])
         return False
 
-    def take_loss_events(self) -> list[dict[str, Any]]:
+    def pop_dropped_event_notices(self) -> list[dict[str, Any]]:
         taken, self.notices = [*self.notices.values()], {}
         return taken
 
@@ -159,19 +161,26 @@ def batch_journal_events(
     for entry in entries:
         events = []
         if entry:
-            cursor = entry_text(entry, "__CURSOR")
+            cursor = entry_field_as_text(entry, "__CURSOR")
             if is_sudo_entry(entry):
                 sudo_entries.append(entry)
-            elif (converted := entry_to_event(entry, rules)) and budgets.try_charge(converted):
+            elif (
+                converted := entry_to_event(entry, rules)
+            ) and budgets.charge_event_if_within_budget(converted):
                 events.append(converted)
         is_due = time.monotonic() - since >= _TOGETHER_S or len(sudo_entries) >= _MOST_HELD
         if events or is_due or (sudo_entries and not entry):
-            command_events = [*filter(budgets.try_charge, sudo_events(sudo_entries, rules, runs))]
-            yield [*command_events, *budgets.take_loss_events(), *events], cursor
+            command_events = [
+                *filter(
+                    budgets.charge_event_if_within_budget,
+                    sudo_entries_to_events(sudo_entries, rules, runs),
+                )
+            ]
+            yield [*command_events, *budgets.pop_dropped_event_notices(), *events], cursor
             sudo_entries, since = [], time.monotonic()
 
 
-def record_journal(config: Mapping[str, Any]) -> None:
+def copy_journal_to_audit_log(config: Mapping[str, Any]) -> None:
     """Append the journal's events to the host's audit log, for ever.
 
     While the log cannot be written, the entries wait in the journal.

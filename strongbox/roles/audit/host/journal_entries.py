@@ -45,7 +45,7 @@ _READ = ("MESSAGE", "MESSAGE_ID", "N_DROPPED", "PRIORITY", "SYSLOG_IDENTIFIER", 
 _LONGEST_FIELD = 8192
 
 
-def entry_text(entry: Entry, name: str) -> str:
+def entry_field_as_text(entry: Entry, name: str) -> str:
     """Return a journal entry's field as text. journalctl prints one that is not UTF-8 as a list of
     numbers.
     """
@@ -55,16 +55,16 @@ def entry_text(entry: Entry, name: str) -> str:
     return str(value)
 
 
-def trim_entry(entry: Entry) -> Entry:
+def trim_entry_fields(entry: Entry) -> Entry:
     """Drop a journal entry's unused fields and truncate the rest: any user can log many
     megabytes.
     """
     names = (name for name in entry if name.startswith("_") or name in _READ)
-    return {name: entry_text(entry, name)[:_LONGEST_FIELD] for name in names}
+    return {name: entry_field_as_text(entry, name)[:_LONGEST_FIELD] for name in names}
 
 
-def entry_number(entry: Entry, name: str, otherwise: int) -> int:
-    found = entry_text(entry, name)
+def entry_field_as_int(entry: Entry, name: str, otherwise: int) -> int:
+    found = entry_field_as_text(entry, name)
     return int(found) if re.fullmatch("[0-9]{1,18}", found) else otherwise
 
 
@@ -88,7 +88,7 @@ def redact_journal_text(said: str, rules: Rules) -> str:
     return said
 
 
-def sanitize_text(said: str, most: int = LONGEST_NAME, rules: Rules = ()) -> str:
+def redact_escape_and_truncate(said: str, most: int = LONGEST_NAME, rules: Rules = ()) -> str:
     """Redact a text, escape unprintable characters, and only then truncate it to *most* bytes of
     JSON.
     """
@@ -102,10 +102,10 @@ def sanitize_text(said: str, most: int = LONGEST_NAME, rules: Rules = ()) -> str
 
 def sender_uid(entry: Entry) -> int:
     """Return the sender's real user ID; -1 for a line from the kernel."""
-    return entry_number(entry, "_UID", -1)
+    return entry_field_as_int(entry, "_UID", -1)
 
 
-def account_name(uid: int) -> str:
+def user_name_for_uid(uid: int) -> str:
     try:
         return pwd.getpwuid(uid).pw_name
     except (KeyError, OverflowError):
@@ -117,8 +117,12 @@ def sender_program(entry: Entry) -> str:
 
     If the process exited before journald inspected it, return the name that it gave itself.
     """
-    executable = entry_text(entry, "_EXE").removesuffix(" (deleted)").rpartition("/")[2]
-    return executable or entry_text(entry, "_COMM") or entry_text(entry, "SYSLOG_IDENTIFIER")
+    executable = entry_field_as_text(entry, "_EXE").removesuffix(" (deleted)").rpartition("/")[2]
+    return (
+        executable
+        or entry_field_as_text(entry, "_COMM")
+        or entry_field_as_text(entry, "SYSLOG_IDENTIFIER")
+    )
 
 
 def sender_attributes(entry: Entry) -> dict[str, Any]:
@@ -126,20 +130,20 @@ def sender_attributes(entry: Entry) -> dict[str, Any]:
     ``unmapped``.
     """
     sender: dict[str, Any] = {"uid": sender_uid(entry)}
-    if executable := entry_text(entry, "_EXE"):
-        sender["exe"] = sanitize_text(executable)
-    login = entry_number(entry, "_AUDIT_LOGINUID", _NO_LOGIN)
+    if executable := entry_field_as_text(entry, "_EXE"):
+        sender["exe"] = redact_escape_and_truncate(executable)
+    login = entry_field_as_int(entry, "_AUDIT_LOGINUID", _NO_LOGIN)
     if login != _NO_LOGIN:
         sender["login_uid"] = login
     if login not in (_NO_LOGIN, sender_uid(entry)):
-        sender["login_user"] = sanitize_text(account_name(login))
+        sender["login_user"] = redact_escape_and_truncate(user_name_for_uid(login))
     return sender
 
 
-def base_event(entry: Entry, kind: int, activity: int, status: int) -> dict[str, Any]:
+def build_base_ocsf_event(entry: Entry, kind: int, activity: int, status: int) -> dict[str, Any]:
     """Return the OCSF attributes that every audit event has. *kind* is the ``class_uid``."""
     return {
-        "time": entry_number(entry, "__REALTIME_TIMESTAMP", 0) // 1000,
+        "time": entry_field_as_int(entry, "__REALTIME_TIMESTAMP", 0) // 1000,
         "category_uid": kind // 1000,
         "class_uid": kind,
         "activity_id": activity,
@@ -150,10 +154,10 @@ def base_event(entry: Entry, kind: int, activity: int, status: int) -> dict[str,
     }
 
 
-def loss_event(entry: Entry, count: int, message: str) -> dict[str, Any]:
+def build_events_lost_event(entry: Entry, count: int, message: str) -> dict[str, Any]:
     """Return an audit event that reports *count* lost events."""
     return {
-        **base_event(entry, 6002, 99, 2),
+        **build_base_ocsf_event(entry, 6002, 99, 2),
         "activity_name": "Events Lost",
         "app": {"name": "host-audit", "vendor_name": "kafka-strongbox"},
         "count": count,
@@ -165,61 +169,68 @@ def entry_to_event(entry: Entry, rules: Rules = ()) -> dict[str, Any] | None:
     """Convert a journal entry, other than a sudo command, to an audit event; None if it is
     redundant.
     """
-    entry_message = entry_text(entry, "MESSAGE")
+    entry_message = entry_field_as_text(entry, "MESSAGE")
     is_root = sender_uid(entry) == 0
-    if is_root and (found := _systemd_event(entry, rules) or _ssh_login_event(entry, rules)):
+    if is_root and (found := _parse_systemd_event(entry, rules) or _ssh_login_event(entry, rules)):
         return found
-    if entry_text(entry, "_PID") == "1" or _REPEATED.match(entry_message):
+    if entry_field_as_text(entry, "_PID") == "1" or _REPEATED.match(entry_message):
         return None
-    log_event = base_event(entry, 0, 99, 2 if entry_number(entry, "PRIORITY", 6) <= 4 else 1)
+    log_event = build_base_ocsf_event(
+        entry, 0, 99, 2 if entry_field_as_int(entry, "PRIORITY", 6) <= 4 else 1
+    )
     # OCSF's base event has no actor.
     log_event["unmapped"]["actor"] = {
-        "user": {"name": sanitize_text(account_name(sender_uid(entry)))},
-        "process": {"name": sanitize_text(sender_program(entry))},
+        "user": {"name": redact_escape_and_truncate(user_name_for_uid(sender_uid(entry)))},
+        "process": {"name": redact_escape_and_truncate(sender_program(entry))},
     }
-    program = entry_text(entry, "SYSLOG_IDENTIFIER") or sender_program(entry)
-    message = sanitize_text(f"{program}: {entry_message}", LONGEST_TEXT, rules)
+    program = entry_field_as_text(entry, "SYSLOG_IDENTIFIER") or sender_program(entry)
+    message = redact_escape_and_truncate(f"{program}: {entry_message}", LONGEST_TEXT, rules)
     return {**log_event, "activity_name": "Log Message", "message": message}
 
 
-def _systemd_event(entry: Entry, rules: Rules) -> dict[str, Any] | None:
+def _parse_systemd_event(entry: Entry, rules: Rules) -> dict[str, Any] | None:
     """Return the event for a unit's start or stop, or for lines that journald dropped; otherwise
     None.
     """
-    message_id = entry_text(entry, "MESSAGE_ID")
+    message_id = entry_field_as_text(entry, "MESSAGE_ID")
     if message_id not in (DROPPED, STARTED, *_ENDED):
         return None
-    message = sanitize_text(entry_text(entry, "MESSAGE"), LONGEST_TEXT, rules)
+    message = redact_escape_and_truncate(entry_field_as_text(entry, "MESSAGE"), LONGEST_TEXT, rules)
     if message_id == DROPPED and sender_program(entry).startswith("systemd-journal"):
-        count = entry_number(entry, "N_DROPPED", 1)
+        count = entry_field_as_int(entry, "N_DROPPED", 1)
         amount = f"{count} lines" if "N_DROPPED" in entry else "Lines"
-        return loss_event(entry, count, f"{amount} of the journal are missing: {message}")
-    if message_id == DROPPED or entry_text(entry, "_PID") != "1":
+        return build_events_lost_event(
+            entry, count, f"{amount} of the journal are missing: {message}"
+        )
+    if message_id == DROPPED or entry_field_as_text(entry, "_PID") != "1":
         return None
     activity, status = (3, 1) if message_id == STARTED else (4, _ENDED[message_id])
-    unit = {"name": sanitize_text(entry_text(entry, "UNIT")), "vendor_name": "systemd"}
-    return {**base_event(entry, 6002, activity, status), "app": unit, "message": message}
+    unit = {
+        "name": redact_escape_and_truncate(entry_field_as_text(entry, "UNIT")),
+        "vendor_name": "systemd",
+    }
+    return {**build_base_ocsf_event(entry, 6002, activity, status), "app": unit, "message": message}
 
 
 def _ssh_login_event(entry: Entry, rules: Rules) -> dict[str, Any] | None:
-    message = entry_text(entry, "MESSAGE")
+    message = entry_field_as_text(entry, "MESSAGE")
     if not sender_program(entry).startswith("sshd"):
         return None
     if found := _LOGIN.match(message):
         status, user_name, address = 1, found[2], found[3]
-        detail = {"auth_protocol": sanitize_text(found[1])}
+        detail = {"auth_protocol": redact_escape_and_truncate(found[1])}
     elif found := _FAILED.match(message):
         status, user_name, address = 2, found[1].removesuffix(" from"), found[2]
-        detail = {"status_detail": sanitize_text(message, LONGEST_TEXT, rules)}
+        detail = {"status_detail": redact_escape_and_truncate(message, LONGEST_TEXT, rules)}
     else:
         return None
     try:
         source = {"ip": str(ipaddress.ip_address(address.partition("%")[0]))}
     except ValueError:
-        source = {"name": sanitize_text(address)}
-    user = {"name": sanitize_text(user_name)}
+        source = {"name": redact_escape_and_truncate(address)}
+    user = {"name": redact_escape_and_truncate(user_name)}
     return {
-        **base_event(entry, 3002, 1, status),
+        **build_base_ocsf_event(entry, 3002, 1, status),
         "user": user,
         "actor": {"user": user},
         "src_endpoint": source,

@@ -112,7 +112,7 @@ def apply_log_retention(config: Mapping[str, Any], folder: str, part: int, gib: 
     try:
         for name in closed:
             if Path(folder, name).exists():
-                _compress(Path(folder, name))
+                _gzip_log_file(Path(folder, name))
     finally:  # also if the volume is too full to compress
         stats = _stat_log_files(folder)
         recent = [] if config["receiver"] else [n for n in stats if stats[n].st_mtime >= yesterday]
@@ -129,7 +129,7 @@ def _stat_log_files(folder: str) -> dict[str, os.stat_result]:
     return {path.name: path.stat() for path in Path(folder).glob("audit-*")}
 
 
-def _compress(path: Path) -> None:
+def _gzip_log_file(path: Path) -> None:
     temporary, compressed = Path(f"{path}.new"), Path(f"{path}.gz")
     try:
         with path.open("rb") as file, temporary.open("wb") as raw:

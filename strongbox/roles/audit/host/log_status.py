@@ -70,7 +70,7 @@ def probe_audit_logs(config_file: str, checkpoints: Checkpoints, checked_ms: int
     """
     config = json.loads(Path(config_file).read_bytes())
     folders = config["folders"]
-    is_logged = _log_test_line(folders["host"], new_test_mark(), _LOGS_S)
+    is_logged = _log_test_line(folders["host"], random_test_line_marker(), _LOGS_S)
     offsets, now = read_delivery_offsets(Path(config["places"])), time.time()
     waits, retained_s = [0.0], []
     for folder in folders.values():
@@ -88,12 +88,13 @@ def probe_audit_logs(config_file: str, checkpoints: Checkpoints, checked_ms: int
         return min(start, checked_ms - _SLACK_S * 1000) if checked_ms else start
 
     service_folder = folders.get(config["unit"])
-    uptime_s = _uptime_s(config["unit"]) if service_folder else None
+    uptime_s = _unit_uptime_s(config["unit"]) if service_folder else None
     losses = search_audit_logs(
         [*folders.values()], vars(EventFilter(since=since(LOSS_DAYS))), 0
     ).losses
     return AuditLogStatus(
-        silent=uptime_s is not None and _is_silent(service_folder, uptime_s, config["period_s"]),
+        silent=uptime_s is not None
+        and _has_service_stopped_logging(service_folder, uptime_s, config["period_s"]),
         waits_s=max(waits),
         reason=read_delivery_error(config["places"]),
         kept_s=min(retained_s, default=None),
@@ -108,14 +109,14 @@ def probe_audit_logs(config_file: str, checkpoints: Checkpoints, checked_ms: int
     )
 
 
-def new_test_mark() -> str:
+def random_test_line_marker() -> str:
     """Return a random text for a test line. It has no digits, which redaction could take for a card
     number.
     """
     return "verify-" + "".join(secrets.choice(string.ascii_lowercase) for _ in range(16))
 
 
-def _uptime_s(unit: str) -> float | None:
+def _unit_uptime_s(unit: str) -> float | None:
     """Return for how long a unit has run; None if it is not running."""
     # `read_unit_properties` is not imported: a probe's modules share one namespace, in which names
     # must not collide.
@@ -127,7 +128,7 @@ def _uptime_s(unit: str) -> float | None:
     return time.monotonic() - int(state["ActiveEnterTimestampMonotonic"]) / 1e6
 
 
-def _is_silent(folder: str, uptime_s: float, period_s: int) -> bool:
+def _has_service_stopped_logging(folder: str, uptime_s: float, period_s: int) -> bool:
     """Return whether a running service has missed its start event or two periods' heartbeats."""
     quiet_s = time.time() - event_time_s(last_log_line(folder))
     # Starting takes a while, so the start event may be older than the unit's active state.
@@ -162,7 +163,7 @@ def _log_test_line(folder: str, mark: str, wait_s: float) -> Position | None:
             time.sleep(_POLL_LOG_S)
 
 
-def probe_test_delivery(config_file: str, mark: str, wait_s: int) -> str:
+def probe_test_event_delivery(config_file: str, mark: str, wait_s: int) -> str:
     """Log a test line with *mark* and wait for its delivery. Return why that failed, or "" on
     success.
     """

@@ -19,10 +19,10 @@ from strongbox.roles.audit.host.events import (
     Fields,
     event_actor_names,
     event_log_name,
-    event_subjects,
-    is_change,
+    event_resources_and_operations,
+    is_change_event,
     parse_event,
-    reported_loss,
+    parse_reported_event_loss,
 )
 from strongbox.roles.audit.host.log_files import last_log_line
 
@@ -51,12 +51,12 @@ class EventFilter:
             self.since <= record.get("time", 0)
             and (record.get("start_time") or record.get("time", 0)) <= self.until
             and not (self.refused and record.get("status_id") != 2)
-            and not (self.changes and not is_change(record))
+            and not (self.changes and not is_change_event(record))
             and _matches_any_name(self.who, event_actor_names(record))
-            and _matches_any_name(self.what, event_subjects(record))
+            and _matches_any_name(self.what, event_resources_and_operations(record))
         )
 
-    def is_affected_by(self, loss: EventLoss) -> bool:
+    def could_match_lost_events(self, loss: EventLoss) -> bool:
         """Whether an event that the filter matches could be among the lost ones."""
         # Operators work under the cluster's principals, so their losses concern every name.
         is_anyones = loss.is_gap or not loss.principal or loss.principal.endswith("@cluster")
@@ -99,7 +99,7 @@ def read_log_events(folder: str, since: int = 0) -> Iterator[AuditEvent | None]:
     recent = next((at for at, path in enumerate(paths) if _modified_ms(path) >= since), len(paths))
     start = max(recent - 1, 0)
     # The hashes cover the times of events, but not those of files.
-    while start and not _begins_before(paths[start], since):
+    while start and not _is_first_event_before(paths[start], since):
         start -= 1
     return _read_events(paths[start:])
 
@@ -115,7 +115,7 @@ def first_event(paths: Iterable[Path]) -> AuditEvent | None:
     return next(filter(None, _read_events(paths)), None)
 
 
-def _begins_before(path: Path, since: int) -> bool:
+def _is_first_event_before(path: Path, since: int) -> bool:
     first = first_event([path])
     return bool(first and first.fields["time"] < since)
 
@@ -155,8 +155,10 @@ def search_audit_logs(folders: list[str], wanted: dict[str, Any], most: int) -> 
         _track_sequence_gaps(read_log_events(folder, filter_.since), deleted) for folder in folders
     )
     result = filter_events((event for log in logs for event in log), wanted, most)
-    result.losses += filter(filter_.is_affected_by, filter(None, map(pending_loss, folders)))
-    result.deleted = [*filter(filter_.is_affected_by, deleted)]
+    result.losses += filter(
+        filter_.could_match_lost_events, filter(None, map(read_unlogged_event_loss, folders))
+    )
+    result.deleted = [*filter(filter_.could_match_lost_events, deleted)]
     result.empty = [folder for folder in folders if not first_event(list_log_files(folder))]
     return result
 
@@ -194,9 +196,9 @@ def filter_events(
             invalid_lines += 1
             continue
         log = event_log_name(event.fields)
-        loss = reported_loss(event.fields, times.get(log, 0))
+        loss = parse_reported_event_loss(event.fields, times.get(log, 0))
         times[log] = event.fields["time"]
-        if loss and filter_.is_affected_by(loss):
+        if loss and filter_.could_match_lost_events(loss):
             key = (log, loss.principal, loss.is_gap)
             losses[key] = _merge_losses(losses[key], loss) if key in losses else loss
         if filter_.matches(event.fields):
@@ -212,7 +214,7 @@ def _merge_losses(earlier: EventLoss, later: EventLoss) -> EventLoss:
     return replace(later, count=earlier.count + later.count, start=start, end=end)
 
 
-def pending_loss(folder: str) -> EventLoss | None:
+def read_unlogged_event_loss(folder: str) -> EventLoss | None:
     """Return the loss that a service has counted, but has had no space to log."""
     try:
         content = Path(folder, _PENDING).read_bytes()
@@ -232,13 +234,15 @@ def pending_loss(folder: str) -> EventLoss | None:
     )
 
 
-def verify_log_folders(folders: list[str], checkpoints: Checkpoints | None = None) -> ChainReport:
+def verify_folder_hash_chains(
+    folders: list[str], checkpoints: Checkpoints | None = None
+) -> ChainReport:
     """Verify the hash chain of the audit log in each folder."""
     report = ChainReport([], 0)
     for folder in folders:
         single, pending = (
             verify_log_chain(read_log_events(folder), checkpoints or {}),
-            pending_loss(folder),
+            read_unlogged_event_loss(folder),
         )
         for server in single.servers:
             server.lost += pending.count if pending else 0

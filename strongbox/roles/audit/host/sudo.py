@@ -11,13 +11,13 @@ from strongbox.roles.audit.host.journal_entries import (
     LONGEST_TEXT,
     Entry,
     Rules,
-    account_name,
-    base_event,
-    entry_number,
-    entry_text,
-    sanitize_text,
+    build_base_ocsf_event,
+    entry_field_as_int,
+    entry_field_as_text,
+    redact_escape_and_truncate,
     sender_program,
     sender_uid,
+    user_name_for_uid,
 )
 
 # Only root can put a program there. Ubuntu's sudo-rs is in /usr/lib/cargo/bin.
@@ -59,11 +59,11 @@ class _CommandGroup(NamedTuple):
 
 def is_sudo_entry(entry: Entry) -> bool:
     """Whether an entry is sudo's line about a command, or a part of one."""
-    message = entry_text(entry, "MESSAGE")
+    message = entry_field_as_text(entry, "MESSAGE")
     parsed = _SUDO_LINE.fullmatch(message)
     if not parsed and not message.startswith(_RS_START):
         return False
-    if executable := entry_text(entry, "_EXE"):
+    if executable := entry_field_as_text(entry, "_EXE"):
         return bool(_SUDO_EXE.fullmatch(executable))
     # The process had exited when journald inspected it. Accept a user's line only if it names that
     # user.
@@ -77,10 +77,12 @@ def _sudo_caller(entry: Entry, named: str) -> str:
     """Return the user who called sudo: by the kernel's user ID, or *named* if root wrote
     the line.
     """
-    return named if named and sender_uid(entry) == 0 else account_name(sender_uid(entry))
+    return named if named and sender_uid(entry) == 0 else user_name_for_uid(sender_uid(entry))
 
 
-def sudo_events(entries: Sequence[Entry], rules: Rules, runs: Runs) -> list[dict[str, Any]]:
+def sudo_entries_to_events(
+    entries: Sequence[Entry], rules: Rules, runs: Runs
+) -> list[dict[str, Any]]:
     """Return one audit event for the sudo commands of each session, or several if they do not fit.
 
     :param runs: updated with the strongbox runs that these commands announce.
@@ -88,28 +90,30 @@ def sudo_events(entries: Sequence[Entry], rules: Rules, runs: Runs) -> list[dict
     groups: dict[_CommandGroup, list[tuple[Entry, str]]] = {}
     for entry, named, line in _join_split_lines(entries):
         head, *commands = _COMMAND.split(line)
-        caller = sanitize_text(_sudo_caller(entry, named))
-        session = entry_text(entry, "_AUDIT_SESSION") or entry_text(entry, "_SYSTEMD_SESSION")
-        login = (entry_text(entry, "_BOOT_ID"), session, caller)
+        caller = redact_escape_and_truncate(_sudo_caller(entry, named))
+        session = entry_field_as_text(entry, "_AUDIT_SESSION") or entry_field_as_text(
+            entry, "_SYSTEMD_SESSION"
+        )
+        login = (entry_field_as_text(entry, "_BOOT_ID"), session, caller)
         reasons = (part.strip() for part in re.split(r"\b[A-Z]+=", head)[0].split(";"))
         target, refusal = "".join(_TARGET.findall(head)[-1:]), "; ".join(filter(None, reasons))
         run = runs.get(login)
         if commands and not refusal and (found := _RUN.search(commands[0][:_LONGEST_COMMAND])):
-            run = (sanitize_text(found[1]), sanitize_text(found[2]))
+            run = (redact_escape_and_truncate(found[1]), redact_escape_and_truncate(found[2]))
             if session:
                 runs[login] = run
-        doubt = "" if entry_text(entry, "_EXE") else "unverified"
+        doubt = "" if entry_field_as_text(entry, "_EXE") else "unverified"
         # sudo does not escape the working directory or arguments, which can imitate its fields.
         # Every candidate is kept, so the real command is among them.
         if len(commands) > 1 or not named:
             target, refusal, doubt = "", refusal if named else "", "ambiguous"
         group = _CommandGroup(
-            caller, sender_uid(entry), session, sanitize_text(target.strip()),
-            sanitize_text(refusal, rules=rules),
+            caller, sender_uid(entry), session, redact_escape_and_truncate(target.strip()),
+            redact_escape_and_truncate(refusal, rules=rules),
             doubt, run,
         )  # fmt: skip
         groups.setdefault(group, []).extend(
-            (entry, sanitize_text(command, _LONGEST_COMMAND, [_SECRET_OPTION, *rules]))
+            (entry, redact_escape_and_truncate(command, _LONGEST_COMMAND, [_SECRET_OPTION, *rules]))
             for command in commands or [""]
         )
     for old in [*runs][:-_MOST_RUNS]:
@@ -131,9 +135,9 @@ def _join_split_lines(entries: Sequence[Entry]) -> Iterator[tuple[Entry, str, st
     joined: list[tuple[Entry, str, list[str]]] = []
     by_process: dict[tuple[str, int], list[str]] = {}
     for entry in entries:
-        message = entry_text(entry, "MESSAGE").removesuffix(_RS_END)
+        message = entry_field_as_text(entry, "MESSAGE").removesuffix(_RS_END)
         line = None if message.startswith(_RS_START) else _SUDO_LINE.fullmatch(message)
-        process = (entry_text(entry, "_PID"), sender_uid(entry))
+        process = (entry_field_as_text(entry, "_PID"), sender_uid(entry))
         if line and not line[2].startswith(_CONTINUED):
             by_process[process] = [line[2]]
             joined.append((entry, line[1], by_process[process]))
@@ -168,11 +172,15 @@ def _build_sudo_event(group: _CommandGroup, ran: list[tuple[Entry, str]]) -> dic
     ``unmapped``.
     """
     first, sudo_event = (
-        base_event(ran[at][0], 1007, 1, 2 if group.refusal else 1) for at in (0, -1)
+        build_base_ocsf_event(ran[at][0], 1007, 1, 2 if group.refusal else 1) for at in (0, -1)
     )
     more = f" and {len(ran) - 1} more" if len(ran) > 1 else ""
     summary = f"ran {ran[0][1][:100]}{more}"
-    process = {"name": "sudo", "pid": entry_number(ran[0][0], "_PID", 0), "cmd_line": ran[0][1]}
+    process = {
+        "name": "sudo",
+        "pid": entry_field_as_int(ran[0][0], "_PID", 0),
+        "cmd_line": ran[0][1],
+    }
     sudo_event["unmapped"]["commands"] = [command for _, command in ran]
     if group.run:
         sudo_event["unmapped"].update(operator=group.run[0], deploy=group.run[1])

@@ -58,7 +58,7 @@ class HashChainWriter:
             data = line.encode(errors="replace")
             previous = hashlib.sha256(data).hexdigest()
             lines.append(data + b"\n")
-        self._write(b"".join(lines))
+        self._append_to_log_file(b"".join(lines))
         self.previous, self.cursor = previous, cursor
         self.sequence += len(records)
 
@@ -83,7 +83,7 @@ class HashChainWriter:
             event["dst_endpoint"] = {"hostname": self.host, "svc_name": "host"}
         return event
 
-    def _write(self, data: bytes) -> None:
+    def _append_to_log_file(self, data: bytes) -> None:
         now, limit = time.monotonic(), log_size_limit(self.folder, self.gib, HOST_PART)
         used_bytes = sum(path.stat().st_size for path in Path(self.folder).glob("audit-*"))
         if used_bytes + len(data) > limit:

@@ -56,7 +56,7 @@ from strongbox.roles.clients.standalone.oauth import (
 from strongbox.roles.clients.standalone.token_claims import (
     check_broker_accepts_token,
     check_client_accepts_token,
-    check_scopes_and_proof,
+    check_scopes_and_required_claims,
     find_user_only_claims,
     format_current_utc,
 )
@@ -102,7 +102,7 @@ _REFUSED_HANDSHAKE: set[str] = set()
 Found = TypeVar("Found")
 
 
-def read_or_explain(path: Path) -> bytes:
+def read_file_or_suggest_fix(path: Path) -> bytes:
     """Return a file's content, or raise `ClientSetupError` with a hint at what is wrong with its
     path.
     """
@@ -149,19 +149,19 @@ def find_client_principal(path: Path, settings: Mapping[str, str]) -> str:
     """
     for file in (path, Path(__file__).with_name("librdkafka.properties")):
         header = re.search(
-            rb"User:(\S+) of cluster ", read_or_explain(file) if file.exists() else b""
+            rb"User:(\S+) of cluster ", read_file_or_suggest_fix(file) if file.exists() else b""
         )
         if header and "sasl.username" not in settings:
             return header[1].decode()
     return settings.get("sasl.username", "NAME")
 
 
-def check_encryption_properties(path: Path) -> str:
+def check_message_encryption_files(path: Path) -> str:
     """Check that ``messages.properties`` is readable, and that the key files it names exist and are
     private.
     """
     try:
-        settings = parse_librdkafka_properties(read_or_explain(path).decode("utf-8-sig"))
+        settings = parse_librdkafka_properties(read_file_or_suggest_fix(path).decode("utf-8-sig"))
     except UnicodeError:
         raise ClientSetupError("it is not UTF-8", "save it again as UTF-8") from None
     except ValueError as error:
@@ -171,7 +171,7 @@ def check_encryption_properties(path: Path) -> str:
         raise ClientSetupError("strongbox.domain is not set", _NEW_MESSAGES)
     for name, value in settings.items():
         if name.endswith(".file"):
-            read_or_explain(Path(value))
+            read_file_or_suggest_fix(Path(value))
             if "ca.file" not in name and is_world_accessible(value):
                 what = f"everybody on this machine can read {value}"
                 raise ClientSetupError(what, f"chmod o= '{value}'")
@@ -190,7 +190,7 @@ def load_configured_pem(settings: Mapping[str, str], name: str) -> str:
     store = f"ssl.{'truststore' if name == 'ca' else 'keystore'}"
     password = settings.get(f"{store}.password", "")
     text = (
-        read_or_explain(Path(file)).decode("latin-1")
+        read_file_or_suggest_fix(Path(file)).decode("latin-1")
         if file
         else settings.get(f"ssl.{name}.pem", "")
     )
@@ -210,7 +210,7 @@ def load_configured_pem(settings: Mapping[str, str], name: str) -> str:
             for kind, body in _BLOCK.findall(text)
         )
     # A SEQUENCE that does not begin with PKCS#12's version.
-    if file and re.match(rb"(?s)\x30\x82..(?!\x02\x01\x03)", read_or_explain(Path(file))):
+    if file and re.match(rb"(?s)\x30\x82..(?!\x02\x01\x03)", read_file_or_suggest_fix(Path(file))):
         tool = "pkey" if name == "key" else "x509"
         remedy = f"convert it with `openssl {tool} -inform DER -in {file}`, or {_RENEW}"
         raise ClientSetupError(f"{file} is DER, and clients need PEM", remedy)
@@ -245,7 +245,7 @@ def run_tool_or_empty(*program: str, told: str = "") -> str:
     return result.stdout.decode("latin-1")
 
 
-def build_verifying_context(settings: Mapping[str, str]) -> ssl.SSLContext:
+def build_verifying_tls_context(settings: Mapping[str, str]) -> ssl.SSLContext:
     """Return a TLS context that verifies brokers as the client would, without a client
     certificate.
     """
@@ -282,7 +282,7 @@ def load_client_config(path: Path) -> tuple[dict[str, str], ssl.SSLContext]:
     certificate.
     """
     try:
-        settings = parse_client_properties(read_or_explain(path))
+        settings = parse_client_properties(read_file_or_suggest_fix(path))
     except ValueError as error:
         what, _, remedy = str(error).partition(": ")
         raise ClientSetupError(f"it {what}", remedy) from None
@@ -293,7 +293,7 @@ def load_client_config(path: Path) -> tuple[dict[str, str], ssl.SSLContext]:
         )
     if not parse_bootstrap_servers(settings):
         raise ClientSetupError("bootstrap.servers is not set", _AS_GIVEN)
-    context = build_verifying_context(settings)
+    context = build_verifying_tls_context(settings)
     if load_configured_pem(settings, "certificate") or load_configured_pem(settings, "key"):
         load_client_certificate(context, settings)
     return settings, context
@@ -309,7 +309,7 @@ def load_client_certificate(made: ssl.SSLContext, settings: Mapping[str, str]) -
         settings.get("ssl.key.location", name),
         settings.get("ssl.key.password", ""),
     )
-    check_not_expired(name, chain)
+    check_certificate_not_expired(name, chain)
     if is_java_config(settings) and settings.get("ssl.keystore.type") == "PEM":
         if re.search(r"BEGIN (RSA|EC|DSA) \w+ KEY", key):
             remedy = f"put what `openssl pkcs8 -topk8 -nodes -in {key_name}` prints in its place"
@@ -334,7 +334,7 @@ def load_client_certificate(made: ssl.SSLContext, settings: Mapping[str, str]) -
         raise ClientSetupError(f"the key in {key_name} cannot be read", remedy) from None
 
 
-def check_not_expired(name: str, chain: str) -> None:
+def check_certificate_not_expired(name: str, chain: str) -> None:
     """Raise `ClientSetupError` if *chain* has no certificate, or if its first one has expired."""
     first = re.search("-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----", chain)
     if not first:
@@ -408,7 +408,7 @@ def open_tls_connection(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
 
 def fetch_broker_sans(server: str, settings: Mapping[str, str]) -> str:
     """Return the subject alternative names in a broker's certificate, separated by commas."""
-    using = build_verifying_context(settings)
+    using = build_verifying_tls_context(settings)
     using.check_hostname = False
     with open_tls_connection(server, using) as secure:
         names = (secure.getpeercert() or {}).get("subjectAltName", ())
@@ -450,7 +450,7 @@ def fetch_and_check_token(
     check_token_settings(settings)
     ca_location = settings.get("https.ca.location", "")
     if ca_location and ca_location != "probe":
-        read_or_explain(Path(ca_location))
+        read_file_or_suggest_fix(Path(ca_location))
     form = {"grant_type": "client_credentials", "scope": settings.get("sasl.oauthbearer.scope", "")}
     try:
         response = call_oidc_provider(
@@ -472,7 +472,7 @@ def fetch_and_check_token(
     if not wanted:
         return "a token"
     summary = check_broker_accepts_token(claims, *wanted)
-    check_scopes_and_proof(claims, properties)
+    check_scopes_and_required_claims(claims, properties)
     if wanted[3][0].startswith("@"):  # all users share one bundle
         settings["sasl.username"] = str(claims[wanted[2]]).lower()
     else:
@@ -532,7 +532,7 @@ def authenticate_client(talk: Callable[[bytes], bytes], settings: dict[str, str]
         raise ClientSetupError(what, remedy) from None
 
 
-def send_as_client(
+def send_authenticated_request(
     settings: dict[str, str], using: ssl.SSLContext, server: str, frame: bytes
 ) -> bytes:
     """Connect and authenticate as the client, send one request, and return the response.
@@ -652,7 +652,7 @@ def main() -> int:
         return 1
     settings, context = client
     if settings.get("sasl.mechanism") == MECHANISM:
-        text = read_or_explain(path).decode("latin-1")
+        text = read_file_or_suggest_fix(path).decode("latin-1")
         provider = settings.get("sasl.oauthbearer.token.endpoint.url", "the provider")
         if (
             run_and_print_check(
@@ -668,11 +668,11 @@ def main() -> int:
         print(f"FAIL  everybody on this machine can read {file}\n      chmod o= '{file}'")
     if (messages := path.with_name("messages.properties")).exists():
         results.append(
-            run_and_print_check(str(messages), partial(check_encryption_properties, messages))
+            run_and_print_check(str(messages), partial(check_message_encryption_files, messages))
         )
 
     def addresses(server: str) -> list[str]:
-        answer = send_as_client(settings, context, server, metadata_request([]))
+        answer = send_authenticated_request(settings, context, server, metadata_request([]))
         return list(parse_metadata(answer).brokers.values())
 
     def visit(servers: list[str], why: str = "", remedy: str = "") -> dict[str, list[str] | None]:
@@ -703,7 +703,7 @@ def main() -> int:
     topic = args.topic or "TOPIC"
     rights = {"consumes": topic, "groups": args.group} if args.group else {"produces": topic}
     for server in [server for server, found in advertised.items() if found][:1]:
-        talk = partial(send_as_client, settings, context, server)
+        talk = partial(send_authenticated_request, settings, context, server)
         allow = partial(suggest_acl_fix, talk, find_client_principal(path, settings), rights)
         if args.topic:
             topic_check = partial(check_topic_access, talk, args.topic, bool(args.group), allow)

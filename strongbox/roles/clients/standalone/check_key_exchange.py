@@ -13,10 +13,10 @@ from strongbox.protocol.tls_hello import (
     ALL_GROUPS,
     CLASSICAL_GROUPS,
     HYBRID_GROUPS,
-    probe_selected_group,
+    probe_key_exchange_group,
 )
 from strongbox.roles.clients.standalone.oauth import ClientSetupError
-from strongbox.services.host.key_exchange import program_offers_hybrid
+from strongbox.services.host.key_exchange import program_offers_hybrid_kex
 
 _HELLO_S = 5
 _HYBRID_ONLY = "accepts only hybrid key exchange (X25519MLKEM768)"
@@ -30,7 +30,7 @@ def requires_hybrid_key_exchange(server: str) -> bool:
 
     def select(groups: tuple[int, ...]) -> str | None:
         with socket.create_connection((name, int(port)), _HELLO_S) as connection:
-            return probe_selected_group(connection, name, groups)
+            return probe_key_exchange_group(connection, name, groups)
 
     try:
         prefers_hybrid = select(tuple(ALL_GROUPS)) in HYBRID_GROUPS.values()
@@ -55,7 +55,7 @@ def check_client_hybrid_support(is_java: bool) -> str:
     if not is_java:
         return f"the listener {_HYBRID_ONLY}: librdkafka needs OpenSSL 3.5 or later (not tested)"
     keytool = shutil.which("keytool")
-    offers = program_offers_hybrid(keytool, "-printcert", "-sslserver") if keytool else None
+    offers = program_offers_hybrid_kex(keytool, "-printcert", "-sslserver") if keytool else None
     if offers is None:
         return (
             f"the listener {_HYBRID_ONLY}: the client needs a Java that has it, such as 25.0.5 "

@@ -50,7 +50,7 @@ from strongbox.roles.clients.standalone.oauth import (
 )
 from strongbox.roles.clients.standalone.token_claims import (
     check_broker_accepts_token,
-    check_scopes_and_proof,
+    check_scopes_and_required_claims,
 )
 
 _DEVICE_POLL_S = 5  # the polling interval of the device flow, unless the provider sets one
@@ -176,7 +176,7 @@ class UserLoginSession:
         claims = decode_jwt_claims(self.tokens["access_token"])
         try:
             check_broker_accepts_token(claims, *self.wanted)
-            check_scopes_and_proof(claims, self.text)
+            check_scopes_and_required_claims(claims, self.text)
         except ClientSetupError as problem:
             found.append(f"brokers may refuse this login, as {problem.args[0]}: {problem.args[1]}")
         if "refresh_token" not in self.tokens:
@@ -208,7 +208,9 @@ class UserLoginSession:
             }  # fmt: skip
 
 
-def start_local_server(login: UserLoginSession, port: int, password: str) -> ThreadingHTTPServer:
+def start_redirect_and_token_server(
+    login: UserLoginSession, port: int, password: str
+) -> ThreadingHTTPServer:
     """Start the loopback HTTP server that receives the browser's redirect and serves tokens to
     clients.
     """
@@ -273,7 +275,7 @@ def log_in_and_run_command(login: UserLoginSession, bundle: Path, given: argpars
     exit code.
     """
     password = secrets.token_hex(24)
-    with start_local_server(login, given.port, password) as local_server:
+    with start_redirect_and_token_server(login, given.port, password) as local_server:
         if given.code:
             login.log_in_with_device_code()
         else:

@@ -65,7 +65,7 @@ def check_broker_accepts_token(
             what, f"{_ASK_OPERATOR} to check `issuer` of the listener's provider"
         )
     _check_audience(claims.get("aud") or [], audience)
-    _check_times(claims)
+    _check_token_validity_period(claims)
     if isinstance(scope := claims.get("scope"), str) and not scope.strip():
         what = "its tokens have an empty scope claim, which Kafka rejects"
         raise ClientSetupError(what, f"{_ASK_ADMINISTRATOR} to grant the client any scope")
@@ -93,7 +93,7 @@ def _check_audience(found: object, audience: str) -> None:
         )
 
 
-def _check_times(claims: Mapping[str, Any]) -> None:
+def _check_token_validity_period(claims: Mapping[str, Any]) -> None:
     remedy = f"set the clock if it is wrong, or {_ASK_ADMINISTRATOR} to check the provider's clock"
     if _require_time_claim(claims, "exp") < time.time():
         raise ClientSetupError(
@@ -116,16 +116,16 @@ def _matches_claim_value(said: object, value: str) -> bool:
     return value[0] == "@" and bool(re.fullmatch(address, str(said), re.ASCII | re.IGNORECASE))
 
 
-def check_scopes_and_proof(claims: Mapping[str, Any], properties: str) -> None:
+def check_scopes_and_required_claims(claims: Mapping[str, Any], properties: str) -> None:
     """Raise `ClientSetupError` if a token lacks a scope or claim value that brokers require.
 
     The requirements are read from the comments in *properties*, the text of a client bundle's file.
     """
-    for scope in _read_note(properties, SCOPE_NOTE).split():
+    for scope in _read_properties_comment(properties, SCOPE_NOTE).split():
         if scope not in str(claims.get("scope", "")).split():
             what = f"its tokens lack the scope {scope}, which brokers require"
             raise ClientSetupError(what, f"{_ASK_ADMINISTRATOR} to grant it")
-    for name, value in _parse_proof_note(properties).items():
+    for name, value in _parse_required_claims_comment(properties).items():
         wanted = value and re.sub(r"\{([^{}]+)\}", lambda at: str(claims.get(at[1], at[0])), value)
         if claims.get(name) != wanted:
             has = f"{name} = {claims[name]}" if name in claims else f"no {name}"
@@ -140,7 +140,7 @@ def find_user_only_claims(claims: Mapping[str, Any], properties: str) -> list[st
     """Return the names of the claims that make brokers treat the token as a user's (see
     TokenNames.java).
     """
-    proof = _parse_proof_note(properties)
+    proof = _parse_required_claims_comment(properties)
     keycloak = f"service-account-{claims.get('azp')}"
     is_service = claims.get("preferred_username") in (keycloak, keycloak.lower())
     if is_service or any(proof.values()):
@@ -150,11 +150,11 @@ def find_user_only_claims(claims: Mapping[str, Any], properties: str) -> list[st
     return names + (["email", "auth_time"] if {"email", "auth_time"} <= claims.keys() else [])
 
 
-def _parse_proof_note(properties: str) -> dict[str, str | None]:
-    return dict(json.loads(_read_note(properties, PROOF_NOTE) or "{}"))
+def _parse_required_claims_comment(properties: str) -> dict[str, str | None]:
+    return dict(json.loads(_read_properties_comment(properties, PROOF_NOTE) or "{}"))
 
 
-def _read_note(properties: str, note: str) -> str:
+def _read_properties_comment(properties: str, note: str) -> str:
     """Return the text after the comment prefix *note* in a bundle's properties; "" if there is
     none.
     """

@@ -52,14 +52,16 @@ def probe_host_restrictions(ports: list[int], folders: list[str], unit: str) -> 
     is_running = _is_unit_active(unit)
     enforced = read_file_lines(_SELINUX / "enforce") == ["1"]
     create_dirs = read_file_lines(_SELINUX / "booleans/init_create_dirs")
-    overridden = [line for line in read_drop_ins(unit) if line.startswith("PrivateUsers=")]
+    overridden = [
+        line for line in read_systemd_drop_in_lines(unit) if line.startswith("PrivateUsers=")
+    ]
     opted_out = bool(overridden) and overridden[-1].partition("=")[2] in ("no", "false", "off", "0")
     forbidden = read_file_lines(_USER_NAMESPACES) == ["0"] and not opted_out
     return HostRestrictions(
         closed=tuple(
             find_firewalled_ports([port for port in ports if not is_port_listening(port)])
         ),
-        unread=() if is_running else tuple(find_fapolicyd_denied(folders)),
+        unread=() if is_running else tuple(find_fapolicyd_denied_folders(folders)),
         no_folders=enforced and bool(create_dirs) and create_dirs[0].startswith("0"),
         fips=not is_running and read_file_lines(_FIPS) == ["1"],
         no_user_namespaces=forbidden,
@@ -67,7 +69,7 @@ def probe_host_restrictions(ports: list[int], folders: list[str], unit: str) -> 
     )
 
 
-def read_drop_ins(unit: str) -> list[str]:
+def read_systemd_drop_in_lines(unit: str) -> list[str]:
     """Return the lines of the administrator's drop-ins for a service, in systemd's order."""
     folders = (_UNITS / "service.d", _UNITS / f"{unit}.service.d")
     files = {file.name: file for folder in folders for file in folder.glob("*.conf")}
@@ -132,7 +134,7 @@ def parse_zone_open_ports(zone: str) -> Iterator[tuple[int, int]]:
         yield int(first), int(last or first)
 
 
-def find_fapolicyd_denied(folders: list[str]) -> list[str]:
+def find_fapolicyd_denied_folders(folders: list[str]) -> list[str]:
     """Return the folders that fapolicyd does not open to all; none if it is stopped or
     permissive.
     """

@@ -16,7 +16,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.host.policy import read_drop_ins
+from strongbox.roles.common.host.policy import read_systemd_drop_in_lines
 
 TRIAL_UNIT = "strongbox-trial"
 # Fixed names, so that the next run removes what a killed one has left.
@@ -46,7 +46,7 @@ class SelfTest:
     like: str = ""
 
 
-def try_command(*command: str) -> str:
+def run_command_for_error(*command: str) -> str:
     """Run a command, and return why it failed or an empty string."""
     try:
         done = subprocess.run(
@@ -65,12 +65,14 @@ def render_test_unit(trial: SelfTest) -> str:
     """Return the unit file of a self-test, with the administrator's changes to its sandbox."""
     own = trial.service.splitlines()
     names = {line.partition("=")[0] for line in own if not line.startswith(_NOT_OVERRIDDEN)}
-    changed = [line for line in read_drop_ins(trial.like) if line.partition("=")[0] in names]
+    changed = [
+        line for line in read_systemd_drop_in_lines(trial.like) if line.partition("=")[0] in names
+    ]
     head = ["[Service]", "Type=oneshot", f"TimeoutStartSec={_LIMIT_S}"]
     return "\n".join([*head, *own, *changed, ""])
 
 
-def try_test_unit(trial: SelfTest) -> str:
+def start_test_unit_for_error(trial: SelfTest) -> str:
     """Start a self-test's unit, and return why it failed or an empty string.
 
     It is a file, not systemd-run's: only then does systemd treat directives as for a real unit.
@@ -78,11 +80,13 @@ def try_test_unit(trial: SelfTest) -> str:
     _UNIT_FILE.write_text(render_test_unit(trial))
     _UNIT_FILE.chmod(0o644)
     began = int(time.time())
-    if not (why := try_command("systemctl", "start", TRIAL_UNIT)):
+    if not (why := run_command_for_error("systemctl", "start", TRIAL_UNIT)):
         return ""
     show = ["systemctl", "show", "-p", "LoadState", TRIAL_UNIT]
     loaded = subprocess.run(show, capture_output=True, text=True, check=False).stdout
-    if "bad-setting" not in loaded and try_command("systemctl", "is-failed", "--quiet", TRIAL_UNIT):
+    if "bad-setting" not in loaded and run_command_for_error(
+        "systemctl", "is-failed", "--quiet", TRIAL_UNIT
+    ):
         return ""  # it never ran: a policy against units in /run does not affect the real one
     query = ["journalctl", "-q", "-u", TRIAL_UNIT, "--since", f"@{began}", "-o", "cat"]
     logged = subprocess.run(query, capture_output=True, text=True, errors="replace", check=False)
@@ -105,7 +109,11 @@ def run_self_tests(trials: list[SelfTest]) -> list[str]:
         clean_up_self_test()
         _WORK.mkdir(mode=0o700)
         try:
-            why = try_test_unit(trial) if trial.service else try_command("sh", "-ec", trial.script)
+            why = (
+                start_test_unit_for_error(trial)
+                if trial.service
+                else run_command_for_error("sh", "-ec", trial.script)
+            )
         finally:
             clean_up_self_test()
         if why:

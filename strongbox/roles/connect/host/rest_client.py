@@ -7,7 +7,7 @@ import os
 from http.client import HTTPException, HTTPSConnection
 from typing import Any
 
-from strongbox.protocol.connection import load_truststore, make_client_context
+from strongbox.protocol.connection import load_truststore, make_tls_client_context
 
 
 class ConnectRestClient:
@@ -20,7 +20,7 @@ class ConnectRestClient:
     """
 
     def __init__(self, keystore: str, truststore: str, password: str) -> None:
-        self._tls = make_client_context(keystore, password)
+        self._tls = make_tls_client_context(keystore, password)
         load_truststore(self._tls, truststore, password)
 
     def request(

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.roles.connect.host.rest_client import ConnectRestClient, extract_rest_error_message
-from strongbox.services.host.service_state import ServiceState, read_service_fields
+from strongbox.services.host.service_state import ServiceState, read_common_service_state
 
 _WORKER_RESPONSE_S = 10
 _OK, _FORBIDDEN = 200, 403
@@ -27,7 +27,7 @@ def probe_worker(
     :param own: ``host:port`` of the worker's REST API.
     :param identity: the keystore, truststore and password file for the request.
     """
-    unit_fields = read_service_fields(unit, [data], stores)
+    unit_fields = read_common_service_state(unit, [data], stores)
     is_unhealthy = bool(
         unit_fields["running"]
         and unit_fields["askable"]
@@ -78,7 +78,7 @@ def _describe_http_failure(status: int, said: object) -> str:
     return extract_rest_error_message(said)[:200] or f"HTTP status {status}"
 
 
-def read_enforced_operators(marker: str, path: str) -> list[str] | None:
+def read_enforced_rest_access_list(marker: str, path: str) -> list[str] | None:
     """Return the entries of the list of operators; None if the running worker does not use one."""
     if not (Path(marker).exists() and Path(path).exists()):
         return None

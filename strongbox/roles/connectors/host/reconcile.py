@@ -40,7 +40,7 @@ from strongbox.roles.connectors.plan import (
     ConnectorStep,
     DesiredConnectors,
     ObservedConnector,
-    describe_changed_keys,
+    describe_differing_properties,
     format_connector_steps,
     is_secret_reference,
     parse_connectors,
@@ -91,7 +91,7 @@ def validate_connector_config(
     return list(dict.fromkeys(lines))
 
 
-def compare_connectors(
+def diff_and_validate_connectors(
     rest: RetryingRestClient,
     wanted: DesiredConnectors,
     secrets: Mapping[str, Mapping[str, str]],
@@ -251,12 +251,12 @@ def find_connector_drift(rest: RetryingRestClient, wanted: DesiredConnectors) ->
         *(
             line
             for _, name in differ
-            for line in describe_changed_keys(name, observed[name].config, configs[name])
+            for line in describe_differing_properties(name, observed[name].config, configs[name])
         ),
         *(
             f"{name}: {part} failed: `strongbox connectors -i INVENTORY` says why"
             for _, name in failed
-            for part in observed[name].failed_parts
+            for part in observed[name].failed_statuses
         ),
         *(f"{name}: the connector or a task is not running" for name in not_running),
         *(
@@ -329,14 +329,14 @@ def summarize_connectors(
             "tasks": len(item.parts) - 1 if item.parts else 0,
             "workers": sorted({part.worker for part in item.parts}),
             "why": [
-                f"{part} failed: {summarize_stack_trace(part.why)}" for part in item.failed_parts
+                f"{part} failed: {summarize_stack_trace(part.why)}" for part in item.failed_statuses
             ],
         }
         for name, item in sorted(found.items())
     ]
 
 
-def control_connectors(
+def pause_resume_restart_connectors(
     rest: RetryingRestClient, step: str, names: Collection[str]
 ) -> dict[str, str]:
     """Pause, resume or restart the named connectors. If any is unknown, change none and return
@@ -370,7 +370,9 @@ def main(question: WorkerConnection, step: str, holder: str = "") -> None:
     try:
         rest = RetryingRestClient(question)
         if step == "compare":
-            answer: object = compare_connectors(rest, wanted, secrets, request.get("unjudged", ()))
+            answer: object = diff_and_validate_connectors(
+                rest, wanted, secrets, request.get("unjudged", ())
+            )
         elif step == "look":
             observed = parse_connectors(rest("GET", _ALL))
             answer = {"connectors": summarize_connectors(observed, rest.reachable_workers())}
@@ -386,7 +388,7 @@ def main(question: WorkerConnection, step: str, holder: str = "") -> None:
             reconcile_connectors(rest, wanted, holder)
             return
         else:
-            answer = control_connectors(rest, step, request["names"])
+            answer = pause_resume_restart_connectors(rest, step, request["names"])
     except (OSError, ConnectRestError) as error:
         if step == "change":
             sys.exit(

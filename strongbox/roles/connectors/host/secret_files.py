@@ -39,7 +39,7 @@ def read_secret_versions(folder: Path) -> dict[int, dict[str, str]]:
     }
 
 
-def match_secret_versions(folder: Path, wanted: Mapping[str, Files]) -> dict[str, Any]:
+def find_matching_secret_versions(folder: Path, wanted: Mapping[str, Files]) -> dict[str, Any]:
     """Return each connector's stored version numbers (``all``), and those with the desired files
     (``same``).
     """
@@ -125,7 +125,7 @@ def main(step: str, folder: str, group: str) -> None:
             "deploys/site.py to create it"
         )
     if step == "look":
-        print(json.dumps(match_secret_versions(root, request["files"])))
+        print(json.dumps(find_matching_secret_versions(root, request["files"])))
     elif step == "write":
         write_secret_versions(
             root, grp.getgrnam(group).gr_gid, request["numbers"], request["files"]

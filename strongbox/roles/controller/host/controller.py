@@ -10,7 +10,7 @@ from typing import Any
 from strongbox.engine.host.commands import call_with_timeout, read_file_lines
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.services.host.quorum_admin import probe_quorum_state
-from strongbox.services.host.service_state import ServiceState, read_service_fields
+from strongbox.services.host.service_state import ServiceState, read_common_service_state
 
 _QUORUM_QUERY_TIMEOUT_S = 120
 _NO_QUORUM_RESPONSE: dict[str, Any] = {"answers": False, "quorum": None}
@@ -39,7 +39,7 @@ def probe_controller(
     :param configuration: the path of controller.properties.
     :param quorum: the addresses and credentials for querying the controllers.
     """
-    unit_fields = read_service_fields(unit, [data], stores)
+    unit_fields = read_common_service_state(unit, [data], stores)
     response = query_quorum_with_timeout(quorum) if unit_fields["running"] else _NO_QUORUM_RESPONSE
     meta_file = Path(data, "meta.properties")
     node = re.search(r"^node[.]id=(\d+)$", "\n".join(read_file_lines(meta_file)), re.MULTILINE)

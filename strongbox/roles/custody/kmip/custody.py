@@ -72,7 +72,7 @@ def make_kmip_tls_context(
     :param ca: the server's CA certificates. Like *certificate* and *private_key*, PEM text.
     :param where: the source of the certificate and private key, for error messages.
     """
-    context = checks.make_key_service_tls(ca, "custody_kmip_ca_file")
+    context = checks.make_key_service_tls_context(ca, "custody_kmip_ca_file")
     try:
         parsed = x509.load_pem_x509_certificate(certificate.encode())
     except ValueError:
@@ -178,7 +178,7 @@ class KmipCustody(Custody):
         key_id, iv, inner = self._resolve_key_id(self._key, context), bytes(_IV), bytes(_INNER)
         self._encrypt_or_decrypt(Operation.DECRYPT, key_id, iv, inner, context)
 
-    def fetch_key_date(self) -> datetime.date:
+    def fetch_key_creation_date(self) -> datetime.date:
         """Return the day (UTC) on which the wrapping key was created.
 
         :raises CustodyError: if the KMIP server does not report it.

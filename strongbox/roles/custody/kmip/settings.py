@@ -11,8 +11,8 @@ from pydantic import Field, model_validator
 from strongbox.roles.custody.backend import (
     BootUnwrapConfig,
     CustodyBackendSettings,
-    list_boot_modules,
-    read_custody_secret,
+    list_boot_unwrap_modules,
+    read_secret_from_file_or_command,
 )
 from strongbox.roles.custody.protocol import Custody
 from strongbox.system.distros import PackageNeed
@@ -87,24 +87,28 @@ class KmipSettings(CustodyBackendSettings):
             except ValueError as error:
                 raise ValueError(f"custody_kmip_servers: {error}") from None
         for field in ("kmip_key", "kmip_old_keys"):
-            self.check_format(field, wire.KEY, "a unique id or a name, without '='")
+            self.check_setting_matches_pattern(
+                field, wire.KEY, "a unique id or a name, without '='"
+            )
         for field in ("kmip_servers", "kmip_ca_file", "kmip_certificate", "kmip_private_key"):
             if not getattr(self, field):
-                raise ValueError(f"{self.key(field)}: is required to connect to the KMIP server")
+                raise ValueError(
+                    f"{self.full_key(field)}: is required to connect to the KMIP server"
+                )
         return self
 
-    def custody(self) -> Custody:
+    def create_key_wrapper(self) -> Custody:
         from strongbox.roles.custody.kmip.custody import KmipCustody
 
         return KmipCustody(
             self.kmip_servers, self.kmip_key, self.kmip_old_keys, self._make_tls_context
         )
 
-    def at_boot(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
+    def boot_unwrap_config(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         return BootUnwrapConfig(
             scheme=KmipSettings.SCHEME,
             modules=(
-                *list_boot_modules("kmip.custody", "kmip.wire"),
+                *list_boot_unwrap_modules("kmip.custody", "kmip.wire"),
                 "strongbox.protocol.connection",
             ),
             settings={
@@ -115,7 +119,7 @@ class KmipSettings(CustodyBackendSettings):
             packages=(PackageNeed.CRYPTOGRAPHY,),
         )
 
-    def permissions(self, cluster: str, hosts: Sequence[str]) -> str:
+    def render_key_service_setup(self, cluster: str, hosts: Sequence[str]) -> str:
         operators, host_group = f"strongbox-{cluster}-operators", f"strongbox-{cluster}-hosts"
         groups = [operators, host_group] if hosts else [operators]
         users = "".join(f"\n   - {host}: in {host_group}" for host in hosts)
@@ -130,7 +134,7 @@ class KmipSettings(CustodyBackendSettings):
     def _make_tls_context(self) -> ssl.SSLContext:
         from strongbox.roles.custody.kmip import custody
 
-        private_key = read_custody_secret(
+        private_key = read_secret_from_file_or_command(
             "KMIP private key", self.kmip_private_key, errors="replace"
         )
         return custody.make_kmip_tls_context(

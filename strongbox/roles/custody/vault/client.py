@@ -208,7 +208,7 @@ class VaultClient:
 
     @cached_property
     def _tls_context(self) -> ssl.SSLContext:
-        return checks.make_key_service_tls(self._ca, f"{self._settings}ca_file")
+        return checks.make_key_service_tls_context(self._ca, f"{self._settings}ca_file")
 
 
 def _parse_response(status: int, content: bytes, setting: str) -> dict[str, Any]:

@@ -88,7 +88,7 @@ class VaultCustody(Custody):
                 f"older than custody_vault_min_version ({self._min_version}): rotate the key, or "
                 "lower that setting"
             )
-        self._check_context_enforced(ciphertext, context)
+        self._check_associated_data_enforced(ciphertext, context)
         wrapped = base64.b64encode(ciphertext.encode()).decode()
         return WrappedKey(SCHEME, self._key, wrapped)
 
@@ -154,7 +154,7 @@ class VaultCustody(Custody):
             raise self._unexpected_response_error(action)
         return value
 
-    def _check_context_enforced(self, ciphertext: str, context: KeyContext) -> None:
+    def _check_associated_data_enforced(self, ciphertext: str, context: KeyContext) -> None:
         """Raise `CustodyError` if Vault decrypts a ciphertext under the wrong context.
 
         Vault before 1.13 silently ignores associated data, which would let every host unwrap every

@@ -50,8 +50,8 @@ def render_vault_setup(cluster: str, hosts: Sequence[str], settings: VaultSettin
         "",
         "# For the operators who run the deploys.",
         f"vault policy write {operator} - <<'END'",
-        render_transit_rule("encrypt", wrapping_key, [cluster_prefix]),
-        *(render_transit_rule("decrypt", item, [cluster_prefix]) for item in decrypt_keys),
+        render_transit_policy_rule("encrypt", wrapping_key, [cluster_prefix]),
+        *(render_transit_policy_rule("decrypt", item, [cluster_prefix]) for item in decrypt_keys),
         f'path "{key}" {{ capabilities = ["read"] }}  # its dates, for deploys/verify.py',
         "END",
     ]
@@ -69,7 +69,7 @@ def render_vault_setup(cluster: str, hosts: Sequence[str], settings: VaultSettin
             "",
             f"# For {host}: its own machine keys, and no recovery keys.",
             f"vault policy write {name} - <<'END'",
-            *(render_transit_rule("decrypt", item, [host_prefix]) for item in decrypt_keys),
+            *(render_transit_policy_rule("decrypt", item, [host_prefix]) for item in decrypt_keys),
             "END",
             f"vault write auth/{approle}/role/{name} token_policies={name} "
             "token_type=batch token_ttl=10m",
@@ -88,7 +88,7 @@ def vault_role_name(cluster: str, host: str = "") -> str:
     return "-".join(filter(None, ("strongbox", cluster, host)))
 
 
-def render_transit_rule(
+def render_transit_policy_rule(
     action: str, key: str, data: Sequence[str], denied: Sequence[str] = ()
 ) -> str:
     """Return the ``path`` block of a Vault policy that allows encrypting or decrypting with a key.

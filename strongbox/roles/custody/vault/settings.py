@@ -13,8 +13,8 @@ from strongbox.operator_io.secret_source import parse_command_setting
 from strongbox.roles.custody.backend import (
     BootUnwrapConfig,
     CustodyBackendSettings,
-    list_boot_modules,
-    read_custody_secret,
+    list_boot_unwrap_modules,
+    read_secret_from_file_or_command,
 )
 from strongbox.roles.custody.protocol import Custody, CustodyError
 
@@ -39,7 +39,7 @@ def read_vault_token(file: str, otherwise: str, command: tuple[str, ...] = ()) -
             f"there is no Vault token in {file}: log in with `vault login`, or {otherwise} "
             "(VAULT_TOKEN is not read)"
         )
-    return read_custody_secret("Vault token", file, command, word=True)
+    return read_secret_from_file_or_command("Vault token", file, command, word=True)
 
 
 class VaultSettings(CustodyBackendSettings):
@@ -104,12 +104,16 @@ class VaultSettings(CustodyBackendSettings):
 
     @model_validator(mode="after")
     def _validate_vault_settings(self) -> Self:
-        self.check_format("vault_address", ADDRESS, "https://HOST:PORT, without a path")
-        self.check_format("vault_namespace", _NAMESPACE, "a namespace path, such as team/kafka")
+        self.check_setting_matches_pattern(
+            "vault_address", ADDRESS, "https://HOST:PORT, without a path"
+        )
+        self.check_setting_matches_pattern(
+            "vault_namespace", _NAMESPACE, "a namespace path, such as team/kafka"
+        )
         if not _NAMESPACE.fullmatch(self.vault_approle):
             raise ValueError("custody_vault_approle: must be the path of a mount, such as approle")
         for field in ("vault_key", "vault_old_keys"):
-            self.check_format(field, _KEY, "MOUNT/NAME, such as transit/kafka")
+            self.check_setting_matches_pattern(field, _KEY, "MOUNT/NAME, such as transit/kafka")
         if bool(self.vault_role_id) != bool(self.vault_secret_id_file):
             raise ValueError(
                 "custody_vault_role_id and custody_vault_secret_id_file: set both to log in with "
@@ -124,7 +128,7 @@ class VaultSettings(CustodyBackendSettings):
             raise ValueError("custody_vault_address: is required with custody_vault_old_keys")
         return self
 
-    def custody(self) -> Custody:
+    def create_key_wrapper(self) -> Custody:
         from strongbox.roles.custody.vault.client import VaultClient
         from strongbox.roles.custody.vault.custody import VaultCustody
 
@@ -136,12 +140,12 @@ class VaultSettings(CustodyBackendSettings):
         key = self._namespaced_path(self.vault_key) if self.vault_key else ""
         return VaultCustody(client, key, self.vault_old_keys, self.vault_min_version)
 
-    def at_boot(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
+    def boot_unwrap_config(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         from strongbox.roles.custody.vault import policy
 
         return BootUnwrapConfig(
             scheme=VaultSettings.SCHEME,
-            modules=list_boot_modules("vault.custody", "vault.client", "https"),
+            modules=list_boot_unwrap_modules("vault.custody", "vault.client", "https"),
             settings={
                 "address": self.vault_address.rstrip("/"),
                 "ca": self.read_certificate_setting("vault_ca_file"),
@@ -151,7 +155,7 @@ class VaultSettings(CustodyBackendSettings):
             },
         )
 
-    def permissions(self, cluster: str, hosts: Sequence[str]) -> str:
+    def render_key_service_setup(self, cluster: str, hosts: Sequence[str]) -> str:
         from strongbox.roles.custody.vault import policy
 
         return policy.render_vault_setup(cluster, hosts, self)
@@ -170,7 +174,7 @@ class VaultSettings(CustodyBackendSettings):
             return read_vault_token(self.vault_token_file, otherwise, self.vault_token_command)
         file = self.vault_secret_id_file
         secret_id = client.check_approle_secret_id(
-            read_custody_secret("Vault secret id", file), file
+            read_secret_from_file_or_command("Vault secret id", file), file
         )
         mount = self._namespaced_path(f"auth/{self.vault_approle}")
         return client.AppRoleCredentials(mount, self.vault_role_id, secret_id)

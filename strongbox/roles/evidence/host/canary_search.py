@@ -30,7 +30,7 @@ _PTRACE_ATTACH, _PTRACE_DETACH = 16, 17
 _DUMPS = re.compile(r".*\.hprof|core(\.\d+)?|core\..*\.(zst|lz4|xz)|.*\.core|java_pid.*")
 
 
-def count_canaries(path: str, canary: bytes) -> int:
+def count_canaries_in_file(path: str, canary: bytes) -> int:
     """Return how often the canary occurs in a file or block device, reading it in chunks."""
     count, overlap = 0, b""
     with Path(path).open("rb", buffering=0) as file:
@@ -81,8 +81,10 @@ def search_raw_disks(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
         node = f"/dev/{device.name}"
         if re.match(r"dm-|loop|ram|zram|sr|fd", device.name) or not Path(node).is_block_device():
             continue
-        counts[node] = count_canaries(node, canary)
-    inside = sum(count_canaries(path, canary) for path in walk_regular_files(question["holding"]))
+        counts[node] = count_canaries_in_file(node, canary)
+    inside = sum(
+        count_canaries_in_file(path, canary) for path in walk_regular_files(question["holding"])
+    )
     return {"disks": counts, "inside": inside}
 
 
@@ -94,7 +96,7 @@ def search_files_and_journal(question: dict[str, Any], canary: bytes) -> dict[st
         if _DUMPS.fullmatch(Path(path).name) and Path(path).stat().st_mtime > since:
             dumps.append(path)
         try:
-            if count_canaries(path, canary):
+            if count_canaries_in_file(path, canary):
                 holding.append(path)
         except OSError:
             continue  # the file has been deleted

@@ -175,7 +175,7 @@ def _parse_server_hello(record: bytes) -> ServerHello:
     return ServerHello(version, suite, group)
 
 
-def _enumerate_accepted(
+def _enumerate_accepted_tls_offers(
     offers: Iterable[int], choose: Callable[[tuple[int, ...]], int | None]
 ) -> list[int]:
     """Return the offers that a server accepts, by removing each one it chooses and offering the
@@ -200,10 +200,10 @@ def _enumerate_tls_13(port: ClientHelloSender) -> dict[str, list[str]]:
         )
         return port.request_server_hello(hello)
 
-    suites = _enumerate_accepted(
+    suites = _enumerate_accepted_tls_offers(
         SUITES_13, lambda some: it.suite if (it := offer(some, names)) else None
     )
-    groups = _enumerate_accepted(
+    groups = _enumerate_accepted_tls_offers(
         names if suites else (), lambda some: it.group if (it := offer(suites, some)) else None
     )
     if suites and not groups:
@@ -224,7 +224,7 @@ def _enumerate_older_tls(port: ClientHelloSender) -> dict[str, dict[str, list[st
         return port.request_server_hello(hello)
 
     def accepted_suites(version: int) -> list[int]:
-        return _enumerate_accepted(
+        return _enumerate_accepted_tls_offers(
             all_suites,
             lambda some: it.suite if (it := offer(version, some)) and it[0] == version else None,
         )

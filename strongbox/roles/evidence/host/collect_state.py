@@ -23,8 +23,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from strongbox.engine.host.paths import has_acl, lookup_id_name, open_nofollow, read_path_state
-from strongbox.protocol.connection import make_client_context, open_transport
+from strongbox.engine.host.paths import (
+    has_posix_acl,
+    lookup_user_or_group_name,
+    open_nofollow,
+    read_path_state,
+)
+from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.protocol.zookeeper_api import (
     END_OF_SESSION,
     ZOOKEEPER_SESSION,
@@ -35,7 +40,7 @@ from strongbox.protocol.zookeeper_api import (
 )
 from strongbox.services.host.service_state import (
     RENEWED,
-    compute_stores_digest,
+    compute_keystores_digest,
     read_runtime_file,
     read_startup_digests,
     read_unit_properties,
@@ -50,7 +55,7 @@ _UNIT_PROPERTIES = (
 _STATUS = ("CapEff", "CapBnd", "NoNewPrivs", "Umask")
 
 
-def call_or_report_error(look: Callable[[], Any]) -> Any:
+def call_returning_error_dict(look: Callable[[], Any]) -> Any:
     """Return the result of `look()`, or ``{"error": ...}`` if it raises an exception."""
     try:
         return look()
@@ -80,7 +85,7 @@ def walk_with_stat(root: str) -> Iterator[tuple[str, os.stat_result]]:
             continue
 
 
-def find_tree_anomalies(
+def find_file_permission_anomalies(
     root: str, rules: dict[str, dict[str, Any]], declared: set[str]
 ) -> dict[str, Any]:
     """Return the number of paths in a folder tree, and those that break its rules, by anomaly.
@@ -114,7 +119,7 @@ def find_tree_anomalies(
             "setid": bool(mode & 0o7000) and not stat.S_ISLNK(mode),
             "open": bool(mode & rules[nearest]["closed"]) and not stat.S_ISLNK(mode),
             "foreign": info.st_uid not in users[nearest] or info.st_gid not in groups[nearest],
-            "acl": has_acl(path),
+            "acl": has_posix_acl(path),
             "dump": path.endswith(("/heap-dump", ".hprof")),
         }
         for kind, applies in kinds.items():
@@ -161,22 +166,23 @@ def read_group_memberships(name: str) -> dict[str, list[str]]:
     listed = {member for item in groups for member in item.gr_mem}
     primary = {item.pw_name for item in pwd.getpwall() if item.pw_gid == account.pw_gid}
     others = {
-        lookup_id_name(grp.getgrgid, number) for number in os.getgrouplist(name, account.pw_gid)
+        lookup_user_or_group_name(grp.getgrgid, number)
+        for number in os.getgrouplist(name, account.pw_gid)
     }
     return {
         "members": sorted((listed | primary) - {name}),
-        "groups": sorted(others - {lookup_id_name(grp.getgrgid, account.pw_gid)}),
+        "groups": sorted(others - {lookup_user_or_group_name(grp.getgrgid, account.pw_gid)}),
     }
 
 
-def explain_unloaded_stores(unit: str, paths: list[str]) -> list[str]:
+def explain_unloaded_keystores(unit: str, paths: list[str]) -> list[str]:
     """Return the reasons why a service has not loaded the given stores; empty if it
     reports it has.
     """
     if not paths:
         return []
     status = read_runtime_file(unit, "stores")
-    if f"{RENEWED} {compute_stores_digest(paths)}\n" in status:
+    if f"{RENEWED} {compute_keystores_digest(paths)}\n" in status:
         return []
     reasons = re.findall(r"^refused [0-9a-f]{64} ([ -~]{1,300})", status, re.MULTILINE)
     return reasons or ["the process gives no reason: see `strongbox help rotation`"]
@@ -209,20 +215,20 @@ def inspect_service_process(pid: int, roots: list[str], declared: list[str]) -> 
         "arguments": [_mask_undeclared_argument(item, declared) for item in arguments],
         "environment": sorted({item.split(b"=")[0].decode(errors="replace") for item in environment}
                               - {""}),
-        "user": lookup_id_name(pwd.getpwuid, int(status["Uid"].split()[1])),
+        "user": lookup_user_or_group_name(pwd.getpwuid, int(status["Uid"].split()[1])),
         "groups": sorted(
-            lookup_id_name(grp.getgrgid, int(number))
+            lookup_user_or_group_name(grp.getgrgid, int(number))
             for number in set(status["Groups"].split()) - set(status["Gid"].split())
         ),
         "status": {name: status.get(name, "").strip() for name in _STATUS},
         "core": list(core.groups()) if core else [],
         "root_read_only": "ro" in mounts.get("/", []),
         "private_tmp": not (proc / "root/tmp").samefile("/tmp"),  # noqa: S108
-        "written": sorted(find_writes_outside(proc, roots))[:_MAX_EXAMPLES],
+        "written": sorted(find_files_written_outside_roots(proc, roots))[:_MAX_EXAMPLES],
     }  # fmt: skip
 
 
-def find_writes_outside(proc: Path, roots: list[str]) -> set[str]:
+def find_files_written_outside_roots(proc: Path, roots: list[str]) -> set[str]:
     """Return the regular files outside `roots` that the process has open for writing."""
     paths = set()
     for link in (proc / "fd").iterdir():
@@ -268,12 +274,12 @@ def list_listening_sockets() -> list[dict[str, Any]]:
                 address, port = _parse_proc_net_address(fields[1])
                 listening.append({
                     "protocol": protocol, "address": address, "port": port,
-                    "user": lookup_id_name(pwd.getpwuid, int(fields[7])),
+                    "user": lookup_user_or_group_name(pwd.getpwuid, int(fields[7])),
                 })  # fmt: skip
     return listening
 
 
-def run_start_guard(script: str, folders: list[str]) -> dict[str, Any]:
+def run_encrypted_volume_guard(script: str, folders: list[str]) -> dict[str, Any]:
     """Run the start guard, which tests that folders are on declared, encrypted volumes.
 
     Return its exit status and error output.
@@ -302,7 +308,7 @@ def read_software_versions(java: str, software: str) -> dict[str, str]:
 
 def send_broker_requests(asked: dict[str, Any]) -> list[str]:
     """Send Kafka requests to a broker and return its responses. Both are encoded in base64."""
-    tls_context = make_client_context(asked["keystore"], asked["password"])
+    tls_context = make_tls_client_context(asked["keystore"], asked["password"])
     with open_transport(asked["name"], asked["port"], tls_context, _SERVICE_TIMEOUT_S) as send:
         return [
             base64.b64encode(send(base64.b64decode(frame))).decode() for frame in asked["frames"]
@@ -315,7 +321,7 @@ def read_znode_acls(asked: dict[str, Any]) -> dict[str, Any]:
     """
     acls: dict[str, list[tuple[int, str, str]]] = {}
     todo = [(path, False) for path in asked["nodes"]] + [(path, True) for path in asked["trees"]]
-    tls_context = make_client_context(asked["keystore"], asked["password"])
+    tls_context = make_tls_client_context(asked["keystore"], asked["password"])
     with open_transport(asked["name"], asked["port"], tls_context, _SERVICE_TIMEOUT_S) as send:
         send(ZOOKEEPER_SESSION)
         while todo and len(acls) < asked["most"]:
@@ -337,7 +343,9 @@ def read_znode_acls(asked: dict[str, Any]) -> dict[str, Any]:
 
 def collect_host_state(question: dict[str, Any]) -> dict[str, Any]:
     """Return the state of the host's service, process, files and sockets that the checks need."""
-    unit = call_or_report_error(lambda: read_unit_properties(question["unit"], *_UNIT_PROPERTIES))
+    unit = call_returning_error_dict(
+        lambda: read_unit_properties(question["unit"], *_UNIT_PROPERTIES)
+    )
     pid = int(unit.get("MainPID") or 0)
     process_args = question["roots"], question["command"]
     kafka, zookeeper, script = question["kafka"], question["zookeeper"], question["guard"]
@@ -347,26 +355,30 @@ def collect_host_state(question: dict[str, Any]) -> dict[str, Any]:
     parts: dict[str, Callable[[], Any]] = {
         "account": lambda: read_group_memberships(question["user"]),
         "started_with": lambda: read_startup_digests(question["unit"]),
-        "unused_stores": lambda: explain_unloaded_stores(question["unit"], question["stores"]),
+        "unused_stores": lambda: explain_unloaded_keystores(question["unit"], question["stores"]),
         "process": lambda: inspect_service_process(pid, *process_args) if pid else None,
         "kafka": lambda: send_broker_requests(kafka) if kafka else None,
         "zookeeper": lambda: read_znode_acls(zookeeper) if zookeeper else None,
         "sockets": list_listening_sockets,
-        "guard": lambda: run_start_guard(script, question["folders"]) if script else None,
+        "guard": lambda: (
+            run_encrypted_volume_guard(script, question["folders"]) if script else None
+        ),
         "versions": lambda: read_software_versions(question["java"], question["software"]),
     }
     return {
         "unit": unit,
         "below": {
-            top: call_or_report_error(partial(find_tree_anomalies, top, trees, paths))
+            top: call_returning_error_dict(
+                partial(find_file_permission_anomalies, top, trees, paths)
+            )
             for top in tops
             if Path(top).is_dir()
         },
         "installed": {
-            folder: call_or_report_error(partial(find_modified_software, folder, record))
+            folder: call_returning_error_dict(partial(find_modified_software, folder, record))
             for folder, record in question["installed"].items()
         },
-        **{name: call_or_report_error(part) for name, part in parts.items()},
+        **{name: call_returning_error_dict(part) for name, part in parts.items()},
     }
 
 

@@ -34,12 +34,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
-from strongbox.protocol.connection import in_memory_pem_path, make_client_context
+from strongbox.protocol.connection import in_memory_pem_path, make_tls_client_context
 from strongbox.protocol.tls_hello import (
     ALL_GROUPS,
     CLASSICAL_GROUPS,
     HYBRID_GROUPS,
-    probe_selected_group,
+    probe_key_exchange_group,
 )
 from strongbox.protocol.tls_hello import build_client_hello as build_client_hello
 
@@ -77,7 +77,9 @@ _WEAK = (
 _STRONG = (0xC02B, 0xC02C, 0xC02F, 0xC030, 0xCCA8, 0xCCA9)
 
 
-def _test_access(connection: socket.socket, protocol: str, asked: bool = False) -> dict[str, Any]:
+def _test_if_request_is_served(
+    connection: socket.socket, protocol: str, asked: bool = False
+) -> dict[str, Any]:
     """Send the protocol's test request, and return whether the peer serves it, with the reason.
 
     :param asked: the caller has already sent the request.
@@ -119,7 +121,7 @@ def _describe_socket_error(error: Exception) -> str:
     return str(description)[:200]
 
 
-def _is_rejection(error: OSError) -> bool:
+def _is_tls_alert_or_disconnect(error: OSError) -> bool:
     closed = isinstance(error, (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError))
     return closed or "ALERT" in _describe_socket_error(error)
 
@@ -141,13 +143,16 @@ def try_tls_handshake(target: dict[str, Any], using: ssl.SSLContext) -> dict[str
                 "cipher": cipher[0] if cipher else "",
                 "certificate": base64.b64encode(secure.getpeercert(True) or b"").decode(),
             }
-            return handshake | _test_access(secure, target["protocol"])
+            return handshake | _test_if_request_is_served(secure, target["protocol"])
     except OSError as error:
         reason = _describe_socket_error(error)
         if isinstance(error, PortUnreachableError):
             return {"absent": reason, "let_in": None, "why": reason}
         if handshake:
-            return handshake | {"let_in": False if _is_rejection(error) else None, "why": reason}
+            return handshake | {
+                "let_in": False if _is_tls_alert_or_disconnect(error) else None,
+                "why": reason,
+            }
         # Before TLS 1.3, a certificate is rejected during the handshake. Any other handshake
         # failure says nothing about certificates.
         refused = re.search(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA)", reason)
@@ -156,7 +161,7 @@ def try_tls_handshake(target: dict[str, Any], using: ssl.SSLContext) -> dict[str
         return handshake | {"let_in": False if refused else None, "why": reason}
 
 
-def validate_port_chain(target: dict[str, Any]) -> str | None:
+def validate_port_certificate_chain(target: dict[str, Any]) -> str | None:
     """Validate the port's certificate chain as a client does.
 
     Return the reason for a rejection, "" if the chain is valid, or None if the connection failed.
@@ -181,19 +186,21 @@ def try_plaintext_access(target: dict[str, Any]) -> dict[str, Any]:
     try:
         with _connect_to_target(target) as raw:
             if target["protocol"] == "quorum":
-                return _try_plaintext_election(raw)
+                return _try_plaintext_on_quorum_port(raw)
             if target["protocol"] == "zookeeper":
                 # A server that expects TLS waits for more bytes than a four-letter command has.
                 raw.sendall(b"ruok" + b"\n" * 12)
-            return _test_access(raw, target["protocol"], asked=target["protocol"] == "zookeeper")
+            return _test_if_request_is_served(
+                raw, target["protocol"], asked=target["protocol"] == "zookeeper"
+            )
     except OSError as error:
         return {
-            "let_in": False if _is_rejection(error) else None,
+            "let_in": False if _is_tls_alert_or_disconnect(error) else None,
             "why": _describe_socket_error(error),
         }
 
 
-def _try_plaintext_election(raw: socket.socket) -> dict[str, Any]:
+def _try_plaintext_on_quorum_port(raw: socket.socket) -> dict[str, Any]:
     """Test whether a quorum port accepts plaintext by slowly sending part of an election greeting.
 
     A complete greeting could take a member's place. A server that expects TLS closes at once. Any
@@ -224,7 +231,7 @@ def try_client_hello(
             while len(answer) < 11 and answer[:1] != _ALERT and (chunk := raw.recv(4096)):
                 answer += chunk
     except OSError as error:
-        return closed if _is_rejection(error) else None
+        return closed if _is_tls_alert_or_disconnect(error) else None
     if answer[:1] in (b"", _ALERT):
         return "" if answer else closed
     if len(answer) < 11 or answer[:1] != _HANDSHAKE or answer[5] != 2:
@@ -233,29 +240,29 @@ def try_client_hello(
     return _VERSIONS.get(agreed, hex(agreed))
 
 
-def _negotiate_group(target: dict[str, Any], groups: tuple[int, ...]) -> str | None:
+def _negotiate_key_exchange_group(target: dict[str, Any], groups: tuple[int, ...]) -> str | None:
     """Return the key exchange group that the port selects from `groups`; None on a socket error."""
     try:
         with _connect_to_target(target) as raw:
-            return probe_selected_group(raw, target["name"], groups)
+            return probe_key_exchange_group(raw, target["name"], groups)
     except OSError:
         return None
 
 
-def find_preferred_group(target: dict[str, Any]) -> str:
+def find_preferred_tls_group(target: dict[str, Any]) -> str:
     """Return the key exchange group that the port selects when offered all; empty if it
     names none.
     """
-    return _negotiate_group(target, tuple(ALL_GROUPS)) or ""
+    return _negotiate_key_exchange_group(target, tuple(ALL_GROUPS)) or ""
 
 
-def try_classical_exchange(target: dict[str, Any]) -> str | None:
+def try_classical_key_exchange(target: dict[str, Any]) -> str | None:
     """Return the group, or TLS version before 1.3, that a port negotiates without hybrid groups.
 
     The result is empty if the port rejects both kinds of ClientHello with an alert, and None if
     that is unclear.
     """
-    if group := _negotiate_group(target, tuple(CLASSICAL_GROUPS)):
+    if group := _negotiate_key_exchange_group(target, tuple(CLASSICAL_GROUPS)):
         return group
     version = try_client_hello(target, 0x0303, (*_STRONG, *_WEAK), closed=None)
     return version or (None if None in (group, version) else "")
@@ -267,7 +274,7 @@ def make_self_signed_context() -> ssl.SSLContext:
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=stranger "
         "-keyout /dev/stdout"
     )
-    tls_context = make_client_context()
+    tls_context = make_tls_client_context()
     pem = subprocess.run(command.split(), capture_output=True, check=True, timeout=SCAN_TIMEOUT_S)
     with in_memory_pem_path(pem.stdout) as path:
         tls_context.load_cert_chain(path)
@@ -284,7 +291,7 @@ def scan_port(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> di
         return anonymous
     result: dict[str, Any] = {"met": anonymous}
     if target.get("roots"):
-        result["untrusted"] = validate_port_chain(target)
+        result["untrusted"] = validate_port_certificate_chain(target)
     if not target["refusals"]:
         return result
     old_hello = (0x0303 if target["only_13"] else 0x0302, (*_STRONG, *_WEAK))
@@ -296,10 +303,10 @@ def scan_port(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> di
         # For a port with only TLS 1.3, the old ClientHello has already offered the weak ciphers, so
         # its rejection or timeout counts for both tests.
         "weak": old if target["only_13"] and not old else try_client_hello(target, 0x0303, _WEAK),
-        "group": find_preferred_group(target),
+        "group": find_preferred_tls_group(target),
     }
     if result["group"] in HYBRID_GROUPS.values():
-        result["classical"] = try_classical_exchange(target)
+        result["classical"] = try_classical_key_exchange(target)
     others = [name for name in contexts if name not in ("", target["authority"])]
     if others:
         attempt = try_tls_handshake(target, contexts[others[0]])
@@ -313,11 +320,11 @@ def scan_port(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> di
 
 def main() -> None:
     question = json.load(sys.stdin)
-    contexts = {"": make_client_context()}
+    contexts = {"": make_tls_client_context()}
     for authority, identity in question["identities"].items():
         # If no host can present a certificate, the port's check reports that.
         with suppress(OSError):
-            contexts[authority] = make_client_context(**identity)
+            contexts[authority] = make_tls_client_context(**identity)
     if len(contexts) < 3:  # ports of the only CA would get no certificate from another one
         with suppress(OSError, subprocess.SubprocessError):
             contexts["nobody"] = make_self_signed_context()

@@ -63,7 +63,7 @@ def probe_kernel_state(keys: list[str], units: list[str]) -> KernelState:
         swaps=tuple(map(parse_swap_line, read_file_lines("/proc/swaps")[1:])),
         fstab=tuple(filter(_NAMES_SWAP.match, read_file_lines(_FSTAB))),
         random=frozenset(entry[1] for entry in random_key_matches if entry),
-        masked=frozenset(unit for unit in units if is_masked(_UNITS / unit)),
+        masked=frozenset(unit for unit in units if is_unit_masked(_UNITS / unit)),
         crash_kernel=read_file_lines("/sys/kernel/kexec_crash_loaded") == ["1"],
     )
 
@@ -83,7 +83,7 @@ def parse_swap_line(line: str) -> SwapArea:
     return SwapArea(path, int(used), name, uuid, is_memory)
 
 
-def is_masked(unit: Path) -> bool:
+def is_unit_masked(unit: Path) -> bool:
     return unit.is_symlink() and unit.resolve() == Path("/dev/null")
 
 

@@ -9,7 +9,7 @@ import subprocess
 _MOST_NAMED = 20
 
 
-def probe_file_permissions(searches: list[list[str]]) -> list[str]:
+def find_wrong_permission_files(searches: list[list[str]]) -> list[str]:
     """Run `find` with each argument list, and return up to 20 matching paths.
 
     Errors are suppressed, because files can disappear during the search.

@@ -8,10 +8,10 @@ from datetime import date
 from pathlib import Path
 
 from strongbox.engine.host.commands import read_file_lines
-from strongbox.protocol.connection import make_client_context, open_transport
+from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.services.host.service_state import (
     ServiceState,
-    read_service_fields,
+    read_common_service_state,
     read_unit_properties,
 )
 
@@ -65,7 +65,7 @@ def probe_broker(
         re.MULTILINE,
     )
     port = re.search(r"^listeners=INTERNAL://:(\d+)", text, re.MULTILINE)
-    unit_fields = read_service_fields(unit, declared_dirs, stores)
+    unit_fields = read_common_service_state(unit, declared_dirs, stores)
     names = {line.partition("=")[0] for line in config_lines}
     has_plaintext_zookeeper = (
         "zookeeper.connect" in names and "zookeeper.ssl.client.enable" not in names
@@ -84,7 +84,7 @@ def probe_broker(
     )
 
 
-def read_join_date(folder: str) -> str:
+def read_cluster_join_date(folder: str) -> str:
     """Return the date of a log directory's meta.properties, which is written once; empty
     if none.
     """
@@ -114,7 +114,7 @@ def is_broker_responding(name: str, port: int, keystore: str, password: str) -> 
         return True
     try:
         with open_transport(
-            name, port, make_client_context(keystore, password), _BROKER_RESPONSE_S
+            name, port, make_tls_client_context(keystore, password), _BROKER_RESPONSE_S
         ):
             return True
     except OSError:

@@ -2,12 +2,12 @@
 
 Runs on hosts, as root: ``python3 -I -c THIS QUESTION [in|out]``, see `engine.bundler`. It
 takes a few hundredths of a second, where Kafka's own tools start a JVM. QUESTION is JSON, see
-`roles.kafka.commands.build_connection_query`.
+`roles.kafka.commands.build_broker_connection_json`.
 
 Prints one line of JSON: ``controller`` (None while there is none) and ``partitions``, each with
 topic, number, leader (None while offline), replicas, ISR, the topic's own ``min.insync.replicas``
 (None if unset) and the effective one; or ``problem``, if no broker answered. ``racks`` lists the ID
-and rack of each live broker. Long output is compressed, see `encode_output_line`.
+and rack of each live broker. Long output is compressed, see `encode_as_compressed_json`.
 
 With ``in`` it prints nothing, and succeeds if this host's broker itself reports that it is in the
 ISR of all its partitions. With ``out`` it succeeds if a broker reports that this one is in no ISR.
@@ -92,7 +92,7 @@ def describe_partition_state(ask: Transport) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def encode_output_line(answer: dict[str, Any]) -> str:
+def encode_as_compressed_json(answer: dict[str, Any]) -> str:
     """Return the result as one line of JSON, compressed if long, as it can reach megabytes."""
     text = json.dumps(answer)
     if len(text) <= _PLAIN_BYTES:
@@ -135,7 +135,7 @@ def is_out_of_all_isrs(known: ClusterMetadata, broker: int) -> bool:
     return not any(broker in (item.isr or item.replicas) for item in known.partitions)
 
 
-def poll_isr_membership(question: dict[str, Any], until: str) -> bool:
+def check_isr_membership_once(question: dict[str, Any], until: str) -> bool:
     """Test once whether the broker is in all its ISRs (``in``) or in none (``out``).
 
     Sleeps briefly before returning False, so that callers can loop.
@@ -156,10 +156,10 @@ def poll_isr_membership(question: dict[str, Any], until: str) -> bool:
 
 def main(question: dict[str, Any], until: str = "") -> None:
     if until:
-        sys.exit(not poll_isr_membership(question, until))
+        sys.exit(not check_isr_membership_once(question, until))
     try:
         print(
-            encode_output_line(
+            encode_as_compressed_json(
                 query_any_server(limit_to_caught_up_brokers(question), describe_partition_state)
             )
         )

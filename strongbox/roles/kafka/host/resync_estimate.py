@@ -16,13 +16,17 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from strongbox.protocol.bootstrap import fetch_cluster_metadata, make_connector, query_any_server
+from strongbox.protocol.bootstrap import (
+    fetch_cluster_metadata,
+    make_server_connect_function,
+    query_any_server,
+)
 from strongbox.protocol.kafka_api import ProtocolError, describe_log_dirs_request, parse_log_dirs
 
 Partition = tuple[str, int]
 
 
-def fetch_leader_sizes(question: dict[str, Any]) -> dict[Partition, int]:
+def fetch_leader_replica_sizes(question: dict[str, Any]) -> dict[Partition, int]:
     """Return the size in bytes, on its leader, of each partition assigned to this broker."""
     cluster_metadata, broker = (
         query_any_server(question, fetch_cluster_metadata),
@@ -33,7 +37,7 @@ def fetch_leader_sizes(question: dict[str, Any]) -> dict[Partition, int]:
         for item in cluster_metadata.partitions
         if broker in item.replicas and item.leader in cluster_metadata.brokers.keys() - {broker}
     }
-    sizes, connect = {}, make_connector(question)
+    sizes, connect = {}, make_server_connect_function(question)
     for leader in {*leaders.values()}:
         with connect(cluster_metadata.brokers[leader]) as ask:
             for folder in parse_log_dirs(ask(describe_log_dirs_request(old=True)), old=True):
@@ -45,7 +49,7 @@ def fetch_leader_sizes(question: dict[str, Any]) -> dict[Partition, int]:
 def main(question: dict[str, Any], *paths: str) -> None:
     try:
         topics = Counter[str]()
-        for (topic, number), size in fetch_leader_sizes(question).items():
+        for (topic, number), size in fetch_leader_replica_sizes(question).items():
             if not any(Path(path, f"{topic}-{number}").exists() for path in paths):
                 topics[topic] += size
         disks = {Path(path).stat().st_dev: os.statvfs(path) for path in paths}

@@ -1,8 +1,8 @@
 """Finds the SCRAM passwords that differ from the declared ones, and sets them.
 
 Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|set``, see `engine.bundler`.
-QUESTION is JSON, see `roles.kafka.commands.build_scram_query`. The passwords come on stdin as JSON,
-by user and mechanism.
+QUESTION is JSON, see `roles.kafka.commands.build_scram_program_argument`. The passwords come on
+stdin as JSON, by user and mechanism.
 
 With ``look`` it prints one line of JSON: ``due`` lists the user and mechanism of each password to
 set, and ``gone`` of each to remove; or ``problem``, if the broker could not be queried. With
@@ -20,8 +20,8 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from strongbox.protocol.bootstrap import PATIENCE_S, make_connector
-from strongbox.protocol.connection import load_truststore, make_client_context, open_transport
+from strongbox.protocol.bootstrap import PATIENCE_S, make_server_connect_function
+from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import (
     ProtocolError,
     ScramCredential,
@@ -44,7 +44,7 @@ def can_log_in(question: dict[str, Any], slot: ScramUserKey, password: str) -> b
     :raises OSError: if the broker cannot be reached.
     """
     name, mechanism = slot
-    tls = make_client_context(*question["shown"])
+    tls = make_tls_client_context(*question["shown"])
     # Trust only the broker's own keystore, so that no other server gets the login, whichever CA
     # signed the certificate.
     load_truststore(tls, *question["shown"])
@@ -73,7 +73,7 @@ def diff_scram_credentials(
 
     :raises OSError, ProtocolError: if the broker cannot be queried.
     """
-    with make_connector(question)(question["servers"][0]) as ask:
+    with make_server_connect_function(question)(question["servers"][0]) as ask:
         existing = fetch_scram_users(ask)
     to_set = [
         slot
@@ -103,7 +103,7 @@ def alter_scram_credentials(
     while True:
         for server in question["servers"]:
             try:
-                with make_connector(question)(server) as ask:
+                with make_server_connect_function(question)(server) as ask:
                     return alter_scram_users(ask, gone, new)
             except (OSError, ProtocolError) as error:
                 is_retriable = isinstance(error, OSError) or error.code == _NOT_CONTROLLER
@@ -112,7 +112,7 @@ def alter_scram_credentials(
         time.sleep(_PAUSE_S)
 
 
-def batch_credentials_by_user(slots: Iterable[ScramUserKey]) -> list[list[ScramUserKey]]:
+def batch_without_repeated_users(slots: Iterable[ScramUserKey]) -> list[list[ScramUserKey]]:
     """Split credentials into the fewest batches in which no user occurs twice, as Kafka requires.
 
     Each user's credentials keep their order, so that no password is removed before its replacement
@@ -139,7 +139,7 @@ def apply_scram_passwords(question: dict[str, Any], wanted: Passwords) -> None:
         new[slot] = ScramCredential(
             _ITERATIONS, salt, derive_salted_password(slot[1], wanted[slot], salt, _ITERATIONS)
         )
-    for part in batch_credentials_by_user([*new, *to_remove]):
+    for part in batch_without_repeated_users([*new, *to_remove]):
         changed = {slot: new[slot] for slot in part if slot in new}
         alter_scram_credentials(question, [slot for slot in part if slot not in new], changed)
     deadline = time.monotonic() + _SETTLES_S

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.engine.host.commands import is_port_listening, read_file_lines
-from strongbox.services.host.service_state import is_older_than_files, read_unit_properties
+from strongbox.services.host.service_state import is_time_before_file_changes, read_unit_properties
 
 
 @dataclass(frozen=True)
@@ -37,7 +37,7 @@ def probe_exporter(unit: str, file: str, port: int) -> ExporterState:
         enabled=properties["UnitFileState"] == "enabled",
         current=is_active
         and is_open
-        and not is_older_than_files(properties["ActiveEnterTimestamp"], Path(file)),
+        and not is_time_before_file_changes(properties["ActiveEnterTimestamp"], Path(file)),
         taken=is_open and not (is_active and has_listen_port_option(port, properties["MainPID"])),
     )
 

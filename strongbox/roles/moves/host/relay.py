@@ -14,7 +14,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from strongbox.protocol.bootstrap import make_connector
+from strongbox.protocol.bootstrap import make_server_connect_function
 
 _AT_ONCE = 16
 
@@ -24,7 +24,7 @@ def main(question: dict[str, Any]) -> None:
 
     def relay_to(server: str) -> list[str] | str:
         try:
-            with make_connector(question)(server) as ask:
+            with make_server_connect_function(question)(server) as ask:
                 return [
                     base64.b64encode(ask(base64.b64decode(frame))).decode()
                     for frame in frames[server]

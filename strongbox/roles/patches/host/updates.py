@@ -24,13 +24,13 @@ _REBUILD = re.compile(r"([.+~](?:deb|el|amzn)\d+(?:uek)?)((?:[._+u]\d+(?![^\W_u]
 
 def main(unit: str, manager: str = "", java: str = "") -> None:
     found = {
-        "kernel": find_newer_kernel(os.uname().release, list_kernels_since_boot()),
-        "stale": has_replaced_libraries(unit),
+        "kernel": find_newer_kernel(os.uname().release, list_kernels_installed_since_boot()),
+        "stale": is_using_replaced_libraries(unit),
     }
-    print(json.dumps(found | (MANAGERS[manager].updates(java) if manager else {})))
+    print(json.dumps(found | (MANAGERS[manager].list_pending_updates(java) if manager else {})))
 
 
-def list_kernels_since_boot() -> list[str]:
+def list_kernels_installed_since_boot() -> list[str]:
     """Return the releases of the kernels that were installed since the last boot.
 
     A kernel that was already installed at boot, and is not running, was not chosen for booting.
@@ -69,7 +69,7 @@ def find_newer_kernel(runs: str, installed: list[str]) -> str:
     )
 
 
-def has_replaced_libraries(unit: str) -> bool:
+def is_using_replaced_libraries(unit: str) -> bool:
     """Return whether the unit's process has libraries loaded that have since been replaced."""
     main_pid = subprocess.run(["systemctl", "show", "-P", "MainPID", f"{unit}.service"],
                            capture_output=True, text=True, check=False).stdout  # fmt: skip

@@ -24,7 +24,7 @@ class LogHistory:
     since: float
 
 
-def probe_log_history(folder: str) -> dict[str, LogHistory]:
+def probe_log_retention(folder: str) -> dict[str, LogHistory]:
     """Return the rotated file count and oldest timestamp of each non-empty log in *folder*, by file
     name.
     """

@@ -15,7 +15,7 @@ from strongbox.roles.tls.key_services.service import (
     KeyService,
     KeyServiceError,
     KeyServiceUnavailableError,
-    make_remote_key,
+    make_remote_signing_key,
 )
 from strongbox.roles.tls.key_services.settings import KeyServiceSettings, get_key_service_client
 from strongbox.roles.tls.pki import keys
@@ -32,13 +32,15 @@ def create_ca_key_in_service(
     """
     service = get_key_service_client(settings)
     if path.exists() and not service.find(reference.read_key_reference(path, cluster).name):
-        abandon_key_reference(path, cluster, [settings])  # KMS may hold the key without its alias
+        abandon_uncertified_ca_key(
+            path, cluster, [settings]
+        )  # KMS may hold the key without its alias
     if path.exists():
         ref = reference.read_key_reference(path, cluster)
     else:
         ref = reference.generate_key_reference(path, cluster, settings.kind)
-        _require_reachable(service, ref.name)
-        atomic_write.create_atomically(path, ref.encode(), 0o644)
+        _require_service_reachable(service, ref.name)
+        atomic_write.create_atomically(path, ref.encode_json(), 0o644)
         try:
             service.create(ref.name, key_type)
         except KeyServiceError as error:
@@ -59,10 +61,10 @@ def create_ca_key_in_service(
             f"the key {ref.name} in {service} {why}, so no CA is created with it: remove {path} "
             "and run again"
         )
-    return ref, make_remote_key(service, ref.name, public_key)
+    return ref, make_remote_signing_key(service, ref.name, public_key)
 
 
-def _require_reachable(service: KeyService, name: str) -> None:
+def _require_service_reachable(service: KeyService, name: str) -> None:
     """Raise if the key service is unreachable, so that no reference file is written.
 
     Other errors, such as missing permissions, are left to the request that creates the key.
@@ -74,7 +76,9 @@ def _require_reachable(service: KeyService, name: str) -> None:
             raise
 
 
-def abandon_key_reference(path: Path, cluster: str, declared: Sequence[KeyServiceSettings]) -> None:
+def abandon_uncertified_ca_key(
+    path: Path, cluster: str, declared: Sequence[KeyServiceSettings]
+) -> None:
     """Rename the reference file of a key that has no certificate, and log how to destroy
     the key.
     """
@@ -82,11 +86,11 @@ def abandon_key_reference(path: Path, cluster: str, declared: Sequence[KeyServic
     path.rename(f"{path}.unused-{secrets.token_hex(4)}")
     logger.warning(
         f"an interrupted run may have left the unused key {unused.name}: "
-        f"{explain_key_destruction(unused, declared, unfinished=True)}"
+        f"{format_key_destroy_instructions(unused, declared, unfinished=True)}"
     )
 
 
-def explain_key_destruction(
+def format_key_destroy_instructions(
     key: KeyReference, declared: Sequence[KeyServiceSettings], unfinished: bool = False
 ) -> str:
     """Return instructions to destroy a key, with a command for each declared service that may hold

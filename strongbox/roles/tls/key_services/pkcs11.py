@@ -189,7 +189,7 @@ class Pkcs11KeyService:
             self._refusal = error
             raise
 
-    def _find_token(self, p11: Any) -> Any:
+    def _find_hsm_token(self, p11: Any) -> Any:
         path = self._settings.pkcs11
         if not Path(path).is_file():
             raise KeyServiceUnavailableError(
@@ -212,7 +212,7 @@ class Pkcs11KeyService:
         )
 
     def _open_session(self, p11: Any) -> Any:
-        settings, token = self._settings, self._find_token(p11)
+        settings, token = self._settings, self._find_hsm_token(p11)
         if token.flags & (p11.TokenFlag.USER_PIN_FINAL_TRY | p11.TokenFlag.USER_PIN_LOCKED):
             raise KeyServiceError(
                 f"{self} is locked, or one more wrong PIN would lock it, so no PIN was tried: log "

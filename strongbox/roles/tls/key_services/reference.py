@@ -43,7 +43,7 @@ class KeyReference:
     kind: str
     name: str
 
-    def encode(self) -> bytes:
+    def encode_json(self) -> bytes:
         content = {"format": _FORMAT, "service": self.kind, "id": self.name.rpartition("_")[2]}
         return json.dumps(content, indent=2).encode() + b"\n"
 
@@ -52,7 +52,9 @@ class KeyReference:
         found = [str(get_key_service_client(item)) for item in declared if item.kind == self.kind]
         return " or ".join(found) or f"{KEY_SERVICE_LABELS[self.kind]}, which is not declared"
 
-    def candidate_services(self, declared: Sequence[KeyServiceSettings]) -> list[KeyService]:
+    def services_that_may_hold_key(
+        self, declared: Sequence[KeyServiceSettings]
+    ) -> list[KeyService]:
         """Return the declared key services that may hold the key. Raise KeyServiceError if there is
         none.
         """
@@ -63,14 +65,14 @@ class KeyReference:
             "service is declared: add it to tls_ca_old_key_services until that CA is retired"
         )
 
-    def open_key(
+    def open_verified_signing_key(
         self, declared: Sequence[KeyServiceSettings], public: PublicKeyTypes
     ) -> PrivateKey:
         """Return a handle for signing with the key, after a test signature has shown that it
         matches *public*.
         """
         errors = []
-        for service in self.candidate_services(declared):
+        for service in self.services_that_may_hold_key(declared):
             try:
                 return make_verified_remote_key(service, self.name, public)
             except OperatorError as error:
@@ -78,7 +80,7 @@ class KeyReference:
         raise type(errors[0])("; ".join(map(str, errors)))
 
 
-def _build_reference(path: Path, cluster: str, kind: str, identifier: str) -> KeyReference:
+def _build_key_reference(path: Path, cluster: str, kind: str, identifier: str) -> KeyReference:
     return KeyReference(
         kind, f"{ca_key_name_prefix(cluster)}{path.name.removesuffix(SUFFIX)}_{identifier}"
     )
@@ -88,7 +90,7 @@ def generate_key_reference(path: Path, cluster: str, kind: str) -> KeyReference:
     """Return a reference with an unpredictable key name, so that no key can be created and used
     ahead of its CA.
     """
-    return _build_reference(path, cluster, kind, secrets.token_hex(8))
+    return _build_key_reference(path, cluster, kind, secrets.token_hex(8))
 
 
 def read_key_reference(path: Path, cluster: str) -> KeyReference:
@@ -100,7 +102,7 @@ def read_key_reference(path: Path, cluster: str) -> KeyReference:
             and kind in KINDS
             and re.fullmatch("[0-9a-f]{16}", identifier)
         ):
-            return _build_reference(path, cluster, kind, identifier)
+            return _build_key_reference(path, cluster, kind, identifier)
     except OSError as error:
         raise KeyServiceError(f"{path}: {error.strerror}: restore it from Git") from None
     except (ValueError, KeyError, TypeError, RecursionError):

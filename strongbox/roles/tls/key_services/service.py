@@ -124,7 +124,9 @@ class _RemoteEcKey(_RemoteKey): ...
 class _RemoteRsaKey(_RemoteKey): ...
 
 
-def make_remote_key(service: KeyService, name: str, public_key: PublicKeyTypes) -> PrivateKey:
+def make_remote_signing_key(
+    service: KeyService, name: str, public_key: PublicKeyTypes
+) -> PrivateKey:
     """Return a private key object that signs through the service, and verifies each signature with
     *public_key*.
     """
@@ -140,12 +142,12 @@ def make_verified_remote_key(
     """
     is_rsa = isinstance(public_key, rsa.RSAPublicKey)
     algorithm = (padding.PKCS1v15(), hashes.SHA256()) if is_rsa else (ec.ECDSA(hashes.SHA256()),)
-    key = make_remote_key(service, name, public_key)
+    key = make_remote_signing_key(service, name, public_key)
     key.sign(b"strongbox key test\n" + secrets.token_bytes(16), *algorithm)
     return key
 
 
-def get_signing_service(key: PrivateKey) -> KeyService | None:
+def get_key_service_of_key(key: PrivateKey) -> KeyService | None:
     """Return the service that signs for *key*, or None if the key is in memory."""
     remote: object = key
     return remote.service if isinstance(remote, _RemoteKey) else None

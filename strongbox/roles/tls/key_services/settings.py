@@ -67,13 +67,13 @@ class KeyServiceSettings(Settings):
 
     @model_validator(mode="before")
     @classmethod
-    def _reject_inline_pin(cls, data: Any) -> Any:
+    def _reject_inline_hsm_pin(cls, data: Any) -> Any:
         if isinstance(data, dict) and "pin" in data:
             raise ValueError("'pin' is not a setting: set 'pin_file' or 'pin_command'")
         return data
 
     @model_validator(mode="after")
-    def _validate_service_choice(self) -> Self:
+    def _require_exactly_one_service(self) -> Self:
         """Validate that exactly one kind of key service is selected, with the fields that
         it needs.
         """

@@ -156,7 +156,7 @@ END"""
 
     @cached_property
     def _client(self) -> client.VaultClient:
-        roots = backend.read_pem_setting(self._settings.ca_file, f"{_SETTING}ca_file")
+        roots = backend.read_pem_certificates_file(self._settings.ca_file, f"{_SETTING}ca_file")
         return client.VaultClient(
             self._settings.address.rstrip("/"), self._read_credentials, roots, _SETTING
         )
@@ -168,6 +168,6 @@ END"""
                 settings.token_file, f"set {_SETTING}role_id and .secret_id_file"
             )
         secret_id = client.check_approle_secret_id(
-            backend.read_custody_secret("Vault secret ID", file), file
+            backend.read_secret_from_file_or_command("Vault secret ID", file), file
         )
         return client.AppRoleCredentials(settings.approle, settings.role_id, secret_id)

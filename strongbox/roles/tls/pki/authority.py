@@ -122,7 +122,7 @@ class CertificateAuthority:
         """The path of the CA's certificate file, whose suffix depends on the rotation stage."""
         return self.key_path.with_name(f"{self.name}-g{self.generation}{self.stage.value}")
 
-    def require_valid(self, now: datetime.datetime) -> CertificateAuthority:
+    def require_within_validity(self, now: datetime.datetime) -> CertificateAuthority:
         """Return this CA, or raise `CaError` if its certificate is expired or not
         yet valid.
         """
@@ -176,29 +176,35 @@ class ClusterCas:
     folder: Path
     generations: Mapping[CaName, tuple[CertificateAuthority, ...]]
 
-    def get_host_issuer(self, name: CaName, now: datetime.datetime) -> CertificateAuthority:
+    def get_host_cert_issuer(self, name: CaName, now: datetime.datetime) -> CertificateAuthority:
         """Return the CA generation that issues host certificates. Raise if it is not valid at
         *now*.
         """
-        return self.get_newest_at_stage(name, RotationStage.ISSUING).require_valid(now)
+        return self.get_newest_at_rotation_stage(
+            name, RotationStage.ISSUING
+        ).require_within_validity(now)
 
     def is_issuer_expired(self, name: CaName, now: datetime.datetime) -> bool:
         """Return whether the CA generation that issues host certificates has expired."""
         return (
             now
-            > self.get_newest_at_stage(name, RotationStage.ISSUING).certificate.not_valid_after_utc
+            > self.get_newest_at_rotation_stage(
+                name, RotationStage.ISSUING
+            ).certificate.not_valid_after_utc
         )
 
-    def get_client_issuer(self, name: CaName, now: datetime.datetime) -> CertificateAuthority:
+    def get_client_cert_issuer(self, name: CaName, now: datetime.datetime) -> CertificateAuthority:
         """Return the CA generation that issues certificates to applications and operators.
 
         In a rotation they switch to the new generation before the hosts do.
         """
-        return self.get_newest_at_stage(
+        return self.get_newest_at_rotation_stage(
             name, RotationStage.ISSUING, RotationStage.OFFERED
-        ).require_valid(now)
+        ).require_within_validity(now)
 
-    def get_newest_at_stage(self, name: CaName, *stages: RotationStage) -> CertificateAuthority:
+    def get_newest_at_rotation_stage(
+        self, name: CaName, *stages: RotationStage
+    ) -> CertificateAuthority:
         """Return the CA's newest generation that is at one of the given rotation stages."""
         return [item for item in self.generations[name] if item.stage in stages][-1]
 
@@ -217,7 +223,7 @@ class ClusterCas:
         newer = self.get_pending_successor(name)
         return (newer.certificate,) if newer else ()
 
-    def list_superseded(self, name: CaName) -> tuple[CertificateAuthority, ...]:
+    def list_superseded_generations(self, name: CaName) -> tuple[CertificateAuthority, ...]:
         """Return the CA's generations that are still trusted, though a newer one issues all
         certificates.
         """
@@ -227,7 +233,7 @@ class ClusterCas:
 
     def is_rotating(self, name: CaName) -> bool:
         """Return whether a rotation of the CA is in progress."""
-        return bool(self.get_pending_successor(name) or self.list_superseded(name))
+        return bool(self.get_pending_successor(name) or self.list_superseded_generations(name))
 
     def was_rotated_since(self, name: CaName, moment: datetime.datetime) -> bool:
         """Return whether a rotation created the CA's newest generation after *moment*."""
@@ -308,7 +314,7 @@ def load_cluster_cas(authority_dir: str | Path, cluster: str) -> ClusterCas:
     authorities = ClusterCas(cluster, folder, _GenerationsByCa(folder, ordered))
     for name in ordered:
         for authority in (
-            authorities.get_newest_at_stage(name, RotationStage.ISSUING),
+            authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING),
             authorities.get_pending_successor(name),
         ):
             if authority is not None and not authority.key_path.exists():
@@ -431,8 +437,12 @@ class CaKeyring:
     def _open_key_with_label(self, authority: CertificateAuthority) -> tuple[PrivateKey, str]:
         path = authority.key_path
         if authority.reference:
-            key = authority.reference.open_key(self.services, authority.certificate.public_key())
-            return key, format_ca_key_label(path.parent.name, authority.name, authority.generation)
+            key = authority.reference.open_verified_signing_key(
+                self.services, authority.certificate.public_key()
+            )
+            return key, format_ca_key_binding_label(
+                path.parent.name, authority.name, authority.generation
+            )
         if not self._accepts_files:
             raise KeyFileRefusedError(
                 f"{path} is a key file, but tls_ca_key_service is set: if you are moving this CA "
@@ -441,9 +451,9 @@ class CaKeyring:
             )
         return decrypt_ca_key_with_label(path, self.get_passphrase())
 
-    def get_key_label(self, authority: CertificateAuthority) -> str:
-        """Open the CA's key and return its `format_ca_key_label`, which is empty for keys that
-        predate manifests.
+    def get_key_binding_label(self, authority: CertificateAuthority) -> str:
+        """Open the CA's key and return its `format_ca_key_binding_label`, which is empty for keys
+        that predate manifests.
         """
         self.get_private_key(authority)
         return self._labels.get(authority.key_path, "")
@@ -463,16 +473,16 @@ class CaKeyring:
                 f"a certificate of {spec.authority} was requested from the CA {authority.name}: "
                 "this is a bug in strongbox, please report it"
             )
-        issuer = authority.require_valid(now).certificate
+        issuer = authority.require_within_validity(now).certificate
         return issue_leaf_certificate(spec, issuer, self.get_private_key(authority), lifetime, now)
 
 
-def can_open_ca_keys(settings: TlsSettings) -> bool:
+def has_passphrase_or_key_service(settings: TlsSettings) -> bool:
     """Return whether a key service is declared or the passphrase is available. Contacts nothing."""
     return bool(settings.ca_key_services) or is_passphrase_available(settings.passphrase_source)
 
 
-def format_ca_key_label(cluster: str, name: CaName, generation: int) -> str:
+def format_ca_key_binding_label(cluster: str, name: CaName, generation: int) -> str:
     """Return the line that ties a key to its cluster, CA and generation.
 
     From data format 5 on, this line is encrypted together with the key, ahead of its PEM.
@@ -485,8 +495,8 @@ def decrypt_ca_key(path: Path, passphrase: Passphrase) -> PrivateKey:
 
 
 def decrypt_ca_key_with_label(path: Path, passphrase: Passphrase) -> tuple[PrivateKey, str]:
-    """Decrypt a CA key, and return it with its `format_ca_key_label`, which is empty if it has
-    none.
+    """Decrypt a CA key, and return it with its `format_ca_key_binding_label`, which is empty if it
+    has none.
     """
     try:
         data = path.read_bytes()
@@ -500,7 +510,7 @@ def decrypt_ca_key_with_label(path: Path, passphrase: Passphrase) -> tuple[Priva
     try:
         if not data.startswith(b"age-encryption.org/"):
             data = strip_invisible(decode_text(data)).encode()
-        pem = _decrypt_with_any_variant(data, passphrase)
+        pem = _decrypt_with_passphrase_variants(data, passphrase)
         line = pem.partition(b"\n")[0].decode(errors="replace").strip()
         return keys.private_key_from_pem(pem), line if line.startswith(_LABEL) else ""
     except pyrage.DecryptError as error:
@@ -520,7 +530,7 @@ def decrypt_ca_key_with_label(path: Path, passphrase: Passphrase) -> tuple[Priva
         raise CaError(f"{path} holds no usable key: restore it from a backup") from None
 
 
-def _decrypt_with_any_variant(data: bytes, passphrase: Passphrase) -> bytes:
+def _decrypt_with_passphrase_variants(data: bytes, passphrase: Passphrase) -> bytes:
     """Decrypt age data, trying each variant of the passphrase in turn."""
     *others, last = passphrase.readings
     for variant in others:

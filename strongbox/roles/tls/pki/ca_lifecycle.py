@@ -32,7 +32,7 @@ from strongbox.roles.tls.pki.authority import (
     decrypt_ca_key,
     decrypt_ca_key_with_label,
     find_ca_key_path,
-    format_ca_key_label,
+    format_ca_key_binding_label,
     list_ca_certificate_files,
     load_cluster_cas,
 )
@@ -92,12 +92,12 @@ def create_initial_cas(
 
     def sign_manifest(made: CertificateAuthority, key: PrivateKey) -> None:
         manifest.write_ca_manifest(
-            folder, cluster, made.name, manifest.make_generation_entries(made), [key]
+            folder, cluster, made.name, manifest.make_ca_generation_entries(made), [key]
         )
 
     for name, path in paths.items():
         if not path.exists():
-            _create_generation(
+            _create_ca_generation(
                 folder,
                 cluster,
                 name,
@@ -112,7 +112,7 @@ def create_initial_cas(
     return load_cluster_cas(authority_dir, cluster)
 
 
-def create_next_generation(
+def create_next_ca_generation(
     authorities: ClusterCas,
     name: CaName,
     passphrase: Passphrase | CaKeyring,
@@ -133,14 +133,14 @@ def create_next_generation(
     """
     folder, cluster, keyring = authorities.folder, authorities.cluster, _as_keyring(passphrase)
     successor = authorities.get_pending_successor(name)
-    issuing = authorities.get_newest_at_stage(name, RotationStage.ISSUING)
+    issuing = authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
     if successor and successor.id in lost:
         # Hosts may trust it already, so it is replaced like the generation before it.
         issuing, successor = successor, None
     if successor and issuing.id not in lost:
         return successor
     lost_cas = [item for item in authorities.generations[name] if item.id in lost]
-    ca_manifest = manifest.load_checked_manifest(authorities, name, now)
+    ca_manifest = manifest.load_manifest_covering_ca_dir(authorities, name, now)
     if issuing in lost_cas:
         ca_manifest.authenticate(keyring, anchors)
     else:
@@ -148,7 +148,7 @@ def create_next_generation(
         ca_manifest.authenticate(keyring)
 
     def sign_manifest(made: CertificateAuthority, key: PrivateKey) -> None:
-        entries = manifest.make_generation_entries(made)
+        entries = manifest.make_ca_generation_entries(made)
         if issuing in lost_cas:
             manifest.record_lost_ca_keys(ca_manifest, lost_cas, entries, key)
             # Advance only now, so that the previous generation keeps issuing if no new key can be
@@ -162,7 +162,7 @@ def create_next_generation(
         if not keyring.service and (issuing.reference or issuing in lost_cas):
             _check_passphrase(authorities, keyring, lost)
         number = authorities.generations[name][-1].generation + 1
-        successor = _create_generation(
+        successor = _create_ca_generation(
             folder,
             cluster,
             name,
@@ -176,7 +176,7 @@ def create_next_generation(
         )
     elif issuing not in ca_manifest.lost_key_generations:
         sign_manifest(successor, keyring.get_private_key(successor))
-    manifest.previous_manifest_path(folder, name).unlink(missing_ok=True)
+    manifest.backup_manifest_path(folder, name).unlink(missing_ok=True)
     return successor
 
 
@@ -212,7 +212,7 @@ def set_rotation_stage(
     return after
 
 
-def _create_generation(
+def _create_ca_generation(
     folder: Path,
     cluster: str,
     name: CaName,
@@ -231,11 +231,12 @@ def _create_generation(
     key_path, key_reference = find_ca_key_path(folder, name, generation), None
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # As in `_create_key_file`, only `ca init` reuses a key left by a killed command.
+        # As in `_create_encrypted_ca_key_file`, only `ca init` reuses a key left by a killed
+        # command.
         if key_path.suffix == ".json":
             kind = keyring.service.kind if keyring.service else ""
             if generation > 1 or reference.read_key_reference(key_path, cluster).kind != kind:
-                creation.abandon_key_reference(key_path, cluster, keyring.services)
+                creation.abandon_uncertified_ca_key(key_path, cluster, keyring.services)
                 key_path = find_ca_key_path(folder, name, generation)
         if keyring.service:
             key_path = key_path.with_suffix(".json")
@@ -243,8 +244,10 @@ def _create_generation(
                 key_path, cluster, keyring.service, key_type
             )
         else:
-            label = format_ca_key_label(cluster, name, generation)
-            key = _create_key_file(key_path, label, generation, keyring.get_passphrase(), key_type)
+            label = format_ca_key_binding_label(cluster, name, generation)
+            key = _create_encrypted_ca_key_file(
+                key_path, label, generation, keyring.get_passphrase(), key_type
+            )
         certificate = build_ca_certificate(cluster, name, generation, key, days, now)
         ca = CertificateAuthority(name, generation, certificate, key_path, stage, key_reference)
         sign(ca, key)
@@ -262,7 +265,7 @@ def _create_generation(
     return ca
 
 
-def _create_key_file(
+def _create_encrypted_ca_key_file(
     path: Path, label: str, generation: int, passphrase: Passphrase, key_type: KeyType
 ) -> PrivateKey:
     """Generate a CA key and store it encrypted, or reuse the one left by a killed `ca init`.

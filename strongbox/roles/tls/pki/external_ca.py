@@ -114,7 +114,7 @@ class ExternalCaExchange:
     def signed_chain_path(self) -> Path:
         return self.folder / f"{self.hostname}{self.suffix}.crt"
 
-    def load_for_store(self, store: str) -> ExternalCaExchange:
+    def load_csr_and_response(self, store: str) -> ExternalCaExchange:
         """Return a copy with the named store's CSR and response, read from their files.
 
         The files of the ``client`` store are named after the host alone, without a suffix.
@@ -134,7 +134,7 @@ class ExternalCaExchange:
             certificate.
         """
         leaf, *others = chain
-        if capabilities := describe_ca_capabilities(leaf):
+        if capabilities := describe_cert_signing_extensions(leaf):
             raise ExternalCaError(f"it is a CA certificate ({capabilities}); {SERVER_PROFILE}")
         policy = PolicyBuilder().store(Store(list(self.roots))).time(now)
         # Applications do not enforce the CA/Browser Forum's profile, which is the verifier's
@@ -146,7 +146,7 @@ class ExternalCaExchange:
         try:
             cert_path = tuple(verifier.verify(leaf, others))
         except VerificationError as error:
-            cert_path, reason = self._build_issuer_path(chain), _format_verification_error(error)
+            cert_path, reason = self._build_chain_to_root(chain), _format_verification_error(error)
             if cert_path[-1] not in self.roots:  # the verifier does not name the missing issuer
                 reason = (
                     f"the certificate of {cert_path[-1].issuer.rfc4514_string()} is neither in the "
@@ -167,7 +167,7 @@ class ExternalCaExchange:
                 )
         return cert_path
 
-    def _build_issuer_path(self, chain: Chain) -> Chain:
+    def _build_chain_to_root(self, chain: Chain) -> Chain:
         """Follow issuer names from the leaf as far as the certificates allow, stopping at
         a root.
         """
@@ -209,7 +209,7 @@ class ExternalCaExchange:
         """
         return [
             name
-            for name in spec.general_names
+            for name in spec.subject_alt_names
             if not (isinstance(name, x509.IPAddress) and name.value.is_private)
             or str(name.value) in spec.dns_names
         ]
@@ -238,7 +238,7 @@ class ExternalCaExchange:
             delivered = keystores.parse_certificates_any_format(self.answer)
         except StoreError as error:
             raise ExternalCaError(f"it {error}") from None
-        matching = [item for item in delivered if _has_public_key(item, public_key)]
+        matching = [item for item in delivered if _matches_public_key(item, public_key)]
         return (
             (*matching[:1], *(item for item in delivered if item not in matching))
             if matching
@@ -257,11 +257,11 @@ class ExternalCaExchange:
         return (
             keys.spki_sha256(request) == public_key
             and request.subject == spec.subject
-            and set(names) == set(spec.general_names)
+            and set(names) == set(spec.subject_alt_names)
         )
 
 
-def describe_ca_capabilities(leaf: x509.Certificate) -> str:
+def describe_cert_signing_extensions(leaf: x509.Certificate) -> str:
     """List the extensions that would let a broker's key sign for the external CA; empty if it has
     none.
     """
@@ -275,7 +275,7 @@ def describe_ca_capabilities(leaf: x509.Certificate) -> str:
     return ", ".join(name for name, is_set in capabilities.items() if is_set)
 
 
-def _has_public_key(certificate: x509.Certificate, public_key: str) -> bool:
+def _matches_public_key(certificate: x509.Certificate, public_key: str) -> bool:
     try:
         return keys.spki_sha256(certificate) == public_key
     except (
@@ -349,7 +349,7 @@ def _is_ca_certificate(certificate: x509.Certificate) -> bool:
         return False
 
 
-def load_external_ca_exchange(
+def load_external_ca_csr_exchange(
     authorities: Path,
     hostname: str,
     identities: Sequence[ClientIdentity],

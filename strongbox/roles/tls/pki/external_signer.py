@@ -49,7 +49,7 @@ def make_external_signer(settings: ExternalSigner, days: int | None = None) -> S
     if settings.command:
         return partial(_sign_with_command, settings.command, settings.timeout_s)
     try:
-        certificates = backend.read_pem_setting(settings.ca_file, f"{_SETTING}.ca_file")
+        certificates = backend.read_pem_certificates_file(settings.ca_file, f"{_SETTING}.ca_file")
     except CustodyError as error:
         raise SignerError(str(error)) from None
     server = vault.VaultClient(
@@ -93,7 +93,7 @@ def _sign_with_command(
                     f"{_last_error_line(errors)} (to see its full output, run {_SETTING}.command "
                     "by hand with a CSR on standard input)"
                 )
-            return _read_limited(output)
+            return _read_output_up_to_limit(output)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "cannot be run"
         raise SignerError(
@@ -111,7 +111,7 @@ def _kill_process_group(process: subprocess.Popen[bytes]) -> None:
         process.wait(_KILLED_S)
 
 
-def _read_limited(file: IO[bytes]) -> bytes:
+def _read_output_up_to_limit(file: IO[bytes]) -> bytes:
     file.seek(0)
     return file.read(_LONGEST)
 
@@ -120,7 +120,9 @@ def _last_error_line(errors: IO[bytes]) -> str:
     """Return the last non-empty line of a command's standard error, shortened and with secrets
     masked.
     """
-    lines = mask_config_secrets(_read_limited(errors)).decode(errors="replace").split("\n")
+    lines = (
+        mask_config_secrets(_read_output_up_to_limit(errors)).decode(errors="replace").split("\n")
+    )
     last_line = next(filter(None, map(str.strip, reversed(lines))), "it gave no reason")
     return last_line[:_MAX_REASON_LENGTH]
 
@@ -130,7 +132,7 @@ def _read_vault_credentials(settings: ExternalSigner) -> str | vault.AppRoleCred
         return read_vault_token(settings.token_file, f"set {_SETTING}.role_id and .secret_id_file")
     file = settings.secret_id_file
     secret_id = vault.check_approle_secret_id(
-        backend.read_custody_secret("Vault secret id", file), file
+        backend.read_secret_from_file_or_command("Vault secret id", file), file
     )
     return vault.AppRoleCredentials(settings.approle, settings.role_id, secret_id)
 

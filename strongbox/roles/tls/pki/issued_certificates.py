@@ -119,52 +119,60 @@ def format_client_principal(name: str, operator: bool) -> str:
     return f"{name}@operators" if operator else name
 
 
-def _record_path(folder: Path, name: str, operator: bool, listener: str = "") -> Path:
+def _issued_cert_record_path(folder: Path, name: str, operator: bool, listener: str = "") -> Path:
     kind, suffix = "operator" if operator else "client", f"@{listener}" if listener else ""
     return folder / FOLDER / f"{kind}-{name}{suffix}.pem"
 
 
-def save_identity_record(folder: Path, identity: ClientIdentity) -> None:
+def save_issued_cert_record(folder: Path, identity: ClientIdentity) -> None:
     """Write the record of a client's newest certificate, replacing the previous one."""
-    path = _record_path(folder, identity.name, identity.operator, identity.listener)
+    path = _issued_cert_record_path(folder, identity.name, identity.operator, identity.listener)
     path.parent.mkdir(mode=0o755, exist_ok=True)
     options = "".join(f"{name}: {value}\n" for name, value in vars(identity.told).items() if value)
     certificates = keystores.encode_pem_certificates((identity.certificate, *identity.trusts))
     atomic_write.write_atomically(path, options.encode() + certificates, 0o644)
 
 
-def _find_record_files(folder: Path, name: str, operator: bool, listener: str | None) -> list[Path]:
-    own = _record_path(folder, name, operator, listener or "")
+def _find_issued_cert_files(
+    folder: Path, name: str, operator: bool, listener: str | None
+) -> list[Path]:
+    own = _issued_cert_record_path(folder, name, operator, listener or "")
     # For an operator, the pattern would match Prometheus's record, which is a different client.
     more = own.parent.glob(f"{own.stem}@*.pem") if listener is None and not operator else ()
     return [path for path in (own, *more) if path.exists()]
 
 
-def has_identity_record(folder: Path, name: str, operator: bool, listener: str | None = "") -> bool:
+def has_issued_cert_record(
+    folder: Path, name: str, operator: bool, listener: str | None = ""
+) -> bool:
     """Return whether the list of issued certificates has a record for the client.
 
     :param listener: None for any listener.
     """
-    return bool(_find_record_files(folder, name, operator, listener))
+    return bool(_find_issued_cert_files(folder, name, operator, listener))
 
 
-def delete_identity_records(
+def delete_issued_cert_records(
     folder: Path, name: str, operator: bool, listener: str | None = None
 ) -> None:
     """Remove a client that is no longer used from the list of issued certificates.
 
     :param listener: None for all listeners.
     """
-    for path in _find_record_files(folder, name, operator, listener):
+    for path in _find_issued_cert_files(folder, name, operator, listener):
         path.unlink(missing_ok=True)
 
 
-def load_identity_records(folder: Path) -> Sequence[ClientIdentity]:
+def load_issued_cert_records(folder: Path) -> Sequence[ClientIdentity]:
     paths = sorted((folder / FOLDER).glob("*.pem"))
-    return [_read_record(path, match) for path in paths if (match := _FILE.fullmatch(path.name))]
+    return [
+        _read_issued_cert_record(path, match)
+        for path in paths
+        if (match := _FILE.fullmatch(path.name))
+    ]
 
 
-def _read_record(path: Path, name: re.Match[str]) -> ClientIdentity:
+def _read_issued_cert_record(path: Path, name: re.Match[str]) -> ClientIdentity:
     try:
         data = path.read_bytes()
         certificate, *trusts = keystores.parse_pem_certificates(data)
@@ -196,16 +204,16 @@ def _read_record(path: Path, name: re.Match[str]) -> ClientIdentity:
     )
 
 
-def find_identity_record(
+def find_issued_cert_record(
     folder: Path, name: str, operator: bool, listener: str = ""
 ) -> ClientIdentity | None:
     """Return the record of the certificate last issued to the client, or None if there is none."""
-    path = _record_path(folder, name, operator, listener)
+    path = _issued_cert_record_path(folder, name, operator, listener)
     match = _FILE.fullmatch(path.name)
-    return _read_record(path, match) if match and path.exists() else None
+    return _read_issued_cert_record(path, match) if match and path.exists() else None
 
 
-def get_identity_by_principal(issued: Sequence[ClientIdentity], principal: str) -> ClientIdentity:
+def get_client_by_principal(issued: Sequence[ClientIdentity], principal: str) -> ClientIdentity:
     """Return the client with the given principal, or raise `IssuedRecordError` suggesting a similar
     name.
 
@@ -219,7 +227,7 @@ def get_identity_by_principal(issued: Sequence[ClientIdentity], principal: str) 
     return names[principal]
 
 
-def load_principal_records(
+def load_certs_issued_to_principal(
     folder: Path, principal: str, listener: str | None
 ) -> list[ClientIdentity]:
     """Return a principal's records of issued certificates for a listener. Raise `IssuedRecordError`
@@ -227,8 +235,8 @@ def load_principal_records(
 
     :param listener: None for all listeners.
     """
-    issued = load_identity_records(folder)
-    get_identity_by_principal(issued, principal)
+    issued = load_issued_cert_records(folder)
+    get_client_by_principal(issued, principal)
     records = [identity for identity in issued if identity.principal == principal]
     matching = [identity for identity in records if listener in (None, identity.listener)]
     if not matching:

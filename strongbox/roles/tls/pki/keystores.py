@@ -91,7 +91,7 @@ def pem_to_pkcs12_command(password_file: str, pem: str, target: str) -> list[str
     ]  # fmt: skip
 
 
-def pending_key_path(base: str) -> str:
+def key_awaiting_cert_path(base: str) -> str:
     """Return the path on the host of a store's key that awaits an external CA's certificate."""
     return f"{base}-new.key"
 

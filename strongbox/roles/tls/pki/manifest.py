@@ -30,7 +30,7 @@ from cryptography import x509
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.tls.key_services.service import KeyMissingError, get_signing_service
+from strongbox.roles.tls.key_services.service import KeyMissingError, get_key_service_of_key
 from strongbox.roles.tls.pki import (
     external_ca,
     issued_certificates,
@@ -46,7 +46,7 @@ from strongbox.roles.tls.pki.authority import (
     ClusterCas,
     KeyFileRefusedError,
     RotationStage,
-    format_ca_key_label,
+    format_ca_key_binding_label,
 )
 from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
 from strongbox.roles.tls.pki.keys import PrivateKey
@@ -70,7 +70,7 @@ def manifest_path(folder: Path, name: CaName) -> Path:
     return folder / f"{name}.manifest.json"
 
 
-def previous_manifest_path(folder: Path, name: CaName) -> Path:
+def backup_manifest_path(folder: Path, name: CaName) -> Path:
     """Return the path of the backup manifest, valid until the successor of a lost CA key has its
     certificate.
     """
@@ -81,7 +81,7 @@ def _make_lost_key_entry(item: CertificateAuthority) -> str:
     return f"{_LOST}g{item.generation} {keys.spki_sha256(item.certificate)}"
 
 
-def make_generation_entries(item: CertificateAuthority) -> dict[str, str]:
+def make_ca_generation_entries(item: CertificateAuthority) -> dict[str, str]:
     """Return the manifest entries for one CA generation, each with its description."""
     digest = keys.spki_sha256(item.certificate)
     described = f"{item.path.name} (sha256 {keystores.certificate_fingerprint(item.certificate)})"
@@ -95,15 +95,15 @@ def make_generation_entries(item: CertificateAuthority) -> dict[str, str]:
     return entries
 
 
-def make_writer_key_entry(writer: str, key: str) -> dict[str, str]:
+def make_message_writer_key_entry(writer: str, key: str) -> dict[str, str]:
     """Return the manifest entry for a message writer's public key, given as
     `writer_keys.encode_writer_public_key`.
     """
-    path = writer_keys.writer_keys_path(Path(issued_certificates.FOLDER), writer)
+    path = writer_keys.writer_public_keys_path(Path(issued_certificates.FOLDER), writer)
     return {f"writer {writer} {key}": f"the key ending in {key[-14:]} in {path}"}
 
 
-def make_output_folder_entry(identity: ClientIdentity, out: str) -> dict[str, str]:
+def make_bundle_folder_entry(identity: ClientIdentity, out: str) -> dict[str, str]:
     """Return the manifest entry that lets a renewal write a client's private key below *out*.
 
     The default folder needs no entry, so the result is then empty.
@@ -148,30 +148,30 @@ class CaManifest:
         return [item for item in used if _make_lost_key_entry(item) in entries]
 
     @property
-    def signing_generations(self) -> list[CertificateAuthority]:
+    def generations_that_must_sign(self) -> list[CertificateAuthority]:
         """The CA generations that must sign: the issuing one, unless its key is lost, and any
         successor.
         """
         successor = self.authorities.get_pending_successor(self.name)
-        issuing = self.authorities.get_newest_at_stage(self.name, RotationStage.ISSUING)
+        issuing = self.authorities.get_newest_at_rotation_stage(self.name, RotationStage.ISSUING)
         if successor and issuing in self.lost_key_generations:
             return [successor]
         return [issuing, successor] if successor else [issuing]
 
     @cached_property
-    def external_roots(self) -> external_ca.Chain:
+    def external_root_certificates(self) -> external_ca.Chain:
         """The external roots that this CA's bundles trust."""
         if self.name is not CaName.CLIENTS:
             return ()
         return external_ca.read_external_roots(self.authorities.folder, self.now)
 
     @cached_property
-    def external_key_entries(self) -> dict[str, str]:
+    def external_root_and_writer_entries(self) -> dict[str, str]:
         """The entries for external roots and writers' keys, which no passphrase or truststore can
         authenticate.
         """
         entries = {}
-        for root in self.external_roots:
+        for root in self.external_root_certificates:
             digest = keystores.certificate_fingerprint(root)
             entries[f"root {digest}"] = (
                 f"the root {root.subject.rfc4514_string()!r} (sha256 {digest}) in "
@@ -179,10 +179,12 @@ class CaManifest:
             )
         issued = self.authorities.folder / issued_certificates.FOLDER
         for writer in (
-            writer_keys.list_recorded_writers(issued) if self.name is CaName.CLIENTS else ()
+            writer_keys.list_writers_with_public_keys(issued) if self.name is CaName.CLIENTS else ()
         ):
             for key in writer_keys.load_writer_public_keys(issued, writer):
-                entries |= make_writer_key_entry(writer, writer_keys.encode_writer_public_key(key))
+                entries |= make_message_writer_key_entry(
+                    writer, writer_keys.encode_writer_public_key(key)
+                )
         return entries
 
     @property
@@ -193,45 +195,45 @@ class CaManifest:
         own = {
             entry: text
             for item in self.generations
-            for entry, text in make_generation_entries(item).items()
+            for entry, text in make_ca_generation_entries(item).items()
             if item in self.trusted_generations or not entry.startswith(_TRUSTED)
         }
         lost = {
             _make_lost_key_entry(it): f"the loss of the key of {it.id}"
             for it in self.lost_key_generations
         }
-        return own | lost | self.external_key_entries
+        return own | lost | self.external_root_and_writer_entries
 
-    def load_output_entries(self) -> dict[str, str]:
+    def load_bundle_folder_entries(self) -> dict[str, str]:
         """Return the manifest entries for the bundle output folders named by the records in
         ``issued/``.
         """
-        records = issued_certificates.load_identity_records(self.authorities.folder)
+        records = issued_certificates.load_issued_cert_records(self.authorities.folder)
         issued = [identity for identity in records if identity.ca_name is self.name]
         return dict(
             pair
             for identity in issued
-            for pair in make_output_folder_entry(identity, identity.told.out).items()
+            for pair in make_bundle_folder_entry(identity, identity.told.out).items()
         )
 
-    def describe_unsigned(self, entries: Entries) -> list[str]:
+    def describe_unsigned_entries(self, entries: Entries) -> list[str]:
         """Return the descriptions of the given entries that the signed manifest lacks."""
         signed = self.signed.entries if self.signed else frozenset()
         return list(dict.fromkeys(text for entry, text in entries.items() if entry not in signed))
 
-    def require_entries(self, entries: Entries) -> None:
+    def require_entries_signed(self, entries: Entries) -> None:
         """Raise ManifestError if there is a manifest and it lacks one of the entries."""
-        if self.signed and (unsigned := self.describe_unsigned(entries)):
+        if self.signed and (unsigned := self.describe_unsigned_entries(entries)):
             raise ManifestError(
                 f"{self.path} has no signature for {abbreviate(unsigned)}: {_REMEDY}"
             )
 
     @property
-    def lists_retired_as_trusted(self) -> bool:
+    def still_trusts_retired_ca(self) -> bool:
         entries = self.signed.entries if self.signed else frozenset()
         return any(entry.startswith(_TRUSTED) for entry in entries - self.required_entries.keys())
 
-    def list_unauthenticated(
+    def list_unauthenticated_generations(
         self, anchors: Collection[x509.Certificate] = ()
     ) -> list[CertificateAuthority]:
         """Return the CA generations whose private keys must be opened to authenticate this
@@ -244,7 +246,7 @@ class CaManifest:
             needed = (
                 self.trusted_generations
                 if anchors
-                else [*self.trusted_generations, *self.signing_generations]
+                else [*self.trusted_generations, *self.generations_that_must_sign]
             )
             return [ca for ca in dict.fromkeys(needed) if ca.certificate not in anchors]
         anchored = [ca for ca in self.generations if ca.certificate in anchors]
@@ -252,8 +254,10 @@ class CaManifest:
             return []
         # Only a generation that signed the manifest can authenticate it. Prefer the one that issues
         # client certificates, as bundles need its key anyway.
-        offered = [ca for ca in self.signing_generations if ca.stage is not RotationStage.ANNOUNCED]
-        return (offered or self.signing_generations)[-1:]
+        offered = [
+            ca for ca in self.generations_that_must_sign if ca.stage is not RotationStage.ANNOUNCED
+        ]
+        return (offered or self.generations_that_must_sign)[-1:]
 
     def authenticate(
         self, keyring: CaKeyring, anchors: Collection[x509.Certificate] = ()
@@ -261,9 +265,9 @@ class CaManifest:
         """Authenticate and return this manifest, opening CA keys where the trust anchors do not
         suffice.
         """
-        for item in self.list_unauthenticated(anchors):
+        for item in self.list_unauthenticated_generations(anchors):
             self.authenticate_generation(item, keyring)
-            if not self.signed and keyring.get_key_label(item):
+            if not self.signed and keyring.get_key_binding_label(item):
                 raise make_missing_manifest_error(self.path)
         return self
 
@@ -272,7 +276,7 @@ class CaManifest:
         generation.
         """
         try:
-            label = keyring.get_key_label(item)
+            label = keyring.get_key_binding_label(item)
         except KeyMissingError as error:
             if not self.lost_key_generations:
                 raise
@@ -289,11 +293,11 @@ class CaManifest:
             ) from None
         if label not in (
             "",
-            format_ca_key_label(self.authorities.cluster, self.name, item.generation),
+            format_ca_key_binding_label(self.authorities.cluster, self.name, item.generation),
         ):
             raise ManifestError(f"{item.key_path} is a copy of another CA's key: {_RESTORE}")
         # Otherwise anyone who once had the PIN could import a key of their own, and use it later.
-        service = get_signing_service(keyring.get_private_key(item))
+        service = get_key_service_of_key(keyring.get_private_key(item))
         if service and service.has_one_role and item.reference:
             info = service.find(item.reference.name)
             if info and info.exposure:
@@ -317,14 +321,14 @@ def read_ca_manifest(authorities: ClusterCas, name: CaName, now: datetime.dateti
     """Read a CA's manifest and verify its signatures, without comparing it with the directory."""
     path, previous = (
         manifest_path(authorities.folder, name),
-        previous_manifest_path(authorities.folder, name),
+        backup_manifest_path(authorities.folder, name),
     )
     try:
-        return _read_and_verify(path, authorities, name, now)
+        return _read_and_verify_manifest(path, authorities, name, now)
     except ManifestError:
         if not (previous.exists() and _has_lost_key_entry(path)):
             raise
-        return _read_and_verify(previous, authorities, name, now)
+        return _read_and_verify_manifest(previous, authorities, name, now)
 
 
 def _has_lost_key_entry(path: Path) -> bool:
@@ -337,7 +341,7 @@ def _has_lost_key_entry(path: Path) -> bool:
         return False
 
 
-def _read_and_verify(
+def _read_and_verify_manifest(
     path: Path, authorities: ClusterCas, name: CaName, now: datetime.datetime
 ) -> CaManifest:
     try:
@@ -351,10 +355,10 @@ def _read_and_verify(
         ) from None
     except ValueError:
         raise ManifestError(f"{path} is damaged: {_REMEDY}") from None
-    if signed.type != _statement_type(authorities.cluster, name):
+    if signed.type != _manifest_type_label(authorities.cluster, name):
         raise ManifestError(f"{path} is of type {signed.type!r}, not this CA's manifest: {_REMEDY}")
     manifest = CaManifest(authorities, name, now, signed)
-    for signer in manifest.signing_generations:
+    for signer in manifest.generations_that_must_sign:
         if not signed.is_signed_by(signer.certificate):
             raise ManifestError(
                 f"{path} and {signer.path.name} do not match (the manifest is not signed by that "
@@ -363,7 +367,7 @@ def _read_and_verify(
     return manifest
 
 
-def load_checked_manifest(
+def load_manifest_covering_ca_dir(
     authorities: ClusterCas, name: CaName, now: datetime.datetime
 ) -> CaManifest:
     """Read a CA's manifest, and raise ManifestError unless it covers the directory. Needs no
@@ -371,19 +375,19 @@ def load_checked_manifest(
 
     This uses no trust anchor: call `CaManifest.authenticate` before trusting the result.
     """
-    reject_impossible_generations(authorities, name)
+    reject_inconsistent_ca_stages(authorities, name)
     manifest = read_ca_manifest(authorities, name, now)
     if manifest.signed:
-        manifest.require_entries(manifest.required_entries)
+        manifest.require_entries_signed(manifest.required_entries)
     return manifest
 
 
-def reject_impossible_generations(authorities: ClusterCas, name: CaName) -> None:
+def reject_inconsistent_ca_stages(authorities: ClusterCas, name: CaName) -> None:
     """Raise ManifestError if a CA's generations have keys or stages that no rotation can
     produce.
     """
     issuing, newest = (
-        authorities.get_newest_at_stage(name, RotationStage.ISSUING),
+        authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING),
         authorities.generations[name][-1],
     )
     by_key: dict[str, CertificateAuthority] = {}
@@ -416,23 +420,26 @@ def update_ca_manifest(
 ) -> None:
     """Sign a manifest again, with the *added* entries and without those whose files are gone.
 
-    If the CA has no manifest yet, one is created, which takes `CaManifest.external_key_entries` and
-    `CaManifest.load_output_entries` on trust.
+    If the CA has no manifest yet, one is created, which takes
+    `CaManifest.external_root_and_writer_entries` and `CaManifest.load_bundle_folder_entries` on
+    trust.
 
     :param successor: the key of a generation that is being created, which signs too.
     """
     # Without the lock, two concurrent commands would each drop the entry that the other adds.
-    with atomic_write.lock_folder(authorities.folder, _make_busy_error(authorities.folder)):
-        manifest = load_checked_manifest(authorities, name, now).authenticate(keyring)
+    with atomic_write.lock_folder(
+        authorities.folder, _make_concurrent_signing_error(authorities.folder)
+    ):
+        manifest = load_manifest_covering_ca_dir(authorities, name, now).authenticate(keyring)
         outputs: Iterable[str]
         if manifest.signed:
             outputs = [entry for entry in manifest.signed.entries if entry.startswith(_OUTPUT)]
             if successor:  # only those that the rotation lists for review
-                outputs = manifest.load_output_entries().keys() & outputs
+                outputs = manifest.load_bundle_folder_entries().keys() & outputs
         else:
-            outputs = manifest.load_output_entries()
+            outputs = manifest.load_bundle_folder_entries()
         signers = [
-            *map(keyring.get_private_key, manifest.signing_generations),
+            *map(keyring.get_private_key, manifest.generations_that_must_sign),
             *([successor] if successor else []),
         ]
         manifest.sign_and_write([*manifest.required_entries, *outputs, *added], signers)
@@ -445,21 +452,21 @@ def record_lost_ca_keys(
     *key* alone.
     """
     folder = found.authorities.folder
-    outputs = set(found.load_output_entries())
-    with atomic_write.lock_folder(folder, _make_busy_error(folder)):
+    outputs = set(found.load_bundle_folder_entries())
+    with atomic_write.lock_folder(folder, _make_concurrent_signing_error(folder)):
         if read_ca_manifest(found.authorities, found.name, found.now).signed != found.signed:
-            raise _make_busy_error(folder)
+            raise _make_concurrent_signing_error(folder)
         if found.signed:
             outputs &= found.signed.entries
             atomic_write.write_atomically(
-                previous_manifest_path(folder, found.name), found.signed.encode(), 0o644
+                backup_manifest_path(folder, found.name), found.signed.encode(), 0o644
             )
         found.sign_and_write(
             [*found.required_entries, *outputs, *map(_make_lost_key_entry, lost), *added], [key]
         )
 
 
-def _make_busy_error(folder: Path) -> ManifestError:
+def _make_concurrent_signing_error(folder: Path) -> ManifestError:
     return ManifestError(f"another command is signing {folder}: run this again")
 
 
@@ -475,8 +482,8 @@ def add_manifest_entries(
     Does nothing if there is no manifest: only hosts can show that the directory was never signed,
     so a deploy must create the first one.
     """
-    manifest = load_checked_manifest(authorities, name, now) if entries else None
-    if manifest and manifest.signed and manifest.describe_unsigned(entries):
+    manifest = load_manifest_covering_ca_dir(authorities, name, now) if entries else None
+    if manifest and manifest.signed and manifest.describe_unsigned_entries(entries):
         update_ca_manifest(authorities, name, keyring, now, entries)
 
 
@@ -488,9 +495,9 @@ def write_ca_manifest(
     signers: Iterable[PrivateKey],
 ) -> None:
     """Replace a manifest atomically with one that lists exactly these entries."""
-    signed = SignedStatement(_statement_type(cluster, name), frozenset(entries)).signed_with(
-        signers
-    )
+    signed = SignedStatement(
+        _manifest_type_label(cluster, name), frozenset(entries)
+    ).with_signatures_replaced(signers)
     path = manifest_path(folder, name)
     try:
         atomic_write.write_atomically(path, signed.encode(), 0o644)
@@ -501,5 +508,5 @@ def write_ca_manifest(
         ) from None
 
 
-def _statement_type(cluster: str, name: CaName) -> str:
+def _manifest_type_label(cluster: str, name: CaName) -> str:
     return f"manifest of the {name} CA of {cluster}"

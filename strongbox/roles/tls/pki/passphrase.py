@@ -49,7 +49,7 @@ def read_ca_passphrase(
     elif source.command:
         data = secret_source.run_secret_command(source.command, "passphrase")
     else:
-        capture_passphrase_variable(source.variable, environment)
+        pop_passphrase_from_environ(source.variable, environment)
         if source.variable not in _taken:
             raise SecretError(
                 f"no passphrase for the CA keys: set {source.variable}, or tls_passphrase_file or "
@@ -95,7 +95,7 @@ _taken: dict[str, bytes] = {}
 _taking = Lock()
 
 
-def capture_passphrase_variable(
+def pop_passphrase_from_environ(
     variable: str, environment: MutableMapping[str, str] = os.environ
 ) -> None:
     """Remove the passphrase variable from this process's environment, and remember its value for
@@ -118,7 +118,7 @@ def _scrub_proc_environ(variable: str) -> None:
     """
     try:
         block = Path("/proc/self/environ").read_bytes()
-        start = _environment_address()
+        start = _environ_memory_address()
     except (OSError, ValueError):
         return  # not Linux, or the process may not read its own /proc entry
     offset = 0
@@ -129,7 +129,7 @@ def _scrub_proc_environ(variable: str) -> None:
         offset += len(entry) + 1
 
 
-def _environment_address() -> int:
+def _environ_memory_address() -> int:
     # env_start is field 50 of proc(5)'s /proc/PID/stat; the command in field 2 may hold spaces.
     fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
     start = int(fields[50 - 3])

@@ -81,7 +81,7 @@ class LeafSpec:
 
     ``usages`` are the extended key usages. ``dns_names`` and ``addresses`` are the SANs, which a
     client-only certificate may lack. ``legacy_names`` are SANs of an earlier release that peers may
-    still check: see `for_renewal_of`.
+    still check: see `make_renewal_spec`.
     """
 
     authority: CaName
@@ -100,7 +100,7 @@ class LeafSpec:
         return build_subject(self.common_name, self.organization, self.unit)
 
     @property
-    def general_names(self) -> list[x509.GeneralName]:
+    def subject_alt_names(self) -> list[x509.GeneralName]:
         """The SANs, without duplicates.
 
         An IP address in ``dns_names`` becomes an IP SAN, as no client matches an address against
@@ -108,7 +108,7 @@ class LeafSpec:
         """
         return list(dict.fromkeys(map(parse_san, (*self.dns_names, *self.addresses))))
 
-    def for_renewal_of(self, current: x509.Certificate | None) -> LeafSpec:
+    def make_renewal_spec(self, current: x509.Certificate | None) -> LeafSpec:
         """Return the spec for renewing *current*, which keeps the legacy SANs only if *current* has
         one of them.
         """
@@ -270,8 +270,8 @@ def issue_leaf_certificate(
             issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
         ),
     ]
-    if spec.general_names:
-        extensions.append(x509.SubjectAlternativeName(spec.general_names))
+    if spec.subject_alt_names:
+        extensions.append(x509.SubjectAlternativeName(spec.subject_alt_names))
     builder = make_certificate_builder(
         spec.subject, key, start, compute_leaf_expiry(issuer, lifetime, now), extensions
     )

@@ -35,12 +35,13 @@ class SignedStatement:
     def is_signed_by(self, certificate: x509.Certificate) -> bool:
         """Whether the certificate's key made one of the signatures. Its expiry is ignored."""
         return any(
-            _is_valid_signature(certificate, item, self._signed_bytes()) for item in self.signatures
+            _is_valid_signature(certificate, item, self._bytes_to_sign())
+            for item in self.signatures
         )
 
-    def signed_with(self, keys: Iterable[PrivateKey]) -> SignedStatement:
+    def with_signatures_replaced(self, keys: Iterable[PrivateKey]) -> SignedStatement:
         """Return this statement with the signatures of these keys only."""
-        signatures = tuple(_sign(key, self._signed_bytes()) for key in keys)
+        signatures = tuple(_sign(key, self._bytes_to_sign()) for key in keys)
         return SignedStatement(self.type, self.entries, signatures)
 
     def encode(self) -> bytes:
@@ -48,7 +49,7 @@ class SignedStatement:
         content = {"type": self.type, "entries": sorted(self.entries), "signatures": signatures}
         return json.dumps(content, indent=2).encode() + b"\n"
 
-    def _signed_bytes(self) -> bytes:
+    def _bytes_to_sign(self) -> bytes:
         content = [self.type, sorted(self.entries)]
         return _PREFIX + json.dumps(content, separators=(",", ":")).encode()
 

@@ -21,18 +21,18 @@ class SigningKeyError(OperatorError):
     """
 
 
-def writer_keys_path(folder: Path, writer: str) -> Path:
+def writer_public_keys_path(folder: Path, writer: str) -> Path:
     return folder / f"writer-{writer}.pem"
 
 
-def list_recorded_writers(folder: Path) -> list[str]:
+def list_writers_with_public_keys(folder: Path) -> list[str]:
     """Return the names of the message writers that have a public key file in the folder."""
     return sorted(path.stem.removeprefix("writer-") for path in folder.glob("writer-*.pem"))
 
 
 def load_writer_public_keys(folder: Path, writer: str) -> list[ec.EllipticCurvePublicKey]:
     """Return a message writer's public signing keys, newest first, without authenticating them."""
-    path = writer_keys_path(folder, writer)
+    path = writer_public_keys_path(folder, writer)
     if not path.exists():
         return []
     try:

@@ -18,13 +18,16 @@ from strongbox.engine.operations import barrier, once_per_run
 from strongbox.roles.tls import trust_anchors
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.deploy import (
-    open_ca_keys,
+    preload_ca_private_keys,
     reject_unusable_external_certs,
-    require_matching_ca_directory,
+    require_ca_dir_matches_host,
 )
-from strongbox.roles.tls.facts import fetch_current_stores, fetch_port_handshakes
-from strongbox.roles.tls.manifest_signing import sign_ca_directory, sign_ca_retirements
-from strongbox.roles.tls.operations import find_wrong_store_permissions, key_and_trust_stores
+from strongbox.roles.tls.facts import fetch_keystores_uncached, fetch_port_handshakes
+from strongbox.roles.tls.manifest_signing import (
+    drop_retired_cas_from_manifests,
+    sign_ca_directory_if_unsigned,
+)
+from strongbox.roles.tls.operations import find_wrong_store_permissions, write_key_and_trust_stores
 from strongbox.roles.tls.pki import manifest
 from strongbox.roles.tls.pki.authority import ClusterCas, RotationStage
 from strongbox.roles.tls.pki.profiles import CaName
@@ -42,9 +45,9 @@ from strongbox.roles.tls.rotation.settings import CertRotationMode
 from strongbox.roles.tls.store_state import (
     CertificateError,
     HostStorePlan,
-    get_host_store_plan,
-    get_run_time,
-    plan_host_stores,
+    get_cached_keystore_plan,
+    get_renewal_reference_time,
+    plan_host_keystore_actions,
 )
 
 
@@ -60,7 +63,7 @@ class RotationPlan:
     changes: Mapping[RotationStep, Set[str]]
     writes: Mapping[RotationStep, Set[str]]
 
-    def make_changed_host_filter(self, step: RotationStep) -> Callable[[str], bool]:
+    def make_changed_stores_host_filter(self, step: RotationStep) -> Callable[[str], bool]:
         """Return a predicate on host names: whether *step* writes stores that the host's service
         uses.
         """
@@ -72,7 +75,7 @@ def plan_cert_rotation(fleet: RotationHosts) -> RotationPlan:
     it, once per run.
     """
     # All hosts read their own stores in parallel; then one of them combines the results.
-    get_host_store_plan(fleet.hosts[host.name])
+    get_cached_keystore_plan(fleet.hosts[host.name])
     plan = once_per_run("rotation", lambda: _build_and_print_plan(fleet))
     if fleet.former(host.name):
         raise CertificateError(
@@ -88,9 +91,11 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
     it needs.
     """
     authorities, issued = load_cas_and_clients(fleet)
-    observed = {name: get_host_store_plan(item).seen.stores for name, item in fleet.hosts.items()}
+    observed = {
+        name: get_cached_keystore_plan(item).seen.stores for name, item in fleet.hosts.items()
+    }
     for name, item in fleet.hosts.items():
-        require_matching_ca_directory(item, observed[name])
+        require_ca_dir_matches_host(item, observed[name])
         if not any(it.keystore for base, it in observed[name].items() if base not in item.pem):
             missing = f"no {item.settings.store_type} stores"
         elif missing := ", ".join(base for base in item.pem if not observed[name][base].keystore):
@@ -103,8 +108,8 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
     _require_skipped_hosts_down(fleet)
     decisions: dict[StoreRef, StoreDecision] = {}
     for name, item in fleet.hosts.items():
-        host_decisions = plan_host_stores(
-            item, get_host_store_plan(item).seen, fleet.forced_renewal_cutoffs()
+        host_decisions = plan_host_keystore_actions(
+            item, get_cached_keystore_plan(item).seen, fleet.renew_if_issued_before_by_ca()
         ).decisions
         reject_unusable_external_certs(item, host_decisions)
         decisions |= {(name, base): decision for base, decision in host_decisions.items()}
@@ -113,28 +118,28 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
         place
         for place, decision in decisions.items()
         if decision.needs_immediate_reissue
-        or (decision.trust_differs and decision.wanted.trusts_external_cas)
+        or (decision.is_truststore_outdated and decision.wanted.trusts_external_cas)
     }
     announces = frozenset(_select_cas_to_rotate(fleet, authorities))
     confirmed = fleet.settings.siem_trusts
-    _validate_siem_confirmation(confirmed, authorities)
+    _validate_siem_trusted_ca_exists(confirmed, authorities)
     ca_states = build_ca_rotation_states(
-        authorities, fleet.hosts, observed, issued, get_run_time(), confirmed
+        authorities, fleet.hosts, observed, issued, get_renewal_reference_time(), confirmed
     )
     forecasts = {
         name: simulate_ca_rotation(item, renew, name in announces, trust_updates)
         for name, item in ca_states.items()
     }
     plan_table.print_rotation_plan(
-        decisions, authorities, announces, forecasts, fleet.settings.skipped_recent_note
+        decisions, authorities, announces, forecasts, fleet.settings.recent_certs_skipped_note
     )
     issuing = {
         name
         for name, item in forecasts.items()
         if item.steps[RotationStep.ISSUE] and not fleet.first.settings.uses_external_ca(name)
     }
-    lost = _collect_lost_key_ids(fleet, authorities)
-    open_ca_keys(fleet.first, announces | issuing, lost=lost)
+    lost = _collect_lost_ca_key_ids(fleet, authorities)
+    preload_ca_private_keys(fleet.first, announces | issuing, lost=lost)
     changes, writes = {}, {}
     for step in RotationStep:
         places = {place for item in forecasts.values() for place in item.steps[step]}
@@ -144,13 +149,13 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
     changes[RotationStep.TRUST] |= {
         name
         for name, item in fleet.hosts.items()
-        if find_wrong_store_permissions(get_host_store_plan(item).seen, item.owner)
+        if find_wrong_store_permissions(get_cached_keystore_plan(item).seen, item.owner)
     }
     changes[RotationStep.ISSUE] |= {name for (name, _), it in decisions.items() if it.request}
     return RotationPlan(announces, changes, writes)
 
 
-def _collect_lost_key_ids(fleet: RotationHosts, authorities: ClusterCas) -> set[str]:
+def _collect_lost_ca_key_ids(fleet: RotationHosts, authorities: ClusterCas) -> set[str]:
     """Return the IDs of the generations whose keys this run, or an earlier one, declared lost."""
     known_ids = [
         item.id for item in authorities.all_generations() if item.name in fleet.settings.authority
@@ -161,7 +166,7 @@ def _collect_lost_key_ids(fleet: RotationHosts, authorities: ClusterCas) -> set[
             f"from {', '.join(known_ids)}. Nothing was changed on any host"
         )
     manifests = [
-        manifest.read_ca_manifest(authorities, name, get_run_time())
+        manifest.read_ca_manifest(authorities, name, get_renewal_reference_time())
         for name in authorities.generations
     ]
     return {
@@ -175,10 +180,12 @@ def _postpone_lost_key_renewals(fleet: RotationHosts, found: HostStorePlan) -> H
     issues them later.
     """
     authorities = load_cas_and_clients(fleet)[0]
-    lost = _collect_lost_key_ids(fleet, authorities)
+    lost = _collect_lost_ca_key_ids(fleet, authorities)
 
     def postpone_if_lost(item: StoreDecision) -> StoreDecision:
-        issuer = authorities.get_newest_at_stage(item.wanted.spec.authority, RotationStage.ISSUING)
+        issuer = authorities.get_newest_at_rotation_stage(
+            item.wanted.spec.authority, RotationStage.ISSUING
+        )
         return (
             replace(item, issue=False) if issuer.id in lost and not item.wanted.external else item
         )
@@ -189,7 +196,7 @@ def _postpone_lost_key_renewals(fleet: RotationHosts, found: HostStorePlan) -> H
     )
 
 
-def _validate_siem_confirmation(confirmed: str, authorities: ClusterCas) -> None:
+def _validate_siem_trusted_ca_exists(confirmed: str, authorities: ClusterCas) -> None:
     """Raise CertificateError if ``rotate_siem_trusts`` names a CA generation that does
     not exist.
     """
@@ -225,11 +232,11 @@ def _select_cas_to_rotate(fleet: RotationHosts, authorities: ClusterCas) -> Sequ
     names = [name for name in fleet.settings.authority if name in authorities.generations]
     if not names:
         raise CertificateError(
-            f"{fleet.settings.with_user_spelling('rotate_ca')}: {fleet.first.cluster} has no CA "
-            f"named {' or '.join(fleet.settings.authority)}: choose from "
+            f"{fleet.settings.restore_former_keys_in_message('rotate_ca')}: {fleet.first.cluster} "
+            f"has no CA named {' or '.join(fleet.settings.authority)}: choose from "
             f"{', '.join(authorities.generations)}"
         )
-    recent_since = get_run_time() - fleet.settings.min_rotation_age
+    recent_since = get_renewal_reference_time() - fleet.settings.min_rotation_age
     due = []
     for name in names:
         successor, newest = (
@@ -237,14 +244,14 @@ def _select_cas_to_rotate(fleet: RotationHosts, authorities: ClusterCas) -> Sequ
             authorities.generations[name][-1],
         )
         if successor and successor.certificate not in authorities.trusted_certificates(
-            name, get_run_time()
+            name, get_renewal_reference_time()
         ):
             raise CertificateError(
                 f"{successor.path}, the new CA of an unfinished rotation, has expired: remove it "
                 f"and {successor.key_path.name}, then run again to create another. Nothing was "
                 "changed on any host"
             )
-        issuing = authorities.get_newest_at_stage(name, RotationStage.ISSUING)
+        issuing = authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
         if {issuing.id, newest.id} & {*fleet.settings.lost_keys}:
             due.append(name)
             continue
@@ -264,12 +271,14 @@ def _select_cas_to_rotate(fleet: RotationHosts, authorities: ClusterCas) -> Sequ
 def run_create_cas_step(fleet: RotationHosts, foreseen: RotationPlan) -> None:
     """Create the planned new CA generations, which nothing trusts yet, and wait for all hosts."""
     names = sorted(foreseen.announces)
-    sign_ca_directory(fleet.hosts[host.name])
-    run_once_locally(fleet, "TLS: create new CAs", create_planned_cas, names)
+    sign_ca_directory_if_unsigned(fleet.hosts[host.name])
+    run_once_on_operator_machine(fleet, "TLS: create new CAs", create_planned_cas, names)
     barrier(name="wait for all hosts: CAs are created", label="CAs are created")
 
 
-def run_truststore_step(fleet: RotationHosts, foreseen: RotationPlan, step: RotationStep) -> None:
+def run_update_truststores_step(
+    fleet: RotationHosts, foreseen: RotationPlan, step: RotationStep
+) -> None:
     """Add new CAs to this host's truststores and drop retired ones, then wait for all hosts."""
     _write_stores_for_step(fleet, foreseen, step, f"truststores ({step})")
     barrier(
@@ -277,7 +286,7 @@ def run_truststore_step(fleet: RotationHosts, foreseen: RotationPlan, step: Rota
     )
 
 
-def run_issue_step(fleet: RotationHosts, foreseen: RotationPlan) -> None:
+def run_issue_certificates_step(fleet: RotationHosts, foreseen: RotationPlan) -> None:
     """Write new keys and certificates to this host's keystores that need them."""
     _write_stores_for_step(
         fleet, foreseen, RotationStep.ISSUE, f"keys and certificates of {host.name}"
@@ -288,13 +297,15 @@ def _write_stores_for_step(
     fleet: RotationHosts, foreseen: RotationPlan, step: RotationStep, what: str
 ) -> None:
     certificates = fleet.hosts[host.name]
-    key_and_trust_stores(
+    write_key_and_trust_stores(
         name=f"TLS: {what}",
         certificates=certificates,
         read=lambda: _postpone_lost_key_renewals(
             fleet,
-            plan_host_stores(
-                certificates, fetch_current_stores(certificates), fleet.forced_renewal_cutoffs()
+            plan_host_keystore_actions(
+                certificates,
+                fetch_keystores_uncached(certificates),
+                fleet.renew_if_issued_before_by_ca(),
             ),
         ),
         only_trust=step is not RotationStep.ISSUE,
@@ -303,11 +314,13 @@ def _write_stores_for_step(
     )
 
 
-def run_advance_cas_step(fleet: RotationHosts, after: RotationStep) -> None:
+def run_advance_ca_stages_step(fleet: RotationHosts, after: RotationStep) -> None:
     """Move each CA that is ready to its next rotation stage. Call once all hosts have loaded their
     stores.
     """
-    run_once_locally(fleet, f"TLS: advance the CA rotation ({after})", advance_and_sign_cas)
+    run_once_on_operator_machine(
+        fleet, f"TLS: advance the CA rotation ({after})", advance_cas_and_sign_manifests
+    )
     barrier(name=f"wait for all hosts: {after} is complete", label=f"{after} is complete")
 
 
@@ -320,7 +333,7 @@ def check_rotation_complete(fleet: RotationHosts) -> None:
     )
     # Decided while the run is planned: by its end, a CA may have been replaced completely.
     replaces = bool(fleet.absent) and _is_rotating_any_ca(fleet)
-    run_once_locally(
+    run_once_on_operator_machine(
         fleet, "TLS: check that nothing needs an old CA", check_old_cas_unused, replaces
     )
 
@@ -331,7 +344,7 @@ def _is_rotating_any_ca(fleet: RotationHosts) -> bool:
     return is_under_way or fleet.settings.rotate is CertRotationMode.CA
 
 
-def run_once_locally(
+def run_once_on_operator_machine(
     fleet: RotationHosts, name: str, work: Callable[..., None], *more: object
 ) -> None:
     """Add an operation for only one host that calls ``work(fleet, *more)`` on the operator's
@@ -351,9 +364,9 @@ def create_planned_cas(fleet: RotationHosts, names: Sequence[CaName]) -> None:
         for host_certificates in (fleet.hosts.values() if lost else ())
         for _, host_anchors in trust_anchors.load_manifests_with_anchors(
             host_certificates,
-            get_host_store_plan(host_certificates).seen.stores,
+            get_cached_keystore_plan(host_certificates).seen.stores,
             authorities,
-            get_run_time(),
+            get_renewal_reference_time(),
         )
         for certificate in host_anchors
     ]
@@ -364,22 +377,24 @@ def create_planned_cas(fleet: RotationHosts, names: Sequence[CaName]) -> None:
 
 def recover_expired_cas(fleet: RotationHosts) -> None:
     """Replace every expired CA, and warn if the SIEM must be given the new ``cluster`` CA."""
-    expired = load_cas_and_clients(fleet)[0].is_issuer_expired(CaName.CLUSTER, get_run_time())
+    expired = load_cas_and_clients(fleet)[0].is_issuer_expired(
+        CaName.CLUSTER, get_renewal_reference_time()
+    )
     operations.replace_expired_cas(partial(load_cas_and_clients, fleet), fleet.first.settings)
     if expired and forwards_to_siem(fleet.hosts):
         path = load_cas_and_clients(fleet)[0].generations[CaName.CLUSTER][-1].path
         logger.warning(f"the SIEM (audit_siem) rejects all hosts until it trusts {path}")
-    sign_ca_retirements(fleet.first)
+    drop_retired_cas_from_manifests(fleet.first)
 
 
-def advance_and_sign_cas(fleet: RotationHosts) -> None:
+def advance_cas_and_sign_manifests(fleet: RotationHosts) -> None:
     """Advance the CAs that are ready, and remove the retired generations from the manifests'
     trusted entries.
     """
-    operations.advance_ready_cas(
+    operations.advance_ca_rotation_stages(
         fleet.hosts, partial(load_cas_and_clients, fleet), fleet.service, fleet.settings.siem_trusts
     )
-    sign_ca_retirements(fleet.first)
+    drop_retired_cas_from_manifests(fleet.first)
 
 
 def check_old_cas_unused(fleet: RotationHosts, replaces: bool = False) -> None:

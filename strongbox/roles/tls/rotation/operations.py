@@ -11,9 +11,9 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import Commands
 from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.facts import fetch_current_stores
-from strongbox.roles.tls.key_services.creation import explain_key_destruction
-from strongbox.roles.tls.operations import get_run_keyring
+from strongbox.roles.tls.facts import fetch_keystores_uncached
+from strongbox.roles.tls.key_services.creation import format_key_destroy_instructions
+from strongbox.roles.tls.operations import get_shared_ca_keyring
 from strongbox.roles.tls.pki import ca_lifecycle, manifest
 from strongbox.roles.tls.pki.authority import CertificateAuthority, ClusterCas, RotationStage
 from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
@@ -21,7 +21,7 @@ from strongbox.roles.tls.pki.profiles import CaName
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
 from strongbox.roles.tls.rotation.plan import SIEM, CaRotationState
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_state import get_run_time
+from strongbox.roles.tls.store_state import get_renewal_reference_time
 from strongbox.services.systemd import ServiceState
 
 Hosts = Mapping[str, HostCertificates]
@@ -57,21 +57,29 @@ def create_successor_cas(
     review.
     """
     for name in names:
-        before = manifest.load_checked_manifest(load()[0], name, get_run_time())
+        before = manifest.load_manifest_covering_ca_dir(
+            load()[0], name, get_renewal_reference_time()
+        )
         if not before.signed and not before.authorities.get_pending_successor(name):
             unverified = "; ".join(
-                before.describe_unsigned(before.required_entries | before.load_output_entries())
+                before.describe_unsigned_entries(
+                    before.required_entries | before.load_bundle_folder_entries()
+                )
             )
             logger.warning(
                 f"{before.path} is signed now (commit it), taking on trust: {unverified}"
             )
-        elif inherited := before.external_key_entries | before.load_output_entries():
+        elif (
+            inherited := before.external_root_and_writer_entries
+            | before.load_bundle_folder_entries()
+        ):
             # Anyone with the old CA's key could have signed these.
             logger.warning(
                 f"the new {name} CA signs these too; review them: {'; '.join(inherited.values())}"
             )
-        successor = ca_lifecycle.create_next_generation(
-            load()[0], name, get_run_keyring(settings), get_run_time(), lost=lost, anchors=anchors,
+        successor = ca_lifecycle.create_next_ca_generation(
+            load()[0], name, get_shared_ca_keyring(settings), get_renewal_reference_time(),
+            lost=lost, anchors=anchors,
             days=settings.authority_days, key_type=settings.key_type,
         )  # fmt: skip
         host.log(f"CA {name} g{successor.generation} was created: back up {successor.key_path}")
@@ -84,16 +92,16 @@ def replace_expired_cas(load: Load, settings: TlsSettings) -> None:
     No staged rotation is needed, as peers already reject all certificates of an expired CA.
     """
     for name in load()[0].generations:
-        if load()[0].is_issuer_expired(name, get_run_time()):
+        if load()[0].is_issuer_expired(name, get_renewal_reference_time()):
             create_successor_cas([name], load, settings)
             ca_lifecycle.set_rotation_stage(load()[0].generations[name][-1], RotationStage.ISSUING)
-            for old in load()[0].list_superseded(name):
+            for old in load()[0].list_superseded_generations(name):
                 _log_key_destruction_hint(
                     ca_lifecycle.set_rotation_stage(old, RotationStage.RETIRED), settings
                 )
 
 
-def advance_ready_cas(
+def advance_ca_rotation_stages(
     hosts: Hosts, load: Load, service: Callable[[str], ServiceState], siem_trusts: str = ""
 ) -> None:
     """Move CA generations to the rotation stages that the current state of all hosts allows.
@@ -104,7 +112,9 @@ def advance_ready_cas(
     rotations = _fetch_rotations_in_progress(hosts, load, siem_trusts)
     advances = any(rotation.next_stage_change() for rotation in rotations.values())
     # An unresponsive service may resume at any moment, with the stores that it loaded earlier.
-    if stale_hosts := [name for name in hosts if advances and not service(name).has_current_stores]:
+    if stale_hosts := [
+        name for name in hosts if advances and not service(name).has_current_keystores
+    ]:
         raise OperationError(
             f"{', '.join(stale_hosts)}: the service there may not have loaded the keystores and "
             "truststores on disk, so the CA rotation cannot continue: restart Kafka or ZooKeeper "
@@ -112,7 +122,7 @@ def advance_ready_cas(
             "without it, then run again"
         )
     for name, rotation in rotations.items():
-        for number, stage in rotation.list_stage_changes():
+        for number, stage in rotation.list_possible_stage_changes():
             advanced = ca_lifecycle.set_rotation_stage(
                 load()[0].get_generation(name, number), stage
             )
@@ -128,7 +138,7 @@ def advance_ready_cas(
 
 def _log_key_destruction_hint(retired: CertificateAuthority, settings: TlsSettings) -> None:
     if retired.reference:
-        how = explain_key_destruction(retired.reference, settings.ca_key_services)
+        how = format_key_destroy_instructions(retired.reference, settings.ca_key_services)
         host.log(f"the key of {retired.id} is no longer needed: {how}")
     elif settings.ca_key_service:
         host.log(f"the key of {retired.id} is no longer needed: remove {retired.key_path}")
@@ -160,7 +170,7 @@ def report_rotation_blockers(
     if behind := [
         f"    {name}: {base} has a certificate of {authority} g{item.stores[name, base].issued_by}"
         for authority, item in rotations.items()
-        for name, base in item.find_on_old_generation(item.stores)
+        for name, base in item.find_holders_of_old_ca_certs(item.stores)
     ]:
         problems += [
             "a replaced CA is still trusted, as hosts use certificates that it issued. Their new "
@@ -168,7 +178,7 @@ def report_rotation_blockers(
             "signed, run this again without rotate=ca:",
             *behind,
         ]
-    waiting = [name for item in rotations.values() for name in item.blocking_clients()]
+    waiting = [name for item in rotations.values() for name in item.clients_blocking_rotation()]
     if renew_commands := [command for command in waiting if command != SIEM]:
         problems += [
             "a CA that is being replaced is still needed by clients that have not been renewed. "
@@ -199,8 +209,8 @@ def _fetch_rotations_in_progress(
     names = [name for name in authorities.generations if authorities.is_rotating(name)]
     if not names:
         return {}
-    observed = {name: fetch_current_stores(item).stores for name, item in hosts.items()}
+    observed = {name: fetch_keystores_uncached(item).stores for name, item in hosts.items()}
     states = build_ca_rotation_states(
-        authorities, hosts, observed, issued, get_run_time(), siem_trusts
+        authorities, hosts, observed, issued, get_renewal_reference_time(), siem_trusts
     )
     return {name: states[name] for name in names}

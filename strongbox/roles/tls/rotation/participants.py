@@ -22,7 +22,7 @@ from strongbox.roles.tls.rotation.plan import (
 )
 from strongbox.roles.tls.rotation.settings import CertRotationMode, RotateSettings
 from strongbox.roles.tls.store_diff import ObservedStore, is_issued_by
-from strongbox.roles.tls.store_state import get_run_time
+from strongbox.roles.tls.store_state import get_renewal_reference_time
 from strongbox.services.systemd import ServiceState
 
 
@@ -48,24 +48,24 @@ class RotationHosts:
         return next(iter(self.hosts.values()))
 
     @property
-    def issue_order(self) -> list[str]:
+    def hosts_in_reissue_order(self) -> list[str]:
         """The host names in the order in which they get new certificates: as given, ZooKeeper
         first.
         """
         return list(self.hosts)
 
     @property
-    def is_recovery(self) -> bool:
+    def is_expiry_recovery(self) -> bool:
         return self.settings.rotate is CertRotationMode.RECOVER
 
-    def forced_renewal_cutoffs(self) -> dict[CaName, datetime.datetime]:
+    def renew_if_issued_before_by_ca(self) -> dict[CaName, datetime.datetime]:
         """Return, by CA, the time before which certificates were issued that ``rotate=leaf``
         renews.
         """
         if self.settings.rotate is not CertRotationMode.LEAF:
             return {}
         return dict.fromkeys(
-            self.settings.authority, get_run_time() - self.settings.min_rotation_age
+            self.settings.authority, get_renewal_reference_time() - self.settings.min_rotation_age
         )
 
 
@@ -77,9 +77,9 @@ def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[Cli
     authorities = authority.load_cluster_cas(
         certificates.settings.authority_dir, certificates.cluster
     )
-    issued = issued_certificates.load_identity_records(authorities.folder)
+    issued = issued_certificates.load_issued_cert_records(authorities.folder)
     cut_off = {
-        issued_certificates.get_identity_by_principal(issued, name).principal
+        issued_certificates.get_client_by_principal(issued, name).principal
         for name in fleet.settings.cut_off
     }
     return authorities, [item for item in issued if item.principal not in cut_off]
@@ -102,8 +102,8 @@ def build_ca_rotation_states(
     for host, certificates in hosts.items():
         for base, store in certificates.stores.items():
             name, observed = store.spec.authority, seen[host][base]
-            member = _build_participant(
-                observed.leaf, observed.trusted, authorities.generations[name]
+            member = _find_used_ca_generations(
+                observed.leaf_certificate, observed.trusted, authorities.generations[name]
             )
             if not member.issued_by and certificates.is_externally_signed(base):
                 member = replace(member, issued_by=EXTERNAL_GENERATION)
@@ -116,13 +116,13 @@ def build_ca_rotation_states(
             ),
             stores=stores[name],
             identities={
-                identity.command: _build_participant(
+                identity.command: _find_used_ca_generations(
                     identity.certificate, identity.trusts, generations
                 )
                 for identity in identities
                 if identity.ca_name is name and not identity.is_expired(now)
             }
-            | _build_siem_participant(hosts, name, generations, siem_trusts),
+            | _find_siem_ca_generations(hosts, name, generations, siem_trusts),
         )
         for name, generations in authorities.generations.items()
     }
@@ -137,7 +137,7 @@ def forwards_to_siem(hosts: Mapping[str, HostCertificates]) -> bool:
     )
 
 
-def _build_siem_participant(
+def _find_siem_ca_generations(
     hosts: Mapping[str, HostCertificates],
     name: CaName,
     generations: Sequence[CertificateAuthority],
@@ -158,7 +158,7 @@ def _build_siem_participant(
     return {SIEM: RotationParticipant(EXTERNAL_GENERATION, frozenset(trusts))}
 
 
-def _build_participant(
+def _find_used_ca_generations(
     leaf: x509.Certificate | None,
     trusted: Sequence[x509.Certificate],
     generations: Sequence[CertificateAuthority],

@@ -76,7 +76,7 @@ class CaRotationState:
         )
 
     @property
-    def issuer(self) -> int:
+    def issuing_generation(self) -> int:
         """The generation that issues host certificates."""
         return max(
             number for number, stage in self.stages.items() if stage is RotationStage.ISSUING
@@ -91,7 +91,7 @@ class CaRotationState:
         match self.stages.get(newest):
             case RotationStage.ANNOUNCED if is_trusted:
                 return newest, RotationStage.OFFERED
-            case RotationStage.OFFERED if is_trusted and not self.clients_not_trusting_newest():
+            case RotationStage.OFFERED if is_trusted and not self.clients_not_trusting_new_ca():
                 return newest, RotationStage.ISSUING
         for number in self._superseded_generations():
             participants = (*self.stores.values(), *self.identities.values())
@@ -99,7 +99,7 @@ class CaRotationState:
                 return number, RotationStage.RETIRED
         return None
 
-    def list_stage_changes(self) -> Iterator[tuple[int, RotationStage]]:
+    def list_possible_stage_changes(self) -> Iterator[tuple[int, RotationStage]]:
         """Yield every stage change that is possible now, in order, as a generation and its new
         stage.
         """
@@ -108,23 +108,23 @@ class CaRotationState:
             yield change
             state = replace(state, stages={**state.stages, change[0]: change[1]})
 
-    def clients_not_trusting_newest(self) -> list[str]:
+    def clients_not_trusting_new_ca(self) -> list[str]:
         """Return the clients that would reject a host certificate from the newest generation."""
         newest = max(self.stages)
         return sorted(
             name for name, member in self.identities.items() if newest not in member.trusts
         )
 
-    def find_on_old_generation(self, members: Mapping[M, RotationParticipant]) -> list[M]:
+    def find_holders_of_old_ca_certs(self, members: Mapping[M, RotationParticipant]) -> list[M]:
         """Return the keys of the *members* whose certificates are from a superseded generation."""
         replaced = self._superseded_generations()
         return sorted(key for key, member in members.items() if member.issued_by in replaced)
 
-    def blocking_clients(self) -> list[str]:
+    def clients_blocking_rotation(self) -> list[str]:
         """Return the clients that must be renewed before the CA rotation can continue."""
         if self.stages.get(max(self.stages)) is RotationStage.OFFERED:
-            return self.clients_not_trusting_newest()
-        return self.find_on_old_generation(self.identities)
+            return self.clients_not_trusting_new_ca()
+        return self.find_holders_of_old_ca_certs(self.identities)
 
     def _superseded_generations(self) -> list[int]:
         return sorted(
@@ -165,7 +165,7 @@ def simulate_ca_rotation(
     for step in RotationStep:
         trusted[step] = now.trusted_generations
         if step is RotationStep.ISSUE:
-            issuer = now.issuer
+            issuer = now.issuing_generation
             # A store's truststore is rewritten together with its certificate.
             changed = {
                 place: replace(member, issued_by=issuer, trusts=now.trusted_generations)
@@ -180,6 +180,6 @@ def simulate_ca_rotation(
             }
         steps[step] = frozenset(changed)
         now = replace(now, stores={**now.stores, **changed})
-        now = replace(now, stages={**now.stages, **dict(now.list_stage_changes())})
+        now = replace(now, stages={**now.stages, **dict(now.list_possible_stage_changes())})
     steps[RotationStep.TRUST] |= now.stores.keys() & teach
-    return CaRotationForecast(steps, trusted, issuer, tuple(now.blocking_clients()))
+    return CaRotationForecast(steps, trusted, issuer, tuple(now.clients_blocking_rotation()))

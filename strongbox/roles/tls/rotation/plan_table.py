@@ -19,7 +19,7 @@ from strongbox.roles.tls.rotation.plan import SIEM, CaRotationForecast, Rotation
 _COLUMNS = ("step", "host", "store", "current certificate", "then", "why")
 
 
-def build_rotation_rows(
+def build_rotation_table_rows(
     decisions: Mapping[StoreRef, StoreDecision], forecasts: Mapping[CaName, CaRotationForecast]
 ) -> Iterator[tuple[str, ...]]:
     """Yield a table row for each planned change to a store, in the order of the steps."""
@@ -32,7 +32,7 @@ def build_rotation_rows(
                 place[0],
                 place[1].rpartition("/")[2],
                 _format_current_certificate(decision.current_certificate),
-                _format_planned_state(step, name, forecast, decision),
+                _format_planned_issuer_or_trust(step, name, forecast, decision),
                 _format_reissue_reasons(decision) if step is RotationStep.ISSUE else "",
             )
 
@@ -43,7 +43,7 @@ def _format_current_certificate(leaf: x509.Certificate | None) -> str:
     return f"{leaf.serial_number:x}"[:8] + f", until {leaf.not_valid_after_utc:%Y-%m-%d}"
 
 
-def _format_planned_state(
+def _format_planned_issuer_or_trust(
     step: RotationStep, name: CaName, forecast: CaRotationForecast, decision: StoreDecision
 ) -> str:
     if step is RotationStep.ISSUE:
@@ -91,7 +91,7 @@ def print_rotation_plan(
         number = authorities.generations[name][-1].generation + 1
         console.print(f"CA {name} g{number} is created to replace the current one")
     table = Table(*_COLUMNS, box=None, pad_edge=False)
-    for row in build_rotation_rows(decisions, forecasts):
+    for row in build_rotation_table_rows(decisions, forecasts):
         table.add_row(*row)
     if table.row_count:
         console.print(table)

@@ -39,7 +39,7 @@ def _parse_ca_names(value: object) -> object:
     return tuple(_parse_enum_choice(CaName, name) for name in names if name)
 
 
-def _validate_cluster_generation(value: str) -> str:
+def _validate_ca_generation_id(value: str) -> str:
     if value and not re.fullmatch(r"cluster-g[1-9]\d*", value):
         raise ValueError("must name a generation of the cluster CA, such as cluster-g2")
     return value
@@ -91,7 +91,7 @@ class RotateSettings(RoleSettings):
         description="CA generations whose keys are lost. rotate=ca replaces them without their "
         "signature. For one run: --data rotate_lost_keys=cluster-g2,clients-g2.",
     )
-    siem_trusts: Annotated[str, AfterValidator(_validate_cluster_generation)] = Field(
+    siem_trusts: Annotated[str, AfterValidator(_validate_ca_generation_id)] = Field(
         default="",
         description="Confirms that the SIEM in audit_siem trusts this new generation of the "
         "`cluster` CA. A rotation of that CA waits for it. For one run: --data "
@@ -113,7 +113,7 @@ class RotateSettings(RoleSettings):
         return self
 
     @property
-    def skipped_recent_note(self) -> str:
+    def recent_certs_skipped_note(self) -> str:
         """A suffix for messages, saying that rotate=leaf or rotate=ca skipped recent items; empty
         in other modes.
         """

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from strongbox.engine.operations import ensure_paths
+from strongbox.engine.operations import ensure_files_and_folders
 from strongbox.roles.volumes.boot import files
 from strongbox.roles.volumes.boot.operations import (
     enable_unlock_socket,
-    install_host_credential,
+    install_key_service_credential,
     uninstall_unlock_service,
 )
 
@@ -16,11 +16,11 @@ def install_boot_unlock(service: files.BootUnlockConfig) -> None:
     socket.
     """
     if service.custody.by_identity:  # before the unit that loads the credential
-        install_host_credential(
+        install_key_service_credential(
             name="Volumes: install the host credential for unlocking at boot", service=service
         )
     used = service.sealed_credential_path if service.custody.by_identity else ""
-    ensure_paths(
+    ensure_files_and_folders(
         name="Volumes: install the boot unlock service",
         wanted=files.render_boot_unlock_files(service),
         # Restarting the socket does not interrupt a request that is being served.

@@ -86,14 +86,14 @@ def render_boot_unlock_files(service: BootUnlockConfig) -> list[ManagedDirectory
     return [
         ManagedDirectory("/etc/strongbox", "root", "root", "755"),
         _render_systemd_unit(SERVICE_UNIT, identity if service.custody.by_identity else ""),
-        ManagedFile(MODULES, _build_modules_zip(service.custody), "root", "root", "644"),
+        ManagedFile(MODULES, _build_python_modules_zip(service.custody), "root", "root", "644"),
         ManagedFile(PROGRAM, (_HERE / "key_service.py").read_bytes(), "root", "root", "755"),
         ManagedFile(CONFIG, _render_config_json(service), "root", "root", "600"),
         _render_systemd_unit(SOCKET_UNIT),
     ]
 
 
-def render_credential_digest(service: BootUnlockConfig, content: bytes) -> ManagedFile:
+def render_credential_digest_file(service: BootUnlockConfig, content: bytes) -> ManagedFile:
     """Return the file with the SHA-256 of the host credential. It is written after the credential
     is installed.
     """
@@ -109,8 +109,8 @@ def render_credential_test_input(service: BootUnlockConfig, content: bytes) -> s
             "host": service.host,
             "identity": base64.b64encode(content).decode(),
             "volume": next(iter(service.volumes)),
-            "modules": base64.b64encode(_build_modules_zip(service.custody)).decode(),
-            **_serialize_custody(service.custody),
+            "modules": base64.b64encode(_build_python_modules_zip(service.custody)).decode(),
+            **_serialize_key_backend_config(service.custody),
         }
     )
 
@@ -120,7 +120,7 @@ def _render_systemd_unit(path: str, more: str = "") -> ManagedFile:
     return ManagedFile(path, content + more.encode(), "root", "root", "644")
 
 
-def _build_modules_zip(custody: BootUnwrapConfig) -> bytes:
+def _build_python_modules_zip(custody: BootUnwrapConfig) -> bytes:
     """Return a reproducible, importable zip file of the modules that unwrap keys and check pins."""
     modules = (*custody.modules, *PIN_MODULES)
     members = {
@@ -139,7 +139,7 @@ def _build_modules_zip(custody: BootUnwrapConfig) -> bytes:
     return buffer.getvalue()
 
 
-def _serialize_custody(custody: BootUnwrapConfig) -> dict[str, object]:
+def _serialize_key_backend_config(custody: BootUnwrapConfig) -> dict[str, object]:
     """Return the key service's scheme, Python module and settings for a JSON configuration."""
     return {
         "scheme": custody.scheme,
@@ -152,7 +152,7 @@ def _render_config_json(service: BootUnlockConfig) -> bytes:
     data = {
         "cluster": service.cluster,
         "host": service.host,
-        "custody": _serialize_custody(service.custody),
+        "custody": _serialize_key_backend_config(service.custody),
         "volumes": {
             names.mapping(volume): {"name": volume, "device": device}
             for volume, device in service.volumes.items()

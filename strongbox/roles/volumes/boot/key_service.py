@@ -152,7 +152,7 @@ def load_config(path: str) -> KeyServiceConfig:
         ) from None
 
 
-def get_requested_mapping(connection: socket.socket) -> str:
+def get_requested_dm_name(connection: socket.socket) -> str:
     """Return the name of the device-mapper mapping that systemd-cryptsetup wants to open.
 
     :raises Refused: if the peer is not root, or not systemd-cryptsetup.
@@ -264,7 +264,7 @@ def make_key_unwrapper(config: KeyServiceConfig) -> Callable[[BootVolume], bytes
     def unwrap_with_login_limit(volume: BootVolume) -> bytes:
         if not identity.exists():
             return unwrap_machine_key(volume)
-        return call_with_lockout_guard(
+        return call_unless_recently_rejected(
             partial(unwrap_machine_key, volume),
             protocol.LoginRefused,
             Path(config.custody.get("refused", REFUSED)),
@@ -309,7 +309,7 @@ def make_key_unwrapper(config: KeyServiceConfig) -> Callable[[BootVolume], bytes
     return unwrap_with_login_limit
 
 
-def call_with_lockout_guard(
+def call_unless_recently_rejected(
     attempt: Callable[[], T], refusal: type[Exception], note: Path, identity: str
 ) -> T:
     """Call *attempt* under a host-wide lock, unless the key service recently rejected the host
@@ -391,7 +391,7 @@ def main(arguments: list[str] | None = None) -> int:
         config = load_config(options.config)
         try:
             connection = socket.socket(fileno=sys.stdin.fileno())
-            name = get_requested_mapping(connection)
+            name = get_requested_dm_name(connection)
         except OSError:
             raise KeyRequestRefusedError(
                 "standard input is not a socket: only systemd can start this program, through "

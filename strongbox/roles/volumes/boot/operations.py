@@ -13,8 +13,8 @@ from pyinfra.api.operation import operation
 from strongbox.engine import bundler
 from strongbox.engine.operations import (
     Commands,
+    get_path_states,
     host_error,
-    observe_paths,
     report_change,
     write_file_command,
 )
@@ -52,7 +52,7 @@ echo "$(uname -n): the host credential could not be sealed with '{by}' \
 
 
 @operation()
-def install_host_credential(service: files.BootUnlockConfig) -> Commands:
+def install_key_service_credential(service: files.BootUnlockConfig) -> Commands:
     """Install the host's credential for the key service, sealed with systemd-creds.
 
     Sealed by the TPM, it cannot be read from a copy of the host's disks. The host itself tests the
@@ -60,11 +60,11 @@ def install_host_credential(service: files.BootUnlockConfig) -> Commands:
 
     + service: names the credential file on this machine; without it, the host keeps its own
     """
-    path_states = observe_paths((service.sealed_credential_path, files.IDENTITY_DIGEST))
+    path_states = get_path_states((service.sealed_credential_path, files.IDENTITY_DIGEST))
     # Earlier releases sealed the file's content even if it was empty.
     is_empty = (
         path_states[files.IDENTITY_DIGEST].sha256
-        == files.render_credential_digest(service, b"").sha256
+        == files.render_credential_digest_file(service, b"").sha256
     )
     is_installed = (
         path_states[service.sealed_credential_path].kind is PathKind.FILE and not is_empty
@@ -81,7 +81,7 @@ def install_host_credential(service: files.BootUnlockConfig) -> Commands:
             )
         file = Path(service.identity).expanduser()
         content = secret_source.read_secret_file(file, "identity")
-        digest = files.render_credential_digest(service, content)
+        digest = files.render_credential_digest_file(service, content)
         if is_installed and path_states[digest.path].sha256 == digest.sha256:
             host.noop("the host credential is up to date")
             return
@@ -93,11 +93,13 @@ def install_host_credential(service: files.BootUnlockConfig) -> Commands:
         raise host_error(f"{error}{consequence if is_empty else ''}") from None
     report_change(f"{service.sealed_credential_path}: write the sealed host credential")
     yield StringCommand(_TRIAL, _stdin=files.render_credential_test_input(service, content))
-    yield build_seal_command(service, content)
+    yield build_systemd_creds_seal_command(service, content)
     yield write_file_command(digest)
 
 
-def build_seal_command(service: files.BootUnlockConfig, content: bytes) -> StringCommand:
+def build_systemd_creds_seal_command(
+    service: files.BootUnlockConfig, content: bytes
+) -> StringCommand:
     """Return the command that seals the host credential with systemd-creds. The credential travels
     on stdin.
     """
@@ -111,7 +113,7 @@ def build_seal_command(service: files.BootUnlockConfig, content: bytes) -> Strin
 @operation()
 def enable_unlock_socket() -> Commands:
     """Enable and start the socket on which systemd-cryptsetup requests keys."""
-    if files.is_unlock_socket_listening(observe_paths(files.STATE_PATHS)):
+    if files.is_unlock_socket_listening(get_path_states(files.STATE_PATHS)):
         host.noop("the boot unlock socket is listening")
         return
     report_change(f"listen on {files.SOCKET}")
@@ -124,7 +126,7 @@ def enable_unlock_socket() -> Commands:
 @operation()
 def uninstall_unlock_service() -> Commands:
     """Remove the boot unlock service. Fails while /etc/crypttab still refers to its socket."""
-    installed_paths = files.find_installed_unlock_paths(observe_paths(files.STATE_PATHS))
+    installed_paths = files.find_installed_unlock_paths(get_path_states(files.STATE_PATHS))
     if not installed_paths:
         host.noop("the boot unlock service is not installed")
         return

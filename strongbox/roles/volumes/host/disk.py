@@ -22,13 +22,13 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from strongbox.engine.host.commands import command_stdout, read_file_lines
-from strongbox.roles.volumes.host.pins import read_pins
+from strongbox.roles.volumes.host.pins import read_header_pins
 from strongbox.roles.volumes.luks2 import (
     AREA,
     AREAS,
     LuksHeader,
     LuksSummary,
-    list_backup_areas,
+    list_header_backup_byte_ranges,
     parse_header_copies,
     parse_luks_summary,
 )
@@ -213,20 +213,22 @@ class Disk:
                 or self.read_sysfs_value("../queue/rotational")
             )
             != "0",
-            serial=self.serial,
+            serial=self.serial_number,
             children=children,
             holders=holders,
             mounted=tuple(path for disk in with_partitions for path in disk.list_mount_points()),
             swap=any(disk.path in swaps for disk in with_partitions),
             listed=tuple(
-                table for disk in with_partitions for table in disk.find_referencing_files()
+                table
+                for disk in with_partitions
+                for table in disk.find_fstab_crypttab_md_references()
             ),
             exclusive=not read_only and not holders and self.can_open_exclusively(),
             blkid=status,
             type=tags.get("TYPE", ""),
             partition_table=tags.get("PTTYPE", ""),
             uuid=tags.get("UUID", ""),
-            signatures=self.list_signatures(),
+            signatures=self.list_wipefs_signatures(),
             header=self.read_luks_header((status, tags)),
         )
         if "crypto_LUKS" in " ".join((observed.type, *observed.signatures)):
@@ -266,8 +268,8 @@ class Disk:
             if status == BLKID_AMBIVALENT or "PTTYPE" in tags
             else tags.get("TYPE", ""),
             holders=self.list_sysfs_directory("holders"),
-            serial=self.serial,
-            pins=read_pins(),
+            serial=self.serial_number,
+            pins=read_header_pins(),
             declared=tuple(read_file_lines(DECLARED)),
         )
 
@@ -296,7 +298,9 @@ class Disk:
         image therefore keeps only the areas of existing keyslots, and has zeros elsewhere.
         """
         end = 0
-        for at, size in list_backup_areas(parse_header_copies(self.read(0, 2 * AREA)).metadata):
+        for at, size in list_header_backup_byte_ranges(
+            parse_header_copies(self.read(0, 2 * AREA)).metadata
+        ):
             # A damaged header can contain any offsets and sizes.
             if at < end or size < 0 or at + size > 64 * MIB:
                 return
@@ -348,7 +352,7 @@ class Disk:
         return next((kind for name, kind in kinds.items() if (self.at / name).exists()), "other")
 
     @property
-    def serial(self) -> str:
+    def serial_number(self) -> str:
         """The disk's serial number. A partition has its disk's, with ``-partN`` appended to make it
         unique.
         """
@@ -370,7 +374,7 @@ class Disk:
             path for number, name, path, _ in read_mountinfo() if {number, name} & identifiers
         )
 
-    def find_referencing_files(self) -> Iterator[str]:
+    def find_fstab_crypttab_md_references(self) -> Iterator[str]:
         """Yield those of mdstat, fstab and crypttab that refer to the device outside strongbox's
         block.
         """
@@ -378,10 +382,10 @@ class Disk:
         if any(map(name.search, read_file_lines("/proc/mdstat"))):
             yield "/proc/mdstat"
         for table, number in ((FSTAB, 0), (CRYPTTAB, 1)):
-            if any(map(self._matches_device_spec, read_unmanaged_column(table, number))):
+            if any(map(self._matches_fstab_source, read_unmanaged_fstab_column(table, number))):
                 yield table
 
-    def _matches_device_spec(self, entry: str) -> bool:
+    def _matches_fstab_source(self, entry: str) -> bool:
         """Return whether an fstab or crypttab source (a path, ``UUID=…``, ``LABEL=…``) resolves to
         this device.
         """
@@ -406,12 +410,12 @@ class Disk:
         # blkid 2.41 also exits silently with 2 when it finds several signatures.
         if (
             status == BLKID_NOTHING
-            and len({line.split()[1] for line in self.list_signatures()}) > 1
+            and len({line.split()[1] for line in self.list_wipefs_signatures()}) > 1
         ):
             status = BLKID_AMBIVALENT
         return status, dict(line.partition("=")[::2] for line in result.stdout.splitlines())
 
-    def list_signatures(self) -> tuple[str, ...]:
+    def list_wipefs_signatures(self) -> tuple[str, ...]:
         """Return the offset and type of each signature that wipefs finds on the device."""
         result = self._run_inspection_command(
             "wipefs", "--no-act", "--noheadings", "--output", "OFFSET,TYPE"
@@ -437,7 +441,7 @@ class Disk:
         return True
 
     @cached_property
-    def read_descriptor(self) -> int:
+    def read_only_fd(self) -> int:
         return os.open(self.path, os.O_RDONLY)
 
     def close(self) -> None:
@@ -448,7 +452,7 @@ class Disk:
         """Return *size* bytes from offset *at*, or fewer at the end of the disk."""
         data = b""
         try:
-            while chunk := os.pread(self.read_descriptor, size - len(data), at + len(data)):
+            while chunk := os.pread(self.read_only_fd, size - len(data), at + len(data)):
                 data += chunk
         except OSError as error:
             raise self._make_read_error(str(error)) from None
@@ -505,7 +509,7 @@ class Disk:
         self.exit_with_refusal(why)
 
     def exit_with_refusal(self, why: str, status: int = 1) -> NoReturn:
-        exit_with_host_error(f"{self.name}: {why}", status)
+        exit_with_hostname_and_error(f"{self.name}: {why}", status)
 
 
 def lock_disk(device: str) -> Disk:
@@ -518,8 +522,8 @@ def lock_disk(device: str) -> Disk:
         disk.exit_with_refusal(
             "the disk is gone (see dmesg); nothing was changed: reattach it, then run again", BUSY
         )
-    os.set_inheritable(disk.read_descriptor, True)
-    if disk.run_command("flock", "-x", "-w", "60", str(disk.read_descriptor)):
+    os.set_inheritable(disk.read_only_fd, True)
+    if disk.run_command("flock", "-x", "-w", "60", str(disk.read_only_fd)):
         why = "another process holds its lock, such as a re-encryption from an interrupted run"
         disk.exit_with_refusal(
             f"{why}: run again when that process has ended; nothing was changed", BUSY
@@ -533,7 +537,7 @@ def read_stdin_line() -> bytes:
     """
     line = sys.stdin.readline()
     if not line.endswith("\n"):
-        exit_with_host_error(
+        exit_with_hostname_and_error(
             "the input of this step was truncated in transit; nothing was changed: run again"
         )
     return line.encode()
@@ -546,11 +550,13 @@ def read_key_from_stdin() -> bytes:
     except ValueError:
         key = b""
     if len(key) < 32:
-        exit_with_host_error("the key was truncated in transit; nothing was changed: run again")
+        exit_with_hostname_and_error(
+            "the key was truncated in transit; nothing was changed: run again"
+        )
     return key
 
 
-def exit_with_host_error(why: str, status: int = 1) -> NoReturn:
+def exit_with_hostname_and_error(why: str, status: int = 1) -> NoReturn:
     print(f"{os.uname().nodename}: {why}", file=sys.stderr)
     sys.exit(status)
 
@@ -572,7 +578,7 @@ def read_mountinfo() -> list[tuple[str, str, str, str]]:
     return [(fields[2], fields[fields.index("-", 6) + 2], fields[4], fields[5]) for fields in rows]
 
 
-def split_managed_block(table: Sequence[str]) -> tuple[list[str], list[str]]:
+def split_fstab_managed_block(table: Sequence[str]) -> tuple[list[str], list[str]]:
     """Split the lines of fstab or crypttab into those inside strongbox's block and all others."""
     managed: list[str] = []
     others: list[str] = []
@@ -585,11 +591,11 @@ def split_managed_block(table: Sequence[str]) -> tuple[list[str], list[str]]:
     return managed, others
 
 
-def read_unmanaged_column(table: str, number: int) -> list[str]:
+def read_unmanaged_fstab_column(table: str, number: int) -> list[str]:
     """Return one column of the fstab or crypttab entries outside strongbox's block, without
     trailing slashes.
     """
-    rows = map(str.split, split_managed_block(read_file_lines(table))[1])
+    rows = map(str.split, split_fstab_managed_block(read_file_lines(table))[1])
     return [
         fields[number].rstrip("/")
         for fields in rows
@@ -597,15 +603,15 @@ def read_unmanaged_column(table: str, number: int) -> list[str]:
     ]
 
 
-def find_open_mapping(mapping: str) -> OpenMapping | None:
+def find_open_dm_mapping(mapping: str) -> OpenMapping | None:
     disks = (Disk(f"/dev/{at.name}") for at in _DEVICES.glob("dm-*"))
     return next(
-        (inspect_mapping(disk) for disk in disks if disk.read_sysfs_value("dm/name") == mapping),
+        (inspect_dm_mapping(disk) for disk in disks if disk.read_sysfs_value("dm/name") == mapping),
         None,
     )
 
 
-def inspect_mapping(disk: Disk) -> OpenMapping:
+def inspect_dm_mapping(disk: Disk) -> OpenMapping:
     return OpenMapping(
         kernel=disk.kernel,
         uuid=disk.read_sysfs_value("dm/uuid"),
@@ -620,7 +626,9 @@ def inspect_mount_point(path: str, mapping: str = "") -> MountPoint:
     directory = Path(path)
     lookups = ((CRYPTTAB, 0, mapping), (FSTAB, 1, path))
     conflict = tuple(
-        table for table, number, name in lookups if name in read_unmanaged_column(table, number)
+        table
+        for table, number, name in lookups
+        if name in read_unmanaged_fstab_column(table, number)
     )
     mounts_here = [
         (number, options) for number, _, mounted, options in read_mountinfo() if mounted == path
@@ -646,6 +654,6 @@ def main(steps: Mapping[str, Callable[..., None]]) -> None:
     try:
         steps[sys.argv[1]](*sys.argv[2:])
     except (OSError, ValueError, subprocess.SubprocessError) as error:
-        exit_with_host_error(f"{sys.argv[1]}: {error}")
+        exit_with_hostname_and_error(f"{sys.argv[1]}: {error}")
     syslog.openlog("strongbox-volumes", facility=syslog.LOG_AUTHPRIV)
     syslog.syslog(syslog.LOG_NOTICE, " ".join(sys.argv[1:]))

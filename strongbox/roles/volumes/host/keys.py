@@ -33,13 +33,13 @@ from strongbox.roles.volumes.host.disk import (
     WITH_FILES,
     WRONG_KEY,
     Disk,
-    inspect_mapping,
+    inspect_dm_mapping,
     lock_disk,
     main,
     read_key_from_stdin,
     read_stdin_line,
 )
-from strongbox.roles.volumes.host.pins import read_pins, write_pin
+from strongbox.roles.volumes.host.pins import read_header_pins, write_header_pin
 from strongbox.roles.volumes.luks2 import AREA, parse_header_copies
 from strongbox.roles.volumes.pin import ANY_KEY, Pin, check_header
 
@@ -62,7 +62,7 @@ def print_luks_headers(*devices: str) -> None:
     print(json.dumps(headers, default=list))
 
 
-def with_header_output(step: Callable[..., None]) -> Callable[..., None]:
+def print_luks_header_after_step(step: Callable[..., None]) -> Callable[..., None]:
     """Wrap a step so that it prints the resulting LUKS header.
 
     This saves a separate process for reading the header, which would cost more than the step
@@ -76,7 +76,7 @@ def with_header_output(step: Callable[..., None]) -> Callable[..., None]:
     return run_and_print
 
 
-def lock_disk_with_header(device: str, digest: str) -> Disk:
+def lock_disk_if_header_matches(device: str, digest: str) -> Disk:
     """Lock and return the disk. Exit unless its LUKS header has the given digest."""
     disk = lock_disk(device)
     check_header_unchanged(disk, digest)
@@ -89,7 +89,7 @@ def check_header_unchanged(disk: Disk, digest: str) -> None:
         disk.exit_with_refusal(why, CHANGED)
 
 
-def check_cryptsetup_agrees(disk: Disk) -> None:
+def check_cryptsetup_sees_same_header(disk: Disk) -> None:
     """Exit if cryptsetup parses the LUKS header differently from the parser that
     authenticated it.
     """
@@ -106,7 +106,7 @@ def check_cryptsetup_agrees(disk: Disk) -> None:
 
 def can_key_open_keyslot(disk: Disk, key: bytes, slot: str = "") -> bool:
     """Return whether the key opens the given keyslot, or any keyslot if none is given."""
-    check_cryptsetup_agrees(disk)
+    check_cryptsetup_sees_same_header(disk)
     options = (*ONLY_THIS_KEY, *(("--key-slot", slot) if slot else ()))
     argv = ("cryptsetup", "open", "--test-passphrase", *options, "--key-file", "-", disk.path)
     status = disk.run_command(*argv, given=key)
@@ -130,30 +130,30 @@ def print_keyslots_opened_by_key(device: str, digest: str, *slots: str) -> None:
     "ignore".
     """
     key = read_key_from_stdin()
-    disk = lock_disk_with_header(device, digest)
+    disk = lock_disk_if_header_matches(device, digest)
     # Testing another program's keyslot can take a gigabyte: the OOM killer must pick this, not
     # Kafka.
     Path("/proc/self/oom_score_adj").write_text("1000")
     print(*(slot for slot in slots if can_key_open_keyslot(disk, key, slot)))
 
 
-def store_pin_from_stdin(device: str, digest: str, uuid: str) -> None:
+def store_header_pin_from_stdin(device: str, digest: str, uuid: str) -> None:
     """Read a pin as one line of JSON from stdin, and store it for the volume with this UUID."""
     text = read_stdin_line().decode()
-    lock_disk_with_header(device, digest)
-    write_pin(uuid, Pin.from_json(text))
+    lock_disk_if_header_matches(device, digest)
+    write_header_pin(uuid, Pin.from_json(text))
 
 
-def check_key_from_stdin(device: str, digest: str, slot: str) -> None:
+def check_stdin_key_opens_keyslot(device: str, digest: str, slot: str) -> None:
     """Exit unless the key on stdin opens the keyslot, or any keyslot if *slot* is empty."""
     key = read_key_from_stdin()
-    check_key_opens_keyslot(lock_disk_with_header(device, digest), key, slot)
+    check_key_opens_keyslot(lock_disk_if_header_matches(device, digest), key, slot)
 
 
 def print_header_backup(device: str, digest: str) -> None:
     """Print a backup of the LUKS header, gzipped and in base64."""
-    disk = lock_disk_with_header(device, digest)
-    check_cryptsetup_agrees(disk)
+    disk = lock_disk_if_header_matches(device, digest)
+    check_cryptsetup_sees_same_header(disk)
     packed = base64.b64encode(gzip.compress(b"".join(disk.stream_header_backup()), 1)).decode()
     check_header_unchanged(disk, digest)
     print("\n".join(re.findall(".{1,65536}", packed)))
@@ -172,7 +172,7 @@ def add_keyslot(device: str, digest: str, slot: str, new_slot: str, kdf: str) ->
     new key.
     """
     old, new = read_key_from_stdin(), read_key_from_stdin()
-    disk = lock_disk_with_header(device, digest)
+    disk = lock_disk_if_header_matches(device, digest)
     check_key_opens_keyslot(disk, old, slot)
     if read_file_lines("/proc/sys/crypto/fips_enabled") == ["1"]:  # FIPS mode allows no other KDF
         kdf = "pbkdf2"
@@ -192,7 +192,7 @@ def remove_keyslot(device: str, digest: str, slot: str, kept: str) -> None:
     and after.
     """
     key = read_key_from_stdin()
-    disk = lock_disk_with_header(device, digest)
+    disk = lock_disk_if_header_matches(device, digest)
     if slot == kept:
         disk.exit_with_refusal(
             f"keyslot {slot} cannot be removed and kept at once; this is a bug in strongbox: "
@@ -215,10 +215,10 @@ def change_luks_token(device: str, digest: str, action: str, number: str, slot: 
     """
     arguments, text = ["remove", "--token-id", number], b""
     if action == "remove":
-        disk = lock_disk_with_header(device, digest)
+        disk = lock_disk_if_header_matches(device, digest)
     else:
         text, key = read_stdin_line(), read_key_from_stdin()
-        disk = lock_disk_with_header(device, digest)
+        disk = lock_disk_if_header_matches(device, digest)
         check_key_opens_keyslot(disk, key, slot)
         if not has_cryptsetup_option("--token-replace"):
             replace_token_atomically(disk, int(number), text)
@@ -253,7 +253,7 @@ def run_reencryption_step(
     re-encrypts to the end, and may be killed at any time.
     """
     key = read_key_from_stdin()
-    disk = lock_disk_with_header(device, digest)
+    disk = lock_disk_if_header_matches(device, digest)
     check_key_opens_keyslot(disk, key, slot)
     begin = ("--init-only", "--key-slot", slot, "--resilience", "checksum", *_KDF["pbkdf2"])
     options = begin if action == "begin" else ("--resume-only",)
@@ -261,12 +261,12 @@ def run_reencryption_step(
     disk.run_or_exit("re-encrypting it", *argv, given=key)
     if action == "begin":
         # Pin the new key at once: a pin that waited for any next key would accept a planted one.
-        pin = replace(Pin.from_json(read_pins().get(uuid, "")), next_volume_key=ANY_KEY)
+        pin = replace(Pin.from_json(read_header_pins().get(uuid, "")), next_volume_key=ANY_KEY)
         pin = check_header(disk.dump_luks_metadata(), pin)
-        write_pin(uuid, pin.with_keys_dated_today(pin.next_volume_key))
+        write_header_pin(uuid, pin.with_keys_dated_today(pin.next_volume_key))
 
 
-def claim_disk_for_overwrite(disk: Disk, uuid: str = "") -> None:
+def require_disk_safe_to_overwrite(disk: Disk, uuid: str = "") -> None:
     """Exit if the disk is in use or holds anything but LUKS. Call this before overwriting a header.
 
     The disk is then held open exclusively, so that nothing can mount or open it.
@@ -285,7 +285,7 @@ def claim_disk_for_overwrite(disk: Disk, uuid: str = "") -> None:
         *(
             name
             for name in state.holders
-            if not inspect_mapping(Disk(f"/dev/{name}")).has_luks_uuid(uuid)
+            if not inspect_dm_mapping(Disk(f"/dev/{name}")).has_luks_uuid(uuid)
         ),
     ]
     if any(obstacles):
@@ -312,8 +312,8 @@ def repair_or_restore_header(
 
     :param action: ``repair``, or ``restore`` with the backup on stdin, gzipped and in base64.
     """
-    disk = lock_disk_with_header(device, digest)
-    claim_disk_for_overwrite(disk, uuid)
+    disk = lock_disk_if_header_matches(device, digest)
+    require_disk_safe_to_overwrite(disk, uuid)
     if action == "repair":
         # cryptsetup repairs a damaged copy whenever it reads the header.
         disk.run_or_exit("repairing its header", "cryptsetup", "luksDump", disk.path)
@@ -341,14 +341,14 @@ def repair_or_restore_header(
 
 def erase_luks_header(device: str, digest: str, serial: str, uuid: str = "") -> None:
     """Overwrite the LUKS header and all keyslots, so that no key can open the volume again."""
-    disk = lock_disk_with_header(device, digest)
-    if disk.serial != serial:
+    disk = lock_disk_if_header_matches(device, digest)
+    if disk.serial_number != serial:
         disk.exit_with_refusal(
             "its serial number changed after this step was planned; nothing was changed: check "
             "which disk is attached, then run again",
             CHANGED,
         )
-    claim_disk_for_overwrite(disk)
+    require_disk_safe_to_overwrite(disk)
     # luksErase fails on a damaged header; the overwrite below does not depend on it.
     disk.run_command("cryptsetup", "luksErase", "--batch-mode", disk.path)
     # Overwrite both copies of the header and the whole keyslot area, including any remnants.
@@ -365,17 +365,17 @@ def erase_luks_header(device: str, digest: str, serial: str, uuid: str = "") -> 
             "(see dmesg); treat it as not erased, and destroy it or sanitize it with another tool"
         )
     if uuid:  # so that no copy of the header is accepted again
-        write_pin(uuid, Pin())
+        write_header_pin(uuid, Pin())
 
 
 if __name__ == "__main__":
     main({
-        "keys-look": print_luks_headers, "keys-prove": check_key_from_stdin,
+        "keys-look": print_luks_headers, "keys-prove": check_stdin_key_opens_keyslot,
         "keys-header": print_header_backup,
-        "keys-add": with_header_output(add_keyslot),
-        "keys-kill": with_header_output(remove_keyslot),
-        "keys-token": with_header_output(change_luks_token),
+        "keys-add": print_luks_header_after_step(add_keyslot),
+        "keys-kill": print_luks_header_after_step(remove_keyslot),
+        "keys-token": print_luks_header_after_step(change_luks_token),
         "keys-reencrypt": run_reencryption_step, "keys-restore": repair_or_restore_header,
         "keys-erase": erase_luks_header,
-        "keys-opened": print_keyslots_opened_by_key, "keys-pin": store_pin_from_stdin,
+        "keys-opened": print_keyslots_opened_by_key, "keys-pin": store_header_pin_from_stdin,
     })  # fmt: skip

@@ -14,17 +14,19 @@ from pathlib import Path
 from strongbox.roles.volumes.pin import PIN_DIR, Pin
 
 
-def read_pins() -> dict[str, str]:
+def read_header_pins() -> dict[str, str]:
     """Return the JSON text of each pin, including its keys' creation dates, by volume UUID."""
     paths = Path(PIN_DIR).iterdir() if Path(PIN_DIR).exists() else ()
-    return {path.stem: _read_pin_with_dates(path) for path in paths if path.suffix == ".json"}
+    return {
+        path.stem: _read_header_pin_with_key_dates(path) for path in paths if path.suffix == ".json"
+    }
 
 
-def _read_pin_with_dates(path: Path) -> str:
+def _read_header_pin_with_key_dates(path: Path) -> str:
     text = path.read_text(errors="replace")
     try:
         dates = json.loads(path.with_suffix(".dates").read_bytes())
-        pin = Pin.from_json(text).with_dates_of(
+        pin = Pin.from_json(text).with_key_creation_dates_from(
             Pin(created={key: str(day) for key, day in dates.items()})
         )
     except (OSError, ValueError, AttributeError, TypeError):
@@ -32,7 +34,7 @@ def _read_pin_with_dates(path: Path) -> str:
     return pin.to_json() if pin.created else text
 
 
-def write_pin(uuid: str, pin: Pin) -> None:
+def write_header_pin(uuid: str, pin: Pin) -> None:
     """Replace a volume's pin atomically, and sync it so that it survives a power failure."""
     folder = Path(PIN_DIR)
     for path, mode in ((folder.parent, 0o755), (folder, 0o700)):

@@ -12,9 +12,9 @@ from strongbox.roles.volumes.host.disk import (
     Disk,
     ObservedDisk,
     ObservedVolumes,
-    find_open_mapping,
+    find_open_dm_mapping,
     inspect_mount_point,
-    split_managed_block,
+    split_fstab_managed_block,
 )
 
 EBS_VERIFIED_FILE = Path("/etc/strongbox/ebs-verified")
@@ -35,7 +35,9 @@ def probe_volumes(asked: list[tuple[str, str, str, str]]) -> ObservedVolumes:
                 observed = disk.inspect(1024)
             finally:
                 disk.close()
-            disks[name] = replace(observed, mapping=find_open_mapping(mapping), mount_point=point)
+            disks[name] = replace(
+                observed, mapping=find_open_dm_mapping(mapping), mount_point=point
+            )
         except (OSError, ValueError, RuntimeError) as error:  # RuntimeError: a symlink loop
             disks[name] = ObservedDisk(unknown=(str(error),))
     is_root_owned = EBS_VERIFIED_FILE.exists() and not (
@@ -46,5 +48,7 @@ def probe_volumes(asked: list[tuple[str, str, str, str]]) -> ObservedVolumes:
         for line in read_file_lines(EBS_VERIFIED_FILE)
         if line.startswith("vol-") and is_root_owned
     ]
-    blocks = {table: split_managed_block(read_file_lines(table))[0] for table in (FSTAB, CRYPTTAB)}
+    blocks = {
+        table: split_fstab_managed_block(read_file_lines(table))[0] for table in (FSTAB, CRYPTTAB)
+    }
     return ObservedVolumes(disks, frozenset(verified), blocks)

@@ -24,17 +24,17 @@ from strongbox.roles.volumes.host.disk import (
     WRONG_KEY,
     Disk,
     ObservedDisk,
-    exit_with_host_error,
-    find_open_mapping,
+    exit_with_hostname_and_error,
+    find_open_dm_mapping,
     inspect_mount_point,
     lock_disk,
     main,
     read_key_from_stdin,
     read_stdin_line,
-    split_managed_block,
+    split_fstab_managed_block,
     write_and_sync,
 )
-from strongbox.roles.volumes.host.pins import read_pins, write_pin
+from strongbox.roles.volumes.host.pins import read_header_pins, write_header_pin
 from strongbox.roles.volumes.pin import CIPHER, HeaderMismatchError, Pin, check_header, pin_of
 
 OPTIONS = "noatime,nodev,nosuid,noexec"
@@ -47,7 +47,7 @@ FORMAT = (
 STORE_TOKEN = ("cryptsetup", "token", "import", "--batch-mode", "--token-id", "0")
 
 
-def inspect_unused_disk(disk: Disk) -> ObservedDisk:
+def inspect_and_require_unused_disk(disk: Disk) -> ObservedDisk:
     """Return the disk's observed state. Exit if it is in use, read-only, or listed in fstab,
     crypttab or mdstat.
     """
@@ -77,7 +77,7 @@ def format_disk(
     """
     key, token = read_key_from_stdin(), read_stdin_line()
     disk = lock_disk(device)
-    observed = inspect_unused_disk(disk)
+    observed = inspect_and_require_unused_disk(disk)
     is_begun = observed.is_blank(but_for=uuid) or observed.is_unfinished_volume(uuid, label)
     for applies, problem in (
         (
@@ -91,7 +91,7 @@ def format_disk(
             not int(low) <= observed.size <= int(high),
             f"it has {observed.size} bytes, outside min_gib and max_gib",
         ),
-        (find_open_mapping(mapping), f"/dev/mapper/{mapping} is open"),
+        (find_open_dm_mapping(mapping), f"/dev/mapper/{mapping} is open"),
         (why == "empty" and not observed.is_blank(), "it is not empty"),
         (why == "interrupted" and not is_begun, "it has no marker of an interrupted format"),
         (why == "wipe" and not serial, "no serial number was confirmed"),
@@ -101,13 +101,13 @@ def format_disk(
             disk.exit_with_refusal(
                 f"{problem}; not formatted: inspect the disk with lsblk, then run again"
             )
-    write_pin(uuid, Pin())  # the disk that this one replaces is no longer the volume
+    write_header_pin(uuid, Pin())  # the disk that this one replaces is no longer the volume
     if why == "wipe":
         for path in (*(f"/dev/{name}" for name in observed.children), disk.path):
             disk.run_or_exit("wiping it", "wipefs", "--all", "--quiet", "--", path)
         if shutil.which("udevadm"):
             subprocess.run(["udevadm", "settle", "--timeout", "30"], check=False)
-        after_wipe = inspect_unused_disk(disk)
+        after_wipe = inspect_and_require_unused_disk(disk)
         if after_wipe.blkid != BLKID_NOTHING or after_wipe.children or after_wipe.signatures:
             disk.exit_with_refusal(
                 "could not be wiped; not formatted: see what is left on it with wipefs and lsblk, "
@@ -134,12 +134,13 @@ def format_disk(
     )
     disk.run_or_exit("testing its key", *test_command, "--", disk.path, given=key)
     pin = pin_of(disk.dump_luks_metadata())
-    write_pin(
-        uuid, pin.with_keys_dated_today(pin.volume_key, *(item.identity for item in pin.entries))
+    write_header_pin(
+        uuid,
+        pin.with_keys_dated_today(pin.volume_key, *(item.stable_key_id for item in pin.entries)),
     )
 
 
-def lock_volume_disk(device: str, uuid: str, label: str = "") -> Disk:
+def flock_disk_with_luks_uuid(device: str, uuid: str, label: str = "") -> Disk:
     """Lock and return the disk. Exit unless it has the LUKS header with this UUID.
 
     :param label: the label that it must also have, for a volume that is being set up.
@@ -163,7 +164,7 @@ def get_decrypted_device(disk: Disk, uuid: str, mapping: str) -> Disk:
     """Return the device-mapper device of the open volume. Exit if it is closed, or maps another
     volume or disk.
     """
-    open_mapping = find_open_mapping(mapping)
+    open_mapping = find_open_dm_mapping(mapping)
     if not open_mapping:
         disk.exit_with_refusal(f"/dev/mapper/{mapping} is not open: run again, which opens it")
     if not open_mapping.has_luks_uuid(uuid):
@@ -179,19 +180,22 @@ def get_decrypted_device(disk: Disk, uuid: str, mapping: str) -> Disk:
     return Disk(f"/dev/{open_mapping.kernel}")
 
 
-def repair_header_copy(device: str, uuid: str) -> None:
+def repair_luks_header_copy(device: str, uuid: str) -> None:
     """Repair a damaged copy of the LUKS header. cryptsetup does that whenever it reads the intact
     copy.
     """
-    disk = lock_volume_disk(device, uuid)
+    disk = flock_disk_with_luks_uuid(device, uuid)
     disk.run_or_exit("repairing its header", "cryptsetup", "luksDump", "--", disk.path)
 
 
-def close_unfinished_volume(device: str, uuid: str, label: str, mapping: str) -> None:
+def close_half_provisioned_volume(device: str, uuid: str, label: str, mapping: str) -> None:
     """Close a volume that an interrupted run left open. Its label must show that it was never
     mounted.
     """
-    disk, open_mapping = lock_volume_disk(device, uuid, label), find_open_mapping(mapping)
+    disk, open_mapping = (
+        flock_disk_with_luks_uuid(device, uuid, label),
+        find_open_dm_mapping(mapping),
+    )
     if open_mapping and open_mapping.mounted:
         disk.exit_with_refusal(
             f"/dev/mapper/{mapping} is mounted; not closed: unmount it, then run again"
@@ -204,10 +208,10 @@ def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
     """Authenticate the LUKS header against its pin, and open the volume with the base64 key on
     stdin.
     """
-    key, disk = read_key_from_stdin(), lock_volume_disk(device, uuid)
-    if not find_open_mapping(mapping):
+    key, disk = read_key_from_stdin(), flock_disk_with_luks_uuid(device, uuid)
+    if not find_open_dm_mapping(mapping):
         try:
-            check_header(disk.dump_luks_metadata(), Pin.from_json(read_pins().get(uuid, "")))
+            check_header(disk.dump_luks_metadata(), Pin.from_json(read_header_pins().get(uuid, "")))
         except HeaderMismatchError as error:
             disk.exit_with_refusal(
                 f"its LUKS header is not authentic: {error}; it stays closed (strongbox help "
@@ -231,9 +235,9 @@ def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
                 "the machine key in its LUKS token does not open it; restore the header or use the "
                 "recovery key (strongbox help volume-keys)"
             )
-        if status and not find_open_mapping(mapping):  # systemd may open it at the same time
+        if status and not find_open_dm_mapping(mapping):  # systemd may open it at the same time
             disk.exit_with_failure("opening it")
-    open_mapping = find_open_mapping(mapping)
+    open_mapping = find_open_dm_mapping(mapping)
     if not open_mapping or not open_mapping.has_luks_uuid(uuid):
         disk.exit_with_refusal(
             f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
@@ -251,9 +255,9 @@ def make_filesystem(
     """
     if mapping == "-":
         disk = lock_disk(device)
-        is_empty = inspect_unused_disk(disk).is_blank()
+        is_empty = inspect_and_require_unused_disk(disk).is_blank()
     else:
-        disk = get_decrypted_device(lock_volume_disk(device, uuid, label), uuid, mapping)
+        disk = get_decrypted_device(flock_disk_with_luks_uuid(device, uuid, label), uuid, mapping)
         if not disk.can_open_exclusively():
             disk.exit_with_refusal(
                 "it is in use; no file system was created: stop whatever uses it, then run again"
@@ -264,7 +268,7 @@ def make_filesystem(
         # Without a terminal, mkfs.ext4 overwrites anything, so check for content here.
         is_empty = (
             disk.run_blkid()[0] == BLKID_NOTHING
-            and not disk.list_signatures()
+            and not disk.list_wipefs_signatures()
             and disk.can_open_exclusively()
         )
     if not is_empty:
@@ -278,13 +282,15 @@ def make_filesystem(
     disk.run_or_exit("writing its file system", "sync", disk.path)
 
 
-def set_final_label(device: str, uuid: str, label: str, mapping: str, kind: str) -> None:
+def label_volume_as_provisioned(
+    device: str, uuid: str, label: str, mapping: str, kind: str
+) -> None:
     """Set the final LUKS label, which marks that the volume has a file system and must never be
     formatted again.
 
     This happens before the first mount, so every volume that may hold data has this label.
     """
-    disk = lock_volume_disk(device, uuid)
+    disk = flock_disk_with_luks_uuid(device, uuid)
     inner = get_decrypted_device(disk, uuid, mapping)
     if inner.run_blkid()[1].get("TYPE") != kind:
         disk.exit_with_refusal(
@@ -303,12 +309,12 @@ def mount_volume(name: str, source: str, path: str, kind: str) -> None:
         return
     if point.state not in ("absent", "empty") or point.conflict:
         details = ", ".join((point.state, *point.conflict))
-        exit_with_host_error(
+        exit_with_hostname_and_error(
             f"volume {name}: not mounted, because the mount point {path} is unusable: {details}; "
             "make it an empty folder that no other mount or fstab entry uses, then run again"
         )
     if disk.run_blkid()[1].get("TYPE") != kind:
-        exit_with_host_error(
+        exit_with_hostname_and_error(
             f"volume {name}: it holds no {kind} file system; not mounted: compare `blkid {source}` "
             "with filesystem in volumes_layout"
         )
@@ -317,7 +323,7 @@ def mount_volume(name: str, source: str, path: str, kind: str) -> None:
     below = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     # systemd may mount it at any time. If it has not, `below` is the directory under the mount.
     if inspect_mount_point(path).state != "mounted":
-        protect_bare_mount_point(below)
+        make_unmounted_dir_unwritable(below)
         # Newer versions of mount would mount it a second time, over itself.
         os.environ["LIBMOUNT_FORCE_MOUNT2"] = "always"
         disk.run_command("mount", "-t", kind, "-o", OPTIONS, "--", disk.path, path)
@@ -325,7 +331,7 @@ def mount_volume(name: str, source: str, path: str, kind: str) -> None:
         disk.exit_with_failure("mounting it")
 
 
-def protect_bare_mount_point(folder: int) -> None:
+def make_unmounted_dir_unwritable(folder: int) -> None:
     """Make the directory under a mount unwritable, so that nothing is written unencrypted to the
     root disk.
 
@@ -339,7 +345,7 @@ def protect_bare_mount_point(folder: int) -> None:
         subprocess.run(argv, stderr=subprocess.DEVNULL, pass_fds=(folder,), check=False)
 
 
-def write_managed_block(table: str, count: str) -> None:
+def write_fstab_or_crypttab_block(table: str, count: str) -> None:
     """Replace strongbox's block in fstab or crypttab with *count* lines from stdin.
 
     With no lines, the block is removed. All other lines are kept.
@@ -348,18 +354,18 @@ def write_managed_block(table: str, count: str) -> None:
     file, new = Path(table), Path(f"{table}.strongbox-new")
     old = read_file_lines(file, "surrogateescape")
     if file.is_symlink():
-        exit_with_host_error(
+        exit_with_hostname_and_error(
             f"{table} is a symbolic link: not changed; replace it with a regular file, then run "
             "again"
         )
     if [line for line in old if line in BLOCK_DELIMITERS] not in ([], BLOCK_DELIMITERS):
         pair = " and ".join(map(repr, BLOCK_DELIMITERS))
-        exit_with_host_error(
+        exit_with_hostname_and_error(
             f"{table}: the lines {pair} must each appear once, in this order: correct the file by "
             "hand"
         )
     text = [
-        *split_managed_block(old)[1],
+        *split_fstab_managed_block(old)[1],
         *([BLOCK_DELIMITERS[0], *managed, BLOCK_DELIMITERS[1]] if managed else ()),
     ]
     new.unlink(missing_ok=True)
@@ -374,8 +380,9 @@ def write_managed_block(table: str, count: str) -> None:
 
 if __name__ == "__main__":
     main({
-        "format": format_disk, "repair": repair_header_copy, "close": close_unfinished_volume,
+        "format": format_disk, "repair": repair_luks_header_copy,
+        "close": close_half_provisioned_volume,
         "open": open_volume,
-        "mkfs": make_filesystem, "finish": set_final_label, "mount": mount_volume,
-        "block": write_managed_block,
+        "mkfs": make_filesystem, "finish": label_volume_as_provisioned, "mount": mount_volume,
+        "block": write_fstab_or_crypttab_block,
     })  # fmt: skip

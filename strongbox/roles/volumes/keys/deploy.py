@@ -19,7 +19,7 @@ from strongbox.roles.volumes.keys.executor import KEY_STEP_ERRORS
 from strongbox.roles.volumes.keys.operations import (
     drill_volume_recovery,
     erase_luks_volume,
-    get_confirmed_keyslots,
+    get_keyslots_confirmed_for_removal,
     observe_luks_headers,
     plan_volume_keys,
     reconcile_volume_keys,
@@ -39,7 +39,7 @@ _ROTATED = {
 }
 
 
-def complete_volume_keys(keys: VolumesHost, set_up: Mapping[str, VolumeAction]) -> None:
+def ensure_recovery_keys_and_backups(keys: VolumesHost, set_up: Mapping[str, VolumeAction]) -> None:
     """Add any missing recovery key, its escrow and the header backup to each LUKS volume of the
     host.
 
@@ -48,7 +48,7 @@ def complete_volume_keys(keys: VolumesHost, set_up: Mapping[str, VolumeAction]) 
     :param set_up: what this run does to each volume's header first, by volume name:
         `VolumeAction.FORMAT` or `VolumeAction.REPAIR`.
     """
-    for volume in keys.volumes:
+    for volume in keys.luks_volumes:
         reconcile_volume_keys(
             name=f"Keys: complete the keys and key backups of volume {volume.volume}",
             volume=volume,
@@ -66,7 +66,7 @@ def rotate_keyslot_keys(hosts: Hosts) -> None:
     once_per_run("keys: table", lambda: _print_rotation_plan(hosts, headers))
     for name in host.loop(sorted(hosts)):  # type: ignore[no-untyped-call]
         if host.name == name:
-            for volume in this_host.volumes:
+            for volume in this_host.luks_volumes:
                 reconcile_volume_keys(
                     name=f"Keys: rotate the keys of {volume.name}",
                     volume=volume,
@@ -108,25 +108,25 @@ def reencrypt_confirmed_volume(hosts: Hosts) -> None:
             f"{', '.join(in_progress)} is being re-encrypted: finish that first, with "
             f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={in_progress[0]}"
         )
-    if volume in this_host.volumes:
+    if volume in this_host.luks_volumes:
         reencrypt_luks_volume(name=f"Keys: re-encrypt {volume.name}", volume=volume, keys=this_host)
 
 
-def restore_selected_header(hosts: Hosts) -> None:
+def restore_selected_luks_header(hosts: Hosts) -> None:
     """Restore the LUKS header of the volume in ``volumes_restore``. Call this on every host."""
     this_host = hosts[host.name]
     volume = _find_volume_by_name(hosts, this_host.settings.restore, "restore")
-    if volume in this_host.volumes:
+    if volume in this_host.luks_volumes:
         restore_luks_header(
             name=f"Keys: restore header of {volume.name}", volume=volume, keys=this_host
         )
 
 
-def run_recovery_drills(hosts: Hosts) -> None:
+def run_key_recovery_drills(hosts: Hosts) -> None:
     """Test that this operator can use the keys and header backup of each volume. Call this on every
     host.
     """
-    for volume in hosts[host.name].volumes:
+    for volume in hosts[host.name].luks_volumes:
         drill_volume_recovery(
             name=f"Keys: test the keys of {volume.name}", volume=volume, keys=hosts[host.name]
         )
@@ -140,7 +140,7 @@ def erase_volume(hosts: Hosts) -> None:
     volume = erase.find_volume_to_erase(
         this_host.settings.erase_confirm, _read_all_luks_headers(hosts)
     )
-    if volume in this_host.volumes:
+    if volume in this_host.luks_volumes:
         erase_luks_volume(name=f"Keys: erase {volume.name}", volume=volume, keys=this_host)
 
 
@@ -154,7 +154,7 @@ def _read_all_luks_headers(hosts: Hosts) -> dict[LuksVolume, LuksHeader]:
 
 
 def _find_volume_by_name(hosts: Hosts, name: str, setting: str) -> LuksVolume:
-    volumes = {volume.name: volume for keys in hosts.values() for volume in keys.volumes}
+    volumes = {volume.name: volume for keys in hosts.values() for volume in keys.luks_volumes}
     if name not in volumes:
         declared = ", ".join(sorted(volumes)) or "none"
         raise OperationError(
@@ -172,8 +172,8 @@ def _print_rotation_plan(hosts: Hosts, headers: Mapping[LuksVolume, LuksHeader])
     table = Table("volume", "current keyslots", "planned steps", title="Key rotation")
     matched_confirmations = set()
     for keys in hosts.values():
-        for volume in keys.volumes:
-            if get_confirmed_keyslots(volume, keys):
+        for volume in keys.luks_volumes:
+            if get_keyslots_confirmed_for_removal(volume, keys):
                 matched_confirmations.add(keys.settings.keyslot_confirm)
             try:
                 observed, _, steps = plan_volume_keys(

@@ -9,10 +9,10 @@ from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.keys.executor import (
     KeyExecutor,
-    check_disk_identity,
+    check_device_has_volume_uuid,
     fetch_luks_header,
 )
-from strongbox.roles.volumes.keys.trust import parse_stored_pin
+from strongbox.roles.volumes.keys.trust import parse_stored_header_pin
 from strongbox.roles.volumes.luks2 import LuksHeader
 from strongbox.roles.volumes.pin import HeaderMismatchError, Pin, pin_of
 
@@ -53,7 +53,7 @@ def check_safe_to_erase(volume: LuksVolume, found: LuksHeader) -> None:
     """Raise `OperatorError` if the disk is missing, is another volume's, holds other data than
     LUKS, or is open.
     """
-    check_disk_identity(volume, found)
+    check_device_has_volume_uuid(volume, found)
     if found.signature not in ("", "crypto_LUKS"):
         raise OperatorError(
             f"{volume.device} ({volume.name}) holds {found.signature}, which erasing LUKS keys "
@@ -70,11 +70,11 @@ def check_safe_to_erase(volume: LuksVolume, found: LuksHeader) -> None:
 
 def is_volume_erased(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> bool:
     """Return whether the volume's header and key backups are gone, and its pin is empty."""
-    context = volume.make_key_context("header")
+    context = volume.make_encryption_context("header")
     remaining_backups = records.list_header_backups(context) or records.list_recovery_keys(context)
     # A header without its signature still has its keyslots. Only an erase empties the pin.
-    is_gone = found.signature == "" and found.newest is None and not found.claimed
-    return is_gone and not remaining_backups and parse_stored_pin(volume, found) == Pin()
+    is_gone = found.signature == "" and found.newest_intact_copy is None and not found.claimed
+    return is_gone and not remaining_backups and parse_stored_header_pin(volume, found) == Pin()
 
 
 def crypto_erase_volume(life: KeyExecutor) -> str:
@@ -85,20 +85,20 @@ def crypto_erase_volume(life: KeyExecutor) -> str:
     """
     header = fetch_luks_header(life.runner, life.volume)
     check_safe_to_erase(life.volume, header)
-    if _is_superseded_disk(life.volume, header):
+    if _is_disk_replaced(life.volume, header):
         life.run_host_script("keys-erase", header, header.serial)
         return "erased; the key backups and the pin are kept, as they are another disk's"
     life.run_host_script("keys-erase", header, header.serial, life.volume.uuid)
-    life.records.delete_volume_backups(life.volume.make_key_context("header"))
+    life.records.delete_volume_backups(life.volume.make_encryption_context("header"))
     return "erased; no key opens it, and its key backups are deleted"
 
 
-def _is_superseded_disk(volume: LuksVolume, found: LuksHeader) -> bool:
+def _is_disk_replaced(volume: LuksVolume, found: LuksHeader) -> bool:
     """Return whether the pin belongs to a replacement of this disk.
 
     Both have the same UUID; only the volume key tells them apart.
     """
-    pin = parse_stored_pin(volume, found)
+    pin = parse_stored_header_pin(volume, found)
     if pin is None or not pin.volume_key:
         return False
     try:

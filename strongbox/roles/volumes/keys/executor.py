@@ -66,9 +66,9 @@ def assess_volume_keys(
     :raises OperatorError: if the device is not this volume, or its header is damaged or not
         authentic.
     """
-    check_header_changeable(volume, found)
+    check_header_ready_for_changes(volume, found)
     assessed = trust.assess_header_trust(volume, found, records)
-    observed = _add_key_backup_state(found.keys, volume, records, assessed.pin)
+    observed = _add_key_backup_state(found.keyslots_and_tokens, volume, records, assessed.pin)
     if adoption := assessed.adoption:
         tokens = tuple(token for token in observed.tokens if token not in adoption.tokens)
         set_aside = {(head.context.purpose, head.epoch) for head in adoption.records}
@@ -96,7 +96,7 @@ def _add_key_backup_state(
     backups = trust.list_header_backups(volume, records)
     escrowed = frozenset(item.epoch for item in trust.list_recovery_key_backups(volume, records))
     # A backup that is not pinned, such as a rewrapped one, is replaced.
-    is_pinned = backups and records.digest(backups[0]) in {
+    is_pinned = backups and records.backup_sha256(backups[0]) in {
         item.digest for item in pin.list_entries(BACKUP)
     }
     return replace(
@@ -111,15 +111,17 @@ def _add_key_backup_state(
     )
 
 
-def check_header_changeable(volume: LuksVolume, found: LuksHeader) -> None:
+def check_header_ready_for_changes(volume: LuksVolume, found: LuksHeader) -> None:
     """Raise `OperatorError` unless the header is this volume's, is intact, and shows no unfinished
     re-encryption.
     """
-    check_disk_identity(volume, found)
-    plan.check_header_intact_and_idle(found.requirements, found.is_intact, volume.name)
+    check_device_has_volume_uuid(volume, found)
+    plan.check_intact_and_not_reencrypting(
+        found.mandatory_requirements, found.is_intact, volume.name
+    )
 
 
-def check_disk_identity(volume: LuksVolume, found: LuksHeader) -> None:
+def check_device_has_volume_uuid(volume: LuksVolume, found: LuksHeader) -> None:
     """Raise `OperatorError` if the device does not exist or has another volume's LUKS UUID."""
     if not found.there:
         raise OperatorError(
@@ -151,7 +153,7 @@ class KeyExecutor:
         header = fetch_luks_header(self.runner, self.volume)
         return header, assess_volume_keys(self.volume, header, self.records)
 
-    def run_steps_to_goal(self, goal: KeyGoal | None = None) -> Iterator[KeyStep]:
+    def run_key_steps_until_done(self, goal: KeyGoal | None = None) -> Iterator[KeyStep]:
         """Execute key management steps until the goal is reached, and yield each one when it is
         done.
 
@@ -162,15 +164,15 @@ class KeyExecutor:
         :raises OperatorError, CustodyError: if a step fails.
         """
         header = fetch_luks_header(self.runner, self.volume)
-        check_header_changeable(self.volume, header)
-        header = self.authenticate_and_pin(header)
+        check_header_ready_for_changes(self.volume, header)
+        header = self.authenticate_and_pin_header(header)
         observed = assess_volume_keys(self.volume, header, self.records)
-        goal = goal or plan.compute_key_goal(observed)
+        goal = goal or plan.compute_target_key_epochs(observed)
         while (step := plan.plan_next_key_step(observed, goal)) is not None:
             expected = plan.simulate_key_step(observed, step)
             header = self._execute_step(step, header, observed)
-            check_header_changeable(self.volume, header)
-            header = self.authenticate_and_pin(header)
+            check_header_ready_for_changes(self.volume, header)
+            header = self.authenticate_and_pin_header(header)
             observed = assess_volume_keys(self.volume, header, self.records)
             if _strip_unpredictable_fields(observed) != _strip_unpredictable_fields(expected):
                 raise OperatorError(
@@ -185,21 +187,21 @@ class KeyExecutor:
         operator.
         """
         header = fetch_luks_header(self.runner, self.volume)
-        check_disk_identity(self.volume, header)
-        return pinning.update_pin(self, header)[1]
+        check_device_has_volume_uuid(self.volume, header)
+        return pinning.update_header_pin(self, header)[1]
 
-    def authenticate_and_pin(self, found: LuksHeader) -> LuksHeader:
+    def authenticate_and_pin_header(self, found: LuksHeader) -> LuksHeader:
         """Authenticate a header that was just read, update its pin, and return the header with the
         new pin.
         """
-        return pinning.update_pin(self, found)[0]
+        return pinning.update_header_pin(self, found)[0]
 
-    def get_stored_pin(self, found: LuksHeader) -> Pin:
-        return trust.parse_stored_pin(self.volume, found) or Pin()
+    def get_stored_header_pin(self, found: LuksHeader) -> Pin:
+        return trust.parse_stored_header_pin(self.volume, found) or Pin()
 
-    def store_pin(self, found: LuksHeader, pin: Pin) -> LuksHeader:
+    def write_header_pin_to_host(self, found: LuksHeader, pin: Pin) -> LuksHeader:
         """Write the pin to the host if it has changed, and return the header with that pin."""
-        if pin == trust.parse_stored_pin(self.volume, found):
+        if pin == trust.parse_stored_header_pin(self.volume, found):
             return found
         self.run_host_script("keys-pin", found, self.volume.uuid, text=(pin.to_json(),))
         return replace(found, pins={**found.pins, self.volume.uuid: pin.to_json()})
@@ -207,7 +209,7 @@ class KeyExecutor:
     def unwrap_token_key(self, token: Token) -> bytes:
         """Unwrap and return the key of a LUKS token. A recovery key comes from the key backups."""
         wrapped = token.wrapped or self._find_recovery_key_backup(token).wrapped
-        return self.custody.unwrap(wrapped, self.volume.make_key_context(token.purpose))
+        return self.custody.unwrap(wrapped, self.volume.make_encryption_context(token.purpose))
 
     def unwrap_verified_key(self, found: LuksHeader, token: Token) -> bytes:
         """Unwrap the key of a LUKS token, and reject a backed-up recovery key that does not match
@@ -215,7 +217,7 @@ class KeyExecutor:
         """
         key, entry = (
             self.unwrap_token_key(token),
-            self.get_stored_pin(found).find_entry(token.purpose, token.epoch),
+            self.get_stored_header_pin(found).find_entry(token.purpose, token.epoch),
         )
         # The pin has the digest of a token's wrapped key, but a key backup may have been rewrapped.
         if token.wrapped is None and entry and entry.fingerprint:
@@ -269,22 +271,22 @@ class KeyExecutor:
             )
         return image
 
-    def verify_keys_for_backup(self, found: LuksHeader) -> Pin:
+    def test_keys_before_header_backup(self, found: LuksHeader) -> Pin:
         """Test both keys against their keyslots, and return the pin with the recovery key's
         fingerprint added.
 
         A header that these keys do not open must not replace a good backup.
         """
-        pin = self.get_stored_pin(found)
-        for token in filter(None, map(found.keys.get_current_token, Purpose)):
+        pin = self.get_stored_header_pin(found)
+        for token in filter(None, map(found.keyslots_and_tokens.get_current_token, Purpose)):
             if not self.can_key_open_keyslot(found, token):
                 raise OperatorError(
-                    f"the {token.purpose.label} of {self.volume.name} does not open keyslot "
+                    f"the {token.purpose.display_name} of {self.volume.name} does not open keyslot "
                     f"{token.slot}, so the header is not backed up: restore it with "
                     f"deploys/restore_header.py --data volumes_restore={self.volume.name}"
                 )
             if token.purpose is Purpose.RECOVERY:
-                pin = pin.with_entries(pinning.make_fingerprinted_entry(self, pin, token))
+                pin = pin.with_entries(pinning.make_pin_entry_with_fingerprint(self, pin, token))
         return pin
 
     def store_header_backup(self, found: LuksHeader, pin: Pin, epoch: int) -> LuksHeader:
@@ -292,18 +294,18 @@ class KeyExecutor:
 
         def pin_backup(head: KeyBackupMetadata, digest: str) -> None:
             nonlocal found
-            found = self.store_pin(
+            found = self.write_header_pin_to_host(
                 found, pin.with_entries(PinEntry(BACKUP, epoch, digest, head.sha256))
             )
 
-        context = self.volume.make_key_context(BACKUP)
+        context = self.volume.make_encryption_context(BACKUP)
         self.records.save_header_backup(
             context, self.volume.uuid, epoch, self.fetch_header_backup(found), pin_backup
         )
-        return self.authenticate_and_pin(found)
+        return self.authenticate_and_pin_header(found)
 
-    def remove_token(self, found: LuksHeader, number: int) -> LuksHeader:
-        return self._run_header_change("keys-token", found, "remove", str(number))
+    def remove_luks_token(self, found: LuksHeader, number: int) -> LuksHeader:
+        return self._run_header_changing_script("keys-token", found, "remove", str(number))
 
     def _execute_step(
         self, step: KeyStep, found: LuksHeader, seen: ObservedVolumeKeys
@@ -322,23 +324,23 @@ class KeyExecutor:
             case KeyChange.BIND:
                 text = (replace(token, staged=False).to_json(),)
                 slots = str(token.id), str(token.slot)
-                return self._run_header_change(
+                return self._run_header_changing_script(
                     "keys-token", found, "write", *slots, text=text, keys=(token,)
                 )
             case KeyChange.KILL:
                 slots = str(step.number), str(token.slot)
-                return self._run_header_change("keys-kill", found, *slots, keys=(token,))
+                return self._run_header_changing_script("keys-kill", found, *slots, keys=(token,))
             case KeyChange.REMOVE_TOKEN:
                 self._check_old_key_revoked(found, seen, step.number)
-                return self.remove_token(found, step.number)
+                return self.remove_luks_token(found, step.number)
             case KeyChange.BACKUP:
-                pin = self.get_stored_pin(found)
-                if found.image not in pin.get_backed_up_digests():
-                    pin = self.verify_keys_for_backup(found)
+                pin = self.get_stored_header_pin(found)
+                if found.image not in pin.get_backed_up_header_digests():
+                    pin = self.test_keys_before_header_backup(found)
                 return self.store_header_backup(found, pin, plan.compute_next_backup_epoch(seen))
             case KeyChange.FORGET:
                 newest = seen.get_current_token(Purpose.RECOVERY)
-                context = self.volume.make_key_context(BACKUP)
+                context = self.volume.make_encryption_context(BACKUP)
                 self.records.delete_before_epoch(context, max(seen.backups, default=0), BACKUP)
                 if newest:
                     self.records.delete_before_epoch(context, newest.epoch, Purpose.RECOVERY)
@@ -351,15 +353,19 @@ class KeyExecutor:
         def pin_recovery_key(_: KeyBackupMetadata, digest: str) -> None:
             nonlocal found
             entry = PinEntry(str(purpose), epoch, digest, fingerprint)
-            found = self.store_pin(
+            found = self.write_header_pin_to_host(
                 found,
-                self.get_stored_pin(found)
+                self.get_stored_header_pin(found)
                 .with_entries(entry)
-                .with_keys_dated_today(entry.identity),
+                .with_keys_dated_today(entry.stable_key_id),
             )
 
         self.records.save_recovery_key(
-            self.volume.make_key_context(purpose), self.volume.uuid, epoch, key, pin_recovery_key
+            self.volume.make_encryption_context(purpose),
+            self.volume.uuid,
+            epoch,
+            key,
+            pin_recovery_key,
         )
         return found
 
@@ -373,30 +379,33 @@ class KeyExecutor:
             # Fail first if this operator cannot unwrap, so that not even the pin changes.
             self.unwrap_token_key(by)
             # The plaintext key is discarded here: the next step unwraps it from the token.
-            key, wrapped = self.custody.new_key(self.volume.make_key_context(token.purpose))
+            key, wrapped = self.custody.new_key(self.volume.make_encryption_context(token.purpose))
             token = replace(token, wrapped=wrapped)
             fingerprint = compute_key_fingerprint(key, self.volume.uuid, token.purpose, token.epoch)
             entry = replace(make_pin_entry_for_token(token), fingerprint=fingerprint)
-            found = self.store_pin(
+            found = self.write_header_pin_to_host(
                 found,
-                self.get_stored_pin(found)
+                self.get_stored_header_pin(found)
                 .with_entries(entry)
-                .with_keys_dated_today(entry.identity),
+                .with_keys_dated_today(entry.stable_key_id),
             )
         slots, text = (str(token.id), str(by.slot)), (token.to_json(),)
-        return self._run_header_change("keys-token", found, "stage", *slots, text=text, keys=(by,))
+        return self._run_header_changing_script(
+            "keys-token", found, "stage", *slots, text=text, keys=(by,)
+        )
 
     def _add_staged_key_to_keyslot(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
-        entry = self.get_stored_pin(found).find_entry(token.purpose, token.epoch)
+        entry = self.get_stored_header_pin(found).find_entry(token.purpose, token.epoch)
         if entry is None or not entry.fingerprint:
             raise trust.NotAuthenticError(
-                f"LUKS token {token.id} of {self.volume.device} names a new {token.purpose.label} "
-                "that cannot be authenticated, as the host has no record that strongbox created "
-                "it. The key is not in use yet: remove the token on the host with cryptsetup token "
+                f"LUKS token {token.id} of {self.volume.device} names a new "
+                f"{token.purpose.display_name} that cannot be authenticated, as the host has no "
+                "record that strongbox created it. The key is not in use yet: remove the token on "
+                "the host with cryptsetup token "
                 f"remove --token-id {token.id} {self.volume.device}, and run again"
             )
         kdf = "pbkdf2" if token.purpose is Purpose.VOLUME else "argon2id"
-        return self._run_header_change(
+        return self._run_header_changing_script(
             "keys-add", found, str(by.slot), str(token.slot), kdf, keys=(by, token)
         )
 
@@ -416,7 +425,9 @@ class KeyExecutor:
             raise
         except KEY_STEP_ERRORS as error:
             # A lost key is a reason to rotate. Its own keyslot is gone, and any other is reported.
-            self.warn(f"the old {old.purpose.label} was not tested against the keyslots: {error}")
+            self.warn(
+                f"the old {old.purpose.display_name} was not tested against the keyslots: {error}"
+            )
             return
         slots = map(str, sorted(seen.keyslots))
         script = HostScript(
@@ -424,12 +435,12 @@ class KeyExecutor:
         )
         if opened := "".join(run_script_checked(self.runner, script)).split():
             raise OperatorError(
-                f"the old {old.purpose.label} of {self.volume.name} still opens keyslot "
+                f"the old {old.purpose.display_name} of {self.volume.name} still opens keyslot "
                 f"{opened[0]}, so the rotation is not complete: run deploys/rotate_volume_keys.py "
                 f"--data volumes_keyslot_confirm={self.volume.name}/{opened[0]}"
             )
 
-    def _run_header_change(
+    def _run_header_changing_script(
         self,
         name: str,
         found: LuksHeader,
@@ -467,10 +478,15 @@ class KeyExecutor:
         except ScriptError as error:
             # During a re-encryption no other key opens the volume, so do not advise removing the
             # token.
-            if error.status != WRONG_KEY or not keys or found.requirements or "go-on" in rest:
+            if (
+                error.status != WRONG_KEY
+                or not keys
+                or found.mandatory_requirements
+                or "go-on" in rest
+            ):
                 raise
             named = " or ".join(
-                f"LUKS token {token.id} ({token.purpose.label}, epoch {token.epoch})"
+                f"LUKS token {token.id} ({token.purpose.display_name}, epoch {token.epoch})"
                 for token in keys
             )
             other_key = (

@@ -15,13 +15,13 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import clear_fact_cache, read_before_change
+from strongbox.engine.fact_cache import clear_fact_cache, query_fresh_before_change
 from strongbox.engine.operations import (
     Commands,
     host_error,
-    is_reporting_changes,
-    read_confirmed,
+    read_cached_or_recheck,
     require_fact,
+    should_print_changes,
 )
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.disk import ObservedVolumes
@@ -33,7 +33,7 @@ from strongbox.roles.volumes.keys.executor import (
     assess_volume_keys,
     predict_keys_after_format,
 )
-from strongbox.roles.volumes.keys.pinning import describe_pin_update
+from strongbox.roles.volumes.keys.pinning import describe_header_pin_update
 from strongbox.roles.volumes.keys.plan import KeyGoal
 from strongbox.roles.volumes.keys.recovery_drill import run_recovery_drill
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
@@ -55,15 +55,16 @@ _done = "done: {}".format
 
 def observe_luks_headers(name: str, keys: VolumesHost) -> dict[LuksVolume, LuksHeader]:
     """Return the current LUKS header of each volume on the named host."""
-    if not keys.volumes:
+    if not keys.luks_volumes:
         return {}
     observed = _probe_host_volumes(name, keys)
-    return {volume: _require_readable_header(volume, observed) for volume in keys.volumes}
+    return {volume: _require_readable_header(volume, observed) for volume in keys.luks_volumes}
 
 
 def _probe_host_volumes(name: str, keys: VolumesHost) -> ObservedVolumes:
     return require_fact(
-        read_before_change(make_volume_state_probe(keys), name), f"the LUKS headers on {name}"
+        query_fresh_before_change(make_volume_state_probe(keys), name),
+        f"the LUKS headers on {name}",
     )
 
 
@@ -77,7 +78,7 @@ def _require_readable_header(volume: LuksVolume, looked: ObservedVolumes) -> Luk
     return disk.header
 
 
-def find_host_key_deviations(name: str, keys: VolumesHost) -> list[str]:
+def find_luks_key_deviations_on_host(name: str, keys: VolumesHost) -> list[str]:
     """Return one line for each missing or unexpected key or key backup of the named host's LUKS
     volumes.
     """
@@ -101,7 +102,7 @@ def find_header_deviations(volume: LuksVolume, header: LuksHeader, keys: Volumes
     )
     try:
         observed, goal, steps = plan_volume_keys(volume, header, keys, frozenset())
-        pinning = describe_pin_update(volume, header, keys.records)
+        pinning = describe_header_pin_update(volume, header, keys.key_backup_store)
     except KEY_STEP_ERRORS as error:
         return [*findings, str(error)]
     return [*findings, *plan.describe_unknown_keyslots(observed, goal), *pinning, *map(str, steps)]
@@ -111,13 +112,13 @@ def _log_and_run_key_steps(
     volume: LuksVolume, keys: VolumesHost, steps: Iterable[plan.KeyStep | str], act: KeyAction
 ) -> Commands:
     clear_fact_cache()
-    if is_reporting_changes():
+    if should_print_changes():
         for step in steps:
             host.log(f"{volume.name}: {step}")
     yield make_key_action_command(volume, keys, act)
 
 
-def _decide_from_header(
+def _call_with_current_header(
     volume: LuksVolume, keys: VolumesHost, decide: Callable[[LuksHeader], T]
 ) -> T:
     """Call *decide* with the volume's current LUKS header and return its result. An error stops the
@@ -142,20 +143,20 @@ def plan_volume_keys(
     :raises OperatorError: if the keys must not be changed.
     """
     if before is VolumeAction.FORMAT:
-        observed = predict_keys_after_format(volume, keys.records)
+        observed = predict_keys_after_format(volume, keys.key_backup_store)
     else:
         header = found.repaired_header if before is VolumeAction.REPAIR else found
-        observed = assess_volume_keys(volume, header, keys.records)
-    goal = plan.compute_key_goal(
+        observed = assess_volume_keys(volume, header, keys.key_backup_store)
+    goal = plan.compute_target_key_epochs(
         observed,
         rotate,
-        get_confirmed_keyslots(volume, keys),
+        get_keyslots_confirmed_for_removal(volume, keys),
         keys.settings.get_extra_keyslots(volume.volume),
     )
     return observed, goal, list(plan.plan_all_key_steps(observed, goal))
 
 
-def get_confirmed_keyslots(volume: LuksVolume, keys: VolumesHost) -> frozenset[int]:
+def get_keyslots_confirmed_for_removal(volume: LuksVolume, keys: VolumesHost) -> frozenset[int]:
     """Return the volume's keyslots whose removal the operator confirmed with
     ``volumes_keyslot_confirm``.
     """
@@ -189,16 +190,16 @@ def reconcile_volume_keys(
         pinning = (
             []
             if before is VolumeAction.FORMAT
-            else describe_pin_update(volume, header, keys.records)
+            else describe_header_pin_update(volume, header, keys.key_backup_store)
         )
         return observed, goal, [*pinning, *steps]
 
     def act(life: KeyExecutor) -> Iterable[str]:
         yield from life.fetch_and_pin_header()
-        yield from map(_done, life.run_steps_to_goal(goal))
+        yield from map(_done, life.run_key_steps_until_done(goal))
 
     try:
-        looked = read_confirmed(
+        looked = read_cached_or_recheck(
             make_volume_state_probe(keys),
             "the LUKS headers",
             lambda looked: bool(decide(looked)[2]),
@@ -206,7 +207,7 @@ def reconcile_volume_keys(
         observed, goal, steps = decide(looked)
     except KEY_STEP_ERRORS as error:
         raise host_error(format_volume_error(volume, error)) from None
-    if is_reporting_changes():
+    if should_print_changes():
         for note in plan.describe_unknown_keyslots(observed, goal):
             host.log(f"{volume.name}: {note}", logger.warning)
     if not steps:
@@ -220,11 +221,11 @@ def reencrypt_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Re-encrypt all data of a volume with a new volume key, or resume an interrupted
     re-encryption.
     """
-    steps = _decide_from_header(
+    steps = _call_with_current_header(
         volume, keys, partial(reencrypt.describe_reencryption_steps, volume)
     )
-    steps[:0] = _decide_from_header(
-        volume, keys, lambda found: describe_pin_update(volume, found, keys.records)
+    steps[:0] = _call_with_current_header(
+        volume, keys, lambda found: describe_header_pin_update(volume, found, keys.key_backup_store)
     )
     yield from _log_and_run_key_steps(
         volume, keys, steps, lambda life: map(_done, Reencryption(life).run_to_completion())
@@ -236,8 +237,10 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Repair a damaged LUKS header or restore it from the newest backup, then test the
     machine key.
     """
-    action = _decide_from_header(
-        volume, keys, lambda found: restore.choose_header_remedy(volume, found, keys.records)
+    action = _call_with_current_header(
+        volume,
+        keys,
+        lambda found: restore.choose_header_remedy(volume, found, keys.key_backup_store),
     )
 
     def act(life: KeyExecutor) -> Iterable[str]:
@@ -251,12 +254,12 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
 @operation()
 def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Crypto-erase a volume irreversibly, and delete its key backups."""
-    if _decide_from_header(
-        volume, keys, lambda found: erasing.is_volume_erased(volume, found, keys.records)
+    if _call_with_current_header(
+        volume, keys, lambda found: erasing.is_volume_erased(volume, found, keys.key_backup_store)
     ):
         host.noop(f"{volume.name} is erased")
         return
-    _decide_from_header(volume, keys, partial(erasing.check_safe_to_erase, volume))
+    _call_with_current_header(volume, keys, partial(erasing.check_safe_to_erase, volume))
     steps = ["erase the LUKS header with all keyslots, and delete the key backups"]
     yield from _log_and_run_key_steps(
         volume, keys, steps, lambda life: [erasing.crypto_erase_volume(life)]
@@ -281,5 +284,5 @@ def verify_volumes_can_reopen(keys: VolumesHost) -> Commands:
         life.check_key_opens_keyslot(header, plan.select_unlocking_token(observed))
         return ()
 
-    for volume in keys.volumes:
+    for volume in keys.luks_volumes:
         yield make_key_action_command(volume, keys, verify_key)

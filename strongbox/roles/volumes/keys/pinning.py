@@ -32,11 +32,11 @@ if TYPE_CHECKING:
     from strongbox.roles.volumes.keys.executor import KeyExecutor
 
 
-def describe_pin_update(
+def describe_header_pin_update(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
 ) -> list[str]:
-    """Return one line for each change that `update_pin` would make to the volume's pin, tokens or
-    key backups.
+    """Return one line for each change that `update_header_pin` would make to the volume's pin,
+    tokens or key backups.
 
     :raises NotAuthenticError, RecordError: if the header or a key backup is not authentic.
     """
@@ -54,11 +54,11 @@ def describe_pin_update(
             "pin the LUKS header on this host",
         ]
     steps = [f"check {head.path}, which has changed, and pin it" for head in assessed.changed]
-    is_behind = assessed.pin != trust.parse_stored_pin(volume, found)
+    is_behind = assessed.pin != trust.parse_stored_header_pin(volume, found)
     return steps or ["update the pin after an interrupted run"] * is_behind
 
 
-def update_pin(life: KeyExecutor, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
+def update_header_pin(life: KeyExecutor, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
     """Authenticate the LUKS header and store its updated pin. Return the header with that pin, and
     messages for the operator.
 
@@ -66,18 +66,18 @@ def update_pin(life: KeyExecutor, found: LuksHeader) -> tuple[LuksHeader, list[s
     """
     assessed = trust.assess_header_trust(life.volume, found, life.records)
     if assessed.adoption:
-        return _adopt_unpinned_volume(life, found, assessed.pin, assessed.adoption)
+        return _create_first_header_pin(life, found, assessed.pin, assessed.adoption)
     entries = [
         _verify_changed_key_backup(life, found, assessed.pin, head) for head in assessed.changed
     ]
-    found = life.store_pin(found, assessed.pin.with_entries(*entries))
+    found = life.write_header_pin_to_host(found, assessed.pin.with_entries(*entries))
     checked = zip(assessed.changed, entries, strict=True)
     return found, [
         f"done: {head.path} holds the pinned key" for head, entry in checked if entry.fingerprint
     ]
 
 
-def make_fingerprinted_entry(life: KeyExecutor, pin: Pin, token: Token) -> PinEntry:
+def make_pin_entry_with_fingerprint(life: KeyExecutor, pin: Pin, token: Token) -> PinEntry:
     """Return the pin entry, with the key's fingerprint, for a key that has just opened
     its keyslot.
     """
@@ -99,22 +99,27 @@ def _verify_changed_key_backup(
     """
     entry = pin.find_entry(Purpose.RECOVERY, head.epoch)
     assert entry is not None
-    bound = [token for token in found.keys.bound(Purpose.RECOVERY) if token.epoch == head.epoch]
+    bound = [
+        token
+        for token in found.keyslots_and_tokens.bound(Purpose.RECOVERY)
+        if token.epoch == head.epoch
+    ]
     if entry.fingerprint:
         life.unwrap_verified_key(found, Token(None, head.epoch, purpose=Purpose.RECOVERY))
-    elif not bound or found.requirements:
+    elif not bound or found.mandatory_requirements:
         return entry  # it cannot be verified, and a new recovery key will replace it
     # Anyone who once had a key can replace a keyslot, so only a known header proves anything.
-    elif found.image in {pin.adopted, *pin.get_backed_up_digests()} and life.can_key_open_keyslot(
-        found, bound[0]
-    ):
-        entry = make_fingerprinted_entry(life, pin, bound[0])
+    elif found.image in {
+        pin.adopted,
+        *pin.get_backed_up_header_digests(),
+    } and life.can_key_open_keyslot(found, bound[0]):
+        entry = make_pin_entry_with_fingerprint(life, pin, bound[0])
     else:
         raise trust.make_replaced_backup_error(head.path)
-    return replace(entry, digest=life.records.digest(head))
+    return replace(entry, digest=life.records.backup_sha256(head))
 
 
-def _adopt_unpinned_volume(
+def _create_first_header_pin(
     life: KeyExecutor, found: LuksHeader, pin: Pin, adoption: PinAdoptionPlan
 ) -> tuple[LuksHeader, list[str]]:
     """Verify a header that has no trusted pin, discard keys that cannot be authenticated, and store
@@ -128,25 +133,25 @@ def _adopt_unpinned_volume(
         if adoption.backup:
             _check_header_against_backup(life, found, adoption.backup)
         if adoption.prove:
-            pin = pin.with_entries(*_verify_token_keys(life, unpinned, pin))
+            pin = pin.with_entries(*_test_token_keys_on_keyslots(life, unpinned, pin))
     except HeaderMismatchError as error:
         raise trust.make_header_mismatch_error(
             volume, error, f" {trust.format_header_confirm_option(volume)}"
         ) from None
     for token in adoption.tokens:
-        found = life.remove_token(found, token.id)
+        found = life.remove_luks_token(found, token.id)
         messages.append(
-            f"removed token {token.id}: its {token.purpose.label} cannot be authenticated"
+            f"removed token {token.id}: its {token.purpose.display_name} cannot be authenticated"
         )
     for head in adoption.records:
-        path = life.records.mark_unused(head)
+        path = life.records.hide_unused_backup(head)
         messages.append(
             f"{head.path} cannot be authenticated and is not used: renamed to {path.name}"
         )
-    pin = pin.with_dates_of(life.get_stored_pin(found))
-    found = life.store_pin(found, replace(pin, adopted=found.image))
-    keys = filter(None, map(found.keys.get_current_token, Purpose))
-    taken = ", ".join(f"{token.purpose.label} of epoch {token.epoch}" for token in keys)
+    pin = pin.with_key_creation_dates_from(life.get_stored_header_pin(found))
+    found = life.write_header_pin_to_host(found, replace(pin, adopted=found.image))
+    keys = filter(None, map(found.keyslots_and_tokens.get_current_token, Purpose))
+    taken = ", ".join(f"{token.purpose.display_name} of epoch {token.epoch}" for token in keys)
     messages.append(
         f"pinned the LUKS header in {PIN_DIR}; taken on trust as found: volume key, {taken}. If "
         "others could write to this disk or to the key backups before, see `strongbox help "
@@ -170,7 +175,9 @@ def _check_header_against_backup(
     backup_pin = replace(backup_pin, next_volume_key=backup_pin.next_volume_key or ANY_KEY)
     current_pin = pin_of(found.metadata)
     check_no_swap_or_rollback(current_pin, backup_pin)
-    if trust.was_set_up_on_this_host(life.volume, found):  # an interrupted rotation has added keys
+    if trust.was_volume_set_up_on_this_host(
+        life.volume, found
+    ):  # an interrupted rotation has added keys
         newer = [
             entry
             for entry in current_pin.entries
@@ -180,24 +187,29 @@ def _check_header_against_backup(
     check_header(found.metadata, backup_pin)
 
 
-def _verify_token_keys(life: KeyExecutor, found: LuksHeader, pin: Pin) -> list[PinEntry]:
+def _test_token_keys_on_keyslots(life: KeyExecutor, found: LuksHeader, pin: Pin) -> list[PinEntry]:
     """Test each available key against its keyslot, and return the keys' fingerprinted pin entries.
 
     :raises HeaderMismatchError: if a token's key does not open its keyslot.
     """
     escrowed = {head.epoch for head in trust.list_recovery_key_backups(life.volume, life.records)}
-    if found.requirements:  # during a re-encryption, only the machine key opens the volume
+    if (
+        found.mandatory_requirements
+    ):  # during a re-encryption, only the machine key opens the volume
         escrowed = set()
     entries = []
-    for token in found.keys.tokens:
-        if token.slot not in found.keys.keyslots or not (token.wrapped or token.epoch in escrowed):
+    for token in found.keyslots_and_tokens.tokens:
+        if token.slot not in found.keyslots_and_tokens.keyslots or not (
+            token.wrapped or token.epoch in escrowed
+        ):
             continue
         # During a re-encryption the key needs both of its keyslots, so none is named.
         if not life.can_key_open_keyslot(
-            found, replace(token, slot=None) if found.requirements else token
+            found, replace(token, slot=None) if found.mandatory_requirements else token
         ):
             raise HeaderMismatchError(
-                f"the {token.purpose.label} of token {token.id} does not open keyslot {token.slot}"
+                f"the {token.purpose.display_name} of token {token.id} does not open keyslot "
+                f"{token.slot}"
             )
-        entries.append(make_fingerprinted_entry(life, pin, token))
+        entries.append(make_pin_entry_with_fingerprint(life, pin, token))
     return entries

@@ -41,7 +41,7 @@ class KeyGoal:
     extra: frozenset[int] = frozenset()
 
 
-def compute_key_goal(
+def compute_target_key_epochs(
     seen: ObservedVolumeKeys,
     rotate: frozenset[Purpose] = frozenset(),
     kill: frozenset[int] = frozenset(),
@@ -112,7 +112,7 @@ class KeyStep:
     def __str__(self) -> str:
         purpose = self.token.purpose
         verb = "create a" if purpose is Purpose.VOLUME else "announce the"
-        return self.change.value.format(label=purpose.label, made=verb, **vars(self))
+        return self.change.value.format(label=purpose.display_name, made=verb, **vars(self))
 
 
 def plan_next_key_step(seen: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | None:
@@ -123,7 +123,7 @@ def plan_next_key_step(seen: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | Non
     for purpose in Purpose:
         if step := _plan_step_towards_epoch(seen, purpose, goal.epochs[purpose]):
             return step
-    return _plan_cleanup_step(seen, goal)
+    return _plan_old_key_cleanup_step(seen, goal)
 
 
 def _plan_step_towards_epoch(
@@ -156,9 +156,9 @@ def _plan_step_towards_epoch(
     token = next((item for item in seen.list_staged_tokens(purpose) if item.epoch == epoch), None)
     if token is None:
         slots = seen.keyslots | {token.slot for token in seen.tokens if token.staged}
-        slot = _find_free_number(KEYSLOTS, slots, "keyslots")
+        slot = _find_free_slot_or_token_id(KEYSLOTS, slots, "keyslots")
         ids = {token.id for token in seen.tokens} | seen.damaged.keys() | seen.other_tokens
-        number = _find_free_number(TOKENS, ids, "tokens")
+        number = _find_free_slot_or_token_id(TOKENS, ids, "tokens")
         return KeyStep(KeyChange.STAGE, Token(slot, epoch, None, purpose, number, staged=True))
     if token.slot not in seen.keyslots:
         return KeyStep(KeyChange.ADD, token)
@@ -168,7 +168,7 @@ def _plan_step_towards_epoch(
     return KeyStep(KeyChange.BIND, token)
 
 
-def _find_free_number(count: int, taken: Set[int | None], what: str) -> int:
+def _find_free_slot_or_token_id(count: int, taken: Set[int | None], what: str) -> int:
     """Return the lowest keyslot or token number that is not taken."""
     free = next((number for number in range(count) if number not in taken), None)
     if free is None:
@@ -179,7 +179,7 @@ def _find_free_number(count: int, taken: Set[int | None], what: str) -> int:
     return free
 
 
-def _plan_cleanup_step(seen: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | None:
+def _plan_old_key_cleanup_step(seen: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | None:
     """Return the next step that removes a replaced key or updates the key backups, or None if none
     is left.
     """
@@ -294,7 +294,7 @@ def describe_unknown_keyslots(seen: ObservedVolumeKeys, goal: KeyGoal) -> list[s
     ]
 
 
-def check_header_intact_and_idle(
+def check_intact_and_not_reencrypting(
     requirements: tuple[str, ...], whole: bool, name: str = "HOST/VOLUME"
 ) -> None:
     """Raise `OperatorError` if the LUKS header is damaged or a re-encryption is unfinished.
@@ -320,7 +320,7 @@ def describe_keyslots(seen: ObservedVolumeKeys) -> Mapping[int, str]:
     reports.
     """
     descriptions = {
-        token.slot: f"{token.purpose.label}, epoch {token.epoch}" for token in seen.tokens
+        token.slot: f"{token.purpose.display_name}, epoch {token.epoch}" for token in seen.tokens
     }
     return {
         slot: descriptions.get(slot, "another program's" if slot in seen.others else "unknown")

@@ -27,12 +27,12 @@ def run_recovery_drill(life: KeyExecutor, records_dir: str) -> Iterator[str]:
         token = observed.get_current_token(purpose)
         if token is None:
             raise OperatorError(
-                f"{volume.name} has no {purpose.label}: run deploys/site.py, which adds it"
+                f"{volume.name} has no {purpose.display_name}: run deploys/site.py, which adds it"
             )
         life.check_key_opens_keyslot(header, token)
-    backups = life.records.list_header_backups(volume.make_key_context("header"))
+    backups = life.records.list_header_backups(volume.make_encryption_context("header"))
     image = (
-        life.records.decrypt_header(volume.make_key_context("header"), backups[0].path)
+        life.records.decrypt_header(volume.make_encryption_context("header"), backups[0].path)
         if backups
         else b""
     )
@@ -53,7 +53,7 @@ def find_overdue_drills(keys: VolumesHost, days: int) -> list[str]:
     today, findings = datetime.datetime.now(datetime.UTC).date(), []
     for holder in keys.custody().holders():
         drill_dates = drill_log.read_drill_dates(keys.records_dir, holder)
-        for volume in keys.volumes:
+        for volume in keys.luks_volumes:
             last = drill_dates.get(volume.name)
             if last is not None and last > today:
                 findings.append(
@@ -75,7 +75,9 @@ def describe_last_drills(keys: VolumesHost) -> str:
 
     def list_drill_dates(holder: str) -> Sequence[datetime.date]:
         drill_dates = drill_log.read_drill_dates(keys.records_dir, holder)
-        return [drill_dates[volume.name] for volume in keys.volumes if volume.name in drill_dates]
+        return [
+            drill_dates[volume.name] for volume in keys.luks_volumes if volume.name in drill_dates
+        ]
 
     holders = keys.custody().holders()
     return ", ".join(

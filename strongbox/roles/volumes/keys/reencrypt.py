@@ -16,7 +16,7 @@ from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.keys import plan, trust
 from strongbox.roles.volumes.keys.executor import (
     KeyExecutor,
-    check_disk_identity,
+    check_device_has_volume_uuid,
     fetch_luks_header,
 )
 from strongbox.roles.volumes.luks2 import LuksHeader
@@ -30,7 +30,7 @@ FINISH = "add the recovery key again after an earlier re-encryption; run again t
 
 
 def is_reencryption_in_progress(found: LuksHeader) -> bool:
-    return any(item.startswith("online-reencrypt") for item in found.requirements)
+    return any(item.startswith("online-reencrypt") for item in found.mandatory_requirements)
 
 
 def needs_recovery_key_readded(found: LuksHeader) -> bool:
@@ -39,12 +39,12 @@ def needs_recovery_key_readded(found: LuksHeader) -> bool:
     """
     if (
         is_reencryption_in_progress(found)
-        or not found.keys.list_tokens(Purpose.RECOVERY)
-        or found.keys.bound(Purpose.RECOVERY)
+        or not found.keyslots_and_tokens.list_tokens(Purpose.RECOVERY)
+        or found.keyslots_and_tokens.bound(Purpose.RECOVERY)
     ):
         return False
     # Anyone can remove that keyslot, so the pin has to agree.
-    pin = found.pins.get(found.newest.uuid if found.newest else "")
+    pin = found.pins.get(found.newest_intact_copy.uuid if found.newest_intact_copy else "")
     try:
         return pin is None or check_header(found.metadata, Pin.from_json(pin)).reencrypted
     except HeaderMismatchError:
@@ -60,8 +60,8 @@ def describe_reencryption_steps(volume: LuksVolume, found: LuksHeader) -> list[s
 
 
 def _check_can_reencrypt(volume: LuksVolume, found: LuksHeader, offline: bool = False) -> None:
-    check_disk_identity(volume, found)
-    plan.check_header_intact_and_idle((), found.is_intact, volume.name)
+    check_device_has_volume_uuid(volume, found)
+    plan.check_intact_and_not_reencrypting((), found.is_intact, volume.name)
     if not found.holders and not offline:
         raise OperatorError(f"{volume.name} is not open: open it with deploys/unlock.py first")
 
@@ -87,15 +87,17 @@ class Reencryption:
         yield from self.life.fetch_and_pin_header()
         header = self._fetch_authenticated_header()
         if needs_recovery_key_readded(header):
-            yield from map(str, self.life.run_steps_to_goal())
+            yield from map(str, self.life.run_key_steps_until_done())
             yield FINISH
             return
         if not is_reencryption_in_progress(header):
-            yield from map(str, self.life.run_steps_to_goal())
+            yield from map(str, self.life.run_key_steps_until_done())
             header = self._fetch_authenticated_header()
-            token = plan.select_unlocking_token(header.keys)
+            token = plan.select_unlocking_token(header.keyslots_and_tokens)
             # The recovery key loses its keyslot, and only its fingerprint can authenticate it then.
-            header = self.life.store_pin(header, self.life.verify_keys_for_backup(header))
+            header = self.life.write_header_pin_to_host(
+                header, self.life.test_keys_before_header_backup(header)
+            )
             self.life.run_host_script(
                 "keys-reencrypt",
                 header,
@@ -107,23 +109,26 @@ class Reencryption:
             yield BEGIN
             header = self._fetch_authenticated_header()
         self.life.check_key_opens_keyslot(
-            header, replace(plan.select_unlocking_token(header.keys), slot=None)
+            header, replace(plan.select_unlocking_token(header.keyslots_and_tokens), slot=None)
         )
         # From now on, any backup that is restored must show that the re-encryption has begun.
         pin, backups = (
-            self.life.get_stored_pin(header),
+            self.life.get_stored_header_pin(header),
             trust.list_header_backups(self.life.volume, self.life.records),
         )
         epoch = max([pin.get_newest_epoch(HEADER), *(item.epoch for item in backups)]) + 1
         header = self.life.store_header_backup(header, pin, epoch)
         yield BACKUP
         self.life.run_host_script(
-            "keys-reencrypt", header, "go-on", keys=(plan.select_unlocking_token(header.keys),)
+            "keys-reencrypt",
+            header,
+            "go-on",
+            keys=(plan.select_unlocking_token(header.keyslots_and_tokens),),
         )
         yield GO_ON
-        yield from map(str, self.life.run_steps_to_goal())
+        yield from map(str, self.life.run_key_steps_until_done())
 
     def _fetch_authenticated_header(self) -> LuksHeader:
         header = fetch_luks_header(self.life.runner, self.life.volume)
         _check_can_reencrypt(self.life.volume, header, self.offline)
-        return self.life.authenticate_and_pin(header)
+        return self.life.authenticate_and_pin_header(header)

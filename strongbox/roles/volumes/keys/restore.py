@@ -15,7 +15,7 @@ from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.keys import trust
 from strongbox.roles.volumes.keys.executor import (
     KeyExecutor,
-    check_disk_identity,
+    check_device_has_volume_uuid,
     fetch_luks_header,
 )
 from strongbox.roles.volumes.luks2 import (
@@ -55,7 +55,7 @@ def choose_header_remedy(
 
     :raises OperatorError: if there is no usable backup, or restoring would do harm.
     """
-    check_disk_identity(volume, found)
+    check_device_has_volume_uuid(volume, found)
     if found.signature not in ("", "crypto_LUKS"):
         raise OperatorError(
             f"{volume.device} holds {found.signature} now, so no header is restored over it: "
@@ -64,14 +64,14 @@ def choose_header_remedy(
             "remove its signature with wipefs, which makes that data inaccessible, and run again"
         )
     is_authentic = _has_authentic_header_copy(volume, found, records)
-    if found.requirements and is_authentic:
+    if found.mandatory_requirements and is_authentic:
         raise OperatorError(
             f"{volume.name}: a re-encryption is unfinished: finish it with "
             f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={volume.name}"
         )
     if not found.is_intact and is_authentic:
         return HeaderRemedy.REPAIR
-    if not records.list_header_backups(volume.make_key_context("header")):
+    if not records.list_header_backups(volume.make_encryption_context("header")):
         raise OperatorError(
             f"there is no header backup of {volume.name} on this machine: get the key backups from "
             "the machine that has them"
@@ -84,13 +84,13 @@ def _has_authentic_header_copy(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
 ) -> bool:
     """Return whether the LUKS header has an intact copy that passes authentication."""
-    if found.newest is None:
+    if found.newest_intact_copy is None:
         return False
     try:
-        if trust.parse_stored_pin(volume, found) is None:
+        if trust.parse_stored_header_pin(volume, found) is None:
             # Without a pin, either header or backup may be older, so the operator must confirm the
             # backup.
-            trust.derive_validated_pin(volume, found, records)
+            trust.validate_header_and_compute_pin(volume, found, records)
             return not volume.confirmed
         trust.assess_header_trust(replace(volume, confirmed=False), found, records)
     except trust.NotAuthenticError:
@@ -106,9 +106,9 @@ def _get_pinned_header_backup(
     """
     newest, pin = (
         trust.list_header_backups(volume, records)[0],
-        trust.parse_stored_pin(volume, found),
+        trust.parse_stored_header_pin(volume, found),
     )
-    if pin and not volume.confirmed and newest.sha256 not in pin.get_backed_up_digests():
+    if pin and not volume.confirmed and newest.sha256 not in pin.get_backed_up_header_digests():
         raise trust.NotAuthenticError(
             f"{newest.path} is not the header backup that the host has pinned (recorded as "
             "current), and restoring it would bring back removed keys or add unknown ones: get the "
@@ -132,14 +132,14 @@ def recover_luks_header(life: KeyExecutor) -> tuple[HeaderRemedy, str]:
         life.run_host_script("keys-restore", header, volume.uuid, "repair")
     else:
         is_authentic = _has_authentic_header_copy(volume, header, life.records)
-        if is_authentic and (slot := _find_slot_if_header_works(life, header)) is not None:
+        if is_authentic and (slot := _find_keyslot_if_header_usable(life, header)) is not None:
             raise OperatorError(
                 f"the header of {volume.device} is intact: the machine key opens keyslot {slot}, "
                 "so there is nothing to restore. To open the volume, run deploys/unlock.py"
             )
         _restore_from_backup(life, header, is_authentic)
     header = fetch_luks_header(life.runner, volume)
-    slot = _find_working_machine_slot(life, header) if header.is_intact else None
+    slot = _find_slot_machine_key_opens(life, header) if header.is_intact else None
     if slot is None:
         raise OperatorError(
             f"the LUKS header of {volume.device} was "
@@ -157,27 +157,27 @@ def recover_luks_header(life: KeyExecutor) -> tuple[HeaderRemedy, str]:
 def _restore_from_backup(life: KeyExecutor, found: LuksHeader, is_authentic: bool) -> None:
     volume = life.volume
     newest = _get_pinned_header_backup(volume, found, life.records)
-    image = life.records.decrypt_header(volume.make_key_context(BACKUP), newest.path)
+    image = life.records.decrypt_header(volume.make_encryption_context(BACKUP), newest.path)
     backup = _check_backup_restorable(volume, found if is_authentic else LuksHeader(), image)
-    pin = _build_restored_pin(life, found, backup, newest)
+    pin = _build_pin_for_restored_header(life, found, backup, newest)
     packed = base64.b64encode(gzip.compress(image, mtime=0)).decode()
     lines = tuple(packed[at : at + _LINE] for at in range(0, len(packed), _LINE))
     life.run_host_script("keys-restore", found, volume.uuid, "restore", newest.sha256, text=lines)
     if (
-        life.get_stored_pin(found).volume_key or volume.confirmed
+        life.get_stored_header_pin(found).volume_key or volume.confirmed
     ):  # otherwise the next run adopts the volume
-        life.store_pin(fetch_luks_header(life.runner, volume), pin)
+        life.write_header_pin_to_host(fetch_luks_header(life.runner, volume), pin)
 
 
-def _build_restored_pin(
+def _build_pin_for_restored_header(
     life: KeyExecutor, found: LuksHeader, backup: HeaderCopy, head: KeyBackupMetadata
 ) -> Pin:
     """Return the pin for a restored header, which may date from before an interrupted rotation."""
-    former = life.get_stored_pin(found)
+    former = life.get_stored_header_pin(found)
     try:
         pin = pin_of(backup.metadata)
         # A confirmed backup is one that the pin does not know, so it must be a successor.
-        if former.volume_key and head.sha256 not in former.get_backed_up_digests():
+        if former.volume_key and head.sha256 not in former.get_backed_up_header_digests():
             check_no_swap_or_rollback(pin, former)
     except HeaderMismatchError as error:
         raise trust.NotAuthenticError(
@@ -187,7 +187,7 @@ def _build_restored_pin(
     retained_entries = (*former.list_entries(Purpose.RECOVERY), *former.list_entries(BACKUP))
     return pin.with_entries(
         PinEntry(BACKUP, head.epoch, "", head.sha256), *retained_entries
-    ).with_dates_of(former)
+    ).with_key_creation_dates_from(former)
 
 
 def _check_backup_restorable(volume: LuksVolume, found: LuksHeader, image: bytes) -> HeaderCopy:
@@ -204,9 +204,9 @@ def _check_backup_restorable(volume: LuksVolume, found: LuksHeader, image: bytes
             "progress is unknown: recreate the volume and let Kafka refill it from the other "
             'replicas (see "Replace a failed disk" in `strongbox help volumes`)'
         )
-    if found.newest is not None and _extract_key_metadata(found.metadata) != _extract_key_metadata(
-        backup.metadata
-    ):
+    if found.newest_intact_copy is not None and _extract_key_metadata(
+        found.metadata
+    ) != _extract_key_metadata(backup.metadata):
         raise OperatorError(
             f"the header of {volume.device} is intact and its keyslots differ from the newest "
             "backup, which would bring back removed keys: get the key backups from the machine "
@@ -219,22 +219,22 @@ def _extract_key_metadata(metadata: Any) -> Any:
     return [metadata.get(part) for part in ("keyslots", "digests", "segments")]
 
 
-def _find_working_machine_slot(life: KeyExecutor, found: LuksHeader) -> int | None:
+def _find_slot_machine_key_opens(life: KeyExecutor, found: LuksHeader) -> int | None:
     """Return the keyslot that the machine key opens, or None if the key fails or has no token."""
-    token = found.keys.machine_key_token
+    token = found.keyslots_and_tokens.machine_key_token
     return token.slot if token is not None and life.can_key_open_keyslot(found, token) else None
 
 
-def _find_slot_if_header_works(life: KeyExecutor, found: LuksHeader) -> int | None:
+def _find_keyslot_if_header_usable(life: KeyExecutor, found: LuksHeader) -> int | None:
     """Return the machine key's keyslot if the header is fully usable, otherwise None.
 
     It is unusable if the machine key or an escrowed recovery key fails, or if cryptsetup rejects it
     despite correct checksums.
     """
-    token = found.keys.get_current_token(Purpose.RECOVERY)
+    token = found.keyslots_and_tokens.get_current_token(Purpose.RECOVERY)
     escrowed = {item.epoch for item in trust.list_recovery_key_backups(life.volume, life.records)}
     try:
-        slot = _find_working_machine_slot(life, found)
+        slot = _find_slot_machine_key_opens(life, found)
         if slot is not None and token and token.epoch in escrowed:
             life.check_key_opens_keyslot(found, token)
     except ScriptError:

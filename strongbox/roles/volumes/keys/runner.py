@@ -59,7 +59,9 @@ def _run_key_action(
 
     try:
         for line in act(
-            KeyExecutor(volume, make_host_script_runner(host), keys.custody(), keys.records, warn)
+            KeyExecutor(
+                volume, make_host_script_runner(host), keys.custody(), keys.key_backup_store, warn
+            )
         ):
             host.log(f"{volume.name}: {line}")
     except KEY_STEP_ERRORS as error:

@@ -28,7 +28,7 @@ from strongbox.roles.volumes.pin import (
     must_be_pinned,
     pin_of,
 )
-from strongbox.roles.volumes.plan import make_unfinished_label
+from strongbox.roles.volumes.plan import make_unfinished_volume_label
 from strongbox.roles.volumes.token import Purpose, Token
 
 _HIGHEST_EPOCH = 1_000_000
@@ -72,7 +72,7 @@ class HeaderAssessment:
     changed: tuple[KeyBackupMetadata, ...] = ()
 
 
-def parse_stored_pin(volume: LuksVolume, found: LuksHeader) -> Pin | None:
+def parse_stored_header_pin(volume: LuksVolume, found: LuksHeader) -> Pin | None:
     """Return the pin that the host stores for the volume, or None if it has none."""
     text = found.pins.get(volume.uuid)
     return None if text is None else Pin.from_json(text)
@@ -82,12 +82,16 @@ def list_recovery_key_backups(
     volume: LuksVolume, records: KeyBackupStore
 ) -> list[KeyBackupMetadata]:
     """Return the volume's escrowed recovery keys, newest first."""
-    return _check_backup_uuids(volume, records.list_recovery_keys(volume.make_key_context(BACKUP)))
+    return _check_backup_uuids(
+        volume, records.list_recovery_keys(volume.make_encryption_context(BACKUP))
+    )
 
 
 def list_header_backups(volume: LuksVolume, records: KeyBackupStore) -> list[KeyBackupMetadata]:
     """Return the volume's header backups, newest first."""
-    return _check_backup_uuids(volume, records.list_header_backups(volume.make_key_context(BACKUP)))
+    return _check_backup_uuids(
+        volume, records.list_header_backups(volume.make_encryption_context(BACKUP))
+    )
 
 
 def _check_backup_uuids(
@@ -129,16 +133,16 @@ def assess_header_trust(
     :raises NotAuthenticError, RecordError: if the header or a key backup is not authentic.
     """
     try:
-        return _assess_against_pin(volume, found, records) or _plan_pin_adoption(
+        return _authenticate_header_by_pin(volume, found, records) or _plan_first_header_pin(
             volume, found, records
         )
     except NotAuthenticError:
         if not volume.confirmed:
             raise
-    return _plan_pin_adoption(volume, found, records, confirmed=True)
+    return _plan_first_header_pin(volume, found, records, confirmed=True)
 
 
-def needs_first_pin(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> bool:
+def needs_first_header_pin(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> bool:
     """Authenticate a volume's header before it is opened, and return whether it has to be adopted
     (pinned) first.
 
@@ -151,7 +155,7 @@ def needs_first_pin(volume: LuksVolume, found: LuksHeader, records: KeyBackupSto
         return assess_header_trust(volume, found, records).adoption is not None
     except KeyBackupError:
         # With a pin, the header was checked before any key backup was read.
-        if parse_stored_pin(volume, found) is None:
+        if parse_stored_header_pin(volume, found) is None:
             raise
         return False
 
@@ -161,11 +165,11 @@ def check_volume_never_used(volume: LuksVolume, found: LuksHeader, records: KeyB
 
     Anyone with access to the disk can set that label, which makes a run format the volume again.
     """
-    pin = parse_stored_pin(volume, found)
+    pin = parse_stored_header_pin(volume, found)
     had_recovery_key = (
         pin.list_entries(Purpose.RECOVERY) if pin else list_recovery_key_backups(volume, records)
     )
-    if had_recovery_key or found.keys.list_tokens(Purpose.RECOVERY):
+    if had_recovery_key or found.keyslots_and_tokens.list_tokens(Purpose.RECOVERY):
         raise NotAuthenticError(
             f"the LUKS header of {volume.device} is not authentic: it has the label of an "
             f"unfinished volume, but {volume.name} was in use. It may hold data, so strongbox "
@@ -204,7 +208,9 @@ def _format_restore_command(volume: LuksVolume) -> str:
     return f"pyinfra INVENTORY deploys/restore_header.py --data volumes_restore={volume.name}"
 
 
-def derive_validated_pin(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> Pin:
+def validate_header_and_compute_pin(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> Pin:
     """Return a pin computed from the header itself, after the checks that no operator confirmation
     can override.
     """
@@ -212,21 +218,23 @@ def derive_validated_pin(volume: LuksVolume, found: LuksHeader, records: KeyBack
         pin = pin_of(found.metadata)
     except HeaderMismatchError as error:
         raise make_header_mismatch_error(volume, error) from None
-    if found.newest and found.newest.label == make_unfinished_label(volume.volume):
+    if found.newest_intact_copy and found.newest_intact_copy.label == make_unfinished_volume_label(
+        volume.volume
+    ):
         check_volume_never_used(volume, found, records)
     return pin
 
 
-def _assess_against_pin(
+def _authenticate_header_by_pin(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
 ) -> HeaderAssessment | None:
     """Authenticate the header and key backups against the host's pin. Return None if the volume has
     no pin.
     """
-    stored = parse_stored_pin(volume, found)
+    stored = parse_stored_header_pin(volume, found)
     if stored is None:
         return None
-    derive_validated_pin(volume, found, records)
+    validate_header_and_compute_pin(volume, found, records)
     try:
         pin = check_header(found.metadata, stored)
     except HeaderMismatchError as error:
@@ -247,7 +255,9 @@ def _assess_against_pin(
                 f"{_format_restore_command(volume)} {format_header_confirm_option(volume)}"
             )
     _check_epochs_plausible([*recoveries, *backups], pin)
-    if backups and records.digest(backups[0]) in {item.digest for item in pin.list_entries(BACKUP)}:
+    if backups and records.backup_sha256(backups[0]) in {
+        item.digest for item in pin.list_entries(BACKUP)
+    }:
         pin = pin.without_entries(
             item for item in pin.list_entries(BACKUP) if item.epoch < backups[0].epoch
         )
@@ -255,16 +265,16 @@ def _assess_against_pin(
         head
         for head in recoveries
         if (entry := pin.find_entry(Purpose.RECOVERY, head.epoch))
-        and entry.digest != records.digest(head)
+        and entry.digest != records.backup_sha256(head)
     ]
     return HeaderAssessment(pin, changed=tuple(changed))
 
 
-def _plan_pin_adoption(
+def _plan_first_header_pin(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore, confirmed: bool = False
 ) -> HeaderAssessment:
     """Return the first pin for a volume, and the work that is needed before it is stored."""
-    pin, keys = derive_validated_pin(volume, found, records), found.keys
+    pin, keys = validate_header_and_compute_pin(volume, found, records), found.keyslots_and_tokens
     backups, recoveries = (
         list_header_backups(volume, records),
         list_recovery_key_backups(volume, records),
@@ -285,21 +295,21 @@ def _plan_pin_adoption(
         unused = [
             head for head in recoveries if 0 < pin.get_newest_epoch(Purpose.RECOVERY) < head.epoch
         ]
-        _check_adoptable(volume, found, backup is not None, bool(tokens or unused))
+        _check_unpinned_header_trustable(volume, found, backup is not None, bool(tokens or unused))
     for head in recoveries:
         if pin.find_entry(Purpose.RECOVERY, head.epoch):
             pin = pin.with_entries(
-                PinEntry(str(Purpose.RECOVERY), head.epoch, records.digest(head))
+                PinEntry(str(Purpose.RECOVERY), head.epoch, records.backup_sha256(head))
             )
     if backup:
-        digests = (records.digest(backup), backup.sha256) if is_backed_up else ()
+        digests = (records.backup_sha256(backup), backup.sha256) if is_backed_up else ()
         pin = pin.with_entries(PinEntry(BACKUP, backup.epoch, *digests))
     compared = None if is_backed_up or confirmed else backup
     prove = not is_backed_up or any(token.staged for token in keys.tokens)
     return HeaderAssessment(pin, PinAdoptionPlan(compared, tuple(tokens), tuple(unused), prove))
 
 
-def was_set_up_on_this_host(volume: LuksVolume, found: LuksHeader) -> bool:
+def was_volume_set_up_on_this_host(volume: LuksVolume, found: LuksHeader) -> bool:
     """Return whether the volume list on the host's root disk has this volume. If not, the disk was
     moved or planted.
     """
@@ -308,10 +318,10 @@ def was_set_up_on_this_host(volume: LuksVolume, found: LuksHeader) -> bool:
     )
 
 
-def _check_adoptable(
+def _check_unpinned_header_trustable(
     volume: LuksVolume, found: LuksHeader, has_backup: bool, has_unused_keys: bool
 ) -> None:
-    was_here = was_set_up_on_this_host(volume, found)
+    was_here = was_volume_set_up_on_this_host(volume, found)
     if must_be_pinned(found.declared, names.mapping(volume.volume)):
         problem = (
             f"its pin {PIN_DIR}/{volume.uuid}.json was removed, though {DECLARED} lists it (the "

@@ -18,7 +18,7 @@ __all__ = ["BUSY", "CHANGED", "WRONG_KEY"]
 _HOST = Path(__file__).parents[1] / "host"
 
 
-def get_step_program_source(name: str) -> str:
+def get_host_program_source_for_step(name: str) -> str:
     """Return the source of the host program that implements the named step."""
     return bundler.bundle_program(_HOST / ("keys.py" if name.startswith("keys-") else "volumes.py"))
 
@@ -44,7 +44,14 @@ class HostScript:
     def command(self) -> str:
         """The POSIX shell command that runs the step."""
         return shlex.join(
-            ["python3", "-I", "-c", get_step_program_source(self.name), self.name, *self.arguments]
+            [
+                "python3",
+                "-I",
+                "-c",
+                get_host_program_source_for_step(self.name),
+                self.name,
+                *self.arguments,
+            ]
         )
 
     @property

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from strongbox.engine.host.commands import read_file_lines
-from strongbox.protocol.connection import load_truststore, make_client_context
-from strongbox.services.host.service_state import ServiceState, read_service_fields
+from strongbox.protocol.connection import load_truststore, make_tls_client_context
+from strongbox.services.host.service_state import ServiceState, read_common_service_state
 
 # A healthy server answers well within this time.
 _SERVER_RESPONSE_S = 5.0
@@ -54,7 +54,7 @@ def probe_zookeeper(
     :param configuration: the path of zoo.cfg.
     :param asked: the server's host name and port, and the path of the stores' password, if any.
     """
-    unit_fields = read_service_fields(unit, [data], stores)
+    unit_fields = read_common_service_state(unit, [data], stores)
     answer = query_zookeeper_status(*asked, *stores) if unit_fields["running"] else ""
     text = "\n".join(read_file_lines(configuration))
     client_port = re.search(r"^secureClientPort=(\d+)$", text, re.MULTILINE)
@@ -86,7 +86,7 @@ def query_zookeeper_status(
     """
     output = ""
     try:
-        tls = make_client_context(keystore, password)
+        tls = make_tls_client_context(keystore, password)
         load_truststore(tls, truststore, password)
         for word in (b"srvr\n", b"mntr\n"):
             raw = socket.create_connection((name, port), _SERVER_RESPONSE_S)

@@ -6,8 +6,8 @@ import pytest
 
 from strongbox.engine.operations import NoResponseError
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access.commands import copy_acls_arguments
-from strongbox.roles.access.operations import query_permissions
+from strongbox.roles.access.commands import build_acl_copy_arguments
+from strongbox.roles.access.operations import query_acls_quotas_scram_users
 from strongbox.roles.access.plan import revocation_acls
 
 
@@ -24,7 +24,7 @@ def test_what_was_allowed_can_be_allowed_to_another():
         allowed("GROUP", "g-", "READ", host="10.0.0.1", pattern="PREFIXED"),
         allowed("CLUSTER", "kafka-cluster", "IDEMPOTENT_WRITE"),
     ]
-    assert copy_acls_arguments(acls, "orders", "orders-2") == [
+    assert build_acl_copy_arguments(acls, "orders", "orders-2") == [
         ["--add", "--allow-principal", "User:orders-2", "--operation", "IdempotentWrite",
          "--cluster"],
         ["--add", "--allow-principal", "User:orders-2", "--allow-host", "10.0.0.1",
@@ -39,4 +39,4 @@ def test_another_host_can_be_asked_when_one_is_lost():
         raise EOFError
 
     with pytest.raises(NoResponseError, match="is no longer reachable"):
-        query_permissions(SimpleNamespace(run_shell_command=lose), "{}")
+        query_acls_quotas_scram_users(SimpleNamespace(run_shell_command=lose), "{}")

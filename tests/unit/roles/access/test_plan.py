@@ -30,7 +30,7 @@ from strongbox.roles.access.plan import (
     ObservedAccess,
     Topic,
     find_partition_decreases,
-    find_replica_mismatches,
+    find_replication_factor_mismatches,
     find_revocation_acls,
     parse_desired_access,
     plan_access_changes,
@@ -183,7 +183,7 @@ def test_other_replicas_are_told(count: int) -> None:
     found = ObservedAccess({"orders": ExistingTopic(replicas)})
     wanted = DesiredAccess({"orders": Topic(0, count)})
     assert find_partition_decreases(found, wanted) == [], "all else can be done"
-    lines = find_replica_mismatches(found, wanted)
+    lines = find_replication_factor_mismatches(found, wanted)
     assert ["deploys/move_partitions.py" in line for line in lines] == [True] * (count != 2)
 
 
@@ -240,7 +240,7 @@ class Kafka:
         self.asked: list[int] = []
         self.answers: dict[int, Callable[[], bytes]] = {}
         monkeypatch.setattr(reconcile, "query_any_server", lambda *_: self.found)
-        monkeypatch.setattr(reconcile, "make_connector", lambda _: self.conversation)
+        monkeypatch.setattr(reconcile, "make_server_connect_function", lambda _: self.conversation)
         monkeypatch.setattr(reconcile, "time", self)
 
     def monotonic(self) -> float:
@@ -342,7 +342,7 @@ def test_partitions_are_made_as_fast_as_kafka_lets_brokers(monkeypatch: pytest.M
         return of_topics(0, b=0)
 
     kafka.answers[CREATE_TOPICS] = some
-    assert reconcile.compare_access({}, wanted)["refused"] == []
+    assert reconcile.diff_topics_acls_quotas({}, wanted)["refused"] == []
     assert (kafka.asked, kafka.now) == ([CREATE_TOPICS], 0)
     kafka.found = ObservedAccess(controller="c")
     kafka.answers[CREATE_TOPICS] = some

@@ -56,20 +56,22 @@ def test_an_edited_list_removes_no_deny_acl(declared, content):
     assert not plan_access_changes(
         ObservedAccess(acls=DENIED), desired_access_state(declared)
     ).old_acls
-    assert revocations.load(declared.ca_folder).find_unlisted(DENIED, ()) == ["billing"]
+    assert revocations.load(declared.ca_folder).find_unlisted_revoked_principals(DENIED, ()) == [
+        "billing"
+    ]
 
 
 def test_a_planted_list_grants_nothing_and_spares_the_servers(tmp_path):
     lines = ["broker@cluster", "controller@cluster", "*", "User:*", "<<<<<<< HEAD", "billing"]
     (tmp_path / FILE).write_text("\n".join(lines))
     listed = revocations.load(tmp_path)
-    assert (listed.acls, listed.invalid) == (DENIED, (1, 2, 3, 4, 5))
+    assert (listed.deny_acls, listed.invalid) == (DENIED, (1, 2, 3, 4, 5))
     planted = [
         acl
         for name in ("User:broker@cluster", "User:*", "Group:a")
         for acl in revocation_acls(name)
     ]
-    assert listed.find_unlisted(planted, ()) == []
+    assert listed.find_unlisted_revoked_principals(planted, ()) == []
 
 
 def test_every_kind_of_principal_is_listed(tmp_path):
@@ -81,7 +83,7 @@ def test_every_kind_of_principal_is_listed(tmp_path):
 
 
 def test_a_declared_denial_is_no_revocation(tmp_path):
-    assert revocations.load(tmp_path).find_unlisted(DENIED, DENIED) == []
+    assert revocations.load(tmp_path).find_unlisted_revoked_principals(DENIED, DENIED) == []
 
 
 def test_an_unreadable_list_is_not_an_empty_one(tmp_path):

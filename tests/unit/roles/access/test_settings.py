@@ -71,7 +71,9 @@ def test_blanks_around_a_name_are_not_taken_for_a_part_of_it() -> None:
     declared = AccessSettings.load(
         {"access_rights": {"billing": said}, "access_delete_topics": "bills, old"}
     )
-    names = {(item.name, item.pattern) for item in declared.rights["billing"].rights("billing")}
+    names = {
+        (item.name, item.pattern) for item in declared.rights["billing"].to_kafka_acls("billing")
+    }
     assert names == {("orders", "LITERAL"), ("nightly", "LITERAL"), ("t-", "PREFIXED")}
     assert declared.delete_topics == ("bills", "old")
     assert acl_format.parse_quota_entity("billing/etl ") == acl_format.parse_quota_entity(
@@ -169,7 +171,7 @@ def test_the_rest_is_said_in_kafka_s_words() -> None:
     said = {"may": ["Describe topic *"], "may_not": "All group x from 10.0.0.1"}
     declared = AccessSettings.load({"access_rights": {"monitor@operators": said}})
     principal = "User:monitor@operators"
-    assert declared.rights["monitor@operators"].rights("monitor@operators") == {
+    assert declared.rights["monitor@operators"].to_kafka_acls("monitor@operators") == {
         Acl("TOPIC", "*", "LITERAL", principal, "*", "DESCRIBE", True),
         Acl("GROUP", "x", "LITERAL", principal, "10.0.0.1", "ALL", False),
     }

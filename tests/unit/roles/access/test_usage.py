@@ -82,7 +82,7 @@ _DONE = st.one_of(
 @given(st.sets(_DONE))
 def test_what_was_done_is_allowed_by_what_is_declared_for_it(done):
     uses = [use(*item, who="billing") for item in done]
-    rights = PrincipalAcls(**suggest_acl_entry("billing", uses)).rights("billing")
+    rights = PrincipalAcls(**suggest_acl_entry("billing", uses)).to_kafka_acls("billing")
     writes = any(acl[0] == "TOPIC" and acl.operation == "WRITE" for acl in rights)
     missing = find_missing_acls(uses, rights)
     # Whoever may write to a topic may do so idempotently.
@@ -101,20 +101,22 @@ def test_names_that_are_made_up_at_each_start_are_declared_by_their_beginning():
     declared = suggest_acl_entry("totals", done)
     assert declared["transactions"] == ["totals-*"]
     assert declared["groups"] == [UUID, "g" * 249 + "*"]
-    assert find_missing_acls(done, PrincipalAcls(**declared).rights("totals")) == {}
+    assert find_missing_acls(done, PrincipalAcls(**declared).to_kafka_acls("totals")) == {}
     assert find_missing_acls(done[:1], []) == {"totals": ["Write transactional-id totals-*"]}
 
 
 def test_what_is_denied_or_is_anothers_is_refused():
     uses = [use("READ", "TOPIC", "orders", who="billing")]
     allowed = PrincipalAcls(may=["Read topic ord*"])
-    assert find_missing_acls(uses, allowed.rights("billing")) == {}
-    assert find_missing_acls(uses, allowed.rights("shop")) == {"billing": ["Read topic orders"]}
-    denied = PrincipalAcls(may_not=["All topic orders"]).rights("billing")
-    assert find_missing_acls(uses, allowed.rights("billing") | denied) == {
+    assert find_missing_acls(uses, allowed.to_kafka_acls("billing")) == {}
+    assert find_missing_acls(uses, allowed.to_kafka_acls("shop")) == {
         "billing": ["Read topic orders"]
     }
-    elsewhere = PrincipalAcls(may=["Read topic orders from 192.0.2.8"]).rights("billing")
+    denied = PrincipalAcls(may_not=["All topic orders"]).to_kafka_acls("billing")
+    assert find_missing_acls(uses, allowed.to_kafka_acls("billing") | denied) == {
+        "billing": ["Read topic orders"]
+    }
+    elsewhere = PrincipalAcls(may=["Read topic orders from 192.0.2.8"]).to_kafka_acls("billing")
     assert find_missing_acls(uses, elsewhere)
 
 

@@ -148,8 +148,8 @@ def joined(tmp_path_factory: pytest.TempPathFactory) -> Cluster:
 def told(cluster: Cluster, name: str) -> dict[str, str]:
     """What a host is configured with."""
     here = get_host_context(cluster, name)
-    files = {item.path: item for item in here.service.life.wanted(here.service_host)}
-    file = files[here.service_host.properties]
+    files = {item.path: item for item in here.service.life.wanted(here.service_role_input)}
+    file = files[here.service_role_input.properties]
     assert isinstance(file, ManagedFile)
     return parse_java_properties(file.content.decode())
 
@@ -165,7 +165,7 @@ def test_hosts_tell_the_phase_that_they_were_given(
     found = adoption.with_adoption_phase(joined)
     # Of the others nobody knows.
     assert found.kafka and found.kafka.joins
-    assert found.kafka.joins.phase is min(phase, Phase.CLOSED)
+    assert found.kafka.joins.takeover_phase is min(phase, Phase.CLOSED)
     early = {"brokers1": told(given_, "brokers1"), "controllers1": {"zookeeper.connect": "old1"}}
     assert adoption.infer_adoption_phase(joined, early) is min(phase, Phase.CLOSED)
 
@@ -217,7 +217,7 @@ def test_controllers_take_over_from_old_ones(
     found = adoption.with_adoption_phase(with_quorum)
     assert found.kafka and found.left is (phase is Phase.CLOSED)
     if found.kafka.joins:
-        assert found.kafka.joins.phase is phase
+        assert found.kafka.joins.takeover_phase is phase
         assert found.are_controllers_idle is (phase is Phase.JOINED)
     else:  # as if it had never been another's
         assert told(found, "brokers1") == seen["brokers1"]
@@ -283,7 +283,7 @@ def test_copies_of_a_broker_that_was_given_up_are_replaced() -> None:
     names = {id_: f"b{id_}" for id_ in (1, *OURS)}  # 2 is dead, and was taken out
     wanted = DesiredPlacement(names, beside=[1], least=3)
     there = {name: ReplicaSet((101, 102, 103, 1, 2))}
-    assert wanted.replication_factors(seen(there, {name: 101})) == {name: 3}
+    assert wanted.target_replication_factors(seen(there, {name: 101})) == {name: 3}
     assert wanted.compute_target_replicas(seen(there, {name: 101})) == {name: (101, 102, 103, 1)}
 
 

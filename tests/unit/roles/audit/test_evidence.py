@@ -20,7 +20,7 @@ from strongbox.roles.audit.host.journal_entries import compile_redaction_rule, r
 from strongbox.roles.audit.host.log_status import (
     AuditLogStatus,
     probe_audit_logs,
-    probe_test_delivery,
+    probe_test_event_delivery,
 )
 from strongbox.roles.audit.host.writer import HashChainWriter
 from strongbox.roles.audit.role import AuditRole
@@ -38,16 +38,18 @@ def results(monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), **sett
 
     def recall(question, _):
         asked = question.arguments["asked"]
-        answer = {is_forwarder_current: runs, probe_audit_logs: seen, probe_test_delivery: arrived}[
-            asked.function
-        ]
+        answer = {
+            is_forwarder_current: runs,
+            probe_audit_logs: seen,
+            probe_test_event_delivery: arrived,
+        }[asked.function]
         return answer(*asked.arguments[1:]) if callable(answer) else answer
 
-    monkeypatch.setattr(evidence, "get_cached", recall)
+    monkeypatch.setattr(evidence, "get_cached_or_query", recall)
     monkeypatch.setattr(
         evidence,
         "make_forwarder_probe",
-        lambda _: fact_cache.make_probe(is_forwarder_current, blank=False),
+        lambda _: fact_cache.make_probe_query(is_forwarder_current, blank=False),
     )
     audit = SimpleNamespace(
         settings=AuditSettings(**settings), service="kafka", root="/srv/s/kafka"
@@ -55,7 +57,7 @@ def results(monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), **sett
     node = SimpleNamespace(audit=audit.settings)
     part = AuditRole(SimpleNamespace(name="a", node=node, previous_evidence=lambda _: before))
     part.host = audit
-    found = {item.check.id: item.evaluate() for item in part.claims}
+    found = {item.check.id: item.evaluate() for item in part.role_checks}
     assert {name for name, item in found.items() if not item.off} == {
         "audit.written", "audit.chain", "audit.kept",
         *(("audit.sent", "audit.arrives") if settings else ()),
@@ -164,9 +166,9 @@ def host(tmp_path, monkeypatch):
 
 
 def test_a_host_tells_whether_a_record_arrives(host):
-    assert probe_test_delivery(host.config, "verify-1", 30) == ""
+    assert probe_test_event_delivery(host.config, "verify-1", 30) == ""
     host.arrives = False
-    assert probe_test_delivery(host.config, "verify-2", 1).endswith(
+    assert probe_test_event_delivery(host.config, "verify-2", 1).endswith(
         "was not delivered within 1 s: refused"
     )
 
@@ -228,7 +230,7 @@ def service(host, tmp_path, monkeypatch):
     told = json.loads(config.read_text())
     told["folders"]["kafka"] = str(folder)
     config.write_text(json.dumps(told))
-    monkeypatch.setattr(log_status, "_uptime_s", lambda _: 50 * 86_400)
+    monkeypatch.setattr(log_status, "_unit_uptime_s", lambda _: 50 * 86_400)
     return folder
 
 
@@ -312,5 +314,5 @@ def test_a_file_without_events_does_not_pass_for_old_ones(host, monkeypatch, con
 
 def test_redaction_never_takes_a_test_line_for_a_card_number():
     rules = [compile_redaction_rule(rule.pattern) for rule in load_redaction_rules()]
-    marks = {log_status.new_test_mark() for _ in range(20_000)}
+    marks = {log_status.random_test_line_marker() for _ in range(20_000)}
     assert len(marks) == 20_000 and all(redact_journal_text(mark, rules) == mark for mark in marks)

@@ -169,7 +169,7 @@ def test_restarts_forks_and_repeated_numbers_are_found(run, tmp_path, lines, sai
     code, output = run("check", lines)
     assert code == 2 and said in output
     (tmp_path / "export").rename(tmp_path / FILE.name)
-    (server,) = search.verify_log_folders([str(tmp_path)]).servers
+    (server,) = search.verify_folder_hash_chains([str(tmp_path)]).servers
     assert said in "".join(event_format.describe_chain_breaks(server))
 
 
@@ -235,7 +235,7 @@ def test_a_host_reports_a_loss_that_it_could_not_log_yet(tmp_path):
         search.search_audit_logs([str(tmp_path)], vars(search.EventFilter(since=10)), 9).losses
         == []
     )
-    assert search.verify_log_folders([str(tmp_path)]).servers[0].lost == 47
+    assert search.verify_folder_hash_chains([str(tmp_path)]).servers[0].lost == 47
 
 
 def test_changes_are_those_marked_and_those_known_by_name(run):

@@ -27,7 +27,7 @@ def identity(host="kafka1"):
     authorities, keyring = make_cluster(now)
     spec = profiles.audit_forwarder_cert_spec(CLUSTER, host)
     return keyring.issue_certificate(
-        spec, authorities.get_host_issuer(spec.authority, now), YEAR, now
+        spec, authorities.get_host_cert_issuer(spec.authority, now), YEAR, now
     )
 
 
@@ -57,7 +57,7 @@ def test_records_are_kept_by_every_host_and_sent_by_those_that_are_told_to():
     assert given(host("zookeeper"))[1]["folders"].keys() == {"host"}
     _, told = given(host(siem=SIEM))
     assert told["receiver"] == {"kind": "relp", "host": "siem.test", "port": 2514}
-    assert told["identity"] == f"{files.forwarder_store_path(host().root)}.pem"
+    assert told["identity"] == f"{files.forwarder_keystore_path(host().root)}.pem"
     assert host(siem=SIEM).settings.uses_cluster_certificate
 
 

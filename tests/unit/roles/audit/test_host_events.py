@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.engine import session
-from strongbox.protocol.run_name import set_run_name
+from strongbox.protocol.run_name import set_operator_deploy_tag
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.host import journal
 from strongbox.roles.audit.host.journal_entries import (
@@ -24,7 +24,11 @@ from strongbox.roles.audit.host.log_files import (
     log_file_name,
     read_lines_after,
 )
-from strongbox.roles.audit.host.search import EventFilter, search_audit_logs, verify_log_folders
+from strongbox.roles.audit.host.search import (
+    EventFilter,
+    search_audit_logs,
+    verify_folder_hash_chains,
+)
 from strongbox.roles.audit.host.writer import HashChainWriter
 from strongbox.roles.redaction.rules import load_redaction_rules
 from tests.speed import HANGS_S
@@ -188,7 +192,9 @@ def test_each_class_has_the_attributes_that_ocsf_gives_it(tmp_path):
         6002: {"activity_name", "app", "device"},
     }
     assert {row.server for row in event_format.format_event_rows(lines)} == {"kafka-1.test"}
-    assert [it.name for it in verify_log_folders([str(tmp_path)]).servers] == ["kafka-1.test host"]
+    assert [it.name for it in verify_folder_hash_chains([str(tmp_path)]).servers] == [
+        "kafka-1.test host"
+    ]
 
 
 def journalctl(tmp_path, monkeypatch, script):
@@ -237,7 +243,7 @@ def test_the_host_log_resumes_after_its_size_limit(tmp_path, monkeypatch):
     monkeypatch.setattr(journal, "follow_journal", follow)
     monkeypatch.setattr(journal, "_PAUSE_S", 0)
     with pytest.raises(KeyboardInterrupt):
-        journal.record_journal(config(tmp_path, 100_000, receiver=True))
+        journal.copy_journal_to_audit_log(config(tmp_path, 100_000, receiver=True))
     assert b"alice" in read_lines_after(str(tmp_path), None, 99)[-1][1]
 
 
@@ -268,8 +274,10 @@ def test_the_last_event_stays_readable_behind_an_empty_file(tmp_path):
 
 def test_the_lock_of_a_run_announces_it(monkeypatch):
     monkeypatch.setenv("LOGNAME", "anna")
-    with set_run_name("site.py"):
-        command = session._add_run_name(session.HOLD_LOCK_COMMAND).removeprefix("sudo -n ")
+    with set_operator_deploy_tag("site.py"):
+        command = session._tag_sudo_with_operator_and_deploy(
+            session.HOLD_LOCK_COMMAND
+        ).removeprefix("sudo -n ")
     assert events(ran(command))[0]["unmapped"]["deploy"] == "site.py"
 
 

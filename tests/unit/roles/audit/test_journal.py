@@ -27,7 +27,7 @@ from strongbox.roles.audit.host.log_files import (
     uncompressed_log_names,
 )
 from strongbox.roles.audit.host.writer import HashChainWriter
-from strongbox.roles.redaction.rules import load_redaction_rules, parse_marked_example
+from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
 
 SSH = "Connection closed by authenticating user alice 192.0.2.9 port 4711 [preauth]"
 
@@ -231,7 +231,7 @@ def test_the_rules_hide_as_much_with_an_older_python(monkeypatch):
     for rule in rules:
         pattern = journal_entries.compile_redaction_rule(rule.pattern)
         for example in rule.hides:
-            text, secrets = parse_marked_example(example)
+            text, secrets = extract_example_secrets(example)
             assert not any(secret in redact_journal_text(text, [pattern]) for secret in secrets), (
                 rule.name
             )

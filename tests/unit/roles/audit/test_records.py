@@ -146,7 +146,7 @@ def test_a_host_looks_into_all_its_files(tmp_path):
     found = search.search_audit_logs([str(tmp_path)], vars(search.EventFilter()), 3)
     assert found.lines == [line.decode().strip() for line in LINES[-3:]]
     assert found.left_out == 5
-    (server,) = search.verify_log_folders([str(tmp_path)]).servers
+    (server,) = search.verify_folder_hash_chains([str(tmp_path)]).servers
     assert (server.count, server.broken) == (8, [])
 
 
@@ -155,10 +155,10 @@ def test_a_host_is_whole_while_a_record_is_written_and_a_file_compressed(tmp_pat
     with gzip.open(tmp_path / "audit-20261222T091500Z.jsonl.gz", "wb") as file:
         file.writelines(LINES[:4])
     (tmp_path / FILE.name).write_bytes(b"".join(LINES[4:]) + LINES[0][:50])
-    found = search.verify_log_folders([str(tmp_path)])
+    found = search.verify_folder_hash_chains([str(tmp_path)])
     assert (found.strange, found.servers[0].count, found.servers[0].broken) == (0, 8, [])
     (tmp_path / FILE.name).write_bytes(b"".join(LINES[5:]))
-    assert len(search.verify_log_folders([str(tmp_path)]).servers[0].broken) == 1
+    assert len(search.verify_folder_hash_chains([str(tmp_path)]).servers[0].broken) == 1
 
 
 def test_a_file_that_is_compressed_meanwhile_is_read(tmp_path):

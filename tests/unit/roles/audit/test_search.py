@@ -38,7 +38,7 @@ def run(tmp_path, monkeypatch, files):
                 "a": search.search_audit_logs(folders, asdict(wanted), most)
             },
             check_host_chains=lambda _, checkpoints: {
-                "a": search.verify_log_folders(folders, checkpoints)
+                "a": search.verify_folder_hash_chains(folders, checkpoints)
             },
         )
         monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", asked)
@@ -84,4 +84,4 @@ def test_an_old_modification_time_hides_no_file(run, files):
 
 def test_an_operator_may_be_behind_what_the_brokers_principal_did_over_its_budget():
     loss = EventLoss("a kafka", 1, 1, 2, "", "broker@cluster", is_gap=False)
-    assert search.EventFilter(who="alice").is_affected_by(loss)
+    assert search.EventFilter(who="alice").could_match_lost_events(loss)

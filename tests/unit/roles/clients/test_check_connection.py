@@ -330,7 +330,7 @@ def listening(cluster, folder, since=NOW, answers=None):
     authorities, keyring = cluster
     spec = profiles.broker_client_listener(CLUSTER, "localhost")
     own = keyring.issue_certificate(
-        spec, authorities.get_host_issuer(CaName.CLIENTS, since), YEAR, since
+        spec, authorities.get_host_cert_issuer(CaName.CLIENTS, since), YEAR, since
     )
     (folder / "server.pem").write_bytes(encode_pem_keystore(own))
     (folder / "trusted.pem").write_bytes(

@@ -356,12 +356,12 @@ def test_who_has_an_identity_is_on_record_and_only_with_the_one_that_is_there(
     def recorded() -> list[x509.Certificate]:
         return [
             item.certificate
-            for item in issued_certificates.load_identity_records(AUTHORITIES.folder)
+            for item in issued_certificates.load_issued_cert_records(AUTHORITIES.folder)
         ]
 
     first = make(tmp_path).certificate
     with monkeypatch.context() as patch:
-        patch.setattr(client_bundle, "_write_atomically", Mock(side_effect=FULL))
+        patch.setattr(client_bundle, "_replace_folder_atomically", Mock(side_effect=FULL))
         with pytest.raises(BundleError):
             make(tmp_path, renew=True)
         assert recorded() == [first]
@@ -402,7 +402,7 @@ def broker(tmp_path: Path, spec: profiles.LeafSpec) -> Files:
     """A broker's store signed by the authorities of this module."""
     files = Files(tmp_path / "broker", spec, StoreType.PEM)
     made = KEYRING.issue_certificate(
-        spec, AUTHORITIES.get_host_issuer(spec.authority, NOW), YEAR, NOW
+        spec, AUTHORITIES.get_host_cert_issuer(spec.authority, NOW), YEAR, NOW
     )
     built = build(StoreType.PEM, made, AUTHORITIES.trusted_certificates(spec.authority, NOW))
     Path(files.paths.keystore).write_bytes(built.keystore)

@@ -58,20 +58,20 @@ def token_line(bundle, name):
 
 
 def test_a_listener_without_a_proof_is_warned_of():
-    (line,) = declared().oidc_proof_warnings
+    (line,) = declared().oidc_impersonation_warnings
     assert "STAFF: a user who logs in through the OIDC client of billing may be" in line
     assert "set 'application_proof'" in line
-    assert not declared(application_proof={"client_id": "{azp}"}).oidc_proof_warnings
-    assert not declared(claim="sub").oidc_proof_warnings
-    assert not load(kafka_listeners={"STAFF": staff(applications={})}).oidc_proof_warnings
-    assert declared(issuer="https://auth0.com.example.com/").oidc_proof_warnings
+    assert not declared(application_proof={"client_id": "{azp}"}).oidc_impersonation_warnings
+    assert not declared(claim="sub").oidc_impersonation_warnings
+    assert not load(kafka_listeners={"STAFF": staff(applications={})}).oidc_impersonation_warnings
+    assert declared(issuer="https://auth0.com.example.com/").oidc_impersonation_warnings
 
 
 def test_auth0_s_default_proof_does_not_lock_out_applications_named_by_a_custom_claim():
     """Their `sub` has the client's ID, not that claim's value."""
     found = declared(issuer="https://bank.eu.auth0.com/", claim="https://example.com/app")
-    assert found.listeners["STAFF"].provider.effective_proof == {}
-    assert found.oidc_proof_warnings
+    assert found.listeners["STAFF"].provider.required_app_token_claims == {}
+    assert found.oidc_impersonation_warnings
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_refused_declarations(changes, reason):
 def test_check_passes_an_application_and_no_user(cluster, provider, tmp_path, name):
     shape = SHAPES[name]
     settings = load(kafka_listeners={"STAFF": shape.listener(provider)})
-    assert settings.shared_listener_settings and not settings.oidc_proof_warnings
+    assert settings.shared_listener_settings and not settings.oidc_impersonation_warnings
     bundle = filled_in(issued(cluster, tmp_path, shape.listener(provider)), provider.secret(CLIENT))
     provider.claims[CLIENT] = shape.claims(shape.application)
     for file in FILES:

@@ -8,7 +8,7 @@ import pytest
 from strongbox.roles.common.host import policy
 from strongbox.roles.common.host.policy import (
     HostRestrictions,
-    find_fapolicyd_denied,
+    find_fapolicyd_denied_folders,
     find_firewalled_ports,
     probe_host_restrictions,
 )
@@ -100,19 +100,21 @@ def test_folders_that_fapolicyd_lets_no_service_read(tool, tmp_path, monkeypatch
     folders = ["/opt/strongbox", "/srv/strongbox"]
     monkeypatch.setattr(policy, "_FAPOLICYD", tmp_path / "fapolicyd")
     tool("systemctl")
-    assert find_fapolicyd_denied(folders) == []
+    assert find_fapolicyd_denied_folders(folders) == []
     (tmp_path / "fapolicyd").mkdir()
-    assert find_fapolicyd_denied(folders) == folders
+    assert find_fapolicyd_denied_folders(folders) == folders
     allowed = "allow perm=any uid=0 : dir=/var/tmp/\nallow perm=any all : dir=/opt/strongbox/\n"
     (tmp_path / "fapolicyd/compiled.rules").write_text(allowed)
-    assert find_fapolicyd_denied(folders) == folders[1:]
+    assert find_fapolicyd_denied_folders(folders) == folders[1:]
     (tmp_path / "fapolicyd/compiled.rules").write_text("allow perm=open all : dir=/srv/\n")
-    assert find_fapolicyd_denied(folders) == folders[:1], "a rule for a folder holds within it"
+    assert find_fapolicyd_denied_folders(folders) == folders[:1], (
+        "a rule for a folder holds within it"
+    )
     tool("systemctl", status=3)
-    assert find_fapolicyd_denied(folders) == []
+    assert find_fapolicyd_denied_folders(folders) == []
     tool("systemctl")
     (tmp_path / "fapolicyd/fapolicyd.conf").write_text("permissive = 1\n")
-    assert find_fapolicyd_denied(folders) == []
+    assert find_fapolicyd_denied_folders(folders) == []
 
 
 def test_what_the_kernel_enforces(tool, tmp_path, monkeypatch):

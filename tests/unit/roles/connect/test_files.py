@@ -158,7 +158,7 @@ def declared(**of):
 
 
 def test_workers_have_the_rights_that_they_start_with():
-    rights = build_cluster(declared()).access.rights["connect"].rights("connect")
+    rights = build_cluster(declared()).access_settings.rights["connect"].to_kafka_acls("connect")
     assert ("TOPIC", "workers-payments-", "PREFIXED", "User:connect", "*", "WRITE", True) in {
         tuple(acl) for acl in rights
     }
@@ -191,7 +191,7 @@ def test_an_inventory_may_be_called_connect():
 
 
 def test_workers_and_an_external_ca_go_together():
-    assert build_cluster(declared(all={"tls_client_issuer": "external"})).workers
+    assert build_cluster(declared(all={"tls_client_issuer": "external"})).connect_workers
 
 
 def test_systemd_need_not_read_the_volume():
@@ -241,7 +241,10 @@ def test_a_worker_says_when_it_would_not_honour_a_revocation(tmp_path):
         written(render_worker_files(host()), "worker.properties").content
     )
     assert (run(revoke), revoked.exists()) == ("", True), "it is stopped"
-    assert revoked.read_bytes() == RestAccessList(revoked=["b@operators"]).files()[0].content
+    assert (
+        revoked.read_bytes()
+        == RestAccessList(revoked=["b@operators"]).render_access_files()[0].content
+    )
     running.mkdir()
     assert run(revoke) == OUTDATED, "it has not restarted yet"
     (running / "checks-operators").touch()

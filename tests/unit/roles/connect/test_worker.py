@@ -37,7 +37,7 @@ def asked(tmp_path):
     """A REST port, and who asks it."""
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.get_host_issuer(CaName.CLUSTER, now)
+    issuer = authorities.get_host_cert_issuer(CaName.CLUSTER, now)
     made = keyring.issue_certificate(profiles.worker(CLUSTER, "localhost"), issuer, YEAR, now)
     password = keystores.generate_store_password()
     for name, content in {

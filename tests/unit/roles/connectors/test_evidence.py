@@ -6,7 +6,7 @@ import pytest
 
 from strongbox.roles.connectors.host import rest as workers
 from strongbox.roles.connectors.host.reconcile import (
-    compare_connectors,
+    diff_and_validate_connectors,
     find_connector_drift,
     find_plaintext_secrets,
     validate_connector_config,
@@ -74,11 +74,11 @@ def test_what_is_not_as_declared_is_found(there, found):
 
 
 def test_a_run_that_was_killed_while_it_waited_is_finished():
-    found = compare_connectors(
+    found = diff_and_validate_connectors(
         Rest(**{"shop-db": (CONFIG, "UNASSIGNED")}), DesiredConnectors({"shop-db": CONFIG}), {}
     )
     assert found["changes"] == ["wait for shop-db: the connector or a task is not running"]
-    paused = compare_connectors(
+    paused = diff_and_validate_connectors(
         Rest(**{"shop-db": (CONFIG, "PAUSED")}), DesiredConnectors({"shop-db": CONFIG}), {}
     )
     assert (paused["changes"], paused["rest"]) == ([], ["shop-db"])

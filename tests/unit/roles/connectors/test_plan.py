@@ -179,10 +179,10 @@ def test_secrets_are_kept_for_workers_alone(tmp_path):
         stat.S_IMODE(path.stat().st_mode) for path in (file, file.parent, tmp_path / "shop-db")
     ]
     assert modes == [0o640, 0o750, 0o750]
-    assert secret_files.match_secret_versions(tmp_path, files) == {
+    assert secret_files.find_matching_secret_versions(tmp_path, files) == {
         "shop-db": {"all": [1], "same": [1]}
     }
-    assert secret_files.match_secret_versions(tmp_path, {"new": {}}) == {
+    assert secret_files.find_matching_secret_versions(tmp_path, {"new": {}}) == {
         "new": {"all": [], "same": []}
     }
     with pytest.raises(SystemExit, match="was written with different secrets"):
@@ -205,4 +205,4 @@ def test_secrets_are_kept_for_workers_alone(tmp_path):
         tmp_path / "other",
         tmp_path / "shop-db/2",
     ]
-    assert json.dumps(secret_files.match_secret_versions(tmp_path, files))
+    assert json.dumps(secret_files.find_matching_secret_versions(tmp_path, files))

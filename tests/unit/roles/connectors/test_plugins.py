@@ -14,7 +14,7 @@ import pytest
 from strongbox.engine.operations import _UNPACK
 from strongbox.roles import connectors
 from strongbox.roles.connectors.host.libs import find_classes_in_jars, probe_kafka_libs_folder
-from strongbox.roles.connectors.linkage import missing_classes
+from strongbox.roles.connectors.linkage import find_missing_kafka_classes
 from strongbox.roles.connectors.plugins import PluginArchive
 from tests.installed import PROJECT
 from tests.unit.host_files import written
@@ -98,14 +98,14 @@ def test_what_is_no_plugin_is_not_installed(tmp_path, content, said):
 def test_a_class_that_kafka_lacks_is_found(tmp_path, content):
     (tmp_path / "plugin").write_bytes(content)
     (tmp_path / "kafka").write_bytes(KAFKA)
-    assert missing_classes(f"{tmp_path}/plugin", False, f"{tmp_path}/kafka") == [MOVED]
+    assert find_missing_kafka_classes(f"{tmp_path}/plugin", False, f"{tmp_path}/kafka") == [MOVED]
 
 
 def test_a_class_that_the_plugin_brings_is_not_missing(tmp_path):
     own = zipped({f"{MOVED}.class": class_file("org/apache/kafka/common/Other")})
     (tmp_path / "plugin").write_bytes(tarred({"a.jar": JAR, "b.jar": own, "._a.jar": b"macOS"}))
     (tmp_path / "kafka").write_bytes(KAFKA)
-    assert missing_classes(f"{tmp_path}/plugin", False, f"{tmp_path}/kafka") == []
+    assert find_missing_kafka_classes(f"{tmp_path}/plugin", False, f"{tmp_path}/kafka") == []
 
 
 def test_a_worker_tells_which_classes_its_kafka_has(tmp_path):

@@ -118,7 +118,7 @@ def test_a_source_has_its_own_place_certificate_and_secrets(tmp_path):
         secrets={"database.password": {"file": str(tmp_path / "password")}},
         may=["Describe cluster"],
     )
-    found = WORKERS.render_config("shop-db", item, 3, {})
+    found = WORKERS.render_connector_config("shop-db", item, 3, {})
     assert found["database.password"] == "${dir:/srv/secrets/shop-db/3:database.password}"
     assert found["snapshot.fetch.size"] == "100"
     assert found["offsets.storage.topic"] == "workers-payments-offsets-shop-db"
@@ -134,18 +134,18 @@ def test_a_source_has_its_own_place_certificate_and_secrets(tmp_path):
 
 def test_a_sink_reads_what_it_consumes():
     item = declared(produces=[], consumes=["orders", "bills"])
-    assert WORKERS.render_config("copy", item, 0, {})["topics"] == "orders,bills"
+    assert WORKERS.render_connector_config("copy", item, 0, {})["topics"] == "orders,bills"
     assert connector_acls("copy", item, WORKERS.group) == ["Read group connect-copy"]
     some = declared(produces=["failed"], consumes=["shop.*", "bills"])
-    assert WORKERS.render_config("copy", some, 0, {})["topics.regex"] == r"shop\..*|bills"
+    assert WORKERS.render_connector_config("copy", some, 0, {})["topics.regex"] == r"shop\..*|bills"
     own = declared(consumes=["orders"], settings={"topics.regex": "ord.*"})
-    assert "topics" not in WORKERS.render_config("copy", own, 0, {})
+    assert "topics" not in WORKERS.render_connector_config("copy", own, 0, {})
 
 
 def test_an_encrypted_connector_has_its_keys_in_files():
     file = "value.converter.strongbox.age.identity.file"
     item = declared(encrypted=True, secrets={file: {"file": "reader.age", "as_file": True}})
-    found = WORKERS.render_config("shop-db", item, 2, {"strongbox.domain": "production"})
+    found = WORKERS.render_connector_config("shop-db", item, 2, {"strongbox.domain": "production"})
     told = {key: value for key, value in found.items() if key.startswith("value.converter")}
     assert told == {
         "value.converter": "strongbox.messages.EncryptingConverter",
@@ -164,9 +164,9 @@ def test_workers_refuse_the_same_of_clients():
 def test_a_mirror_is_two_connectors(tmp_path):
     mirror = {"bundle": str(tmp_path), "topics": ["orders", "shop.*"]}
     settings = load(connect_mirrors={"payments": mirror})
-    found = mirrors.all_connectors(settings)
+    found = mirrors.declared_and_mirror_connectors(settings)
     assert [*found] == ["mirror-payments", "mirror-payments-groups"]
-    copies = WORKERS.render_config("mirror-payments", found["mirror-payments"], 1, {})
+    copies = WORKERS.render_connector_config("mirror-payments", found["mirror-payments"], 1, {})
     assert copies["topics"] == "orders,shop[.].*"
     assert copies["source.consumer.isolation.level"] == "read_committed"
     assert copies["value.converter"].endswith(".ByteArrayConverter")
@@ -193,7 +193,11 @@ def test_a_mirror_names_topics(tmp_path):
 
 def test_a_connector_is_allowed_what_it_needs():
     source = {"class": "a.Source", "produces": ["shop.*"]}
-    found = cluster(connectors={"shop-db": source}).access.rights["shop-db"].rights("shop-db")
+    found = (
+        cluster(connectors={"shop-db": source})
+        .access_settings.rights["shop-db"]
+        .to_kafka_acls("shop-db")
+    )
     assert {(item.kind, item.name, item.pattern) for item in found} == {
         ("TOPIC", "shop.", "PREFIXED"),
         ("TOPIC", "workers-a-offsets-shop-db", "LITERAL"),
@@ -259,7 +263,9 @@ def test_a_secret_file_arrives_unchanged(tmp_path, content, arrives):
         sent = json.loads(json.dumps({"shop-db": read}).encode())
         secret_files.write_secret_versions(tmp_path, 0, {"shop-db": number}, sent)
         assert (tmp_path / f"shop-db/{number}/database.sslkey").read_bytes() == (arrives or content)
-        assert number in secret_files.match_secret_versions(tmp_path, sent)["shop-db"]["same"]
+        assert (
+            number in secret_files.find_matching_secret_versions(tmp_path, sent)["shop-db"]["same"]
+        )
         assert read["database.sslkey"] in read_stored_secrets(str(tmp_path))
 
 
@@ -296,7 +302,7 @@ def test_a_connectors_own_clients_get_its_certificate():
 
     def config(**more):
         settings = MYSQL | {f"{history}.{key}": value for key, value in more.items()}
-        return at.render_config("stock-db", declared(settings=settings), 0, {})
+        return at.render_connector_config("stock-db", declared(settings=settings), 0, {})
 
     for found in (config(), config(**{"kafka.bootstrap.servers": "10.0.0.1:9094"})):
         for client in ("producer", "consumer"):

@@ -164,7 +164,7 @@ def test_controllers_are_forgotten_from_which_these_took_over(level, sent, caplo
     """Kafka does not tell of them. A later upgrade is told beside that."""
     known, node = replace(WELL, level=level, newest=34), CONTROLLERS[NAMES[0]]
     after = CONTROLLERS | {
-        NAMES[0]: replace(node, settings=node.settings.copy_with_old_ids({9, 1002}))
+        NAMES[0]: replace(node, settings=node.settings.with_old_controller_ids({9, 1002}))
     }
     with Run(of({name: said(name, known) for name in NAMES})) as run:
         commands = run.commands(NAMES[0], operations.unregister_old_controllers, controllers=after)
@@ -200,7 +200,7 @@ def test_brokers_are_in_sync_before_more_copies_are_asked_for(monkeypatch):
 def test_another_id_or_port_than_the_hosts_is_refused():
     other = replace(said(NAMES[0]), node_id=7, port=9097)
     with Run(of({NAMES[0]: other})) as run, run.on(NAMES[0]):
-        seen = CONTROLLER.observe(NAMES[0], CONTROLLERS)
+        seen = CONTROLLER.observe_host_state(NAMES[0], CONTROLLERS)
         first, second = deploy._find_unsafe_changes({NAMES[0]: seen}, CONTROLLERS)
     assert "controller_id is 1001, but its data folder belongs to controller 7" in first
     assert "controller_port cannot change from 9097 to 9096" in second
@@ -238,7 +238,7 @@ def test_the_active_one_restarts_last_whichever_it_is_by_then(monkeypatch):
         texts = {name: said(name, replace(WELL, leader=leader)) for name in NAMES}
         with Run(of(texts)) as run, run.on(NAMES[0]):
             clear_fact_cache()
-            turns.append(CONTROLLER.host_for_turn(CONTROLLERS, NAMES, len(turns)))
+            turns.append(CONTROLLER.host_at_restart_position(CONTROLLERS, NAMES, len(turns)))
         # While the first restarts, another one becomes active that is yet to restart.
         active = next(name for name in reversed(NAMES) if name != turns[0])
     assert turns[1:] == [NAMES[0], active]
@@ -246,13 +246,15 @@ def test_the_active_one_restarts_last_whichever_it_is_by_then(monkeypatch):
 
 def test_one_that_does_not_answer_has_its_turn_as_such(monkeypatch):
     told = []
-    monkeypatch.setattr(lifecycle, "choose_next_servers", lambda of: told.extend(of) or NAMES[:1])
+    monkeypatch.setattr(
+        lifecycle, "choose_next_servers_to_restart", lambda of: told.extend(of) or NAMES[:1]
+    )
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     texts = {name: said(name, replace(WELL, leader=1001)) for name in NAMES}
     texts[NAMES[2]] = replace(said(NAMES[2], None), silent=True)
     with Run(of(texts)) as run, run.on(NAMES[0]):
         clear_fact_cache()
-        CONTROLLER.host_for_turn(CONTROLLERS, NAMES, 0)
+        CONTROLLER.host_at_restart_position(CONTROLLERS, NAMES, 0)
     assert [item.name for item in told if not item.serves] == [NAMES[2]]
 
 
@@ -261,7 +263,7 @@ def test_a_controller_does_not_come_with_the_number_of_another():
     with pytest.raises(
         OperationError, match=r"controller_id: 1001 is already a node ID .* such as 2001"
     ):
-        deploy.prepare_quorum_for_joining(None, [1001, 1002, 1003], {1, 1001})
+        deploy.prepare_quorum_for_new_voters(None, [1001, 1002, 1003], {1, 1001})
 
 
 def test_controllers_of_a_cluster_that_goes_back_are_dismissed_together(monkeypatch):

@@ -10,9 +10,9 @@ from strongbox.roles.controller.plan import (
     QuorumRefusalReason,
     advise_on_undeclared_voters,
     find_lagging_broker_refusal,
-    find_quorum_refusal,
+    find_quorum_loss_refusal,
     majority_size,
-    select_late_controllers,
+    select_controllers_to_start_last,
 )
 from strongbox.services.systemd import ServiceState
 from tests.examples import examples
@@ -37,7 +37,7 @@ def reason(found):
 
 
 def test_one_of_three_can_be_spared():
-    assert [find_quorum_refusal(WELL, "c", node, IDS) for node in IDS] == [None] * 3
+    assert [find_quorum_loss_refusal(WELL, "c", node, IDS) for node in IDS] == [None] * 3
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def test_one_of_three_can_be_spared():
     ],
 )
 def test_what_the_others_would_not_survive_is_refused(known, expected):
-    assert reason(find_quorum_refusal(known, "c3", 1003, IDS)) is expected
+    assert reason(find_quorum_loss_refusal(known, "c3", 1003, IDS)) is expected
 
 
 def test_votes_of_those_that_were_removed_are_taken_one_by_one():
@@ -87,10 +87,13 @@ def test_votes_of_those_that_were_removed_are_taken_one_by_one():
 def test_one_without_a_vote_takes_nothing():
     growing = quorum(replica(1002, 90_000))
     assert (
-        reason(find_quorum_refusal(growing, "c1", 1001, IDS)) is QuorumRefusalReason.TOO_FEW_IN_STEP
+        reason(find_quorum_loss_refusal(growing, "c1", 1001, IDS))
+        is QuorumRefusalReason.TOO_FEW_IN_STEP
     )
-    assert find_quorum_refusal(growing, "c3", 1003, IDS) is None
-    assert find_quorum_refusal(ObservedQuorum(1001, [replica(1001)], []), "c1", 1001, IDS) is None
+    assert find_quorum_loss_refusal(growing, "c3", 1003, IDS) is None
+    assert (
+        find_quorum_loss_refusal(ObservedQuorum(1001, [replica(1001)], []), "c1", 1001, IDS) is None
+    )
 
 
 @examples(300)
@@ -99,7 +102,7 @@ def test_a_majority_in_step_is_always_left(lags):
     voters = [QuorumReplica(n, "a", -1 if lag < 0 else NOW - lag) for n, lag in enumerate(lags, 1)]
     known = ObservedQuorum(0, [QuorumReplica(0, "a", NOW), *voters], [])
     for target in range(len(lags) + 1):
-        if find_quorum_refusal(known, "c", target, range(7)) is None:
+        if find_quorum_loss_refusal(known, "c", target, range(7)) is None:
             left = [
                 n for n, lag in enumerate(lags, 1) if 0 <= lag < MAX_QUORUM_LAG_MS and n != target
             ]
@@ -141,34 +144,37 @@ def states(*of):
 )
 def test_those_with_data_start_first(has, first):
     of = states(*has)
-    assert select_late_controllers(of, has_leader=False) == [
+    assert select_controllers_to_start_last(of, has_leader=False) == [
         name for name in of if name not in first
     ]
 
 
 def test_what_a_majority_has_lost_is_not_waited_for():
     one_left = states("full", "lost", "lost")
-    found = select_late_controllers(one_left, has_leader=False)
+    found = select_controllers_to_start_last(one_left, has_leader=False)
     assert reason(found) is QuorumRefusalReason.DATA_MISSING
     assert str(found).startswith("c2, c3: not started, as a majority of the controllers has lost")
-    assert select_late_controllers(one_left, has_leader=True) == ["c2", "c3"]
+    assert select_controllers_to_start_last(one_left, has_leader=True) == ["c2", "c3"]
 
 
 def test_a_rebuilt_machine_has_lost_what_the_brokers_rely_on():
     rebuilt = states("full", "new", "new")
     assert (
-        reason(select_late_controllers(rebuilt, False, brokers_have_data=True))
+        reason(select_controllers_to_start_last(rebuilt, False, brokers_have_data=True))
         is QuorumRefusalReason.DATA_MISSING
     )
-    assert select_late_controllers(
+    assert select_controllers_to_start_last(
         states("full", "full", "new"), False, brokers_have_data=True
     ) == ["c3"]
 
 
 def test_there_is_no_second_cluster_beside_the_first():
     empty = states("new", "new", "new")
-    refused = select_late_controllers(empty, False, brokers_have_data=True)
+    refused = select_controllers_to_start_last(empty, False, brokers_have_data=True)
     assert reason(refused) is QuorumRefusalReason.ALL_EMPTY
     # Of a cluster whose inventory has lost a group, nothing is to be emptied.
     assert "put the group zookeepers back" in str(refused).partition("empty the")[0]
-    assert reason(select_late_controllers(empty, False, size=5)) is QuorumRefusalReason.LEFT_OUT
+    assert (
+        reason(select_controllers_to_start_last(empty, False, size=5))
+        is QuorumRefusalReason.LEFT_OUT
+    )

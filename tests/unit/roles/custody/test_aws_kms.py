@@ -179,7 +179,7 @@ def test_a_program_for_credentials_is_asked_once(config, tmp_path):
     config.write_text(f"[default]\ncredential_process = sh {tmp_path}/program\n")
     custody = AwsKmsCustody(elsewhere("eu-south-1"))
     with ThreadPoolExecutor() as threads:
-        assert len({*threads.map(custody._client, ["eu-south-1"] * 3)}) == 1
+        assert len({*threads.map(custody._kms_client_for_region, ["eu-south-1"] * 3)}) == 1
     assert (tmp_path / "count").read_text() == "\n"
 
 
@@ -201,7 +201,7 @@ def test_environment_does_not_choose_where_keys_go(monkeypatch):
     for name in ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_KMS"):
         monkeypatch.setenv(name, "http://attacker.test")
     custody = AwsKmsCustody(elsewhere("eu-north-1"))
-    found = custody._client("eu-north-1").meta.endpoint_url
+    found = custody._kms_client_for_region("eu-north-1").meta.endpoint_url
     assert found == "https://kms.eu-north-1.amazonaws.com"
 
 

@@ -31,7 +31,7 @@ class Service:
     new: Callable[[], str]
 
     def custody(self, **changes):
-        return CustodySettings.load(self.settings | changes).custody()
+        return CustodySettings.load(self.settings | changes).create_key_wrapper()
 
     def key(self, name):
         return {f"custody_{self.name}_key": name}
@@ -100,7 +100,7 @@ def settings(request, tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def custody(settings):
-    return CustodySettings.load(settings).custody()
+    return CustodySettings.load(settings).create_key_wrapper()
 
 
 def test_a_new_key_comes_back_in_a_later_run(custody, settings):
@@ -110,7 +110,7 @@ def test_a_new_key_comes_back_in_a_later_run(custody, settings):
     assert custody.is_current(wrapped)
     assert custody.new_key(CONTEXT)[0] != key
     kept = WrappedKey.from_dict(json.loads(json.dumps(wrapped.as_dict())))
-    later = CustodySettings.load(settings).custody()
+    later = CustodySettings.load(settings).create_key_wrapper()
     assert later.unwrap(kept, CONTEXT) == key
     assert later.unwrap(later.rotate(kept, CONTEXT), CONTEXT) == key
     with pytest.raises(CustodyError, match=r"does not belong to the|but the wrapped key is"):
@@ -168,7 +168,7 @@ def test_after_a_change_of_the_key_the_former_unwraps_while_it_is_declared(servi
 
 def test_keys_go_from_local_custody_to_a_service_and_back(service, tmp_path):
     age = local(tmp_path)
-    before = CustodySettings.load(age).custody()
+    before = CustodySettings.load(age).create_key_wrapper()
     there = service.custody(**age)
     after = service.custody(**age, **service.key(""), **service.kept, custody_kind="local")
     key, wrapped = before.new_key(CONTEXT)
@@ -195,7 +195,7 @@ def test_keys_go_from_local_custody_to_a_service_and_back(service, tmp_path):
 
 @pytest.mark.parametrize("service", ["kmip", "vault"], indirect=True)
 def test_a_host_needs_nothing_but_what_is_sent_to_it(service):
-    at_boot = CustodySettings.load(service.settings).at_boot("payments", CONTEXT.host)
+    at_boot = CustodySettings.load(service.settings).boot_unwrap_config("payments", CONTEXT.host)
     absent = ["pydantic", "pyinfra", "boto3", "pyrage", "yaml"]
     if "python3-cryptography" not in at_boot.packages:
         absent.append("cryptography")

@@ -78,7 +78,7 @@ def test_nothing_kept_is_no_error(records):
     assert records.list_recovery_keys(CONTEXT) == records.list_header_backups(CONTEXT) == []
     records.delete_volume_backups(CONTEXT)
     records.delete_before_epoch(CONTEXT, 5)
-    assert records.list_volume_contexts("payments") == []
+    assert records.list_backed_up_volumes("payments") == []
 
 
 @examples(40)
@@ -253,14 +253,14 @@ def test_record_of_another_volume(records, folder):
     with pytest.raises(KeyBackupError, match="not to the header key"):
         records.decrypt_header(other, path)
     with pytest.raises(KeyBackupError, match="move it to"):
-        records.list_volume_contexts("payments")
+        records.list_backed_up_volumes("payments")
 
 
 def test_records_of_other_clusters_are_left_alone(records):
     other = replace(CONTEXT, cluster="orders", host="kafka9.test")
     for context in (CONTEXT, other):
         records.save_recovery_key(context, UUID, 1, b"k" * 32)
-    assert records.list_volume_contexts("payments") == [replace(CONTEXT, purpose="")]
+    assert records.list_backed_up_volumes("payments") == [replace(CONTEXT, purpose="")]
 
 
 @pytest.mark.parametrize("host", ["..", ".", "", "a/b", "/etc"])

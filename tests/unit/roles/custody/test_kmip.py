@@ -36,7 +36,7 @@ def user(platform, key, *old_keys, name="kafka"):
 
 def declared(platform, **changes):
     changed = {f"custody_{name}": value for name, value in changes.items()}
-    return CustodySettings.load(kmip_settings(platform) | changed).custody()
+    return CustodySettings.load(kmip_settings(platform) | changed).create_key_wrapper()
 
 
 @pytest.mark.parametrize("position", [1, 16, 17, 32, 33, 48, 49, 60, 61, -1])

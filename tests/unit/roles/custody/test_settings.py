@@ -9,7 +9,7 @@ RECIPIENT = "age1zxra6wa6x2nncsg6kl9drcfhyucw75uz8v9e2xwh5npqps9avu2qln0hjr"
 def test_defaults_ask_nobody():
     settings = CustodySettings.load({})
     assert (settings.kind, settings.records_dir) == ("local", "custody")
-    assert settings.custody().describe() == "local: no age recipients"
+    assert settings.create_key_wrapper().describe() == "local: no age recipients"
 
 
 @pytest.mark.parametrize("command", ["pass show 'kafka age'", ["pass", "show", "kafka age"]])

@@ -41,7 +41,7 @@ class Place:
 
     def custody(self, **settings):
         changed = {f"custody_{name}": value for name, value in settings.items()}
-        return CustodySettings.load(self.settings | changed).custody()
+        return CustodySettings.load(self.settings | changed).create_key_wrapper()
 
     def file(self, name, text):
         path = self.folder / name
@@ -437,7 +437,9 @@ def test_printed_policies_suffice_and_allow_no_more(place, bao):
         "custody_vault_old_keys": ["bank/transit/old"],
     }
     settings = CustodySettings.load(place.settings)
-    ran = as_printed(bao, settings.permissions("payments", [CONTEXT.host]), place.folder)
+    ran = as_printed(
+        bao, settings.render_key_service_setup("payments", [CONTEXT.host]), place.folder
+    )
     assert "No audit devices are enabled" in ran.stdout
     assert not ran.stderr
     created = bao.call("bank/auth/token/create", policies=["strongbox-payments"])
@@ -450,7 +452,7 @@ def test_printed_policies_suffice_and_allow_no_more(place, bao):
         assert custody.unwrap(wrapped[context], context) == key
     with pytest.raises(CustodyError, match=DENIED):
         custody.new_key(replace(CONTEXT, cluster="payments2"))
-    at_boot = settings.at_boot("payments", own.host)
+    at_boot = settings.boot_unwrap_config("payments", own.host)
     host = vault_custody.at_boot(at_boot.settings, str(place.folder / "secrets" / own.host))
     host.try_out(own)
     for context, item in wrapped.items():

@@ -409,7 +409,7 @@ def test_a_snapshot_that_fails_or_takes_too_long(stubs):
     [
         lambda client: client.wait_for_volume("vol-1", "available"),
         lambda client: client.wait_for_snapshot("snap-1", 7200),
-        lambda client: client.set_stage_tag("vol-1", ReencryptionStage.REPLACED),
+        lambda client: client.set_reencryption_stage_tag("vol-1", ReencryptionStage.REPLACED),
     ],
 )
 def test_without_a_network_it_ends_after_a_minute(passed, act, request_s):

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.ebs.host_config import render_verified_file
+from strongbox.roles.ebs.host_config import render_verified_volumes_file
 from strongbox.roles.ebs.model import (
     EbsDisk,
     Ec2Instance,
@@ -22,11 +22,11 @@ from strongbox.roles.ebs.plan import (
     KmsKeyStep,
     NvmeDisk,
     ObservedKmsKeys,
-    declared_device_problem,
+    explain_device_mismatch,
     find_free_device_name,
     find_nvme_device,
     find_usable_volume,
-    plan_all_or_refuse,
+    plan_each_collecting_errors,
     plan_kms_key,
 )
 from strongbox.roles.ebs.policy import MANAGE, USE, build_ebs_key_policy, is_same_policy
@@ -229,8 +229,8 @@ def test_all_that_is_refused_is_told_at_once():
             raise EbsRefusedError(f"{number} is odd")
         return number // 2
 
-    assert plan_all_or_refuse([2, 4], halve) == {2: 1, 4: 2}
-    assert str(told(plan_all_or_refuse, [1, 2, 3], halve)) == "1 is odd\n3 is odd"
+    assert plan_each_collecting_errors([2, 4], halve) == {2: 1, 4: 2}
+    assert str(told(plan_each_collecting_errors, [1, 2, 3], halve)) == "1 is odd\n3 is odd"
 
 
 def test_the_accounts_default_is_changed_only_when_asked_for():
@@ -295,11 +295,11 @@ def test_names():
     assert ebs_device_path(DISK.id) == (
         "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_vol0123456789abcdef0"
     )
-    assert declared_device_problem(PLACE, DISK.id, ebs_device_path(DISK.id)) == ""
-    assert DISK.id in declared_device_problem(PLACE, DISK.id, ebs_device_path("vol-00000000"))
+    assert explain_device_mismatch(PLACE, DISK.id, ebs_device_path(DISK.id)) == ""
+    assert DISK.id in explain_device_mismatch(PLACE, DISK.id, ebs_device_path("vol-00000000"))
     assert find_free_device_name(["/dev/xvda", "/dev/xvdf", "/dev/sdg"]) == "/dev/sdh"
     assert find_free_device_name([f"/dev/sd{letter}" for letter in "fghijklmnop"]) is None
-    _, file = render_verified_file({"vol-2": "b", "vol-1": "a"})
+    _, file = render_verified_volumes_file({"vol-2": "b", "vol-1": "a"})
     assert file.content == b"vol-1 a\nvol-2 b\n"
 
 

@@ -277,7 +277,7 @@ def test_what_was_changed_at_run_time_is_found(monkeypatch, name, value, is_wron
     properties = {"metric.reporters": "strongbox.Metrics", "ssl.key.password": "x"}
     properties["listener.name.users.scram-sha-512.sasl.jaas.config"] = "x"
     declared = MagicMock(broker=MagicMock(properties=properties))
-    judged = broker_checks.check_dynamic_settings.judge(declared, {})
+    judged = broker_checks.check_no_security_overrides.judge(declared, {})
     fix = "remove the override with kafka-configs --delete-config"
     assert judged.wrong == [f"{name} was changed at run time: {fix}"] * is_wrong
 

@@ -42,12 +42,14 @@ def rule(closed=0o077):
 
 
 def odd(folder):
-    found = collect_state.find_tree_anomalies(str(folder), {str(folder): rule()}, set())
+    found = collect_state.find_file_permission_anomalies(str(folder), {str(folder): rule()}, set())
     return {kind: item["paths"] for kind, item in found["odd"].items()}
 
 
 def test_nothing_is_odd_in_a_folder_as_it_should_be(folder):
-    assert collect_state.find_tree_anomalies(str(folder), {str(folder): rule()}, set()) == {
+    assert collect_state.find_file_permission_anomalies(
+        str(folder), {str(folder): rule()}, set()
+    ) == {
         "count": 4,
         "odd": {},
     }
@@ -57,7 +59,7 @@ def test_each_folder_has_its_own_rule_and_what_is_declared_has_none(folder):
     for path in (folder, folder / "log", folder / "b", folder / "log/a"):
         path.chmod(0o750)
     rules = {str(folder): rule(0o007), str(folder / "log"): rule()}
-    found = collect_state.find_tree_anomalies(str(folder), rules, {str(folder / "log")})
+    found = collect_state.find_file_permission_anomalies(str(folder), rules, {str(folder / "log")})
     assert found == {
         "count": 3,
         "odd": {"open": {"count": 1, "paths": [str(folder / "log/a")]}},
@@ -104,9 +106,9 @@ def test_an_acl_is_found(folder):
 def test_many_are_counted_and_a_few_are_named(folder):
     for number in range(50):
         (folder / f"link{number}").symlink_to("x")
-    found = collect_state.find_tree_anomalies(str(folder), {str(folder): rule()}, set())["odd"][
-        "link"
-    ]
+    found = collect_state.find_file_permission_anomalies(str(folder), {str(folder): rule()}, set())[
+        "odd"
+    ]["link"]
     assert found["count"] == 50
     assert len(found["paths"]) == 20
 
@@ -244,7 +246,7 @@ def test_pipes_are_found_but_where_there_may_be_some(folder):
     os.mkfifo(folder / "log/pipe", 0o600)
     os.mkfifo(folder / "pipe", 0o600)
     rules = {str(folder): rule(), str(folder / "log"): rule() | {"pipes": True}}
-    found = collect_state.find_tree_anomalies(str(folder), rules, set())["odd"]
+    found = collect_state.find_file_permission_anomalies(str(folder), rules, set())["odd"]
     assert found == {"special": {"count": 1, "paths": [str(folder / "pipe")]}}
 
 
@@ -272,12 +274,12 @@ def test_a_process_uses_its_stores_only_when_it_says_so(tmp_path, monkeypatch):
     told = []
     for text in ("", f"renewed {'0' * 64}\nrefused {there} damaged\n", f"renewed {there}\n"):
         said[0] = text
-        told.append(collect_state.explain_unloaded_stores("kafka", [str(store)]))
+        told.append(collect_state.explain_unloaded_keystores("kafka", [str(store)]))
     assert told == [["the process gives no reason: see `strongbox help rotation`"],
                     ["damaged"], []]  # fmt: skip
     store.write_text("newer, and the process has not seen it")
-    assert collect_state.explain_unloaded_stores("kafka", [str(store)])
-    assert collect_state.explain_unloaded_stores("zookeeper", []) == []
+    assert collect_state.explain_unloaded_keystores("kafka", [str(store)])
+    assert collect_state.explain_unloaded_keystores("zookeeper", []) == []
 
 
 def test_what_cannot_be_read_is_told_beside_the_rest(folder):

@@ -8,7 +8,7 @@ from strongbox.engine.probes import ProbeError
 from strongbox.inventory.cluster import (
     ROLES,
     RawInventoryHost,
-    _accepted_key_problems,
+    _evidence_accepted_problems,
     build_cluster,
 )
 from strongbox.protocol.java_properties import parse_java_properties
@@ -52,7 +52,7 @@ def test_a_logger_inherits_the_level_of_the_nearest_above(kind):
 
 def test_every_weaker_choice_is_marked():
     """One that has no mark would be passed over in every report."""
-    weaker = {role.key(name) for role in ROLES for name in role.weaker_fields()}
+    weaker = {role.full_key(name) for role in ROLES for name in role.security_weakening_fields()}
     assert weaker == {
         "evidence_allow_crashes",
         "hardening_kdump_allowed",
@@ -66,7 +66,7 @@ def test_every_weaker_choice_is_marked():
         "zookeeper_quorum_reverse_dns",
     }
     said = {
-        role.key(name)
+        role.full_key(name)
         for role in ROLES
         for name, field in role.model_fields.items()
         if (field.description or "").startswith("Weaker")
@@ -132,7 +132,7 @@ def test_a_weaker_choice_is_found_after_its_last_day():
         data = {"evidence_accepted": accepted, "evidence_allow_crashes": True}
         node = Mock(evidence=EvidenceSettings.load(data))
         choices = ["evidence_allow_crashes = True: lets `strongbox prove` crash"]
-        return evidence._check_acceptance_expiry(node, choices).evaluate()
+        return evidence._check_risk_acceptance_expiry(node, choices).evaluate()
 
     over = found(until="2020-12-31")
     assert "accepted only until 2020-12-31: staging" in over.wrong[0]
@@ -142,7 +142,7 @@ def test_a_weaker_choice_is_found_after_its_last_day():
 
 def test_a_last_day_of_no_setting_is_refused():
     data = {"evidence_accepted": {"volumes_unencryptd": {"reason": "x"}}}
-    said = _accepted_key_problems(EvidenceSettings.load(data))
+    said = _evidence_accepted_problems(EvidenceSettings.load(data))
     assert said == [
         "evidence_accepted: there is no setting 'volumes_unencryptd': did you mean "
         "'volumes_unencrypted'?"

@@ -23,7 +23,7 @@ from strongbox.roles.evidence.stored_reports import (
     StoredAnswer,
     StoredCheck,
     StoredReport,
-    find_latest_evidence,
+    find_latest_check_evidence,
     load_stored_reports,
 )
 from tests.fake.conftest import PROJECT
@@ -71,7 +71,7 @@ def test_a_failure_lasts_until_each_of_its_hosts_was_seen_well():
     assert days([failure]) == [(1, 5)]
     assert failure.hosts == ["a", "b"]
     assert failure.held.date() == FIRST
-    (course,) = found.courses
+    (course,) = found.check_histories
     assert (course.since.date() - FIRST).days == 5
     assert (course.outcome, course.untold) == (UNKNOWN, 1)
     assert not found.open
@@ -90,7 +90,7 @@ def test_a_claim_that_went_with_its_hosts_has_no_finding():
 def test_what_is_no_longer_checked_is_not_mended():
     found = history(kept(0, {"a": "x"}), kept(1, {"a": "+"}, check="wire.open"))
     assert days(found.open) == [(0, None)]
-    course = next(item for item in found.courses if item.id == "files.mode")
+    course = next(item for item in found.check_histories if item.id == "files.mode")
     assert course.checked.date() == FIRST
 
 
@@ -102,9 +102,9 @@ def test_of_one_host_a_failure_is_from_a_finding_to_the_next_time_that_all_is_we
         for match in re.finditer(r"x[x?]*(\+|$)", signs)
     ]
     assert sorted(days(found.failures)) == expected
-    (course,) = found.courses
+    (course,) = found.check_histories
     assert (course.since is None) == (not re.search(r"\+[+?]*$", signs))
-    shares = [share for _, share in found.bar(course)]
+    shares = [share for _, share in found.outcome_timeline_segments(course)]
     assert sum(shares) == pytest.approx(1)
     assert min(shares) > 0
 
@@ -127,19 +127,26 @@ def test_a_day_on_which_nothing_or_one_host_was_checked_is_not_green(report):
     found = history(report, days=1)
     assert [day.outcome for day in found.days] == [UNKNOWN]
     assert found.headline == "no findings, latest result incomplete, 1 of 1 day not fully verified"
-    assert (found.is_unknown, found.style, found.count(HOLDS)) == (True, "open", 0)
-    assert not any(course.since for course in found.courses)
+    assert (found.has_unknown_check_outcome, found.headline_css_class, found.count(HOLDS)) == (
+        True,
+        "open",
+        0,
+    )
+    assert not any(course.since for course in found.check_histories)
 
 
 def test_a_report_of_one_host_does_not_undo_a_complete_one_of_that_day():
     found = history(kept(0, {"a": "+", "b": "+"}), kept(0, {"a": "+"}, left_out=["b"]), days=1)
-    assert (found.headline, found.style) == ("no findings", "good")
+    assert (found.headline, found.headline_css_class) == ("no findings", "good")
 
 
 def test_days_before_the_first_report_are_no_gaps_but_later_ones_are():
     found = history(kept(6, {"a": "+"}), kept(8, {"a": "+"}))
     assert (len(found.days), found.untold) == (4, 2)
-    assert found.bar(found.courses[0]) == [(HOLDS, 0.25), (None, 0.25)] * 2
+    assert (
+        found.outcome_timeline_segments(found.check_histories[0])
+        == [(HOLDS, 0.25), (None, 0.25)] * 2
+    )
     assert "There is no report before 7 Jan 2030" in found.as_html()
 
 
@@ -154,7 +161,7 @@ def test_switching_a_check_off_is_neither_a_pass_nor_a_fix(remainder, mended):
     answer = StoredAnswer("a", CheckOutcome.OFF, ("x = True",), remainder)
     off = replace(kept(2, {}), switched_off=(StoredCheck("files.mode", "", (answer,)),))
     assert days(history(kept(1, {"a": "x"}), off).failures) == [(1, mended)]
-    (course,) = history(kept(1, {"a": "+"}), off).courses
+    (course,) = history(kept(1, {"a": "+"}), off).check_histories
     assert (course.outcome, course.since, course.settings) == (CheckOutcome.OFF, None, ["x = True"])
 
 
@@ -171,7 +178,7 @@ def test_a_finding_that_a_new_setting_exempts_is_not_called_fixed(before):
     (failure,) = json.loads(found.as_json())["failures"]
     assert "x = True" in failure["exempted_by"]
     assert "fixed after" not in found.as_html()
-    assert (found.open, found.style) == ([], "open")
+    assert (found.open, found.headline_css_class) == ([], "open")
 
 
 @pytest.mark.parametrize(
@@ -236,10 +243,16 @@ def test_reports_of_earlier_releases_are_compared():
     assert (len(found.reports), found.unread) == (3, {})
     over = ReportHistory(found.reports, {}, datetime.date(2026, 12, 1), datetime.date(2026, 12, 31))
     (failure,) = over.failures
-    assert (failure.id, failure.hosts, format_failure_duration(failure.lasted(over.newest))) == (
-        "service.runs", ["kafka2"], "36 hours",
-    )  # fmt: skip
-    assert [choice.setting for choice in over.choices] == ["volumes_unencrypted"]
+    assert (
+        failure.id,
+        failure.hosts,
+        format_failure_duration(failure.duration(over.latest_report_time)),
+    ) == (
+        "service.runs",
+        ["kafka2"],
+        "36 hours",
+    )
+    assert [choice.setting for choice in over.weaker_setting_periods] == ["volumes_unencrypted"]
 
 
 @pytest.fixture
@@ -294,7 +307,7 @@ def test_a_weaker_choice_goes_on_when_its_setting_is_renamed(folder):
         reports.append(kept(day, {"a": "+"}, weaker=[f"{name} = True: in the words of {day}"]))
     (choice,) = ReportHistory(
         reports, {}, FIRST, reports[1].time.date(), renamed=FORMER_KEYS
-    ).choices
+    ).weaker_setting_periods
     assert (choice.setting, choice.since, choice.ended) == (new, reports[0].time, None)
     commits = find_setting_commits(folder / "inventories/onprem.py", [new])[new]
     assert [(item.did, item.subject) for item in commits] == [("changed", new), ("declared", old)]
@@ -360,6 +373,6 @@ def test_what_cannot_be_answered_is_one_line(folder, options, refusal):
 
 
 def test_what_was_said_of_a_host_is_that_of_the_last_report_that_could_tell():
-    assert find_latest_evidence(RELEASED, "kafka2", "service.runs") == ("process 7",)
-    assert find_latest_evidence(RELEASED, "kafka2", "wire.open") == ()
-    assert find_latest_evidence(RELEASED, "kafka2", "host.updates") == ()
+    assert find_latest_check_evidence(RELEASED, "kafka2", "service.runs") == ("process 7",)
+    assert find_latest_check_evidence(RELEASED, "kafka2", "wire.open") == ()
+    assert find_latest_check_evidence(RELEASED, "kafka2", "host.updates") == ()

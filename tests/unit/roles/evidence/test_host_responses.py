@@ -25,8 +25,10 @@ def report(monkeypatch, look, ask):
         "kafka1": {"collect_state": seen(), "port_scan": ASKED},
         "kafka2": {"collect_state": look, "port_scan": ask},
     }
-    monkeypatch.setattr(deploy, "_run_probe", lambda name, program, _: said[name].get(program, {}))
-    monkeypatch.setattr(deploy, "observe_paths", lambda paths, name: seen()["paths"])
+    monkeypatch.setattr(
+        deploy, "_run_probe_program_on_host", lambda name, program, _: said[name].get(program, {})
+    )
+    monkeypatch.setattr(deploy, "get_path_states", lambda paths, name: seen()["paths"])
     looked = {name: deploy._inspect_host(name, HOSTS) for name in HOSTS}
     now = datetime.datetime.now(datetime.UTC)
     return VerificationReport.from_results(
@@ -97,7 +99,7 @@ def test_a_host_that_is_lost_ends_neither_a_proof_nor_a_verification(monkeypatch
         "could not run the broker's out-of-memory test on kafka1: the host is no longer reachable: "
         "SSH session not active; see `journalctl -u kafka` there, then run again"
     )
-    deploy._write_host_metrics(declared(metrics="/x"), [], AssetListing(), NOW)
+    deploy._write_verification_metrics(declared(metrics="/x"), [], AssetListing(), NOW)
 
 
 def test_a_host_whose_probe_failed_does_not_keep_the_metrics_of_its_last_pass(
@@ -106,12 +108,14 @@ def test_a_host_whose_probe_failed_does_not_keep_the_metrics_of_its_last_pass(
     hosts = {name: declared(name, metrics="/x") for name in ("kafka1", "kafka2")}
     told = {}
     monkeypatch.setattr(
-        deploy, "_inspect_host_once", lambda *_: HostInspection(problem="the probe failed")
+        deploy, "_inspect_host_cached", lambda *_: HostInspection(problem="the probe failed")
     )
     monkeypatch.setattr(deploy, "get_run_options", lambda: Mock(dry=False, json=True))
     monkeypatch.setattr(deploy, "state", Mock())
     monkeypatch.setattr(
-        deploy, "_write_host_metrics", lambda host, answers, *_: told.update({host.name: answers})
+        deploy,
+        "_write_verification_metrics",
+        lambda host, answers, *_: told.update({host.name: answers}),
     )
     deploy._evaluate_and_report("payments", hosts, {"kafka2": "down"}, str(tmp_path))
     assert [*told] == ["kafka1"]

@@ -111,7 +111,7 @@ def test_no_check_of_a_probe_passes_on_missing_or_empty_evidence(tmp_path):
     nothing = (None, {}, [], "", {"error": "unreadable"})
     for declared, value in product(hosts_with_every_check(tmp_path), nothing):
         wires = {
-            name: {"answers": [{"met": value} for _ in evaluate.list_scan_targets(declared, name)]}
+            name: {"answers": [{"met": value} for _ in evaluate.list_ports_to_scan(declared, name)]}
             for name in declared
         }
         for host in (None, {}, dict.fromkeys(parts, value)):
@@ -157,14 +157,14 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
           "journal": True, "disks": {}, "inside": 0}],
 )  # fmt: skip
 def test_no_proof_passes_on_empty_evidence(tmp_path, monkeypatch, said):
-    monkeypatch.setattr(crash_test, "_run_canary_probe", lambda *_: said)
+    monkeypatch.setattr(crash_test, "_run_canary_search_on_host", lambda *_: said)
     monkeypatch.setattr(
-        crash_test, "run_test_step", lambda *_: ["0"]
+        crash_test, "run_crash_test_script", lambda *_: ["0"]
     )  # the process id of a stopped unit
     answers = [
         *crash_test._search_host_for_leaks(hosts(tmp_path)["brokers1"], "canary", 0, crashed=True),
         *evaluate.evaluate_check(
-            crash_test.NETWORK, "a", lambda: crash_test._check_packet_capture(said)
+            crash_test.NETWORK, "a", lambda: crash_test._check_no_canary_in_capture(said)
         ),
         *evaluate.evaluate_check(
             crash_test.TRACE, "a", lambda: crash_test._check_ptrace_denied("a", "kafka")
@@ -205,7 +205,11 @@ def required(report):
     return {item["code"]: item for item in json.loads(report.as_json())["requirements"]}
 
 
-WEAKER = {role.key(name): field for role in ROLES for name, field in role.weaker_fields().items()}
+WEAKER = {
+    role.full_key(name): field
+    for role in ROLES
+    for name, field in role.security_weakening_fields().items()
+}
 #: For those that are not booleans, and what else a weaker value needs.
 VALUES = {
     "kafka_client_auth": {"kafka_client_auth": "none"},
@@ -366,6 +370,6 @@ def test_acls_are_not_reported_as_in_force_while_a_plaintext_port_bypasses_them(
     monkeypatch.setattr(
         evidence, "_takeover_plaintext_ports", lambda here: {"OLD": 9092} if here.broker else {}
     )
-    monkeypatch.setattr(evidence, "_fetch_join_date", lambda *_: None)
+    monkeypatch.setattr(evidence, "_fetch_takeover_join_date", lambda *_: None)
     report = best_report(hosts(tmp_path), monkeypatch)
     assert not passed(report.answers) & {"kafka.acls", "access.declared", "access.revoked"}

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import pytest
 from cryptography import x509
 
-from strongbox.protocol.connection import make_client_context
+from strongbox.protocol.connection import make_tls_client_context
 from strongbox.roles.evidence.facts import validate_probe_response
 from strongbox.roles.evidence.host import collect_state, port_scan
 from strongbox.roles.tls.pki import profiles
@@ -33,7 +33,7 @@ def identities(tmp_path_factory):
         ("clients", profiles.client(CLUSTER, "app")),
         ("zookeeper", profiles.zookeeper_client_cert_spec(CLUSTER)),
     ):
-        issuer = authorities.get_host_issuer(spec.authority, now)
+        issuer = authorities.get_host_cert_issuer(spec.authority, now)
         path = folder / f"{name}.pem"
         path.write_bytes(encode_pem_keystore(keyring.issue_certificate(spec, issuer, YEAR, now)))
         made[name] = str(path)
@@ -90,9 +90,9 @@ def asked(target, identities, stranger=None):
     other = (
         {"nobody": stranger}
         if stranger
-        else {"zookeeper": make_client_context(identities["zookeeper"])}
+        else {"zookeeper": make_tls_client_context(identities["zookeeper"])}
     )
-    answer = port_scan.scan_port(target, {"": make_client_context(), **other})
+    answer = port_scan.scan_port(target, {"": make_tls_client_context(), **other})
     validate_probe_response("port_scan", {"answers": [answer]}, 1)
     return answer
 
@@ -143,7 +143,7 @@ def test_the_exchange_of_keys_is_told(identities, curve, group):
     using.minimum_version = ssl.TLSVersion.TLSv1_2
     using.maximum_version = ssl.TLSVersion.TLSv1_2
     with listener(using) as target:
-        assert port_scan.find_preferred_group(target) == ""
+        assert port_scan.find_preferred_tls_group(target) == ""
 
 
 def test_a_host_of_one_authority_shows_a_certificate_that_nobody_signed(identities):
@@ -160,7 +160,7 @@ def test_a_host_of_one_authority_shows_a_certificate_that_nobody_signed(identiti
 
 def test_the_right_identity_is_let_in(identities):
     """The control of the refusals."""
-    right = make_client_context(identities["cluster"])
+    right = make_tls_client_context(identities["cluster"])
     with listener(strict(identities)) as target:
         assert port_scan.try_tls_handshake(target, right)["let_in"]
 
@@ -317,10 +317,10 @@ def test_a_port_that_wants_https_and_says_so_has_refused(identities):
 def test_nobody_there():
     with nobody() as (host, port):
         target = {"name": host, "port": port, "protocol": "kafka", "authority": "cluster"}
-        assert "refused" in port_scan.scan_port(target, {"": make_client_context()})["absent"]
+        assert "refused" in port_scan.scan_port(target, {"": make_tls_client_context()})["absent"]
         assert (
             port_scan.try_plaintext_access(target)["let_in"]
-            is port_scan.try_tls_handshake(target, make_client_context())["let_in"]
+            is port_scan.try_tls_handshake(target, make_tls_client_context())["let_in"]
             is None
         )
         assert port_scan.try_client_hello(target, 0x0303, (0xC02B,)) is None
@@ -343,7 +343,7 @@ def test_a_broker_answers_frames_in_turn_or_not_at_all(identities, count):
     sent = [base64.b64encode(item).decode() for item in (b"one", b"three", b"more")][:count]
     asked = {"name": "localhost", "port": server.getsockname()[1], "frames": sent}
     with server:
-        said = collect_state.call_or_report_error(lambda: collect_state.send_broker_requests({
+        said = collect_state.call_returning_error_dict(lambda: collect_state.send_broker_requests({
             **asked, "keystore": identities["cluster"], "password": "",
         }))  # fmt: skip
         thread.join(HANGS_S)

@@ -24,7 +24,7 @@ LISTENER = Listener(9093, "kafka", "cluster")
 
 
 def certificate(spec, now=NOW):
-    issuer = AUTHORITIES.get_host_issuer(spec.authority, NOW)
+    issuer = AUTHORITIES.get_host_cert_issuer(spec.authority, NOW)
     made = profiles.issue_leaf_certificate(
         spec, issuer.certificate, KEYRING.get_private_key(issuer), YEAR, now
     ).certificate
@@ -107,7 +107,7 @@ def test_a_port_with_a_server_name_must_show_that_name():
 def test_with_an_external_ca_the_validation_of_the_chain_decides(roots, untrusted, outcome):
     cluster = hosts(replace(LISTENER, authority="clients"))
     cluster["kafka1"] = replace(cluster["kafka1"], external_roots={"clients": roots})
-    assert [target.roots for target in evaluate.list_scan_targets(cluster, "zk1")] == [roots]
+    assert [target.roots for target in evaluate.list_ports_to_scan(cluster, "zk1")] == [roots]
     looked = {"zk1": HostInspection(wire={"answers": [answer() | {"untrusted": untrusted}]})}
     found = [
         it
@@ -259,14 +259,14 @@ def test_without_the_authorities_nothing_is_said_of_issuers():
 
 def test_hosts_begin_at_different_ports():
     names = {name: declared(name) for name in ("a", "b", "c")}
-    assert [item.host for item in evaluate.list_scan_targets(names, "b")] == ["c", "a"]
-    assert [item.host for item in evaluate.list_scan_targets(names, "c")] == ["a", "b"]
+    assert [item.host for item in evaluate.list_ports_to_scan(names, "b")] == ["c", "a"]
+    assert [item.host for item in evaluate.list_ports_to_scan(names, "c")] == ["a", "b"]
 
 
 def test_of_many_hosts_a_few_try_what_must_be_refused():
     names = {f"h{number:02}": declared(f"h{number:02}") for number in range(24)}
     trying = [
-        asking for asking in names for item in evaluate.list_scan_targets(names, asking)
+        asking for asking in names for item in evaluate.list_ports_to_scan(names, asking)
         if item.host == "h07" and item.refusals
     ]  # fmt: skip
     assert len(trying) == evaluate.REJECTION_TESTERS
@@ -287,7 +287,7 @@ def test_somebody_who_must_be_refused_is_among_them():
     }
     broker = declared("kafka1", identities={"cluster": identity, "zookeeper": identity})
     names = {"kafka1": broker, **members}
-    tried = {item.host for item in evaluate.list_scan_targets(names, "kafka1") if item.refusals}
+    tried = {item.host for item in evaluate.list_ports_to_scan(names, "kafka1") if item.refusals}
     assert tried == members.keys()
 
 
@@ -298,7 +298,7 @@ def test_hosts_of_each_service_try_what_must_be_refused():
     trying = {
         (asking, item.host)
         for asking in names
-        for item in evaluate.list_scan_targets(names, asking)
+        for item in evaluate.list_ports_to_scan(names, asking)
         if item.refusals
     }
     for name in names:

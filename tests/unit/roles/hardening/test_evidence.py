@@ -33,9 +33,9 @@ def judged(monkeypatch, seen, dumps=NO_DUMPS, settings=SETTINGS):
         assert name == "kafka1"
         return dumps if question.arguments["asked"].function is probe_systemd_config else seen
 
-    monkeypatch.setattr(evidence, "get_cached", recall)
+    monkeypatch.setattr(evidence, "get_cached_or_query", recall)
     here = SimpleNamespace(name="kafka1", node=SimpleNamespace(hardening=settings))
-    found = {item.check.id: item.evaluate() for item in HardeningRole(here).claims}
+    found = {item.check.id: item.evaluate() for item in HardeningRole(here).role_checks}
     assert found.pop("host.time").off == ("hardening_time_servers is not set",)
     assert len(found) == (1 if settings.kernel_unprotected else 6)
     assert all(item.seen for item in found.values())
@@ -115,7 +115,7 @@ def test_by_whose_time_a_clock_goes(monkeypatch, tmp_path, leap, servers, wrong)
     program.write_text(CHRONY.format(leap=leap))
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    monkeypatch.setattr(evidence, "get_cached", lambda *_: probe_time_source())
+    monkeypatch.setattr(evidence, "get_cached_or_query", lambda *_: probe_time_source())
     assert evidence.find_undeclared_time_source("kafka1", servers) == wrong
 
 
@@ -131,6 +131,6 @@ def test_a_server_that_is_configured_by_its_address_is_told_once(monkeypatch, tm
 
 def test_a_clock_that_nobody_known_sets_is_not_taken_for_well(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(evidence, "get_cached", lambda *_: probe_time_source())
+    monkeypatch.setattr(evidence, "get_cached_or_query", lambda *_: probe_time_source())
     with pytest.raises(InspectionError, match="neither chronyd nor systemd-timesyncd"):
         evidence.find_undeclared_time_source("kafka1", ["time.example.com"])

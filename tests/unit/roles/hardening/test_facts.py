@@ -12,7 +12,7 @@ from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host import kernel as host
 from strongbox.roles.hardening.host.heap import probe_heap_dump_state
 from strongbox.roles.hardening.host.kernel import SwapArea, probe_kernel_state
-from strongbox.roles.hardening.host.permissions import probe_file_permissions
+from strongbox.roles.hardening.host.permissions import find_wrong_permission_files
 from strongbox.roles.hardening.settings import HardeningSettings
 
 PROC = Path("/proc/sys")
@@ -63,7 +63,7 @@ def test_what_is_behind_a_swap(tmp_path, monkeypatch):
 def test_only_a_link_to_nothing_masks_a_unit(tmp_path):
     (tmp_path / "masked").symlink_to("/dev/null")
     (tmp_path / "other").symlink_to("/etc/passwd")
-    assert [host.is_masked(tmp_path / name) for name in ("masked", "other", "none")] == [
+    assert [host.is_unit_masked(tmp_path / name) for name in ("masked", "other", "none")] == [
         True, False, False,
     ]  # fmt: skip
 
@@ -100,7 +100,9 @@ def found(monkeypatch, user, folder, state, software):
     monkeypatch.setattr(HardenedHost, "state", str(state))
     node = HardenedHost(HardeningSettings(), "", user, [str(folder)], "", "", "")
     return sorted(
-        probe_file_permissions(*facts.make_permissions_probe(node).arguments["asked"].arguments)
+        find_wrong_permission_files(
+            *facts.make_permissions_probe(node).arguments["asked"].arguments
+        )
     )
 
 
@@ -150,11 +152,11 @@ def test_software_that_others_could_change_is_closed_and_compared(tmp_path, monk
         return found(monkeypatch, "root", tmp_path / "none", tmp_path / "none", root)
 
     def close():
-        command = str(operations._build_lock_software_command([str(folder), str(other)]))
+        command = str(operations._build_write_protect_command([str(folder), str(other)]))
         return subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=False)
 
     for each in (folder, other):
-        subprocess.run(["sh", "-c", operations._build_manifest_command(str(each))], check=True)
+        subprocess.run(["sh", "-c", operations._build_checksum_list_command(str(each))], check=True)
     assert loose() == []
     assert close().returncode == 0
     folder.chmod(0o777)

@@ -15,7 +15,7 @@ from strongbox.roles.hardening.plan import (
     KernelHardeningSteps,
     KernelState,
     SwapArea,
-    find_kernel_blockers,
+    find_unfixable_kernel_problems,
     get_desired_sysctls,
     plan_kernel_hardening,
 )
@@ -28,7 +28,7 @@ MAPPING = "CRYPT-PLAIN-swap"
 
 
 def test_a_host_as_it_should_be_needs_nothing():
-    assert find_kernel_blockers(DEFAULTS, RIGHT) == []
+    assert find_unfixable_kernel_problems(DEFAULTS, RIGHT) == []
     assert not plan_kernel_hardening(DEFAULTS, RIGHT)
 
 
@@ -44,7 +44,7 @@ def test_a_host_as_debian_installs_it():
         swaps=(SwapArea("/dev/sda5", 100),),
         fstab=("UUID=1 none swap sw 0 0",),
     )
-    assert find_kernel_blockers(DEFAULTS, seen) == []
+    assert find_unfixable_kernel_problems(DEFAULTS, seen) == []
     found = plan_kernel_hardening(DEFAULTS, seen)
     assert found.sysctl == {
         "kernel.core_pattern": "|/bin/false",
@@ -60,7 +60,7 @@ def test_a_host_as_debian_installs_it():
 @pytest.mark.parametrize("key", list(get_desired_sysctls(DEFAULTS)))
 def test_a_kernel_without_a_setting_is_a_finding(key):
     there = {name: value for name, value in RIGHT.sysctl.items() if name != key}
-    (said,) = find_kernel_blockers(DEFAULTS, replace(RIGHT, sysctl=there))
+    (said,) = find_unfixable_kernel_problems(DEFAULTS, replace(RIGHT, sysctl=there))
     assert f"this kernel has no {key}" in said
 
 
@@ -76,17 +76,17 @@ def test_a_stricter_ptrace_scope_and_more_memory_areas_stay():
 
 def test_swap_that_does_not_fit_into_memory_is_left_on_and_told():
     seen = replace(RIGHT, swaps=(SwapArea("/dev/sda5", 3 << 20), SwapArea("/swapfile", 1 << 20)))
-    (said,) = find_kernel_blockers(DEFAULTS, seen)
+    (said,) = find_unfixable_kernel_problems(DEFAULTS, seen)
     assert "4096 MiB of swap are in use and only 4 MiB of memory are free" in said
-    assert find_kernel_blockers(DEFAULTS, replace(seen, available_kib=4 << 20)) == []
+    assert find_unfixable_kernel_problems(DEFAULTS, replace(seen, available_kib=4 << 20)) == []
 
 
 def test_a_crash_kernel_is_refused_or_accepted_by_name():
     seen = replace(RIGHT, crash_kernel=True)
-    (said,) = find_kernel_blockers(DEFAULTS, seen)
+    (said,) = find_unfixable_kernel_problems(DEFAULTS, seen)
     assert "disable --now kdump-tools, or set hardening_kdump_allowed" in said
-    assert "disable --now kdump, or" in find_kernel_blockers(DEFAULTS, seen, "kdump")[0]
-    assert find_kernel_blockers(HardeningSettings(kdump_allowed=True), seen) == []
+    assert "disable --now kdump, or" in find_unfixable_kernel_problems(DEFAULTS, seen, "kdump")[0]
+    assert find_unfixable_kernel_problems(HardeningSettings(kdump_allowed=True), seen) == []
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,9 @@ def test_a_crash_kernel_is_refused_or_accepted_by_name():
 )
 def test_only_swap_with_a_random_key_counts_as_encrypted(swap, random, refused):
     seen = replace(RIGHT, swaps=(swap,), random=frozenset(random), masked=frozenset(SLEEP_TARGETS))
-    assert [swap.path in said for said in find_kernel_blockers(ENCRYPTED, seen)] == [True] * refused
+    assert [swap.path in said for said in find_unfixable_kernel_problems(ENCRYPTED, seen)] == [
+        True
+    ] * refused
     if not refused:
         assert not plan_kernel_hardening(ENCRYPTED, seen)
 
@@ -110,7 +112,7 @@ def test_only_swap_with_a_random_key_counts_as_encrypted(swap, random, refused):
 def test_swap_that_the_next_boot_would_turn_on_must_be_encrypted_too():
     lines = ("/dev/mapper/swap none swap sw 0 0", "/dev/sdb1 none swap sw 0 0")
     seen = replace(RIGHT, fstab=lines, random=frozenset({"swap"}))
-    (said,) = find_kernel_blockers(ENCRYPTED, seen)
+    (said,) = find_unfixable_kernel_problems(ENCRYPTED, seen)
     assert "/dev/sdb1" in said
 
 
@@ -130,7 +132,7 @@ def test_going_from_no_swap_to_an_encrypted_one_frees_its_target():
 def test_doing_the_steps_leaves_none(values, used, masked):
     swaps = tuple(SwapArea(f"/dev/sd{n}", kib) for n, kib in enumerate(used))
     before = KernelState(values, 1000, swaps, masked=frozenset(masked))
-    assert find_kernel_blockers(DEFAULTS, before) == []
+    assert find_unfixable_kernel_problems(DEFAULTS, before) == []
     found = plan_kernel_hardening(DEFAULTS, before)
     after = replace(
         before,

@@ -43,7 +43,7 @@ class Machine:
 @pytest.fixture
 def machine(tmp_path, monkeypatch):
     made = Machine(tmp_path)
-    monkeypatch.setattr(on_host, "read_service_fields", lambda *_: {"running": made.running})
+    monkeypatch.setattr(on_host, "read_common_service_state", lambda *_: {"running": made.running})
     monkeypatch.setattr(on_host, "is_broker_responding", lambda *_: made.answers)
     return made
 
@@ -131,8 +131,8 @@ def test_a_broker_answers_whatever_certificate_it_has(stores):
 def test_since_when_a_broker_is_in_its_cluster(machine):
     data = machine.data()
     said = subprocess.check_output(["stat", "-c", "%y", data / "meta.properties"], text=True)
-    assert on_host.read_join_date(str(data)) == said.split()[0]
-    assert on_host.read_join_date("/none") == ""
+    assert on_host.read_cluster_join_date(str(data)) == said.split()[0]
+    assert on_host.read_cluster_join_date("/none") == ""
 
 
 def test_a_host_that_was_not_reached_has_no_answer():

@@ -23,14 +23,14 @@ from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.settings import CommonSettings
 from strongbox.roles.kafka import deploy, operations
 from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker
-from strongbox.roles.kafka.files import expected_start_digests
+from strongbox.roles.kafka.files import expected_config_digests
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import KAFKA, find_unsafe_broker_changes
 from strongbox.roles.kafka.plan import PartitionStatus
 from strongbox.services import lifecycle
 from strongbox.services.lifecycle import (
+    ensure_keystores_loaded,
     ensure_service_started,
-    ensure_stores_loaded,
     restart_if_outdated,
 )
 from strongbox.services.restart_order import TurnCandidate
@@ -63,7 +63,7 @@ def observed(node: BrokerHost, **more: Any) -> ObservedBroker:
     """A broker that is as declared, with data, and answers."""
     values: dict[str, Any] = {
         "running": True, "enabled": True, "has_data": True, "stores": STORES,
-        "started_with": {**expected_start_digests(node), "stores": STORES},
+        "started_with": {**expected_config_digests(node), "stores": STORES},
         "broker_id": node.settings.broker_id, "internal_port": node.settings.internal_port,
     }  # fmt: skip
     return ObservedBroker(**{**values, **more})
@@ -296,7 +296,7 @@ def test_without_stores_to_ask_with_planning_does_not_take_it_for_silent(
     monkeypatch.setattr(lifecycle, "barrier", lambda **_: None)
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     with Run(answers(dict.fromkeys(NAMES, silent)), executing=False) as run, run.on(NAMES[0]):
-        deploy.start_stopped(nodes, lambda _: due, lambda _: usable, lambda _: False)
+        deploy.start_stopped_brokers(nodes, lambda _: due, lambda _: usable, lambda _: False)
     (arguments,) = started
     assert arguments["askable"] == (usable and not due)
     found = start_of(silent, nodes, executing=False, askable=arguments["askable"])
@@ -397,7 +397,7 @@ def test_the_controller_is_last(
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: outdated(node) for name, node in nodes.items()}
     with Run(answers(seen, described())) as run, run.on(NAMES[0]):
-        turns = [KAFKA.host_for_turn(nodes, NAMES, turn) for turn in range(len(NAMES))]
+        turns = [KAFKA.host_at_restart_position(nodes, NAMES, turn) for turn in range(len(NAMES))]
     assert sorted(turns) == NAMES and turns[-1] == NAMES[0]
 
 
@@ -409,7 +409,7 @@ def test_a_broker_that_systemd_is_starting_has_a_turn(
     turns: list[list[str]] = []
     monkeypatch.setattr(lifecycle, "restart_if_outdated", lambda of, **_: turns.append(of))
     monkeypatch.setattr(lifecycle, "barrier", lambda **_: None)
-    monkeypatch.setattr(lifecycle, "ensure_stores_loaded", lambda **_: None)
+    monkeypatch.setattr(lifecycle, "ensure_keystores_loaded", lambda **_: None)
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: observed(node) for name, node in nodes.items()}
     seen[NAMES[0]] = observed(nodes[NAMES[0]], running=False, under_way=under_way)
@@ -464,20 +464,22 @@ def test_who_is_next_is_one_of_those_that_are_asked_about(
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: outdated(node) for name, node in nodes.items()}
     with Run(answers(seen, described())) as run, run.on(NAMES[0]):
-        first = KAFKA.host_for_turn(nodes, NAMES, 0)
+        first = KAFKA.host_at_restart_position(nodes, NAMES, 0)
         others = [name for name in NAMES if name != first]
-        assert KAFKA.host_for_turn(nodes, others, 0) in others
+        assert KAFKA.host_at_restart_position(nodes, others, 0) in others
 
 
 def test_a_host_whose_broker_is_down_has_its_turn_as_such(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     told: list[TurnCandidate[str]] = []
-    monkeypatch.setattr(lifecycle, "choose_next_servers", lambda of: told.extend(of) or NAMES[:1])
+    monkeypatch.setattr(
+        lifecycle, "choose_next_servers_to_restart", lambda of: told.extend(of) or NAMES[:1]
+    )
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: observed(node, running=name != NAMES[2]) for name, node in nodes.items()}
     with Run(answers(seen, described()), executing=False) as run, run.on(NAMES[0]):
-        KAFKA.host_for_turn(nodes, NAMES, 0)
+        KAFKA.host_at_restart_position(nodes, NAMES, 0)
     assert [item.name for item in told if not item.serves] == [NAMES[2]]
 
 
@@ -524,7 +526,7 @@ def taken_over(
     seen[NAMES[0]] = observed(nodes[NAMES[0]], stores=stores, **(seen_as or {}))
     with Run(answers(seen, described()), executing=executing) as run:
         return run.commands(
-            NAMES[0], ensure_stores_loaded, service=KAFKA, hosts=nodes, stores_change=change,
+            NAMES[0], ensure_keystores_loaded, service=KAFKA, hosts=nodes, stores_change=change,
             differs=lambda *_: pytest.fail("the process tells what it uses"),
         )  # fmt: skip
 
@@ -537,7 +539,7 @@ def test_new_stores_are_taken_over_without_a_restart(nodes: dict[str, BrokerHost
 def test_a_broker_of_which_nobody_knows_what_it_uses_is_looked_at_again(
     nodes: dict[str, BrokerHost],
 ) -> None:
-    started = {"started_with": expected_start_digests(nodes[NAMES[0]])}
+    started = {"started_with": expected_config_digests(nodes[NAMES[0]])}
     assert len(taken_over(nodes, stores=STORES, seen_as=started)) == 1
     # What the process says counts, and not what was there when it started.
     started["started_with"] |= {"stores": STORES, "renewed": "e" * 64}
@@ -568,9 +570,9 @@ def test_who_would_need_a_restart_for_new_stores(
     nodes: dict[str, BrokerHost], config: str, renewed: dict[str, str], needs: bool
 ) -> None:
     node = nodes[NAMES[0]]
-    started = {**expected_start_digests(node), "stores": STORES, **renewed}
+    started = {**expected_config_digests(node), "stores": STORES, **renewed}
     seen = observed(node, started_with=started | ({"config": config} if config else {}))
-    assert KAFKA.needs_restart_for_stores(seen, node) is needs
+    assert KAFKA.needs_restart_to_load_keystores(seen, node) is needs
 
 
 def test_a_silent_broker_that_has_them_is_waited_for(nodes: dict[str, BrokerHost]) -> None:
@@ -585,7 +587,9 @@ def test_another_host_asks_for_one_whose_certificates_nobody_accepts(
 ) -> None:
     in_step = PartitionStatus("t", 0, 2, (1, 2, 3), frozenset({1, 2, 3}))
     told = {NAMES[0]: ClusterReport(None, problem="refused"), NAMES[1]: ClusterReport([in_step], 1)}
-    monkeypatch.setattr(operations, "fetch_cluster_report", lambda name, _brokers: told[name])
+    monkeypatch.setattr(
+        operations, "fetch_cluster_partition_state", lambda name, _brokers: told[name]
+    )
     operations.require_safe_to_stop(NAMES[0], nodes)
     told = dict.fromkeys(NAMES, ClusterReport(None, problem="refused"))
     with pytest.raises(OperationError, match="no broker could report"):
@@ -602,7 +606,9 @@ def test_partitions_get_a_moment_to_come_into_step(
         ClusterReport([replace(lagging, isr=frozenset({1, 2, 3}))], 1),
     ]
     monkeypatch.setattr(lifecycle, "SETTLES_S", 60.0)
-    monkeypatch.setattr(operations, "fetch_cluster_report", lambda _name, _brokers: told.pop(0))
+    monkeypatch.setattr(
+        operations, "fetch_cluster_partition_state", lambda _name, _brokers: told.pop(0)
+    )
     operations.require_safe_to_stop(NAMES[0], nodes)
     assert told == []
 

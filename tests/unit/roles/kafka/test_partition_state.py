@@ -68,7 +68,7 @@ def stores(request, tmp_path_factory):
     store_type = getattr(request, "param", StoreType.PEM)
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    issuer = authorities.get_host_issuer(CaName.CLUSTER, now)
+    issuer = authorities.get_host_cert_issuer(CaName.CLUSTER, now)
     own = keyring.issue_certificate(
         profiles.broker_internal(CLUSTER, "localhost"), issuer, YEAR, now
     )
@@ -229,7 +229,7 @@ def test_another_server_is_not_believed(stores, tmp_path, name, why):
     now = datetime.datetime.now(datetime.UTC)
     own = Path(stores.internal.keystore).parent
     authorities, keyring = AUTHORITIES[str(own)] if name == "kafka2" else make_cluster(now)
-    issuer = authorities.get_host_issuer(CaName.CLUSTER, now)
+    issuer = authorities.get_host_cert_issuer(CaName.CLUSTER, now)
     other = keyring.issue_certificate(profiles.broker_internal(CLUSTER, name), issuer, YEAR, now)
     (tmp_path / "server.pem").write_bytes(encode_pem_keystore(other))
     (tmp_path / "trusted.pem").write_bytes((own / "trusted.pem").read_bytes())

@@ -12,10 +12,10 @@ from strongbox.roles.kafka.plan import (
     PartitionStatus,
     are_partitions_available,
     find_blocking_partitions,
-    find_isr_memberships,
-    format_data_loss_refusal,
+    find_partitions_with_isr_member,
+    format_empty_broker_start_error,
     format_restart_refusal,
-    format_topic_usage,
+    format_topic_size_and_retention,
     select_brokers_to_start_last,
 )
 from strongbox.services.systemd import ServiceState
@@ -188,21 +188,23 @@ def test_partitions_that_count_an_empty_broker_as_in_sync() -> None:
     alone = PartitionStatus("b", 0, None, (1,), frozenset({1}))
     shared = PartitionStatus("a", 0, 2, (1, 2), frozenset({1, 2}))
     dropped = PartitionStatus("a", 1, 2, (1, 2), frozenset({2}))
-    assert find_isr_memberships([shared, dropped, alone], 1) == [alone, shared]
-    assert find_isr_memberships([shared, dropped, alone], 3) == []
+    assert find_partitions_with_isr_member([shared, dropped, alone], 1) == [alone, shared]
+    assert find_partitions_with_isr_member([shared, dropped, alone], 3) == []
     emptied = PartitionStatus("c", 0, None, (1, 2), frozenset())
-    assert find_isr_memberships([shared, emptied], 1) == [emptied, shared]
-    assert find_isr_memberships([shared, emptied], 3) == []
+    assert find_partitions_with_isr_member([shared, emptied], 1) == [emptied, shared]
+    assert find_partitions_with_isr_member([shared, emptied], 3) == []
 
 
 def test_messages_name_the_broker_and_the_remedy() -> None:
     partitions = [PartitionStatus("t", n, None, (1,), frozenset({1})) for n in range(12)]
-    assert "kafka1: not started" in format_data_loss_refusal(partitions, "kafka1")
-    assert "t-9 and 2 more" in format_data_loss_refusal(partitions, "kafka1")
-    assert "t-0:" in format_data_loss_refusal(partitions[:1], "kafka1")
-    assert "systemctl start" in format_data_loss_refusal(partitions, "kafka1")
-    assert "systemctl start" not in format_data_loss_refusal(partitions, "kafka1", has_quorum=True)
-    assert "start all other brokers first" in format_data_loss_refusal(
+    assert "kafka1: not started" in format_empty_broker_start_error(partitions, "kafka1")
+    assert "t-9 and 2 more" in format_empty_broker_start_error(partitions, "kafka1")
+    assert "t-0:" in format_empty_broker_start_error(partitions[:1], "kafka1")
+    assert "systemctl start" in format_empty_broker_start_error(partitions, "kafka1")
+    assert "systemctl start" not in format_empty_broker_start_error(
+        partitions, "kafka1", has_quorum=True
+    )
+    assert "start all other brokers first" in format_empty_broker_start_error(
         partitions, "kafka1", has_quorum=True
     )
 
@@ -219,7 +221,9 @@ def test_messages_name_the_broker_and_the_remedy() -> None:
     ],
 )  # fmt: skip
 def test_how_long_a_topic_is_kept(settings: dict[str, str], said: str) -> None:
-    assert format_topic_usage("orders", 5 << 29, settings) == f"2.5 GiB of orders{said}"
+    assert (
+        format_topic_size_and_retention("orders", 5 << 29, settings) == f"2.5 GiB of orders{said}"
+    )
 
 
 def test_topics_by_what_they_take_on_disk(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from strongbox.roles.ebs import discover
 from strongbox.roles.ebs.model import Ec2Instance
 from strongbox.roles.kafka import operations
 from strongbox.roles.kafka.facts import ClusterReport, ClusterState
-from strongbox.roles.kafka.files import expected_start_digests, render_server_properties
+from strongbox.roles.kafka.files import expected_config_digests, render_server_properties
 from strongbox.roles.kafka.host import partition_state
 from strongbox.roles.kafka.plan import PartitionStatus
 from strongbox.roles.kafka.rack_check import evaluate_rack_placement
@@ -28,13 +28,13 @@ def test_moving_the_rack_out_of_kafka_config_restarts_nothing(more):
     before = broker(1, kafka_config={"broker.rack": "a"} | more)
     after = broker(1, kafka_rack="a", kafka_config=more, kafka_restart_batch=4)
     assert b"\nbroker.rack=a\n" in render_server_properties(after)
-    assert expected_start_digests(after) == expected_start_digests(before)
+    assert expected_config_digests(after) == expected_config_digests(before)
 
 
 def test_a_rack_in_kafka_config_survives_an_inventory_that_adds_the_zone():
     own = {"broker.rack": "euc1-az2"}
     after = broker(1, kafka_rack="eu-central-1a", kafka_config=own)
-    assert expected_start_digests(after) == expected_start_digests(broker(1, kafka_config=own))
+    assert expected_config_digests(after) == expected_config_digests(broker(1, kafka_config=own))
     assert after.settings.broker_rack == "euc1-az2"
 
 
@@ -142,7 +142,7 @@ def test_the_check_does_not_pass_without_an_answer():
 
 def test_a_long_answer_is_compressed_and_read_back():
     rows = [["orders", number, 1, [1, 2, 3], [1, 2, 3], None, 2] for number in range(3000)]
-    line = partition_state.encode_output_line(
+    line = partition_state.encode_as_compressed_json(
         {"controller": 1, "partitions": rows, "racks": [[1, "a"]]}
     )
     assert len(line) < 20_000

@@ -9,7 +9,7 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
 from strongbox.roles.kafka.host import resync_estimate
 from strongbox.roles.kafka.operations import KAFKA
-from strongbox.services.kafka_node import store_credentials
+from strongbox.services.kafka_node import keystore_credential_paths
 from strongbox.services.lifecycle import ensure_service_started
 from tests.answers import answer
 from tests.unit.protocol.test_kafka_api import cluster_answer, log_dirs_answer
@@ -39,7 +39,7 @@ def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatc
         ])  # fmt: skip
         answers[test_partition_state.METADATA] = cluster_answer(known)
         question = {"broker": 1, "servers": [f"localhost:{down}", f"localhost:{port}"],
-                    **store_credentials(stores.internal)}  # fmt: skip
+                    **keystore_credential_paths(stores.internal)}  # fmt: skip
         resync_estimate.main(question, str(tmp_path), str(tmp_path / "b"))  # both are on one disk
     told = json.loads(capsys.readouterr().out)
     assert told == {"free": 3 * 4096, "topics": {"orders": 1 << 40}}

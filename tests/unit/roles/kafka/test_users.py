@@ -94,7 +94,7 @@ def test_the_active_controller_is_asked_whichever_it_is(monkeypatch, other):
             raise other
         yield lambda _: answered(kafka_api._ALTER_USERS, [])
 
-    monkeypatch.setattr(scram_users, "make_connector", lambda _: talk)
+    monkeypatch.setattr(scram_users, "make_server_connect_function", lambda _: talk)
     scram_users.alter_scram_credentials(
         {"servers": ["kafka1:9093", "kafka3:9093", "kafka2:9093"]}, [], {}
     )
@@ -105,17 +105,17 @@ def test_another_refusal_is_told_at_once(monkeypatch):
     def refuse(*_):
         raise ProtocolError("may not", 31)
 
-    monkeypatch.setattr(scram_users, "make_connector", lambda _: refuse)
+    monkeypatch.setattr(scram_users, "make_server_connect_function", lambda _: refuse)
     with pytest.raises(ProtocolError, match="may not"):
         scram_users.alter_scram_credentials({"servers": ["kafka1:9093"]}, [], {})
 
 
 def test_no_request_changes_a_user_twice():
     slots = [("a", "SCRAM-SHA-512"), ("b", "SCRAM-SHA-256"), ("a", "SCRAM-SHA-256")]
-    assert scram_users.batch_credentials_by_user(slots) == [slots[:2], slots[2:]]
-    assert scram_users.batch_credentials_by_user([]) == []
+    assert scram_users.batch_without_repeated_users(slots) == [slots[:2], slots[2:]]
+    assert scram_users.batch_without_repeated_users([]) == []
     new, gone = [("b", "SCRAM-SHA-256"), ("a", "SCRAM-SHA-512")], ("a", "SCRAM-SHA-256")
-    assert scram_users.batch_credentials_by_user([*new, gone]) == [new, [gone]]
+    assert scram_users.batch_without_repeated_users([*new, gone]) == [new, [gone]]
 
 
 # The exchange in RFC 7677.

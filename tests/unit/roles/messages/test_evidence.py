@@ -8,7 +8,10 @@ from pyrage import x25519
 
 from strongbox.roles.evidence.evaluate import evaluate_check
 from strongbox.roles.evidence.model import CheckOutcome
-from strongbox.roles.messages.evidence import evaluate_message_encryption, find_record_deviations
+from strongbox.roles.messages.evidence import (
+    evaluate_message_encryption,
+    find_wrongly_encrypted_records,
+)
 from strongbox.roles.messages.facts import NULL, NewestMessages
 from strongbox.roles.messages.role import MESSAGES
 from tests.unit.roles.messages.test_bundles import ORDERS, site
@@ -36,12 +39,12 @@ def test_what_a_declared_writer_sends_is_well(site, writer):
     messages = [(topic, writer.encrypt(b"", topic) or b"") for topic in ("orders", "shop-1")]
     settings = site.cluster("cluster.py").messages
     assert (
-        find_record_deviations(
+        find_wrongly_encrypted_records(
             settings, [*messages, ("orders", NULL.encode()), ("other", b"clear")]
         )
         == []
     )
-    assert find_record_deviations(settings, [("shop-1", messages[0][1])]) == [
+    assert find_wrongly_encrypted_records(settings, [("shop-1", messages[0][1])]) == [
         OTHER[0].replace("orders", "shop-1")
     ]
 
@@ -51,8 +54,8 @@ def test_a_mirror_within_a_pattern_is_judged_as_its_origin(site, writer):
     shop = ORDERS | {"clear_until": "9999-12-31"}
     site.declare(**{"orders": ORDERS | {"mirrors": ["shop-orders"]}, "shop-*": shop})
     settings = site.cluster("cluster.py").messages
-    assert find_record_deviations(settings, [("shop-orders", value)]) == []
-    assert find_record_deviations(settings, [("shop-orders", b"{}")]) == [
+    assert find_wrongly_encrypted_records(settings, [("shop-orders", value)]) == []
+    assert find_wrongly_encrypted_records(settings, [("shop-orders", b"{}")]) == [
         f"topic shop-orders {CLEAR}"
     ]
 
@@ -67,7 +70,10 @@ def test_what_is_declared_otherwise_is_found(site, writer, change):
     domain = {"messages_domain": change.pop("domain")} if "domain" in change else {}
     site.settings["messages_age_recipients"] |= recipients
     site.write(messages_topics={"orders": ORDERS | change}, **domain)
-    assert find_record_deviations(site.cluster("cluster.py").messages, [("orders", value)]) == OTHER
+    assert (
+        find_wrongly_encrypted_records(site.cluster("cluster.py").messages, [("orders", value)])
+        == OTHER
+    )
 
 
 def test_damaged_heads_and_clear_text_are_found(site, writer):
@@ -75,11 +81,11 @@ def test_damaged_heads_and_clear_text_are_found(site, writer):
     settings = site.cluster("cluster.py").messages
     for at in (3, 6, 23):
         damaged = value[:at] + b"\xff" + value[at + 1 :]
-        assert find_record_deviations(settings, [("orders", damaged)]) == OTHER
+        assert find_wrongly_encrypted_records(settings, [("orders", damaged)]) == OTHER
     clear = [("orders", b"{}"), ("orders", b"[]")]
-    assert find_record_deviations(settings, clear) == [f"topic orders {CLEAR}"]
+    assert find_wrongly_encrypted_records(settings, clear) == [f"topic orders {CLEAR}"]
     site.declare(orders=ORDERS | {"clear_until": "9999-12-31"})
-    assert find_record_deviations(site.cluster("cluster.py").messages, clear) == []
+    assert find_wrongly_encrypted_records(site.cluster("cluster.py").messages, clear) == []
 
 
 def result(site, messages, others=()):

@@ -134,7 +134,7 @@ def test_keys_that_are_not_disabled(site, monkeypatch):
          "/none: No such file or directory: .* The file is needed on this machine too"),
     ):  # fmt: skip
         with pytest.raises(KeyDisableError, match=reason):
-            key_disabling.find_key_to_disable(MessagesSettings(**settings), key, 0, "/none")
+            key_disabling.make_message_key_disabler(MessagesSettings(**settings), key, 0, "/none")
 
 
 def test_a_key_is_disabled_through_an_agent_on_this_machine(bao, tmp_path):
@@ -149,5 +149,7 @@ def test_a_key_is_disabled_through_an_agent_on_this_machine(bao, tmp_path):
 
     with serving(agent) as address:
         settings = MessagesSettings(vault_address=address)
-        key_disabling.find_key_to_disable(settings, "vault:transit/agent", 0, str(token)).disable()
+        key_disabling.make_message_key_disabler(
+            settings, "vault:transit/agent", 0, str(token)
+        ).disable()
     assert bao.call("transit/keys/agent", "GET")["data"]["min_decryption_version"] == 2

@@ -32,7 +32,7 @@ def load(topics=None, **more):
 @pytest.fixture(scope="module")
 def public(tmp_path_factory):
     folder = tmp_path_factory.mktemp("issued")
-    signing_keys.add_accepted_key(folder, "payments", signing_keys.generate_signing_key())
+    signing_keys.add_accepted_public_key(folder, "payments", signing_keys.generate_signing_key())
     return signing_keys.list_accepted_public_keys(folder, "payments")[0]
 
 
@@ -135,7 +135,7 @@ def test_each_gets_what_it_needs_and_no_more(public):
     }
 
     def given(name):
-        return files.build_message_properties(
+        return files.build_encryption_properties(
             load(topics), name, "/etc/app/writer.pem", {"payments": [public]}
         )
 
@@ -165,15 +165,15 @@ def test_each_gets_what_it_needs_and_no_more(public):
 
 def test_a_pattern_s_date_is_ended_for_libraries_that_would_pass_it_on(public):
     topics = {"shop-*": ORDERS | {"clear_until": "2027-03-31"}, "shop-cards": ORDERS}
-    found = files.build_message_properties(load(topics), "billing", "", {"payments": [public]})
+    found = files.build_encryption_properties(load(topics), "billing", "", {"payments": [public]})
     assert found["strongbox.clear.until.shop-cards"] == "1970-01-01"
 
 
 def test_sessions_to_skip_reach_readers_only(public):
     settings = load({"orders": ORDERS | {"skip_sessions": ["0a" * 16]}})
-    found = files.build_message_properties(settings, "billing", "", {"payments": [public]})
+    found = files.build_encryption_properties(settings, "billing", "", {"payments": [public]})
     assert library.parse(found).skipped == {b"\x0a" * 16}
-    assert "strongbox.skip.sessions" not in files.build_message_properties(
+    assert "strongbox.skip.sessions" not in files.build_encryption_properties(
         settings, "payments", "/key", {}
     )
     with pytest.raises(SettingsError, match="32 hex digits"):
@@ -201,8 +201,8 @@ TOPICS = st.dictionaries(
 def test_the_libraries_read_whatever_is_declared(public, topics, name):
     """And take from it, for each topic, what the declaration has for it."""
     writers = {writer: [public] for topic in topics.values() for writer in topic["writers"]}
-    text = files.render_message_properties(
-        files.build_message_properties(load(topics), name, "/etc/writer.pem", writers)
+    text = files.render_encryption_properties(
+        files.build_encryption_properties(load(topics), name, "/etc/writer.pem", writers)
     )
     if not text:
         assert not any(name in (*item["writers"], *item["readers"]) for item in topics.values())
@@ -236,12 +236,12 @@ def test_a_topic_gets_all_its_settings_from_one_declaration(public, data, signin
     )
     declared = st.builds(str.__add__, names, st.sampled_from(["", "*", "*"]))
     settings = load(data.draw(st.dictionaries(declared, declaration, min_size=2, max_size=5)))
-    rendered = files.build_message_properties(
+    rendered = files.build_encryption_properties(
         settings, "x", "/key", {name: [public] for name in signing}
     )
     found = library.parse({"strongbox.domain": "production"} | rendered)
     for topic in [name.rstrip("*") + end for name in settings.topics for end in ("", "a", "c")]:
-        item, got = settings.find_declaration(topic), found.declaration(topic)
+        item, got = settings.find_topic_settings(topic), found.declaration(topic)
         reads = item is not None and "x" in item.readers
         keys = item.keys if reads else item.keys[:1] if item and "x" in item.writers else ()
         assert tuple(f"{key.scheme}:{key.key_id}" for key in got.keys) == keys

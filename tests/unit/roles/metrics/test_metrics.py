@@ -79,18 +79,18 @@ def test_prometheus_gets_what_it_needs(site):
     before = key.read_bytes()
     assert site.run("metrics", *INVENTORY).exit_code == 0 and key.read_bytes() == before
     assert site.run("metrics", *INVENTORY, "--renew").exit_code == 0 and key.read_bytes() != before
-    issued = issued_certificates.load_identity_records(site.folder / "ca/payments")
+    issued = issued_certificates.load_issued_cert_records(site.folder / "ca/payments")
     assert [(item.principal, item.command) for item in issued] == [
         ("prometheus@metrics", "strongbox metrics -i INVENTORY --renew")
     ]
     # An operator of that name is somebody else.
     site.client("prometheus", "--operator")
     assert site.run("client", *INVENTORY, "prometheus", "--operator", "--forget").exit_code == 0
-    assert len(issued_certificates.load_identity_records(site.folder / "ca/payments")) == 1
+    assert len(issued_certificates.load_issued_cert_records(site.folder / "ca/payments")) == 1
     # What is off the record is not used again.
     before = key.read_bytes()
     assert site.run("metrics", *INVENTORY, "--forget").exit_code == 0
-    assert not issued_certificates.load_identity_records(site.folder / "ca/payments")
+    assert not issued_certificates.load_issued_cert_records(site.folder / "ca/payments")
     assert site.run("metrics", *INVENTORY).exit_code == 0 and key.read_bytes() != before
 
 
@@ -155,10 +155,10 @@ def test_the_exporter_can_ask_systemd(monkeypatch, tmp_path, there, installed):
         said = subprocess.run(["sh", "-c", command], env=path, capture_output=True, text=True)
         return fact.process(said.stdout.splitlines())
 
-    monkeypatch.setattr(operations, "read_confirmed", answer)
+    monkeypatch.setattr(operations, "read_cached_or_recheck", answer)
     monkeypatch.setattr(operations, "host", MagicMock())
     monkeypatch.setattr(operations, "report_change", lambda _: None)
-    said = [str(item.get_raw_value()) for item in operations.exporter_installed._inner()]
+    said = [str(item.get_raw_value()) for item in operations.ensure_exporter_installed._inner()]
     assert (f" -- {installed} " in " ".join(said)) if installed else not said
 
 
@@ -172,7 +172,7 @@ def test_the_exporter_can_come_as_an_archive(tmp_path):
     assert "metrics_archive" not in "\n".join(archive_problems(declared))
     host = get_host_context(declared, "kafka1").get_role(MetricsRole).host
     assert host.packages == ("dbus",)
-    asked = [*get_host_context(declared, "kafka1").get_role(MetricsRole).questions]
+    asked = [*get_host_context(declared, "kafka1").get_role(MetricsRole).host_queries]
     assert operations.make_prerequisites_query(host.packages, ()) in asked, (
         "with all others, in one command"
     )
@@ -189,7 +189,7 @@ def test_an_application_of_a_listener_called_metrics_is_one(site):
     site.settings["kafka_listeners"] = {"METRICS": {"port": 9099, "auth": "certificate+scram"}}
     site.write()
     site.client("billing", "--listener", "METRICS")
-    (issued,) = issued_certificates.load_identity_records(site.folder / "ca/payments")
+    (issued,) = issued_certificates.load_issued_cert_records(site.folder / "ca/payments")
     assert issued.principal == "billing" and "--listener METRICS" in issued.command
 
 
@@ -201,9 +201,9 @@ def test_the_exporter_s_store_says_nothing_of_the_service(monkeypatch):
         MagicMock(writes_truststore=True, is_usable=False),
     )
     found = MagicMock(decisions={"internal": there, "exporter": missing})
-    monkeypatch.setattr(store_state, "get_host_store_plan", lambda *_: found)
-    assert store_state.has_usable_stores(certificates)
-    assert not store_state.has_store_updates(certificates)
+    monkeypatch.setattr(store_state, "get_cached_keystore_plan", lambda *_: found)
+    assert store_state.has_usable_service_keystores(certificates)
+    assert not store_state.will_update_service_keystores(certificates)
 
 
 @pytest.mark.parametrize("kind", StoreType)
@@ -211,7 +211,7 @@ def test_a_host_tells_how_long_its_certificates_last(tmp_path, kind):
     now = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
     authorities, keyring = make_cluster(now)
     spec = profiles.node_exporter_cert_spec(CLUSTER, "kafka1")
-    issuer = authorities.get_host_issuer(spec.authority, now)
+    issuer = authorities.get_host_cert_issuer(spec.authority, now)
     made = keyring.issue_certificate(spec, issuer, YEAR, now)
     tls, told = tmp_path / "tls", tmp_path / "certificates.prom"
     tls.mkdir()

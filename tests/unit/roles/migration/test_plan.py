@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.engine.host.text_files import probe_properties
+from strongbox.engine.host.text_files import probe_properties_file
 from strongbox.roles.migration import deploy, plan
 from strongbox.roles.migration.plan import (
     PROPERTIES,
@@ -168,8 +168,8 @@ def test_a_cluster_whose_zookeeper_is_lost_goes_on_if_its_brokers_know_controlle
 def test_a_configuration_tells_its_phase(lines, found, tmp_path):
     file = tmp_path / "server.properties"
     file.write_text("".join(f"{line}\n" for line in ("# Kafka's", "log.dirs=/srv", *lines)))
-    assert node_migration_phase(probe_properties(str(file), [*PROPERTIES])) is found
-    assert probe_properties(str(tmp_path / "none"), [*PROPERTIES]) == {}
+    assert node_migration_phase(probe_properties_file(str(file), [*PROPERTIES])) is found
+    assert probe_properties_file(str(tmp_path / "none"), [*PROPERTIES]) == {}
 
 
 def reported(now, monkeypatch, back=False):

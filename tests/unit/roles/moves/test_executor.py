@@ -124,7 +124,7 @@ def test_half_an_answer_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
     half = False, SimpleNamespace(stdout='{"kafka1:9093": ["AAAA', stderr="")
     host = SimpleNamespace(run_shell_command=lambda *_, **__: half)
     monkeypatch.setattr(operations, "inventory", SimpleNamespace(get_host=lambda _: host))
-    relay = operations.make_broker_relay(
+    relay = operations.make_kafka_request_relay(
         "kafka1", '{"servers": ["kafka1:9093"], "keystore": "internal.pem"}'
     )
     with pytest.raises(
@@ -151,7 +151,7 @@ def test_a_topic_whose_settings_are_not_known_does_not_move(
     answers = iter([said(0, "1000"), said(0, "2000"), said(7)])
     kafka.answers[CONFIGS] = lambda: next(answers)
     with pytest.raises(ProtocolError, match="timed out"):
-        admin_client.find_settings_to_preserve(kafka.relay, seen, ["orders"])
+        admin_client.find_topic_configs_to_preserve(kafka.relay, seen, ["orders"])
 
 
 def test_a_setting_that_a_broker_keeps_without_knowing_it_is_taken_back(

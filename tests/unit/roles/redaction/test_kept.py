@@ -6,13 +6,15 @@ import pytest
 
 from strongbox.compliance.checks import PassEvidence
 from strongbox.roles.redaction import evidence
-from strongbox.roles.redaction.host.logs import probe_log_history
+from strongbox.roles.redaction.host.logs import probe_log_retention
 from strongbox.roles.redaction.settings import RedactionSettings
 
 
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
-    monkeypatch.setattr(evidence, "_get_log_history", lambda _, folder: probe_log_history(folder))
+    monkeypatch.setattr(
+        evidence, "_get_log_ages_and_rotations", lambda _, folder: probe_log_retention(folder)
+    )
     return tmp_path
 
 
@@ -32,7 +34,9 @@ def test_only_a_log_of_which_lines_were_removed_is_too_short(folder):
         (folder / name).write_text(f"    at x.y(Z.java)\n{line(age)}{line(0)}")
     (wrong,) = found(folder)
     assert wrong.startswith("server.log begins on ")
-    assert "authorizer.log begins on" in evidence.describe_log_coverage("kafka1", str(folder)).text
+    assert (
+        "authorizer.log begins on" in evidence.describe_log_start_dates("kafka1", str(folder)).text
+    )
     (folder / "server.log.2").write_text(line(100))
     assert found(folder) == []
 
@@ -41,14 +45,14 @@ def test_of_ten_files_the_tenth_is_the_oldest(folder):
     for number in range(1, 11):
         (folder / f"server.log.{number}").write_text(line(number))
     (folder / "server.log").write_text("")
-    assert probe_log_history(str(folder))["server.log"].closed == 10
-    age = datetime.datetime.now().timestamp() - probe_log_history(str(folder))["server.log"].since
+    assert probe_log_retention(str(folder))["server.log"].closed == 10
+    age = datetime.datetime.now().timestamp() - probe_log_retention(str(folder))["server.log"].since
     assert round(age / 86400) == 10
 
 
 def test_a_log_without_a_line_says_nothing(folder):
     (folder / "server.log").touch()
     assert found(folder) == []
-    assert evidence.describe_log_coverage("kafka1", str(folder)) == PassEvidence(
+    assert evidence.describe_log_start_dates("kafka1", str(folder)) == PassEvidence(
         0, "all logs are empty"
     )

@@ -161,7 +161,10 @@ def test_a_file_without_rules_is_refused(tmp_path, text):
 
 def test_what_decides_changes_the_folder():
     changed = RedactionRule.model_validate(RULE | {"hides": ["customer «4711»"], "spares": ["x"]})
-    assert Redactor(RULES).digest == Redactor(load_redaction_rules()).digest
+    assert (
+        Redactor(RULES).sources_and_rules_digest
+        == Redactor(load_redaction_rules()).sources_and_rules_digest
+    )
     assert Redactor((*RULES, changed)).directory != Redactor(RULES).directory
 
 

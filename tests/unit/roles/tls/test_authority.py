@@ -74,7 +74,7 @@ def made(tmp_path, fast, passphrase):
 
 
 def first(made):
-    return made.get_host_issuer(CaName.CLUSTER, NOW)
+    return made.get_host_cert_issuer(CaName.CLUSTER, NOW)
 
 
 def names(folder):
@@ -102,7 +102,7 @@ def test_files_are_there_private_and_armoured(real):
 def test_real_key_opens_and_issues(real):
     folder, passphrase = real
     loaded = authority.load_cluster_cas(folder, CLUSTER)
-    current = loaded.get_host_issuer(FIRST, NOW)
+    current = loaded.get_host_cert_issuer(FIRST, NOW)
     leaf = CaKeyring(lambda: passphrase).issue_certificate(
         broker_internal(CLUSTER, "a"), current, YEAR, NOW
     )
@@ -185,14 +185,14 @@ def test_rsa_authority(tmp_path, fast, monkeypatch):
     made = ca_lifecycle.create_initial_cas(
         tmp_path, CLUSTER, Passphrase(canary()), NOW, key_type=KeyType.RSA_3072, days=30
     )
-    certificate = made.get_host_issuer(CaName.ZOOKEEPER, NOW).certificate
+    certificate = made.get_host_cert_issuer(CaName.ZOOKEEPER, NOW).certificate
     assert keys.detect_key_type(certificate.public_key()) is KeyType.RSA_3072
     assert certificate.not_valid_after_utc - NOW == 30 * DAY
 
 
 def test_three_distinct_authorities(real):
     loaded = authority.load_cluster_cas(real[0], CLUSTER)
-    current = [loaded.get_host_issuer(name, NOW).certificate for name in CaName]
+    current = [loaded.get_host_cert_issuer(name, NOW).certificate for name in CaName]
     assert len({item.subject for item in current}) == 3
     assert len({keys.spki_sha256(item) for item in current}) == 3
 
@@ -202,7 +202,7 @@ def test_a_cluster_without_zookeeper_has_no_authority_for_it(tmp_path, fast):
     ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW, names=own)
     loaded = authority.load_cluster_cas(tmp_path, CLUSTER)
     assert [*loaded.generations] == own
-    for needed in (loaded.get_host_issuer, loaded.trusted_certificates):
+    for needed in (loaded.get_host_cert_issuer, loaded.trusted_certificates):
         with pytest.raises(CaMissingError, match=r"no zookeeper CA in .*: restore"):
             needed(CaName.ZOOKEEPER, NOW)
     with pytest.raises(CaExistsError):
@@ -250,7 +250,7 @@ def test_interrupted_init_is_finished(tmp_path, fast, monkeypatch, fails_at):
     assert all(path.read_bytes() == data for path, data in before.items())
     ring = CaKeyring(lambda: passphrase)
     for name in CaName:
-        ring.get_private_key(made.get_host_issuer(name, NOW))
+        ring.get_private_key(made.get_host_cert_issuer(name, NOW))
 
 
 def test_full_disk_leaves_no_half_file(tmp_path, fast, monkeypatch):
@@ -276,7 +276,7 @@ def test_init_race_overwrites_nothing(tmp_path, fast, monkeypatch):
     with pytest.raises(CaError, match="another command is creating CAs"):
         ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, Passphrase(canary()), NOW)
     loaded = authority.load_cluster_cas(tmp_path, CLUSTER)
-    CaKeyring(lambda: other).get_private_key(loaded.get_host_issuer(CaName.CLUSTER, NOW))
+    CaKeyring(lambda: other).get_private_key(loaded.get_host_cert_issuer(CaName.CLUSTER, NOW))
 
 
 def test_short_passphrase_makes_nothing(tmp_path, fast):
@@ -360,17 +360,19 @@ def test_a_certificate_that_is_not_that_of_the_authority(made, tmp_path, change,
 def test_expired_and_not_yet_valid():
     item, _ = make_authority(CaName.CLUSTER, days=10)
     authorities = ClusterCas(CLUSTER, Path("ca"), {CaName.CLUSTER: (item,)})
-    assert authorities.get_host_issuer(CaName.CLUSTER, NOW + 10 * DAY) is item
+    assert authorities.get_host_cert_issuer(CaName.CLUSTER, NOW + 10 * DAY) is item
     with pytest.raises(CaError, match="cluster g1 expired on 2030-05-11"):
-        authorities.get_host_issuer(CaName.CLUSTER, NOW + 11 * DAY)
+        authorities.get_host_cert_issuer(CaName.CLUSTER, NOW + 11 * DAY)
     with pytest.raises(CaError, match="this machine's clock"):
-        authorities.get_host_issuer(CaName.CLUSTER, NOW - DAY)
+        authorities.get_host_cert_issuer(CaName.CLUSTER, NOW - DAY)
 
 
 def succeed(folder, passphrase, days, stage):
     """A new generation of `cluster`, at that stage."""
     loaded = authority.load_cluster_cas(folder, CLUSTER)
-    made = ca_lifecycle.create_next_generation(loaded, CaName.CLUSTER, passphrase, NOW, days=days)
+    made = ca_lifecycle.create_next_ca_generation(
+        loaded, CaName.CLUSTER, passphrase, NOW, days=days
+    )
     ca_lifecycle.set_rotation_stage(made, stage)
     return authority.load_cluster_cas(folder, CLUSTER)
 
@@ -383,22 +385,22 @@ def test_a_successor_goes_through_its_stages(made, passphrase, tmp_path):
             it.subject.rfc4514_string().split()[3][:2]
             for it in loaded.trusted_certificates(name, NOW)
         ]
-        issuers = loaded.get_host_issuer(name, NOW), loaded.get_client_issuer(name, NOW)
+        issuers = loaded.get_host_cert_issuer(name, NOW), loaded.get_client_cert_issuer(name, NOW)
         return *(issuer.generation for issuer in issuers), trusted
 
     assert seen(succeed(tmp_path, passphrase, 100, RotationStage.ANNOUNCED)) == (1, 1, ["g2", "g1"])
-    again = ca_lifecycle.create_next_generation(
+    again = ca_lifecycle.create_next_ca_generation(
         authority.load_cluster_cas(tmp_path, CLUSTER), name, passphrase, NOW
     )
     assert again.generation == 2, "one successor at a time"
     assert seen(succeed(tmp_path, passphrase, 100, RotationStage.OFFERED)) == (1, 2, ["g2", "g1"])
     loaded = succeed(tmp_path, passphrase, 100, RotationStage.ISSUING)
     assert seen(loaded) == (2, 2, ["g2", "g1"])
-    assert [item.generation for item in loaded.list_superseded(name)] == [1]
+    assert [item.generation for item in loaded.list_superseded_generations(name)] == [1]
     ca_lifecycle.set_rotation_stage(loaded.get_generation(name, 1), RotationStage.RETIRED)
     loaded = authority.load_cluster_cas(tmp_path, CLUSTER)
     assert seen(loaded) == (2, 2, ["g2"])
-    assert not loaded.list_superseded(name)
+    assert not loaded.list_superseded_generations(name)
     assert len(loaded.all_certificates()) == 4, "what it issued is still recognised"
     with pytest.raises(CaExistsError):
         ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
@@ -423,7 +425,7 @@ def test_a_superseded_key_may_be_gone(made, passphrase, tmp_path):
 
 def test_a_successor_needs_the_passphrase_of_the_others(made, tmp_path):
     with pytest.raises(WrongPassphraseError):
-        ca_lifecycle.create_next_generation(made, CaName.CLUSTER, Passphrase(canary()), NOW)
+        ca_lifecycle.create_next_ca_generation(made, CaName.CLUSTER, Passphrase(canary()), NOW)
     assert names(tmp_path) == EVERYTHING
 
 
@@ -445,7 +447,7 @@ def test_keyring_opens_each_key_once_for_many_threads(made, passphrase, monkeypa
     def work(_):
         start.wait()
         for name in CaName:
-            ring.get_private_key(made.get_host_issuer(name, NOW))
+            ring.get_private_key(made.get_host_cert_issuer(name, NOW))
 
     with ThreadPoolExecutor(8) as threads:
         list(threads.map(work, range(8)))
@@ -460,7 +462,7 @@ def test_loading_reads_no_passphrase(real):
     loaded = authority.load_cluster_cas(real[0], CLUSTER)
     CaKeyring(never)
     loaded.trusted_certificates(CaName.CLUSTER, NOW)
-    loaded.get_host_issuer(CaName.CLUSTER, NOW)
+    loaded.get_host_cert_issuer(CaName.CLUSTER, NOW)
 
 
 def test_issuing_from_the_wrong_or_an_expired_authority():

@@ -10,7 +10,7 @@ import pytest
 from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.tls.key_services import reference
-from strongbox.roles.tls.key_services.service import make_remote_key
+from strongbox.roles.tls.key_services.service import make_remote_signing_key
 from strongbox.roles.tls.pki import authority, ca_lifecycle, keys, manifest, profiles
 from strongbox.roles.tls.pki.authority import RotationStage
 from strongbox.roles.tls.pki.keys import KeyType
@@ -67,8 +67,8 @@ def test_a_ca_moves_through_all_services_and_back(tmp_path, hsm, transit, aws):
 @EVERYWHERE
 def test_the_signature_of_another_key_is_refused(tmp_path, service):
     ca = Ca(tmp_path, service).init()
-    other = load(ca.folder).get_host_issuer(CaName.CLIENTS, NOW).reference.name
-    key = make_remote_key(ca.service, other, ca.current.certificate.public_key())
+    other = load(ca.folder).get_host_cert_issuer(CaName.CLIENTS, NOW).reference.name
+    key = make_remote_signing_key(ca.service, other, ca.current.certificate.public_key())
     with refused("does not match the CA certificate"):
         profiles.issue_leaf_certificate(SPEC, ca.current.certificate, key, YEAR, NOW)
 
@@ -202,7 +202,7 @@ def test_a_deleted_key_is_replaced_only_when_declared_lost(tmp_path, transit, ba
         ca.announce(**options)
     new = ca.announce(**options)
     assert ca.announce(**options) == new
-    assert ca.manifest().list_unauthenticated([old.certificate]) == [new]
+    assert ca.manifest().list_unauthenticated_generations([old.certificate]) == [new]
     ca.manifest().authenticate(ca.keyring(), [old.certificate])
     # The successor is lost too.
     last = ca.announce(lost=[old.id, new.id], anchors=[old.certificate, new.certificate])
@@ -220,7 +220,9 @@ def test_a_ca_goes_on_issuing_if_its_lost_successor_cannot_be_replaced(tmp_path,
     killed(monkeypatch, ca_lifecycle, "set_rotation_stage", lambda: ca.announce(**options))
     ca.issue()
     new = ca.announce(**options)
-    assert ca.manifest().authenticate(ca.keyring(), [old.certificate]).signing_generations == [new]
+    assert ca.manifest().authenticate(
+        ca.keyring(), [old.certificate]
+    ).generations_that_must_sign == [new]
 
 
 def test_a_second_loss_before_any_host_trusts_the_successor(tmp_path, hsm):
@@ -252,7 +254,7 @@ def test_a_loss_is_not_recorded_over_another_commands_signature(tmp_path, hsm):
 def test_a_previous_manifest_hides_no_damage(tmp_path):
     ca = Ca(tmp_path, None).init()
     path = manifest.manifest_path(ca.folder, NAME)
-    shutil.copy(path, manifest.previous_manifest_path(ca.folder, NAME))
+    shutil.copy(path, manifest.backup_manifest_path(ca.folder, NAME))
     path.write_text("junk")
     with refused("is damaged"):
         ca.manifest()
@@ -265,9 +267,9 @@ def test_a_key_that_was_imported_into_the_hsm_proves_no_ca(tmp_path, hsm):
     (ca.folder / "cluster-g2.key.age").unlink()
     path = ca.folder / "cluster-g2.key.json"
     named = reference.generate_key_reference(path, CLUSTER, "pkcs11")
-    path.write_bytes(named.encode())
+    path.write_bytes(named.encode_json())
     softhsm.import_key(ca.service, named.name, key)
-    entries = manifest.make_generation_entries(load(ca.folder).get_pending_successor(NAME))
+    entries = manifest.make_ca_generation_entries(load(ca.folder).get_pending_successor(NAME))
     manifest.record_lost_ca_keys(found, [old], entries, key)
     with refused("was imported, so it does not prove cluster-g2.announced.crt"):
         ca.manifest().authenticate(ca.keyring(), [old.certificate])
@@ -300,7 +302,7 @@ def test_a_forged_loss_proves_no_successor(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     found, old = ca.manifest(), ca.current
     key = plant(ca.folder, NAME, 2, RotationStage.ANNOUNCED)
-    entries = manifest.make_generation_entries(load(ca.folder).get_pending_successor(NAME))
+    entries = manifest.make_ca_generation_entries(load(ca.folder).get_pending_successor(NAME))
     manifest.record_lost_ca_keys(found, [old], entries, key)
     with refused("cluster-g2.key.age is a key file"):
         ca.manifest().authenticate(ca.keyring(), [old.certificate])
@@ -344,8 +346,8 @@ def test_the_stored_format_opens():
     )
     old, new = found.generations[NAME]
     assert new.reference.name.startswith("strongbox_payments_cluster-g2_")
-    own = manifest.load_checked_manifest(found, NAME, new.certificate.not_valid_before_utc)
-    assert (own.lost_key_generations, own.signing_generations) == ([old], [new])
+    own = manifest.load_manifest_covering_ca_dir(found, NAME, new.certificate.not_valid_before_utc)
+    assert (own.lost_key_generations, own.generations_that_must_sign) == ([old], [new])
     # What an earlier release looks for, and refuses the directory without.
     assert not list(found.folder.glob("*.key.age"))
 

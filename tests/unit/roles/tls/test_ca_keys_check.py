@@ -5,7 +5,7 @@ import pkcs11
 import pytest
 
 from strongbox.roles.tls import crypto_assets
-from strongbox.roles.tls.ca_key_check import check_ca_keys
+from strongbox.roles.tls.ca_key_check import check_ca_keys_not_exportable
 from strongbox.roles.tls.pki.keys import KeyType
 from tests import softhsm
 from tests.unit.ca_directory import load, plant
@@ -64,7 +64,7 @@ def test_a_public_key_beside_another_private_key_is_a_finding(tmp_path, hsm):
 def test_a_dry_run_of_the_check_signs_nothing(tmp_path, service, monkeypatch):
     ca = Ca(tmp_path, service).init()
     monkeypatch.setattr(ca.service, "sign", lambda *_: pytest.fail("signed"))
-    found = check_ca_keys(ca.settings, CLUSTER, dry=True)
+    found = check_ca_keys_not_exportable(ca.settings, CLUSTER, dry=True)
     assert not found.wrong
     assert len(found.unclear) == (2 if "pkcs11" in service else 0) == 2 - found.seen.count
 
@@ -82,7 +82,12 @@ def test_the_inventory_says_where_each_key_is(tmp_path, service, place, protecti
     Ca(tmp_path, None).init()
     ca = Ca(tmp_path, service, tls_ca_old_key_files=True)
     name = ca.announce().reference.name
-    old, new, _ = crypto_assets.list_ca_assets(load(ca.folder), ca.settings.ca_key_services)
+    old, new, _ = crypto_assets.list_ca_inventory_entries(
+        load(ca.folder), ca.settings.ca_key_services
+    )
     assert old.place == "CA directory, cluster-g1.key.age" and "passphrase" in old.protection
     assert new.place == f"key {name} in {place}" and new.protection.startswith(protection)
-    assert "not declared" in list(crypto_assets.list_ca_assets(load(ca.folder)))[1].protection
+    assert (
+        "not declared"
+        in list(crypto_assets.list_ca_inventory_entries(load(ca.folder)))[1].protection
+    )

@@ -17,5 +17,5 @@ from strongbox.roles.tls import role
     ],
 )
 def test_a_clock_that_is_certainly_off_is_found(monkeypatch, ahead, wrong):
-    monkeypatch.setattr(role, "get_cached", lambda *_: ahead)
-    assert role.CertificatesRole(SimpleNamespace(name="kafka1"))._check_clock() == wrong
+    monkeypatch.setattr(role, "get_cached_or_query", lambda *_: ahead)
+    assert role.CertificatesRole(SimpleNamespace(name="kafka1"))._check_clock_skew() == wrong

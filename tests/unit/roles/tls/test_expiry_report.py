@@ -150,7 +150,7 @@ def test_an_authority_outside_is_to_be_followed_by_another():
     company = signing_ca.root("Bank root", NOW, days=1000)
 
     def told(days, *others):
-        entry, *_ = expiry_report.report_external_client_cas(
+        entry, *_ = expiry_report.report_trusted_external_cas(
             "company.pem", [company.certificate, *others], TlsSettings(), NOW + days * DAY
         )
         assert (entry.kind, entry.name) == (

@@ -23,7 +23,7 @@ from strongbox.roles.tls.pki.external_ca import ExternalCaError, ExternalCaExcha
 from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
 from strongbox.roles.tls.pki.keys import KeyType, PrivateKey
 from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.plan import decide_store_action
+from strongbox.roles.tls.plan import decide_keystore_action
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
 from strongbox.roles.tls.rotation.plan import RotationStep, simulate_ca_rotation
 from strongbox.roles.tls.settings import TlsSettings
@@ -45,7 +45,7 @@ FOLDER = Path("ca/payments/external")
 
 def request(key, spec=SPEC):
     builder = x509.CertificateSigningRequestBuilder().subject_name(spec.subject)
-    names = x509.SubjectAlternativeName(spec.general_names)
+    names = x509.SubjectAlternativeName(spec.subject_alt_names)
     made = builder.add_extension(names, False).sign(key, hashes.SHA256())
     return made.public_bytes(Encoding.PEM)
 
@@ -79,13 +79,13 @@ IN_USE = store(KEY, pem(PRESENT, INTERMEDIATE), NEW_KEY)
 
 
 def test_a_new_host_asks_and_waits():
-    decision = decide_store_action(ObservedStore(), wanted(), NOW)
+    decision = decide_keystore_action(ObservedStore(), wanted(), NOW)
     assert decision.request and decision.writes_truststore and not decision.issue
-    assert not decision.is_usable and not decision.refused
+    assert not decision.is_current_store_usable and not decision.refused
     assert "kafka1.csr waits for its signature" in decision.waits
     asked = ObservedStore(new_spki_sha256=keys.spki_sha256(NEW_KEY))
     for saved in (ASKED, ASKED.decode().encode("utf-16")):
-        again = decide_store_action(asked, wanted(asked=saved), NOW)
+        again = decide_keystore_action(asked, wanted(asked=saved), NOW)
         assert again.waits == decision.waits
         assert not again.request
 
@@ -100,10 +100,10 @@ def test_a_new_host_asks_and_waits():
 )
 def test_what_was_signed_is_taken_in_the_right_order(answer):
     for seen in (IN_USE, replace(ObservedStore(), new_spki_sha256=keys.spki_sha256(NEW_KEY))):
-        decision = decide_store_action(seen, wanted(pem(*answer), ASKED), NOW)
+        decision = decide_keystore_action(seen, wanted(pem(*answer), ASKED), NOW)
         assert decision.issue and not decision.waits
         assert decision.signed == (GOOD, INTERMEDIATE)
-        assert StoreChangeReason.SIGNED in decision.reasons
+        assert StoreChangeReason.SIGNED in decision.change_reasons
 
 
 def test_a_host_may_be_known_by_its_address():
@@ -111,12 +111,12 @@ def test_a_host_may_be_known_by_its_address():
     asked = request(NEW_KEY, spec)
     answer = pem(ISSUING.sign(asked, NOW), INTERMEDIATE)
     of_address = replace(wanted(answer, asked, hostname="10.0.0.1"), spec=spec)
-    assert decide_store_action(IN_USE, of_address, NOW).issue
+    assert decide_keystore_action(IN_USE, of_address, NOW).issue
 
 
 def test_a_root_may_sign_by_itself():
     made = ROOT.sign(ASKED, NOW)
-    assert decide_store_action(IN_USE, wanted(pem(made), ASKED), NOW).signed == (made,)
+    assert decide_keystore_action(IN_USE, wanted(pem(made), ASKED), NOW).signed == (made,)
 
 
 def _weak(asked):
@@ -242,12 +242,12 @@ REST = json.dumps({
     ],
 )
 def test_an_answer_is_taken_as_authorities_deliver_it(answer):
-    decision = decide_store_action(IN_USE, wanted(answer, ASKED), NOW)
+    decision = decide_keystore_action(IN_USE, wanted(answer, ASKED), NOW)
     assert decision.issue and decision.signed == (GOOD, INTERMEDIATE)
 
 
 def test_one_certificate_in_der_lacks_its_issuer():
-    decision = decide_store_action(IN_USE, wanted(GOOD.public_bytes(Encoding.DER), ASKED), NOW)
+    decision = decide_keystore_action(IN_USE, wanted(GOOD.public_bytes(Encoding.DER), ASKED), NOW)
     assert "the certificate of CN=Bank issuing,O=Bank AG,C=DE is neither in" in decision.waits
 
 
@@ -300,7 +300,7 @@ def test_an_issuer_for_other_purposes_is_refused(purpose):
 def test_an_answer_may_lack_private_addresses(lacks):
     spec = replace(SPEC, addresses=(lacks,))
     answer = pem(ISSUING.sign(ASKED, NOW, names=[*map(x509.DNSName, SPEC.dns_names)]), INTERMEDIATE)
-    decision = decide_store_action(
+    decision = decide_keystore_action(
         IN_USE, replace(wanted(answer, request(NEW_KEY, spec)), spec=spec), NOW
     )
     assert decision.issue is (lacks == "10.0.0.1")
@@ -309,7 +309,7 @@ def test_an_answer_may_lack_private_addresses(lacks):
 @pytest.mark.parametrize("fault", FAULTS)
 def test_what_cannot_be_used_is_refused_and_the_store_stays(fault):
     make, reason = FAULTS[fault]
-    decision = decide_store_action(IN_USE, wanted(make(ASKED), ASKED), NOW)
+    decision = decide_keystore_action(IN_USE, wanted(make(ASKED), ASKED), NOW)
     assert decision.refused and not decision.writes_truststore and not decision.request
     assert reason in decision.waits
     assert "kafka1.crt is not used" in decision.waits and "matches ca/payments" in decision.waits
@@ -320,19 +320,19 @@ def test_a_certificate_in_use_is_left_alone_until_it_is_due():
     seen = store(NEW_KEY, pem(GOOD, INTERMEDIATE), NEW_KEY)
     # The answer, and the key that a killed run has left, are those in use.
     full = wanted(pem(GOOD, INTERMEDIATE), ASKED)
-    assert decide_store_action(seen, full, NOW).is_up_to_date
-    later = decide_store_action(seen, full, NOW + 300 * DAY)
-    assert later.reasons == {StoreChangeReason.DUE}
-    assert later.request and later.waits and later.is_usable and not later.refused
+    assert decide_keystore_action(seen, full, NOW).is_up_to_date
+    later = decide_keystore_action(seen, full, NOW + 300 * DAY)
+    assert later.change_reasons == {StoreChangeReason.DUE}
+    assert later.request and later.waits and later.is_current_store_usable and not later.refused
 
 
 def test_a_change_of_names_asks_anew_with_the_same_key():
     more = replace(SPEC, dns_names=(*SPEC.dns_names, "new.bank.test"))
-    decision = decide_store_action(
+    decision = decide_keystore_action(
         IN_USE, replace(wanted(pem(GOOD, INTERMEDIATE), ASKED), spec=more), NOW
     )
     assert decision.request and not decision.refused
-    assert StoreChangeReason.NAMES_CHANGED in decision.reasons
+    assert StoreChangeReason.NAMES_CHANGED in decision.change_reasons
 
 
 def test_applications_trust_the_root_before_it_is_used():
@@ -342,35 +342,35 @@ def test_applications_trust_the_root_before_it_is_used():
     from_own = store(
         KEY, pem(signing_ca.Signer(OWN_KEY, OWN_ONLY).sign(request(KEY), NOW)), NEW_KEY
     )
-    held = decide_store_action(from_own, wanted(answer, ASKED, identities=(known, aware)), NOW)
+    held = decide_keystore_action(from_own, wanted(answer, ASKED, identities=(known, aware)), NOW)
     assert not held.issue and not held.refused
     assert "strongbox client -i INVENTORY --renew orders;" in held.waits
     assert "billing" not in held.waits
-    assert decide_store_action(from_own, wanted(answer, ASKED, identities=(aware,)), NOW).issue
+    assert decide_keystore_action(from_own, wanted(answer, ASKED, identities=(aware,)), NOW).issue
     # They cope with the present certificate of that root, or cannot connect anyway.
-    assert decide_store_action(IN_USE, wanted(answer, ASKED, identities=(known,)), NOW).issue
+    assert decide_keystore_action(IN_USE, wanted(answer, ASKED, identities=(known,)), NOW).issue
     new = ObservedStore(new_spki_sha256=keys.spki_sha256(NEW_KEY))
-    assert decide_store_action(new, wanted(answer, ASKED, identities=(known,)), NOW).issue
+    assert decide_keystore_action(new, wanted(answer, ASKED, identities=(known,)), NOW).issue
 
 
 def test_a_signer_is_asked_for_what_applications_will_accept():
     known = ClientIdentity("orders", False, PRESENT, OWN_ONLY)
     aware = replace(known, name="billing", trusts=(*OWN_ONLY, ROOT.root))
     from_own = store(KEY, pem(signing_ca.Signer(OWN_KEY, OWN_ONLY).sign(request(KEY), NOW)))
-    held = decide_store_action(from_own, wanted(at_once=True, identities=(known, aware)), NOW)
+    held = decide_keystore_action(from_own, wanted(at_once=True, identities=(known, aware)), NOW)
     assert "--renew orders;" in held.waits and not (
         held.needs_external_signer or held.request or held.refused
     )
     for seen, known_to in ((from_own, [aware]), (IN_USE, [known]), (ObservedStore(), [known])):
-        due = decide_store_action(seen, wanted(at_once=True, identities=known_to), NOW)
+        due = decide_keystore_action(seen, wanted(at_once=True, identities=known_to), NOW)
         assert due.needs_external_signer and due.request and due.writes_truststore and not due.waits
     # What has come already needs nobody; what does not fit is asked for again.
     answered = wanted(pem(GOOD, INTERMEDIATE), ASKED, at_once=True)
     assert (
-        decide_store_action(IN_USE, answered, NOW).signed
-        and not decide_store_action(IN_USE, answered, NOW).needs_external_signer
+        decide_keystore_action(IN_USE, answered, NOW).signed
+        and not decide_keystore_action(IN_USE, answered, NOW).needs_external_signer
     )
-    unfit = decide_store_action(IN_USE, wanted(b"<html>", ASKED, at_once=True), NOW)
+    unfit = decide_keystore_action(IN_USE, wanted(b"<html>", ASKED, at_once=True), NOW)
     assert unfit.needs_external_signer and not (unfit.request or unfit.refused)
 
 
@@ -384,11 +384,13 @@ def test_an_answer_that_cannot_be_kept(tmp_path):
 @pytest.mark.parametrize("chain", [(GOOD, INTERMEDIATE), (ROOT.sign(ASKED, NOW),)])
 def test_our_own_authority_takes_over_again(tmp_path, chain):
     own = replace(wanted(), external=None, known=(*OWN_ONLY, ROOT.root))
-    decision = decide_store_action(store(NEW_KEY, pem(*chain)), own, NOW)
+    decision = decide_keystore_action(store(NEW_KEY, pem(*chain)), own, NOW)
     assert (
-        decision.issue and StoreChangeReason.FOREIGN not in decision.reasons and not decision.signed
+        decision.issue
+        and StoreChangeReason.FOREIGN not in decision.change_reasons
+        and not decision.signed
     )
-    assert StoreChangeReason.WRONG_ISSUER in decision.reasons
+    assert StoreChangeReason.WRONG_ISSUER in decision.change_reasons
     (tmp_path / "external").mkdir()
     (tmp_path / "external" / "trusted.pem").write_bytes(pem(ROOT.root))
     host = HostCertificates(
@@ -397,12 +399,12 @@ def test_our_own_authority_takes_over_again(tmp_path, chain):
     authorities = replace(make_cluster()[0], folder=tmp_path)
     reissued = signing_ca.root("Bank root", LONG_AGO).root
     seen = {"client": replace(store(NEW_KEY, pem(*chain)), trusted=(reissued,))}
-    assert store_state.find_ca_mismatches(host, seen, authorities, NOW) == {"client": ""}
+    assert store_state.find_ca_directory_mismatches(host, seen, authorities, NOW) == {"client": ""}
 
 
 def test_only_roots_are_trusted(tmp_path):
     with pytest.raises(ExternalCaError, match=r"trusted\.pem has no valid root: put"):
-        external_ca.load_external_ca_exchange(tmp_path, "kafka1", [], NOW)
+        external_ca.load_external_ca_csr_exchange(tmp_path, "kafka1", [], NOW)
     (tmp_path / "external").mkdir()
     trusted = tmp_path / "external" / "trusted.pem"
     for content, reason in (
@@ -412,14 +414,14 @@ def test_only_roots_are_trusted(tmp_path):
     ):
         trusted.write_bytes(content)
         with pytest.raises(ExternalCaError, match=reason):
-            external_ca.load_external_ca_exchange(tmp_path, "kafka1", [], NOW)
+            external_ca.load_external_ca_csr_exchange(tmp_path, "kafka1", [], NOW)
     trusted.write_bytes(pem(ROOT.root, OTHER_ROOT.root))
-    assert external_ca.load_external_ca_exchange(tmp_path, "kafka1", [], NOW).roots == (
+    assert external_ca.load_external_ca_csr_exchange(tmp_path, "kafka1", [], NOW).roots == (
         ROOT.root,
         OTHER_ROOT.root,
     )
     with pytest.raises(ExternalCaError, match="no valid root"):
-        external_ca.load_external_ca_exchange(tmp_path, "kafka1", [], NOW + 4000 * DAY)
+        external_ca.load_external_ca_csr_exchange(tmp_path, "kafka1", [], NOW + 4000 * DAY)
 
 
 @dataclass
@@ -437,7 +439,7 @@ class Site:
         if self.keystore:
             seen = store(*self.keystore, self.new_key)
         asked = wanted(self.files.get("crt", b""), self.files.get("csr", b""))
-        return decide_store_action(
+        return decide_keystore_action(
             seen, replace(asked, renew_before=NOW + DAY if self.forced else None), NOW
         )
 
@@ -519,7 +521,7 @@ def test_applications_are_told_of_the_root_and_operators_are_not(tmp_path):
         trusted = keystores.parse_pem_certificates((made.folder / "truststore.pem").read_bytes())
         assert (ROOT.root in trusted) is not operator
     on_record = {
-        item.name: item.trusts for item in issued_certificates.load_identity_records(tmp_path)
+        item.name: item.trusts for item in issued_certificates.load_issued_cert_records(tmp_path)
     }
     assert ROOT.root in on_record["aFalse"]
 
@@ -527,7 +529,7 @@ def test_applications_are_told_of_the_root_and_operators_are_not(tmp_path):
 @pytest.mark.parametrize("issuers", [{}, {"client": "company.pem"}])
 def test_the_replacement_of_our_own_authority_leaves_such_stores_alone(issuers):
     authorities, _ = make_cluster()
-    own = authorities.get_host_issuer(CaName.CLIENTS, NOW).certificate
+    own = authorities.get_host_cert_issuer(CaName.CLIENTS, NOW).certificate
     tls = TlsSettings(client_issuer="external")
     host = HostCertificates(
         "kafka1",

@@ -17,7 +17,7 @@ from strongbox.roles.clients.standalone.check_connection import (
 from strongbox.roles.custody import backend
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.pki.external_ca import ExternalCaError, ExternalCaExchange
-from strongbox.roles.tls.plan import decide_store_action
+from strongbox.roles.tls.plan import decide_keystore_action
 from strongbox.roles.tls.store_diff import StoreChangeReason
 from tests.signing_ca import DAY, pem
 from tests.unit.roles.tls.test_external_ca import (
@@ -55,7 +55,7 @@ def signed(folder, key=P256, extensions="basicConstraints=CA:FALSE", digest=""):
 
 
 def decided(root, host, now):
-    return decide_store_action(IN_USE, wanted(pem(host, root), ASKED, roots=(root,)), now)
+    return decide_keystore_action(IN_USE, wanted(pem(host, root), ASKED, roots=(root,)), now)
 
 
 @pytest.mark.parametrize(
@@ -74,13 +74,13 @@ def test_a_ca_certificate_is_refused_and_replaced(tmp_path, extensions, power):
     assert f"it is a CA certificate ({power}; have the CA revoke it" in decision.waits
     with pytest.raises(ExternalCaError, match="TLS server profile"):
         ExternalCaExchange(FOLDER, "kafka1", (root,)).verify_chain((host,), now)
-    installed = decide_store_action(
+    installed = decide_keystore_action(
         store(NEW_KEY, pem(host)), wanted(roots=(root,), at_once=True), now
     )
     assert (
-        installed.reasons == {StoreChangeReason.IS_CA}
+        installed.change_reasons == {StoreChangeReason.IS_CA}
         and installed.needs_external_signer
-        and installed.is_usable
+        and installed.is_current_store_usable
     )
 
 
@@ -138,7 +138,7 @@ def test_encoded_pem_is_read_with_any_padding(blanks):
 @pytest.mark.parametrize("content", [lambda: GOOD.public_bytes(Encoding.DER), trustout])
 def test_the_ca_file_of_vault_or_kmip_is_read_in_each_form(tmp_path, content):
     (tmp_path / "ca").write_bytes(content())
-    found = backend.read_pem_setting(str(tmp_path / "ca"), "custody_vault_ca_file")
+    found = backend.read_pem_certificates_file(str(tmp_path / "ca"), "custody_vault_ca_file")
     assert x509.load_pem_x509_certificates(found.encode()) == [GOOD]
 
 
@@ -151,8 +151,10 @@ def test_check_says_how_to_convert_der(tmp_path):
 def test_a_forced_renewal_takes_a_certificate_of_this_minute():
     """OpenBao backdates by 30 seconds, the cluster's own CAs by five minutes."""
     seen, now = store(NEW_KEY, CHAIN), NOW + datetime.timedelta(seconds=31)
-    assert decide_store_action(seen, replace(wanted(), renew_before=now), now).reasons == {
-        StoreChangeReason.FORCED
-    }
+    assert decide_keystore_action(
+        seen, replace(wanted(), renew_before=now), now
+    ).change_reasons == {StoreChangeReason.FORCED}
     an_hour_ago = now - datetime.timedelta(hours=1)
-    assert decide_store_action(seen, replace(wanted(), renew_before=an_hour_ago), now).is_up_to_date
+    assert decide_keystore_action(
+        seen, replace(wanted(), renew_before=an_hour_ago), now
+    ).is_up_to_date

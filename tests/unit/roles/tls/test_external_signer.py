@@ -29,7 +29,7 @@ SPEC = profiles.broker_client_listener("payments", "kafka1.bank.test", ["10.0.0.
 
 
 def request(spec):
-    names = x509.SubjectAlternativeName(spec.general_names)
+    names = x509.SubjectAlternativeName(spec.subject_alt_names)
     asked = x509.CertificateSigningRequestBuilder().subject_name(spec.subject)
     asked = asked.add_extension(names, False).sign(
         keys.generate_private_key(KeyType.EC_P256), hashes.SHA256()
@@ -143,8 +143,8 @@ def test_vault_is_asked_for_the_lifetime(bao, tmp_path, days, limit, signed):
 
 
 def test_a_lifetime_is_requested_only_if_it_is_set():
-    assert TlsSettings.load({}).external_lifetime_days is None
-    assert TlsSettings.load({"tls_leaf_days": 365}).external_lifetime_days == 365
+    assert TlsSettings.load({}).external_cert_lifetime_days is None
+    assert TlsSettings.load({"tls_leaf_days": 365}).external_cert_lifetime_days == 365
 
 
 def test_a_command_that_is_not_there():

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 
 from strongbox.engine.facts import END
 from strongbox.engine.host.probe_dispatcher import to_json_value
-from strongbox.roles.tls.facts import ClockOffset, make_stores_probe, parse_stores_report
+from strongbox.roles.tls.facts import ClockOffset, make_keystores_probe, parse_host_keystore_report
 from strongbox.roles.tls.host import stores as on_host
 from strongbox.roles.tls.pki import keys, keystores, profiles
 from strongbox.roles.tls.pki.keys import KeyType
@@ -192,13 +192,13 @@ def asked(*bases, store_type):
         return keystores.build_store_paths(base, store_type)
 
     of = SimpleNamespace(stores=bases, get_store_type=lambda _: store_type, get_store_paths=paths)
-    return make_stores_probe(of).arguments["asked"].arguments
+    return make_keystores_probe(of).arguments["asked"].arguments
 
 
 def observed(*bases, store_type):
     """What a host tells, read and as it travels."""
     there = on_host.probe_stores(*asked(*bases, store_type=store_type))
-    return parse_stores_report(there), json.dumps(there, default=to_json_value)
+    return parse_host_keystore_report(there), json.dumps(there, default=to_json_value)
 
 
 @needs_openssl
@@ -207,7 +207,7 @@ def test_a_host_says_what_its_stores_hold_and_no_secret(tmp_path, store_type):
     files = Files(tmp_path / "two words", profiles.zookeeper_server(CLUSTER, "zk1"), store_type)
     base, absent = str(tmp_path / "two words/store"), str(tmp_path / "absent")
     new = keys.generate_private_key(KeyType.EC_P256)
-    Path(keystores.pending_key_path(base)).write_bytes(keys.private_key_to_pem(new))
+    Path(keystores.key_awaiting_cert_path(base)).write_bytes(keys.private_key_to_pem(new))
     seen, said = observed(base, absent, store_type=store_type)
     store = seen.stores[base]
     trusted = ISSUERS[CaName.ZOOKEEPER][0].certificate
@@ -215,7 +215,7 @@ def test_a_host_says_what_its_stores_hold_and_no_secret(tmp_path, store_type):
     assert store.chain == (files.leaf.certificate,)
     assert store.trusted == (trusted,)
     assert store.key_spki_sha256 == keys.spki_sha256(files.leaf.key)
-    assert store.pending_key_sha256 == keys.spki_sha256(new)
+    assert store.key_awaiting_cert_sha256 == keys.spki_sha256(new)
     assert not store.left_over
     assert seen.stores[absent] == ObservedStore()
     assert set(seen.files) == set(files.paths.all_paths())

@@ -56,7 +56,7 @@ NO_PASSPHRASE = CaKeyring(lambda: pytest.fail("the passphrase was read"))
 def folder(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda _: None)
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
-    monkeypatch.setattr(role, "get_run_time", lambda: NOW)
+    monkeypatch.setattr(role, "get_renewal_reference_time", lambda: NOW)
     return ca_lifecycle.create_initial_cas(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder
 
 
@@ -86,7 +86,7 @@ class Host:
         )
 
     def verify(self):
-        return role.find_ca_directory_problems(self.certificates, self.seen)
+        return role.find_unauthenticated_ca_files(self.certificates, self.seen)
 
     def refuses(self, reason):
         with pytest.raises(CaError, match=reason):
@@ -105,16 +105,18 @@ def retire_first(folder):
     rotate(folder, NAME, RotationStage.ISSUING)
     before = manifest.manifest_path(folder, NAME).read_bytes()
     ca_lifecycle.set_rotation_stage(load(folder).get_generation(NAME, 1), RotationStage.RETIRED)
-    assert manifest.load_checked_manifest(load(folder), NAME, NOW).lists_retired_as_trusted
+    assert manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).still_trusts_retired_ca
     manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
-    assert not manifest.load_checked_manifest(load(folder), NAME, NOW).lists_retired_as_trusted
+    assert not manifest.load_manifest_covering_ca_dir(
+        load(folder), NAME, NOW
+    ).still_trusts_retired_ca
     return before
 
 
 @pytest.mark.parametrize("key_type", KeyType)
 def test_a_signature_covers_the_type_and_every_entry(key_type):
     item, key = make_authority(NAME, key_type=key_type)
-    data = SignedStatement("a", frozenset({"b", "c"})).signed_with([key]).encode()
+    data = SignedStatement("a", frozenset({"b", "c"})).with_signatures_replaced([key]).encode()
     assert signed_statement.parse_signed_statement(data.decode().encode("utf-16")).is_signed_by(
         item.certificate
     )
@@ -249,7 +251,7 @@ def test_a_released_directory_in_the_middle_of_a_rotation_works(folder, stage):
 def test_the_issuer_of_a_host_s_certificate_replaces_a_lost_truststore(folder):
     host = Host(folder)
     issued = keyring().issue_certificate(
-        SPECS[NAME], load(folder).get_host_issuer(NAME, NOW), YEAR, NOW
+        SPECS[NAME], load(folder).get_host_cert_issuer(NAME, NOW), YEAR, NOW
     )
     host.seen[NAME] = ObservedStore(True, (issued.certificate,))
     host.prove(NO_PASSPHRASE)
@@ -265,7 +267,9 @@ def test_an_expired_generation_signs_its_successor(folder, released):
     rotate(folder, NAME, RotationStage.ISSUING)
     ca_lifecycle.set_rotation_stage(load(folder).get_generation(NAME, 1), RotationStage.RETIRED)
     anchor = [expired.get_generation(NAME, 1).certificate]
-    manifest.load_checked_manifest(load(folder), NAME, NOW).authenticate(NO_PASSPHRASE, anchor)
+    manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).authenticate(
+        NO_PASSPHRASE, anchor
+    )
 
 
 @pytest.mark.parametrize("released", [False, True])
@@ -283,7 +287,7 @@ def test_a_killed_rotation_leaves_a_valid_directory(folder, monkeypatch, killed_
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
         patch.setattr(atomic_write, "sync_folder", sync_folder)
-        ca_lifecycle.create_next_generation(load(folder), NAME, PASSPHRASE, NOW)
+        ca_lifecycle.create_next_ca_generation(load(folder), NAME, PASSPHRASE, NOW)
     host.prove(NO_PASSPHRASE)
     key = (folder / "cluster-g2.key.age").read_bytes()
     has_certificate = killed_at == 3
@@ -309,18 +313,21 @@ def test_the_directory_of_data_format_5_opens():
     found = authority.load_cluster_cas(data / "ca", CLUSTER)
     then = found.get_generation(CaName.CLIENTS, 2).certificate.not_valid_before_utc
     secret = CaKeyring(lambda: Passphrase((data / "ca-passphrase").read_text().strip()))
-    clients = manifest.load_checked_manifest(found, CaName.CLIENTS, then)
-    assert clients.signed.entries == {*clients.required_entries, *clients.load_output_entries()}
+    clients = manifest.load_manifest_covering_ca_dir(found, CaName.CLIENTS, then)
+    assert clients.signed.entries == {
+        *clients.required_entries,
+        *clients.load_bundle_folder_entries(),
+    }
     kinds = sorted(entry.split()[0] for entry in clients.signed.entries)
     assert kinds == ["generation", "generation", "output", "root", "trusted", "trusted", "writer"]
     clients.authenticate(NO_PASSPHRASE, [clients.generations[0].certificate])
     for name in found.generations:
-        assert manifest.load_checked_manifest(found, name, then).authenticate(secret).signed
-    assert secret.get_key_label(clients.generations[1]).endswith(": payments clients g2")
+        assert manifest.load_manifest_covering_ca_dir(found, name, then).authenticate(secret).signed
+    assert secret.get_key_binding_label(clients.generations[1]).endswith(": payments clients g2")
 
 
 def proven(folder):
-    return manifest.load_checked_manifest(load(folder), NAME, NOW).authenticate(keyring())
+    return manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).authenticate(keyring())
 
 
 def plant_expired(folder):
@@ -371,7 +378,9 @@ def test_an_expired_generation_alone_proves_nothing(folder):
 def test_verification_reports_writer_keys_that_were_never_signed(folder):
     as_released(folder)
     assert Host(folder).verify() == []
-    signing_keys.add_accepted_key(folder / "issued", "orders", signing_keys.generate_signing_key())
+    signing_keys.add_accepted_public_key(
+        folder / "issued", "orders", signing_keys.generate_signing_key()
+    )
     assert ["writer-orders.pem is not signed" in line for line in Host(folder).verify()] == [True]
 
 
@@ -392,13 +401,13 @@ def test_a_record_cannot_add_lines_to_a_bundle(folder, line):
     certificate = pem(load(folder).get_generation(NAME, 1).certificate)
     (folder / "issued/client-app.pem").write_bytes(f"{line}\n".encode() + certificate * 2)
     with pytest.raises(issued_certificates.IssuedRecordError, match="records an invalid 'out'"):
-        issued_certificates.load_identity_records(folder)
+        issued_certificates.load_issued_cert_records(folder)
 
 
 def test_a_key_left_by_someone_with_the_passphrase_is_reported_and_not_used(folder):
     key, path = keys.generate_private_key(KeyType.EC_P256), folder / "cluster-g2.key.age"
     labelled = (
-        f"{authority.format_ca_key_label(CLUSTER, NAME, 2)}\n".encode()
+        f"{authority.format_ca_key_binding_label(CLUSTER, NAME, 2)}\n".encode()
         + keys.private_key_to_pem(key)
     )
     path.write_bytes(FastAge.encrypt(labelled, PASSPHRASE.reveal()))

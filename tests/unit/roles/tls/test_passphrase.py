@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.tls.pki import passphrase
-from strongbox.roles.tls.pki.authority import _decrypt_with_any_variant
+from strongbox.roles.tls.pki.authority import _decrypt_with_passphrase_variants
 from strongbox.roles.tls.pki.passphrase import (
     Passphrase,
     PassphraseError,
     PassphraseSource,
-    capture_passphrase_variable,
+    pop_passphrase_from_environ,
     read_ca_passphrase,
 )
 from tests.unit.tls_support import FastAge, canary
@@ -47,7 +47,8 @@ def test_keys_made_when_it_counted_still_open(tmp_path):
     data = b"\xef\xbb\xbfsix words that nobody knows\n"
     key = FastAge.encrypt(b"a key", data.decode().strip("\n"))
     assert (
-        _decrypt_with_any_variant(key, read_ca_passphrase(write(tmp_path / "p", data))) == b"a key"
+        _decrypt_with_passphrase_variants(key, read_ca_passphrase(write(tmp_path / "p", data)))
+        == b"a key"
     )
 
 
@@ -125,9 +126,9 @@ def test_what_was_taken_before_is_read_later():
     secret = canary()
     name = f"TEST_{secret[-8:].upper()}"
     environment = {name: secret}
-    capture_passphrase_variable(name, environment)
+    pop_passphrase_from_environ(name, environment)
     assert environment == {}
-    capture_passphrase_variable(name, environment)
+    pop_passphrase_from_environ(name, environment)
     assert read_ca_passphrase(PassphraseSource(variable=name), environment).reveal() == secret
 
 

@@ -13,7 +13,7 @@ from strongbox.roles.tls.pki import keys, keystores, profiles
 from strongbox.roles.tls.pki.keys import KeyType
 from strongbox.roles.tls.pki.keystores import StoreError, StoreType
 from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf
-from strongbox.roles.tls.plan import decide_store_action, describe_ca_mismatch
+from strongbox.roles.tls.plan import decide_keystore_action, describe_ca_directory_mismatch
 from strongbox.roles.tls.store_diff import (
     DesiredStore,
     ObservedStore,
@@ -56,17 +56,17 @@ GOOD = issue()
 
 
 def reasons(seen, wanted=WANTED, now=NOW):
-    return set(decide_store_action(seen, wanted, now).reasons)
+    return set(decide_keystore_action(seen, wanted, now).change_reasons)
 
 
 def test_a_good_store_is_left_alone():
-    decision = decide_store_action(observe(GOOD), WANTED, NOW)
+    decision = decide_keystore_action(observe(GOOD), WANTED, NOW)
     assert decision.is_up_to_date
-    assert not decision.writes_truststore and not decision.has_other_type_files
+    assert not decision.writes_truststore and not decision.has_wrong_format_files
     assert str(decision) == "nothing to do"
-    decision = decide_store_action(replace(observe(GOOD), left_over=True), WANTED, NOW)
-    assert decision.reasons == {StoreChangeReason.LEFT_OVER}
-    assert decision.has_other_type_files and not decision.writes_truststore
+    decision = decide_keystore_action(replace(observe(GOOD), left_over=True), WANTED, NOW)
+    assert decision.change_reasons == {StoreChangeReason.LEFT_OVER}
+    assert decision.has_wrong_format_files and not decision.writes_truststore
 
 
 def issued(**change):
@@ -134,10 +134,10 @@ SECOND_ISSUES = {"issuer": SECOND.certificate, "known": (FIRST.certificate, SECO
     ],
 )
 def test_each_fault_leads_to_a_new_certificate(seen, wanted, reasons, shown):
-    decision = decide_store_action(seen, replace(WANTED, **wanted), NOW)
-    assert decision.reasons == reasons
+    decision = decide_keystore_action(seen, replace(WANTED, **wanted), NOW)
+    assert decision.change_reasons == reasons
     assert decision.issue
-    assert decision.has_other_type_files == seen.left_over
+    assert decision.has_wrong_format_files == seen.left_over
     assert shown in str(decision)
 
 
@@ -150,8 +150,8 @@ def test_a_certificate_with_unparsable_names_is_unreadable():
     )
     broken = builder.sign(made.key, hashes.SHA256())
     seen = replace(observe(made), chain=(broken,))
-    decision = decide_store_action(seen, WANTED, NOW)
-    assert decision.reasons == {StoreChangeReason.UNREADABLE}
+    decision = decide_keystore_action(seen, WANTED, NOW)
+    assert decision.change_reasons == {StoreChangeReason.UNREADABLE}
     # Nobody tries to show what it says.
     assert decision.current_certificate is None and decision.issue
 
@@ -159,27 +159,29 @@ def test_a_certificate_with_unparsable_names_is_unreadable():
 def test_who_has_missed_that_an_authority_was_dropped_is_shut_out():
     known = (FIRST.certificate, SECOND.certificate)
     wanted = replace(WANTED, issuer=SECOND.certificate, known=known, trusted=known)
-    assert not decide_store_action(observe(GOOD), wanted, NOW).needs_immediate_reissue
-    assert decide_store_action(
+    assert not decide_keystore_action(observe(GOOD), wanted, NOW).needs_immediate_reissue
+    assert decide_keystore_action(
         observe(GOOD), replace(wanted, trusted=known[1:]), NOW
     ).needs_immediate_reissue
-    assert decide_store_action(observe(GOOD), wanted, NOW + 366 * DAY).needs_immediate_reissue
+    assert decide_keystore_action(observe(GOOD), wanted, NOW + 366 * DAY).needs_immediate_reissue
 
 
 def test_an_authority_that_is_not_here():
     """Its name may be the same: authorities made anew for a cluster that has some."""
     for known in ((FIRST.certificate,), (FIRST.certificate, SECOND.certificate)):
         made = issue(issuer=AGAIN.certificate, key=AGAIN_KEY)
-        decision = decide_store_action(observe(made), replace(WANTED, known=known), NOW)
-        assert decision.reasons == {StoreChangeReason.FOREIGN}
+        decision = decide_keystore_action(observe(made), replace(WANTED, known=known), NOW)
+        assert decision.change_reasons == {StoreChangeReason.FOREIGN}
     only = replace(WANTED, issuer=SECOND.certificate, known=(SECOND.certificate,))
-    assert decide_store_action(observe(GOOD), only, NOW).reasons >= {StoreChangeReason.FOREIGN}
+    assert decide_keystore_action(observe(GOOD), only, NOW).change_reasons >= {
+        StoreChangeReason.FOREIGN
+    }
 
 
 def stranger(seen, *known, outside=False, retired=0):
     """:param known: oldest first, of which so many are retired."""
     certificates = [item.certificate for item in known]
-    return describe_ca_mismatch(seen, certificates, certificates[retired:][::-1], outside)
+    return describe_ca_directory_mismatch(seen, certificates, certificates[retired:][::-1], outside)
 
 
 def test_authorities_of_this_cluster_that_are_not_here_are_strangers():
@@ -249,10 +251,10 @@ def test_renewal_is_not_due_when_a_new_one_would_end_no_later():
 def test_what_was_issued_before_a_moment_is_renewed():
     later = NOW + DAY
     asked = replace(WANTED, renew_before=later)
-    decision = decide_store_action(observe(GOOD), asked, later)
-    assert decision.reasons == {StoreChangeReason.FORCED}
+    decision = decide_keystore_action(observe(GOOD), asked, later)
+    assert decision.change_reasons == {StoreChangeReason.FORCED}
     assert decision.issue
-    assert decide_store_action(observe(issue(now=later)), asked, later).is_up_to_date
+    assert decide_keystore_action(observe(issue(now=later)), asked, later).is_up_to_date
 
 
 def test_a_certificate_of_a_newer_authority_is_left_alone():
@@ -260,8 +262,8 @@ def test_a_certificate_of_a_newer_authority_is_left_alone():
     made = issue(issuer=SECOND.certificate, key=SECOND_KEY)
     known = (FIRST.certificate, SECOND.certificate)
     behind = replace(WANTED, known=known, successors=(SECOND.certificate,))
-    assert decide_store_action(observe(made), behind, NOW).is_up_to_date
-    assert decide_store_action(observe(made), replace(behind, successors=()), NOW).issue
+    assert decide_keystore_action(observe(made), behind, NOW).is_up_to_date
+    assert decide_keystore_action(observe(made), replace(behind, successors=()), NOW).issue
 
 
 @pytest.mark.parametrize(
@@ -276,8 +278,8 @@ def test_a_certificate_of_a_newer_authority_is_left_alone():
 def test_trust_changes_keep_the_key(trusted, seen, reason):
     wanted = replace(WANTED, trusted=tuple(it.certificate for it in trusted))
     there = replace(observe(GOOD), trusted=tuple(it.certificate for it in seen))
-    decision = decide_store_action(there, wanted, NOW)
-    assert decision.reasons == {reason}
+    decision = decide_keystore_action(there, wanted, NOW)
+    assert decision.change_reasons == {reason}
     assert decision.writes_truststore and not decision.issue
 
 
@@ -459,12 +461,12 @@ def hosts(draw):
 @given(host=hosts(), wanted=wanteds, day=st.integers(0, 38))
 def test_any_store_converges_in_one_step(host, wanted, day):
     now = NOW + day * DAY
-    decision = decide_store_action(host.observe(), wanted, now)
+    decision = decide_keystore_action(host.observe(), wanted, now)
     assert decision.is_up_to_date == (
-        not (decision.writes_truststore or decision.has_other_type_files)
+        not (decision.writes_truststore or decision.has_wrong_format_files)
     )
     host.apply(decision, wanted, now)
-    after = decide_store_action(host.observe(), wanted, now)
+    after = decide_keystore_action(host.observe(), wanted, now)
     assert after.is_up_to_date, str(after)
     assert set(host.files) == set(keystores.build_store_paths("s", host.wanted).all_paths())
 
@@ -473,12 +475,12 @@ def test_any_store_converges_in_one_step(host, wanted, day):
 @given(kind=kinds, wanted=wanteds, issued=st.integers(0, 38), share=st.floats(0, 1))
 def test_a_valid_matching_store_is_never_issued_again(kind, wanted, issued, share):
     host, begin = HostStore(kind), NOW + issued * DAY
-    host.apply(decide_store_action(host.observe(), wanted, begin), wanted, begin)
+    host.apply(decide_keystore_action(host.observe(), wanted, begin), wanted, begin)
     certificate = host.observe().chain[0]
     end, start = certificate.not_valid_after_utc, certificate.not_valid_before_utc
     due = end - (end - start) * wanted.renew_fraction
     now = begin + (due - begin) * share
-    decision = decide_store_action(host.observe(), wanted, now)
+    decision = decide_keystore_action(host.observe(), wanted, now)
     assert decision.is_up_to_date, str(decision)
 
 
@@ -486,10 +488,10 @@ def test_a_valid_matching_store_is_never_issued_again(kind, wanted, issued, shar
 @given(kind=kinds, wanted=wanteds, share=st.floats(0, 0.999))
 def test_a_store_is_renewed_before_it_expires(kind, wanted, share):
     host = HostStore(kind)
-    host.apply(decide_store_action(host.observe(), wanted, NOW), wanted, NOW)
+    host.apply(decide_keystore_action(host.observe(), wanted, NOW), wanted, NOW)
     certificate = host.observe().chain[0]
     end, start = certificate.not_valid_after_utc, certificate.not_valid_before_utc
     left = (end - start) * wanted.renew_fraction * (1 - share)
-    decision = decide_store_action(host.observe(), wanted, end - left + DAY / 86400)
+    decision = decide_keystore_action(host.observe(), wanted, end - left + DAY / 86400)
     if end < wanted.issuer.not_valid_after_utc and left > DAY / 86400:
-        assert StoreChangeReason.DUE in decision.reasons
+        assert StoreChangeReason.DUE in decision.change_reasons

@@ -12,7 +12,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from strongbox.engine.listener import Listener
-from strongbox.roles.tls.facts import PortHandshakes, describe_port_mismatch
+from strongbox.roles.tls.facts import PortHandshakes, describe_served_cert_mismatch
 from strongbox.roles.tls.pki import keys, keystores, profiles
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf
@@ -87,7 +87,7 @@ def ask(server, port, optional=False):
     )
     found = fact.process(said.stdout.splitlines())
     at = Listener(port, "kafka", "cluster", optional=optional)
-    return describe_port_mismatch(found, at, server.disk())
+    return describe_served_cert_mismatch(found, at, server.disk())
 
 
 def test_a_port_that_shows_what_is_on_disk(server):

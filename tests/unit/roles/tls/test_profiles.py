@@ -153,7 +153,7 @@ def test_a_name_longer_than_a_subject_holds():
 def test_names_keep_their_order_without_repetition():
     spec = profiles.broker_client_listener(CLUSTER, "k1", ["10.0.0.1", "10.0.0.1"], ["b", "a", "b"])
     address = x509.IPAddress(ipaddress.ip_address("10.0.0.1"))
-    assert spec.general_names == [*map(x509.DNSName, ("k1", "b", "a")), address]
+    assert spec.subject_alt_names == [*map(x509.DNSName, ("k1", "b", "a")), address]
 
 
 def test_repr_shows_no_key():

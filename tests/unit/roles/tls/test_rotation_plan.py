@@ -132,9 +132,9 @@ class World:
         )  # fmt: skip
 
     def use(self, place):
-        """As `ensure_stores_loaded` does it: by a restart where nothing else helps."""
+        """As `ensure_keystores_loaded` does it: by a restart where nothing else helps."""
         seen = self.service(place)
-        due = not seen.has_current_stores
+        due = not seen.has_current_keystores
         if seen.silent and not (due and self.spares):
             raise Stopped(place)
         if due:
@@ -145,7 +145,7 @@ class World:
     def advance(self):
         if self.succession().next_stage_change():
             for place in self.disk:
-                if not self.service(place).has_current_stores:
+                if not self.service(place).has_current_keystores:
                     raise Stopped(place)
         while change := self.succession().next_stage_change():
             number, stage = change
@@ -203,15 +203,15 @@ def test_hosts_wait_for_identities_and_identities_for_hosts():
     world = new_world("orders", "admin")
     world.run(announce=True)
     assert world.stages == {1: RotationStage.ISSUING, 2: RotationStage.OFFERED}
-    assert world.succession().blocking_clients() == ["admin", "orders"]
+    assert world.succession().clients_blocking_rotation() == ["admin", "orders"]
     world.hand_over("orders")
     world.run()
-    assert world.succession().blocking_clients() == ["admin"]
+    assert world.succession().clients_blocking_rotation() == ["admin"]
     assert {member.issued_by for member in world.disk.values()} == {1}
     world.hand_over("admin")
     world.run()
     assert world.stages == {1: RotationStage.RETIRED, 2: RotationStage.ISSUING}
-    assert world.succession().blocking_clients() == []
+    assert world.succession().clients_blocking_rotation() == []
 
 
 def test_a_host_that_was_down_while_an_authority_was_replaced_is_caught_up():
@@ -292,7 +292,7 @@ def test_nobody_is_ever_distrusted_and_a_last_run_finishes(happened, outside):
         world.hand_over(name)
     world.run()
     newest = max(world.stages)
-    assert world.succession().blocking_clients() == []
+    assert world.succession().clients_blocking_rotation() == []
     assert set(world.memory.values()) == {RotationParticipant(newest, frozenset({newest}))}
 
 
@@ -324,7 +324,7 @@ def test_whoever_was_frozen_accepts_everybody_once_it_goes_on(happened):
     for name in world.identities:
         world.hand_over(name)
     world.run()
-    assert world.succession().blocking_clients() == []
+    assert world.succession().clients_blocking_rotation() == []
 
 
 @examples(100)
@@ -344,7 +344,7 @@ def test_what_is_foreseen_is_what_happens(happened, announce, renew):
     announce = announce and not world.replaced() and max(world.stages) == world.succession().issuer
     expected = simulate_ca_rotation(world.succession(), renew, announce)
     assert world.run(announce, renew) == expected.steps
-    assert world.succession().blocking_clients() == list(expected.waits_for)
+    assert world.succession().clients_blocking_rotation() == list(expected.waits_for)
 
 
 @pytest.mark.parametrize(
@@ -389,5 +389,5 @@ def test_one_authority_may_be_replaced_by_itself():
     for what in ("ca", "leaf"):
         settings = RotateSettings.load({"rotate": what, "rotate_authority": "clients"})
         assert settings.authority == (CaName.CLIENTS,)
-        assert "left alone" in settings.skipped_recent_note
-    assert RotateSettings.load({}).skipped_recent_note == ""
+        assert "left alone" in settings.recent_certs_skipped_note
+    assert RotateSettings.load({}).recent_certs_skipped_note == ""

@@ -14,7 +14,7 @@ from strongbox.roles.tls.host.stores import HostStoresReport
 from strongbox.roles.tls.pki import authority, keystores, profiles
 from strongbox.roles.tls.pki.keys import spki_sha256
 from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.plan import decide_store_action
+from strongbox.roles.tls.plan import decide_keystore_action
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore
 from strongbox.roles.tls.store_state import CertificateError, HostStorePlan, jitter_renew_fraction
@@ -28,7 +28,9 @@ def clock_is(monkeypatch, ahead_s):
     """Of a host without stores."""
     nothing = HostStoresReport({}, {}, [])
     monkeypatch.setattr(
-        store_state, "get_cached", lambda asked, _name: ahead_s if asked == CLOCK else nothing
+        store_state,
+        "get_cached_or_query",
+        lambda asked, _name: ahead_s if asked == CLOCK else nothing,
     )
 
 
@@ -61,9 +63,9 @@ def test_stores_are_due_of_their_own(monkeypatch):
     writes = {"/tls/internal": False, "/tls/client": True}
     decisions = {base: SimpleNamespace(writes_truststore=due) for base, due in writes.items()}
     monkeypatch.setattr(
-        store_state, "get_host_store_plan", lambda *_: SimpleNamespace(decisions=decisions)
+        store_state, "get_cached_keystore_plan", lambda *_: SimpleNamespace(decisions=decisions)
     )
-    assert store_state.has_store_updates(HOST)
+    assert store_state.will_update_service_keystores(HOST)
 
 
 @pytest.mark.parametrize(("age", "written"), [(0, ["-trust.pem"]), (2, ["-trust.pem", ".pem"])])
@@ -71,7 +73,7 @@ def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age,
     """:param age: of a certificate for a day, in days."""
     (authorities, keyring), spec = make_cluster(), profiles.broker_internal("payments", "kafka1")
     issuer, base, day = (
-        authorities.get_host_issuer(spec.authority, NOW),
+        authorities.get_host_cert_issuer(spec.authority, NOW),
         "/tls/internal",
         YEAR / 365,
     )
@@ -87,7 +89,7 @@ def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age,
     seen = ObservedStore(True, (made.certificate,), spki_sha256(made.key), True, (own,))
     found = HostStorePlan(
         ObservedHostStores({base: seen}, {}),
-        {base: decide_store_action(seen, wanted, NOW + age * day)},
+        {base: decide_keystore_action(seen, wanted, NOW + age * day)},
     )
     for name, value in (
         ("get_run_time", lambda: NOW),
@@ -97,7 +99,7 @@ def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age,
     monkeypatch.setattr(authority, "load_cluster_cas", lambda *_: authorities)
     with Run({}) as run:
         commands = run.commands(
-            NAMES[0], operations.key_and_trust_stores, read=lambda: found,
+            NAMES[0], operations.write_key_and_trust_stores, read=lambda: found,
             only_trust=True, certificates=replace(HOST, stores={base: StoreSpec(spec)}),
         )  # fmt: skip
     assert all(f"{base}{end} " in text for end, text in zip(written, commands, strict=True))
@@ -115,13 +117,13 @@ def test_keys_are_opened_for_a_host_as_for_its_settings(monkeypatch, given):
     authorities, opened = make_cluster()[0], []
     keys = SimpleNamespace(get_private_key=lambda issuer: opened.append(issuer.name))
     monkeypatch.setattr(deploy, "get_run_options", RunOptions)
-    monkeypatch.setattr(deploy, "get_run_time", lambda: NOW)
+    monkeypatch.setattr(deploy, "get_renewal_reference_time", lambda: NOW)
     monkeypatch.setattr(
-        deploy, "get_run_keyring", lambda settings: settings == HOST.settings and keys
+        deploy, "get_shared_ca_keyring", lambda settings: settings == HOST.settings and keys
     )
     of_folder = {(HOST.settings.authority_dir, "payments"): authorities}
     monkeypatch.setattr(authority, "load_cluster_cas", lambda *of: of_folder[of])
-    deploy.open_ca_keys(*given, [CaName.CLIENTS])
+    deploy.preload_ca_private_keys(*given, [CaName.CLIENTS])
     assert opened == [CaName.CLIENTS]
 
 
@@ -142,9 +144,9 @@ def test_files_of_another_kind_are_removed_and_stores_that_nobody_uses():
     named = {"bases": ["/tls/client"], "store_type": kind, "unused": ["/tls/old"]}
     with Run({}) as run:
         told = run.commands(
-            NAMES[0], deploy.obsolete_stores_absent, certificates=host, before=before
+            NAMES[0], deploy.remove_obsolete_keystores, certificates=host, before=before
         )
-        assert told == run.commands(NAMES[0], operations.wrong_type_stores_absent, **named)
+        assert told == run.commands(NAMES[0], operations.remove_wrong_format_stores, **named)
     wanted = keystores.build_store_paths("/tls/client", kind)
     assert len(told) == 2 and "/tls/old" in told[1]
     assert wanted.keystore not in told[0] and wanted.truststore not in told[0]

@@ -29,7 +29,9 @@ DEVICES = {"main": "/dev/disk/by-id/nvme-A", "data1": "/dev/disk/by-id/nvme-B"}
 
 def of_kms(imds: str = "", **more: Any) -> BootUnlockConfig:
     settings = {"custody_kind": "aws-kms", "custody_kms_key": KEY} | more
-    custody = CustodySettings.load(settings).at_boot("payments", "kafka1.example.test", imds)
+    custody = CustodySettings.load(settings).boot_unwrap_config(
+        "payments", "kafka1.example.test", imds
+    )
     assert custody is not None
     return BootUnlockConfig("payments", "kafka1.example.test", DEVICES, custody)
 
@@ -267,7 +269,7 @@ def test_an_identity_that_did_not_arrive_whole_replaces_none(tmp_path: Path) -> 
     creds, sealed = tmp_path / "bin/systemd-creds", machine.path(SERVICE.sealed_credential_path)
     creds.write_text('#!/bin/sh\nfor file; do :; done\ncat >"$file"\n')
     creds.chmod(0o755)
-    command = operations.build_seal_command(SERVICE, b"a secret")
+    command = operations.build_systemd_creds_seal_command(SERVICE, b"a secret")
     script, given = command.get_raw_value(), command.connector_arguments["_stdin"]
     assert machine.run(script, given).returncode == 0
     for arrived in ("", given[:4]):

@@ -20,8 +20,8 @@ KEY, OTHER = (f"arn:aws:kms:eu-central-1:111122223333:key/{name}" for name in ("
 def test_keys_that_a_removed_recipient_can_unwrap_are_found(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path)
     list(
-        volume.life().run_steps_to_goal(
-            plan.compute_key_goal(volume.life().fetch_header_and_keys()[1])
+        volume.life().run_key_steps_until_done(
+            plan.compute_target_key_epochs(volume.life().fetch_header_and_keys()[1])
         )
     )
 
@@ -29,7 +29,7 @@ def test_keys_that_a_removed_recipient_can_unwrap_are_found(tmp_path):
         host = Mock(
             records=KeyBackupStore(tmp_path, volume.custody), custody=lambda: volume.custody
         )
-        found = evidence.find_outdated_wrapping(volume.keys, volume.header(), host)
+        found = evidence.find_keys_needing_rewrap(volume.keys, volume.header(), host)
         return [line.partition(" not wrapped")[0] for line in found]
 
     assert outdated() == []
@@ -50,9 +50,11 @@ def test_keys_that_a_removed_recipient_can_unwrap_are_found(tmp_path):
 def test_an_ebs_volume_has_the_declared_kms_key(tmp_path, monkeypatch, record, declared, wrong):
     (tmp_path / "verified").write_text(record)
     monkeypatch.setattr(evidence, "EBS_VERIFIED_FILE", tmp_path / "verified")
-    monkeypatch.setattr(evidence, "get_cached", lambda question, _: on_this_machine(question))
+    monkeypatch.setattr(
+        evidence, "get_cached_or_query", lambda question, _: on_this_machine(question)
+    )
     host = Mock(settings=Mock(layout={"main": Mock(encryption="ebs", ebs_volume="vol-1")}))
-    found = evidence.check_ebs_keys("kafka1", host, declared)
+    found = evidence.check_ebs_kms_keys("kafka1", host, declared)
     assert [line.partition(": run")[0] for line in found.wrong] == [wrong] * bool(wrong)
 
 

@@ -72,7 +72,7 @@ def test_ebs_is_mounted_at_boot_by_its_uuid() -> None:
 
 
 def test_the_guard_knows_every_volume() -> None:
-    wanted = files.render_start_guard_files(host(data0=ON_EBS))
+    wanted = files.render_mount_check_files(host(data0=ON_EBS))
     texts = {item.path: item.content for item in wanted if isinstance(item, ManagedFile)}
     assert texts[files.DECLARED].decode().splitlines()[1:] == [
         "luks /srv/strongbox strongbox-main",
@@ -85,13 +85,13 @@ def test_the_guard_knows_every_volume() -> None:
 def test_a_unit_waits_for_the_volumes_it_writes_to() -> None:
     node = host(data0=DATA, data1=DATA.model_copy(update={"device": "/dev/loop7"}))
     folders = ["/srv/strongbox/kafka/tls", "/srv/strongbox-data0/kafka"]
-    mounts, command = files.get_guard_mounts_and_command(node, folders)
+    mounts, command = files.get_unit_mounts_and_check_command(node, folders)
     assert mounts == ("/srv/strongbox", "/srv/strongbox-data0")
     assert command == f"{files.GUARD} {' '.join(folders)}"
     plain = VolumesHost(
         "c", "h", "/srv", VolumesSettings(unencrypted=True), no_custody, {}, "kafka", ""
     )
-    assert files.get_guard_mounts_and_command(plain, folders) == ((), "")
+    assert files.get_unit_mounts_and_check_command(plain, folders) == ((), "")
 
 
 def test_packages() -> None:
@@ -108,7 +108,7 @@ def test_known_volumes_are_named() -> None:
 
 
 def put(path: Path, *lines: str, lost: int = 0) -> subprocess.CompletedProcess[str]:
-    text = scripts.get_step_program_source("block").replace(
+    text = scripts.get_host_program_source_for_step("block").replace(
         '"systemctl", "daemon-reload"', '"echo", "reloaded"'
     )
     given = "\n".join(lines) + "\n"

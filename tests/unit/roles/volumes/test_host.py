@@ -25,7 +25,7 @@ from tests.unit.volumes_support import METADATA
 def test_no_name_means_two_things_in_a_program(step):
     names = Counter(
         node.name
-        for node in ast.parse(scripts.get_step_program_source(step)).body
+        for node in ast.parse(scripts.get_host_program_source_for_step(step)).body
         if isinstance(node, ast.FunctionDef | ast.ClassDef)
     )
     assert set(names.values()) == {1}
@@ -54,13 +54,13 @@ def test_tables_name_a_disk_and_a_mount_point(tmp_path, monkeypatch):
     )
     for table in (fstab, crypttab):
         table.write_text(f"# /dev/null /dev/null /srv/a\n\n{ours}")
-    assert list(named.find_referencing_files()) == []
+    assert list(named.find_fstab_crypttab_md_references()) == []
     assert inspect_mount_point("/srv/a", "open").conflict == ()
     with fstab.open("a") as table:
         table.write("/dev/null /srv/a xfs defaults 0 0\n")
     with crypttab.open("a") as table:
         table.write("open /dev/null none luks\n")
-    assert list(named.find_referencing_files()) == [str(fstab), str(crypttab)]
+    assert list(named.find_fstab_crypttab_md_references()) == [str(fstab), str(crypttab)]
     assert inspect_mount_point("/srv/a", "open").conflict == (str(crypttab), str(fstab))
 
 
@@ -106,8 +106,8 @@ def test_systemd_opens_the_volume_at_the_same_time(failing, monkeypatch):
     there = failing(5)
     found = iter([None, *[OpenMapping("dm-0", "CRYPT-LUKS2-0a-x")] * 2])
     monkeypatch.setattr(volumes, "read_key_from_stdin", lambda: b"k" * 64)
-    monkeypatch.setattr(volumes, "lock_volume_disk", lambda *_: there)
-    monkeypatch.setattr(volumes, "find_open_mapping", lambda _: next(found))
+    monkeypatch.setattr(volumes, "flock_disk_with_luks_uuid", lambda *_: there)
+    monkeypatch.setattr(volumes, "find_open_dm_mapping", lambda _: next(found))
     monkeypatch.setattr(Disk, "dump_luks_metadata", lambda _: METADATA)
-    monkeypatch.setattr(volumes, "read_pins", lambda: {"0-a": pin_of(METADATA).to_json()})
+    monkeypatch.setattr(volumes, "read_header_pins", lambda: {"0-a": pin_of(METADATA).to_json()})
     volumes.open_volume("disk", "0-a", "x")

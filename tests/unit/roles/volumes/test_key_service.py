@@ -137,7 +137,9 @@ class Host:
         settings = {
             "custody_kind": "aws-kms", "custody_kms_key": KEY, "custody_kms_endpoint": aws.kms_url
         }  # fmt: skip
-        custody = CustodySettings.load(settings | more).at_boot(CLUSTER, HOST, aws.imds_url)
+        custody = CustodySettings.load(settings | more).boot_unwrap_config(
+            CLUSTER, HOST, aws.imds_url
+        )
         assert custody is not None
         self.unwraps(custody)
 
@@ -321,7 +323,9 @@ def role(server: OpenBao) -> str:
     """A new secret id of this host's, with the rights that the operator is told to give."""
     settings = CustodySettings.load(of_vault(server))
     name = policy.vault_role_name(CLUSTER, HOST)
-    printed = settings.permissions(CLUSTER, [HOST]).partition(f"vault policy write {name} ")[2]
+    printed = settings.render_key_service_setup(CLUSTER, [HOST]).partition(
+        f"vault policy write {name} "
+    )[2]
     server.call(f"sys/policies/acl/{name}", policy=printed.split("END")[1].strip("\n'"))
     path = f"auth/approle/role/{name}"
     server.call(path, token_policies=name, token_type="batch")
@@ -330,7 +334,7 @@ def role(server: OpenBao) -> str:
 
 
 def service_of(host: Host, settings: Settings, identity: str) -> BootUnlockConfig:
-    custody = CustodySettings.load(settings).at_boot(CLUSTER, HOST)
+    custody = CustodySettings.load(settings).boot_unwrap_config(CLUSTER, HOST)
     assert custody is not None
     return BootUnlockConfig(CLUSTER, HOST, {VOLUME: str(host.disk)}, custody, identity)
 
@@ -338,7 +342,7 @@ def service_of(host: Host, settings: Settings, identity: str) -> BootUnlockConfi
 def installed(host: Host, monkeypatch: pytest.MonkeyPatch, settings: Settings) -> Path:
     """The file for its identity."""
     host.unwraps(service_of(host, settings, "").custody)
-    host.token(CustodySettings.load(settings).custody().wrap(CANARY, CONTEXT))
+    host.token(CustodySettings.load(settings).create_key_wrapper().wrap(CANARY, CONTEXT))
     monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(host.folder))
     return host.folder / "identity"
 
@@ -433,7 +437,7 @@ def known_by(settings: Settings) -> str:
 def seen(monkeypatch: pytest.MonkeyPatch, there: dict[str, PathState]) -> None:
     """What deploys/site.py finds on the host."""
     found = dict.fromkeys(files.STATE_PATHS, PathState(PathKind.ABSENT)) | there
-    monkeypatch.setattr(operations, "observe_paths", lambda _: found)
+    monkeypatch.setattr(operations, "get_path_states", lambda _: found)
     monkeypatch.setattr(operations, "report_change", lambda _: None)
     monkeypatch.setattr(operations, "host_error", RuntimeError)
 
@@ -448,7 +452,7 @@ def handed_over(
     seen(monkeypatch, {})
     service = service_of(host, settings, identity=str(file))
     try:
-        trial, seal, *_ = operations.install_host_credential._inner(service)
+        trial, seal, *_ = operations.install_key_service_credential._inner(service)
     except RuntimeError as error:
         return str(error)
     assert "systemd-creds encrypt" in seal.get_raw_value()
@@ -509,7 +513,7 @@ def test_an_empty_identity_of_an_earlier_release(
         "custody_vault_key": "transit/kafka",
     }
     service = service_of(host, settings, identity=str(host.folder / "deleted"))
-    digest = files.render_credential_digest(service, b"").sha256
+    digest = files.render_credential_digest_file(service, b"").sha256
     sealed = PathState(PathKind.FILE)
     seen(
         monkeypatch,
@@ -519,7 +523,7 @@ def test_an_empty_identity_of_an_earlier_release(
         },
     )
     with pytest.raises(RuntimeError, match=r"No such file.*; the host has an empty credential"):
-        list(operations.install_host_credential._inner(service))
+        list(operations.install_key_service_credential._inner(service))
 
 
 def test_it_waits_while_nothing_listens(host: Host, aws: FakeAws) -> None:

@@ -17,7 +17,7 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.executor import KeyExecutor, predict_keys_after_format
-from strongbox.roles.volumes.keys.pinning import describe_pin_update
+from strongbox.roles.volumes.keys.pinning import describe_header_pin_update
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
 from strongbox.roles.volumes.pin import Pin
@@ -48,9 +48,9 @@ def run(
 ) -> list[str]:
     """A whole run: its steps are those that were listed before."""
     _, seen = volume.life().fetch_header_and_keys()
-    goal = plan.compute_key_goal(seen, rotate, kill)
+    goal = plan.compute_target_key_epochs(seen, rotate, kill)
     listed = [str(step) for step in plan.plan_all_key_steps(seen, goal)]
-    done = [str(step) for step in volume.life().run_steps_to_goal(goal)]
+    done = [str(step) for step in volume.life().run_key_steps_until_done(goal)]
     assert done == listed
     return done
 
@@ -59,7 +59,7 @@ def known_keys(volume: SimulatedVolume) -> dict[int, bytes]:
     """Keyslots that a key opens which custody unwraps from the volume or the records."""
     recoveries = {
         item.epoch: item.wrapped
-        for item in volume.records.list_recovery_keys(volume.keys.make_key_context(""))
+        for item in volume.records.list_recovery_keys(volume.keys.make_encryption_context(""))
     }
     found = {}
     for data in volume.tokens.values():
@@ -72,7 +72,7 @@ def known_keys(volume: SimulatedVolume) -> dict[int, bytes]:
         wrapped = token.wrapped or recoveries.get(token.epoch)
         if wrapped is None:
             continue
-        key = volume.custody.unwrap(wrapped, volume.keys.make_key_context(token.purpose))
+        key = volume.custody.unwrap(wrapped, volume.keys.make_encryption_context(token.purpose))
         if volume.slots[token.slot] == key:
             found[token.slot] = key
     return found
@@ -92,7 +92,7 @@ def assert_complete(volume: SimulatedVolume, others: int = 0) -> None:
         "strongbox", "strongbox-recovery",
     ]  # fmt: skip
     assert len(known_keys(volume)) == 2
-    context = volume.keys.make_key_context("header")
+    context = volume.keys.make_encryption_context("header")
     assert len(volume.records.list_recovery_keys(context)) == 1
     (backup,) = volume.records.list_header_backups(context)
     assert volume.records.decrypt_header(context, backup.path) == volume.image()
@@ -135,7 +135,7 @@ def test_unknown_keyslot_is_left_alone_and_reported(volume: SimulatedVolume) -> 
         run(volume, rotate)
         assert volume.slots[7] == b"the admin's own key, which nobody told us of"
     _, seen = volume.life().fetch_header_and_keys()
-    (note,) = plan.describe_unknown_keyslots(seen, plan.compute_key_goal(seen))
+    (note,) = plan.describe_unknown_keyslots(seen, plan.compute_target_key_epochs(seen))
     assert note.startswith("keyslot 7 ")
     assert_complete(volume, others=1)
 
@@ -192,7 +192,7 @@ def test_recovery_key_that_is_in_no_record_is_refused_with_both_ways_out(
     volume: SimulatedVolume,
 ) -> None:
     run(volume)
-    volume.records.delete_volume_backups(volume.keys.make_key_context("recovery"))
+    volume.records.delete_volume_backups(volume.keys.make_encryption_context("recovery"))
     before = volume.image()
     for rotate in (frozenset(), MACHINE):
         with pytest.raises(OperatorError, match="volumes_rotate=recovery"):
@@ -208,7 +208,7 @@ def test_token_of_another_keyslot_is_refused_and_changes_nothing(volume: Simulat
     before = volume.image()
     _, seen = volume.life().fetch_header_and_keys()
     with pytest.raises(OperatorError, match="token remove --token-id 0 "):
-        list(volume.life().run_steps_to_goal(plan.compute_key_goal(seen, MACHINE)))
+        list(volume.life().run_key_steps_until_done(plan.compute_target_key_epochs(seen, MACHINE)))
     assert volume.image() == before
 
 
@@ -246,7 +246,7 @@ def test_header_that_changes_between_looking_and_doing_is_left_alone(
 
     life = KeyExecutor(volume.keys, interfering, volume.custody, volume.records)
     with pytest.raises(ScriptError, match="the header changed"):
-        list(life.run_steps_to_goal(plan.compute_key_goal(seen, MACHINE)))
+        list(life.run_key_steps_until_done(plan.compute_target_key_epochs(seen, MACHINE)))
     assert (volume.slots, volume.tokens) == before
 
 
@@ -262,7 +262,7 @@ def test_header_that_is_not_as_the_step_had_to_leave_it_stops_the_run(
 
     volume.at = interfering
     with pytest.raises(OperatorError, match="another program may be changing it"):
-        list(volume.life().run_steps_to_goal(plan.compute_key_goal(seen, MACHINE)))
+        list(volume.life().run_key_steps_until_done(plan.compute_target_key_epochs(seen, MACHINE)))
     assert known_keys(volume)
 
 
@@ -362,7 +362,7 @@ def test_a_rotation_killed_at_any_step_is_finished_by_the_same_command():
             run(volume, BOTH)
             assert_complete(volume)
             assert not old & set(volume.slots.values())
-            assert describe_pin_update(volume.keys, volume.header(), volume.records) == []
+            assert describe_header_pin_update(volume.keys, volume.header(), volume.records) == []
     assert chance > 40
 
 
@@ -377,7 +377,7 @@ def test_an_interrupted_adoption_of_an_interrupted_rotation_is_finished(rotation
         run(volume, BOTH)
         assert_complete(volume)
         assert not old & set(volume.slots.values())
-        assert describe_pin_update(volume.keys, volume.header(), volume.records) == []
+        assert describe_header_pin_update(volume.keys, volume.header(), volume.records) == []
 
 
 def test_the_key_of_an_abandoned_rotation_does_not_come_back_after_the_next(volume):
@@ -385,7 +385,9 @@ def test_the_key_of_an_abandoned_rotation_does_not_come_back_after_the_next(volu
     for _ in range(2):
         life = volume.life()
         next(
-            life.run_steps_to_goal(plan.compute_key_goal(life.fetch_header_and_keys()[1], MACHINE))
+            life.run_key_steps_until_done(
+                plan.compute_target_key_epochs(life.fetch_header_and_keys()[1], MACHINE)
+            )
         )
     staged = [n for n, token in volume.tokens.items() if token["type"] == "strongbox-next"]
     *_, hidden = [volume.tokens.pop(number) for number in staged]
@@ -397,10 +399,14 @@ def test_the_key_of_an_abandoned_rotation_does_not_come_back_after_the_next(volu
 
 def test_a_rotation_says_so_when_the_old_key_cannot_be_tested(volume):
     run(volume)
-    volume.records.delete_volume_backups(volume.keys.make_key_context("recovery"))
+    volume.records.delete_volume_backups(volume.keys.make_encryption_context("recovery"))
     warnings = []
     life = replace(volume.life(), warn=warnings.append)
-    list(life.run_steps_to_goal(plan.compute_key_goal(life.fetch_header_and_keys()[1], RECOVERY)))
+    list(
+        life.run_key_steps_until_done(
+            plan.compute_target_key_epochs(life.fetch_header_and_keys()[1], RECOVERY)
+        )
+    )
     assert [line.partition(":")[0] for line in warnings] == [
         "the old recovery key was not tested against the keyslots"
     ]
@@ -450,7 +456,8 @@ def test_replaced_disk_gets_none_of_the_old_disks_keys(volume: SimulatedVolume) 
         replaced.records = KeyBackupStore(volume.records._folder, replaced.custody)
         expected = predict_keys_after_format(replaced.keys, replaced.records)
         listed = [
-            str(step) for step in plan.plan_all_key_steps(expected, plan.compute_key_goal(expected))
+            str(step)
+            for step in plan.plan_all_key_steps(expected, plan.compute_target_key_epochs(expected))
         ]
         # What is planned before the disk is formatted is what is done after.
         assert run(replaced) == listed

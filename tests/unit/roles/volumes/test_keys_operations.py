@@ -107,7 +107,7 @@ def test_header_that_will_be_repaired_keeps_its_keys(volume: SimulatedVolume, to
     intact = fetch_luks_header(volume.run, volume.keys)
     assert steps(volume, intact) == []
     found = replace(intact, **{torn: None})  # type: ignore[arg-type]
-    assert found.newest and not found.is_intact
+    assert found.newest_intact_copy and not found.is_intact
     # The copy that cryptsetup writes has a salt of its own, so the backup is another.
     assert steps(volume, found, VolumeAction.REPAIR) == [
         "back up the LUKS header",

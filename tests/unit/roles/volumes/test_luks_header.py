@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.keys import erase, plan, reencrypt, restore
-from strongbox.roles.volumes.keys.executor import check_header_changeable, fetch_luks_header
+from strongbox.roles.volumes.keys.executor import check_header_ready_for_changes, fetch_luks_header
 from strongbox.roles.volumes.keys.restore import HeaderRemedy
 from strongbox.roles.volumes.luks2 import LuksHeader, parse_header_backup, parse_header_copy
 from strongbox.roles.volumes.scripts import ScriptResult
@@ -26,7 +26,7 @@ def volume() -> Iterator[SimulatedVolume]:
     with in_memory() as folder:
         made = SimulatedVolume.formatted(Path(folder))
         _, seen = made.life().fetch_header_and_keys()
-        list(made.life().run_steps_to_goal(plan.compute_key_goal(seen)))
+        list(made.life().run_key_steps_until_done(plan.compute_target_key_epochs(seen)))
         yield made
 
 
@@ -37,14 +37,14 @@ def header(volume: SimulatedVolume) -> LuksHeader:
 
 def test_header_is_read(volume: SimulatedVolume, header: LuksHeader) -> None:
     assert header.is_intact
-    assert header.keys.keyslots == {0, 1}
+    assert header.keyslots_and_tokens.keyslots == {0, 1}
     assert header.claimed == {volume.keys.uuid}
-    check_header_changeable(volume.keys, header)
+    check_header_ready_for_changes(volume.keys, header)
 
 
 def test_absent_device_is_not_an_empty_one(volume: SimulatedVolume) -> None:
     with pytest.raises(OperatorError, match="does not exist"):
-        check_header_changeable(volume.keys, LuksHeader())
+        check_header_ready_for_changes(volume.keys, LuksHeader())
 
 
 @pytest.mark.parametrize("said", ["", "{", '{"/dev/x": {"there": "perhaps"}}', '{"/dev/x": 1}'])
@@ -88,7 +88,7 @@ def test_what_a_damaged_header_needs(volume: SimulatedVolume, header: LuksHeader
     ):
         with pytest.raises(OperatorError, match=said):
             decide(volume.keys, bad, volume.records)
-    volume.records.delete_volume_backups(volume.keys.make_key_context("header"))
+    volume.records.delete_volume_backups(volume.keys.make_encryption_context("header"))
     with pytest.raises(OperatorError, match="no header backup"):
         decide(volume.keys, lost, volume.records)
 

@@ -22,9 +22,9 @@ from strongbox.roles.volumes.plan import (
     VolumeStep,
     VolumeStepReason,
     choose_dm_crypt_flags,
-    is_first_setup,
+    is_new_volume_setup,
     list_desired_volumes,
-    make_unfinished_label,
+    make_unfinished_volume_label,
     needs_unlocking,
     plan_host_volumes,
     plan_volume,
@@ -63,7 +63,7 @@ SETUP = [
 SLOT = frozenset({0})
 GONE = ObservedVolumeKeys(frozenset({5}), (TOKEN,))
 RECOVERY = Token(0, 1, purpose=Purpose.RECOVERY)
-NEW = with_luks(label=make_unfinished_label("main"))
+NEW = with_luks(label=make_unfinished_volume_label("main"))
 
 
 def steps(
@@ -103,7 +103,7 @@ def test_a_closed_volume_is_opened_with_its_token() -> None:
         VolumeStep(VolumeAction.MOUNT, VolumeStepReason.CLOSED),
     ]
     assert needs_unlocking(steps(CLOSED)) and not needs_unlocking(steps(EMPTY))
-    assert is_first_setup(steps(EMPTY)) and not is_first_setup(steps(CLOSED))
+    assert is_new_volume_setup(steps(EMPTY)) and not is_new_volume_setup(steps(CLOSED))
 
 
 def test_an_open_volume_is_mounted() -> None:
@@ -123,7 +123,7 @@ def test_a_device_that_the_kernel_renamed_changes_nothing() -> None:
 
 
 @pytest.mark.parametrize(
-    "seen", [NEW, with_luks(label=make_unfinished_label("main"), keys=ObservedVolumeKeys())]
+    "seen", [NEW, with_luks(label=make_unfinished_volume_label("main"), keys=ObservedVolumeKeys())]
 )
 def test_a_volume_that_was_never_mounted_starts_over(seen: ObservedDisk) -> None:
     assert actions(seen) == SETUP
@@ -137,7 +137,7 @@ def test_what_an_interrupted_run_left_open_is_closed_first() -> None:
 
 def test_a_volume_mounted_before_it_was_noted_is_only_noted() -> None:
     assert MOUNTED.luks is not None
-    luks = replace(MOUNTED.luks, label=make_unfinished_label("main"))
+    luks = replace(MOUNTED.luks, label=make_unfinished_volume_label("main"))
     assert actions(replace(MOUNTED, luks=luks)) == [VolumeAction.FINISH]
     point = replace(MOUNTED.mount_point, options=frozenset())
     without = replace(MOUNTED, luks=luks, mount_point=point)
@@ -183,7 +183,9 @@ def test_a_torn_copy_of_the_header_is_named_and_repaired() -> None:
 def test_a_formatting_cut_between_the_two_copies_of_the_header_starts_over() -> None:
     assert (
         actions(
-            with_luks(label=make_unfinished_label("main"), torn="second", keys=ObservedVolumeKeys())
+            with_luks(
+                label=make_unfinished_volume_label("main"), torn="second", keys=ObservedVolumeKeys()
+            )
         )
         == SETUP
     )
@@ -289,7 +291,7 @@ REFUSED = {
         VolumeRefusalReason.DAMAGED_HEADER,
     ),
     "first copy torn while new": (
-        with_luks(label=make_unfinished_label("main"), torn="first"),
+        with_luks(label=make_unfinished_volume_label("main"), torn="first"),
         VolumeRefusalReason.DAMAGED_HEADER,
     ),
     "no token": (with_luks(keys=ObservedVolumeKeys()), VolumeRefusalReason.KEY_UNKNOWN),

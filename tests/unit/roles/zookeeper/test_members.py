@@ -64,7 +64,7 @@ def problems(of, states):
 def unit(monkeypatch):
     """What is told of the service; it runs and has the stores."""
     told = {"running": True, "enabled": True}
-    monkeypatch.setattr(on_host, "read_service_fields", lambda *_: told)
+    monkeypatch.setattr(on_host, "read_common_service_state", lambda *_: told)
     return told
 
 

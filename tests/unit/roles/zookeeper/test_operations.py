@@ -8,11 +8,11 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.roles.zookeeper import deploy
-from strongbox.roles.zookeeper.files import expected_start_digests
+from strongbox.roles.zookeeper.files import expected_startup_config_digests
 from strongbox.roles.zookeeper.host.member import ObservedZookeeper
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.services import lifecycle
-from strongbox.services.lifecycle import ensure_stores_loaded
+from strongbox.services.lifecycle import ensure_keystores_loaded
 from tests.answers import answer
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 from tests.unit.roles.zookeeper.test_files import COMMON, host
@@ -33,10 +33,16 @@ def said(name, **other):
     :param other: what else it was started with.
     """
     return ObservedZookeeper(
-        running=True, enabled=True, stores="f" * 64,
-        started_with={**expected_start_digests(ENSEMBLE[name]), "stores": "0" * 64, **other},
+        running=True,
+        enabled=True,
+        stores="f" * 64,
+        started_with={
+            **expected_startup_config_digests(ENSEMBLE[name]),
+            "stores": "0" * 64,
+            **other,
+        },
         answer=LEADER_ANSWER if name == NAMES[-1] else FOLLOWER_ANSWER,
-    )  # fmt: skip
+    )
 
 
 def of(seen):
@@ -48,7 +54,8 @@ def taken_over(*differences):
     left = list(differences)
     with Run(of({name: said(name) for name in NAMES})) as run:
         return run.commands(
-            NAMES[0], ensure_stores_loaded, service=ZOOKEEPER, hosts=ENSEMBLE, stores_change=False,
+            NAMES[0], ensure_keystores_loaded, service=ZOOKEEPER, hosts=ENSEMBLE,
+            stores_change=False,
             differs=lambda _name, _patience_s: left.pop(0),
         )  # fmt: skip
 
@@ -72,7 +79,9 @@ def test_the_leader_restarts_last(monkeypatch):
     seen = {name: said(other) for name, other in first_leads}
     with Run(of(seen)) as run, run.on(NAMES[0]):
         clear_fact_cache()
-        turns = [ZOOKEEPER.host_for_turn(ENSEMBLE, NAMES, turn) for turn in range(len(NAMES))]
+        turns = [
+            ZOOKEEPER.host_at_restart_position(ENSEMBLE, NAMES, turn) for turn in range(len(NAMES))
+        ]
     assert sorted(turns) == NAMES and turns[-1] == NAMES[0]
 
 

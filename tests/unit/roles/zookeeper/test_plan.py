@@ -13,11 +13,11 @@ from strongbox.roles.zookeeper.plan import (
     ServerState,
     StartAction,
     choose_start_action,
-    find_ensemble_refusal,
-    find_unknown_server_refusal,
+    find_quorum_risk_of_stopping,
+    find_undeclared_server_refusal,
     majority_size,
     parse_server_state,
-    select_late_zookeepers,
+    select_zookeepers_to_start_last,
 )
 
 LEADER_ANSWER = """\
@@ -81,11 +81,11 @@ def test_standalone() -> None:
 
 def test_a_whole_ensemble_can_spare_any_one() -> None:
     states = {"zk1": FOLLOWER, "zk2": LEADER, "zk3": FOLLOWER}
-    assert [find_ensemble_refusal(states, name) for name in states] == [None] * 3
+    assert [find_quorum_risk_of_stopping(states, name) for name in states] == [None] * 3
 
 
 def reason(states: dict[str, ServerState], target: str) -> EnsembleRefusalReason | None:
-    refusal = find_ensemble_refusal(states, target)
+    refusal = find_quorum_risk_of_stopping(states, target)
     return refusal.reason if refusal else None
 
 
@@ -94,7 +94,7 @@ def test_one_down_of_three_means_that_no_other_can_be_spared() -> None:
     assert reason(states, "zk1") is EnsembleRefusalReason.TOO_FEW_SYNCED
     assert reason(states, "zk2") is EnsembleRefusalReason.TOO_FEW_SYNCED
     assert reason(states, "zk3") is None
-    assert str(find_ensemble_refusal(states, "zk1")) == (
+    assert str(find_quorum_risk_of_stopping(states, "zk1")) == (
         "zk1: not restarted, as without it, too few synced servers would be left for a majority: "
         "1 would be left, 2 of 3 are needed; zk1 is follower, zk2 is leader, zk3 is down"
     )
@@ -104,7 +104,7 @@ def test_a_lagging_follower_does_not_count() -> None:
     states = {"zk1": FOLLOWER, "zk2": ServerState(ServerMode.LEADER, True, 1, 3), "zk3": LAGGING}
     assert reason(states, "zk1") is EnsembleRefusalReason.TOO_FEW_SYNCED
     assert reason(states, "zk3") is None
-    assert "zk3 is follower but not synced" in str(find_ensemble_refusal(states, "zk2"))
+    assert "zk3 is follower but not synced" in str(find_quorum_risk_of_stopping(states, "zk2"))
 
 
 def test_the_leaders_count_is_believed_over_the_followers() -> None:
@@ -132,7 +132,7 @@ def test_without_one_leader_nothing_that_serves_is_touched() -> None:
 def test_an_ensemble_grows_while_the_leader_knows_the_smaller_one() -> None:
     """New members follow without a vote until all have been restarted with the new list."""
     states = {f"zk{n}": FOLLOWER for n in (1, 3, 4, 5)} | {"zk2": LEADER}
-    assert [find_ensemble_refusal(states, name) for name in states] == [None] * 5
+    assert [find_quorum_risk_of_stopping(states, name) for name in states] == [None] * 5
     late = {**states, "zk1": DOWN, "zk2": ServerState(ServerMode.LEADER, True, 1, 3)}
     assert reason(late, "zk3") is EnsembleRefusalReason.TOO_FEW_SYNCED
 
@@ -141,18 +141,23 @@ def test_a_server_that_runs_alone_is_not_outvoted_by_empty_ones() -> None:
     alone = ServerState(ServerMode.STANDALONE, True)
     states = {"zk1": alone, "zk2": DOWN, "zk3": DOWN}
     assert reason(states, "zk1") is EnsembleRefusalReason.RUNS_ALONE
-    refusal = select_late_zookeepers(states, {})
+    refusal = select_zookeepers_to_start_last(states, {})
     assert isinstance(refusal, NodeRefusal)
     assert str(refusal).startswith(
         "zk2, zk3: not started, as a server of the ensemble runs in standalone mode"
     )
-    assert select_late_zookeepers({"zk1": alone}, {}) == []
+    assert select_zookeepers_to_start_last({"zk1": alone}, {}) == []
 
 
 def test_an_ensemble_of_one_may_restart() -> None:
-    assert find_ensemble_refusal({"zk1": ServerState(ServerMode.STANDALONE, True)}, "zk1") is None
     assert (
-        find_ensemble_refusal({"zk1": ServerState(ServerMode.LEADER, True, quorum_size=1)}, "zk1")
+        find_quorum_risk_of_stopping({"zk1": ServerState(ServerMode.STANDALONE, True)}, "zk1")
+        is None
+    )
+    assert (
+        find_quorum_risk_of_stopping(
+            {"zk1": ServerState(ServerMode.LEADER, True, quorum_size=1)}, "zk1"
+        )
         is None
     )
 
@@ -161,7 +166,7 @@ def test_a_silent_server_that_runs_may_be_one_that_the_quorum_needs() -> None:
     states = {"zk1": FOLLOWER, "zk2": SILENT, "zk3": DOWN}
     assert reason(states, "zk2") is EnsembleRefusalReason.NO_LEADER
     assert "zk2 is running but not responding, zk3 is down" in str(
-        find_ensemble_refusal(states, "zk2")
+        find_quorum_risk_of_stopping(states, "zk2")
     )
     five = {
         "zk1": FOLLOWER,
@@ -229,7 +234,7 @@ def test_an_ensemble_with_more_voters_than_declared_says_how_it_is_made_smaller(
     five = ServerState(ServerMode.LEADER, True, 4, 5)
     states = {"zk1": FOLLOWER, "zk2": five, "zk3": FOLLOWER}
     assert [reason(states, name) for name in states] == [EnsembleRefusalReason.MORE_VOTERS] * 3
-    refusal = find_unknown_server_refusal(states, "zk1, zk2, zk3", "changed")
+    refusal = find_undeclared_server_refusal(states, "zk1, zk2, zk3", "changed")
     assert str(refusal) == (
         "zk1, zk2, zk3: not changed, as the ensemble has more servers than the inventory: "
         "5 servers are voters, but 3 are declared; put the missing ones back into the inventory "
@@ -239,7 +244,8 @@ def test_an_ensemble_with_more_voters_than_declared_says_how_it_is_made_smaller(
     # A newcomer's own word does not count while the leader knows the declared number.
     ahead = ServerState(ServerMode.FOLLOWER, True, quorum_size=5)
     assert (
-        find_unknown_server_refusal({"zk1": ahead, "zk2": LEADER, "zk3": FOLLOWER}, "zk1") is None
+        find_undeclared_server_refusal({"zk1": ahead, "zk2": LEADER, "zk3": FOLLOWER}, "zk1")
+        is None
     )
 
 
@@ -247,13 +253,13 @@ def test_a_leader_that_is_not_in_the_inventory_is_told() -> None:
     states = {"zk1": FOLLOWER, "zk2": FOLLOWER, "zk4": DOWN}
     assert reason(states, "zk1") is EnsembleRefusalReason.LEADER_ELSEWHERE
     assert "give its zookeeper_id to a host with an empty data folder" in str(
-        find_ensemble_refusal(states, "zk1")
+        find_quorum_risk_of_stopping(states, "zk1")
     )
     # As long as one has not said, it may be the leader.
     for other in (SILENT, LOOKING):
         assert reason({**states, "zk4": other}, "zk1") is EnsembleRefusalReason.NO_LEADER
-    assert find_unknown_server_refusal(dict.fromkeys("abc", DOWN), "a") is None
-    assert find_unknown_server_refusal({"a": LAGGING, "b": LAGGING, "c": DOWN}, "a") is None
+    assert find_undeclared_server_refusal(dict.fromkeys("abc", DOWN), "a") is None
+    assert find_undeclared_server_refusal({"a": LAGGING, "b": LAGGING, "c": DOWN}, "a") is None
 
 
 @pytest.mark.parametrize(
@@ -300,7 +306,7 @@ def test_the_gate_keeps_a_synced_majority(
     states: dict[str, ServerState], data: st.DataObject
 ) -> None:
     target = data.draw(st.sampled_from(sorted(states)))
-    if find_ensemble_refusal(states, target) is not None or states[target].role in (
+    if find_quorum_risk_of_stopping(states, target) is not None or states[target].role in (
         ServerMode.DOWN,
         ServerMode.NOT_SERVING,
     ):
@@ -326,7 +332,7 @@ def test_a_silent_server_is_never_spared_where_a_serving_one_would_not_be(
     """Whatever the silent one really is, the synced ones that are left must be a majority."""
     target = data.draw(st.sampled_from(sorted(states)))
     states = {**states, target: SILENT}
-    if find_ensemble_refusal(states, target) is None and len(states) > 1:
+    if find_quorum_risk_of_stopping(states, target) is None and len(states) > 1:
         voters = [n for n, s in states.items() if s.synced and s.role in SERVING]
         assert len(voters) >= majority_size(len(states))
         assert target not in voters
@@ -342,21 +348,21 @@ def test_rolling_a_healthy_ensemble_is_never_refused(seed: int, size: int) -> No
     }
     if size == 1:
         states = {leader: ServerState(ServerMode.STANDALONE, True)}
-    assert [find_ensemble_refusal(states, name) for name in states] == [None] * size
+    assert [find_quorum_risk_of_stopping(states, name) for name in states] == [None] * size
 
 
 def test_a_new_ensemble_starts_together() -> None:
     states = dict.fromkeys(("a", "b", "c"), DOWN)
-    assert select_late_zookeepers(states, {}) == []
+    assert select_zookeepers_to_start_last(states, {}) == []
 
 
 def test_nothing_to_start() -> None:
-    assert select_late_zookeepers({"a": LEADER, "b": FOLLOWER, "c": FOLLOWER}, {}) == []
+    assert select_zookeepers_to_start_last({"a": LEADER, "b": FOLLOWER, "c": FOLLOWER}, {}) == []
 
 
 def test_an_empty_ensemble_is_not_started_under_brokers_that_have_data() -> None:
     states = dict.fromkeys(("a", "b", "c"), DOWN)
-    refusal = select_late_zookeepers(states, {}, brokers_have_data=True)
+    refusal = select_zookeepers_to_start_last(states, {}, brokers_have_data=True)
     assert isinstance(refusal, NodeRefusal)
     assert refusal.reason is EnsembleRefusalReason.ENSEMBLE_EMPTY
     assert str(refusal) == (
@@ -365,26 +371,26 @@ def test_an_empty_ensemble_is_not_started_under_brokers_that_have_data() -> None
         "or mount their volumes. To start from scratch, empty the brokers' data folders too"
     )
     kept = {"a": True, "b": True}
-    assert select_late_zookeepers(states, kept, brokers_have_data=True) == ["c"]
+    assert select_zookeepers_to_start_last(states, kept, brokers_have_data=True) == ["c"]
     serving = {"a": DOWN, "b": LEADER, "c": FOLLOWER}
-    assert select_late_zookeepers(serving, {}, brokers_have_data=True) == []
-    assert select_late_zookeepers({"a": LEADER}, {}, brokers_have_data=True) == []
+    assert select_zookeepers_to_start_last(serving, {}, brokers_have_data=True) == []
+    assert select_zookeepers_to_start_last({"a": LEADER}, {}, brokers_have_data=True) == []
 
 
 def test_servers_with_data_start_before_an_empty_one() -> None:
     states = dict.fromkeys(("a", "b", "c"), DOWN)
-    assert select_late_zookeepers(states, {"a": False, "b": True, "c": True}) == ["a"]
+    assert select_zookeepers_to_start_last(states, {"a": False, "b": True, "c": True}) == ["a"]
 
 
 def test_an_empty_server_joins_a_serving_ensemble() -> None:
     states = {"a": DOWN, "b": LEADER, "c": FOLLOWER}
-    assert select_late_zookeepers(states, {"b": True, "c": True}) == []
+    assert select_zookeepers_to_start_last(states, {"b": True, "c": True}) == []
 
 
 def test_a_majority_of_empty_servers_is_not_started() -> None:
     """They would elect one of themselves, and the third would throw its data away."""
     states = dict.fromkeys(("a", "b", "c"), DOWN)
-    refusal = select_late_zookeepers(states, {"c": True})
+    refusal = select_zookeepers_to_start_last(states, {"c": True})
     assert isinstance(refusal, NodeRefusal)
     assert refusal.reason is EnsembleRefusalReason.DATA_MISSING
     assert str(refusal).startswith("a, b: not started, as a majority of the servers has lost")
@@ -395,18 +401,18 @@ def test_servers_that_are_left_out_count_for_the_majority() -> None:
     """Of five two are lost, and one that is here has lost its data: what only those three had seen
     would be gone."""
     states = dict.fromkeys(("a", "b", "c"), DOWN)
-    refusal = select_late_zookeepers(states, {"a": True, "b": True}, size=5)
+    refusal = select_zookeepers_to_start_last(states, {"a": True, "b": True}, size=5)
     assert isinstance(refusal, NodeRefusal)
     assert refusal.reason is EnsembleRefusalReason.DATA_MISSING
-    assert isinstance(select_late_zookeepers(states, {}, size=5), NodeRefusal)
-    assert select_late_zookeepers(states, dict.fromkeys(states, True), size=5) == []
+    assert isinstance(select_zookeepers_to_start_last(states, {}, size=5), NodeRefusal)
+    assert select_zookeepers_to_start_last(states, dict.fromkeys(states, True), size=5) == []
     # Too few to serve, but none has lost anything.
-    assert select_late_zookeepers({"a": DOWN}, {"a": True}, size=3) == []
+    assert select_zookeepers_to_start_last({"a": DOWN}, {"a": True}, size=3) == []
 
 
 def test_an_empty_server_waits_for_those_that_run_and_do_not_serve_yet() -> None:
     silent = ServerState(ServerMode.SILENT)
-    assert select_late_zookeepers(
+    assert select_zookeepers_to_start_last(
         {"a": DOWN, "b": silent, "c": silent}, {"b": True, "c": True}
     ) == ["a"]
 
@@ -416,7 +422,7 @@ def test_only_empty_servers_start_later(
     states: dict[str, ServerState], data: st.DataObject
 ) -> None:
     has_data = {name: data.draw(st.booleans()) for name in states}
-    found = select_late_zookeepers(states, has_data)
+    found = select_zookeepers_to_start_last(states, has_data)
     if isinstance(found, NodeRefusal):
         if found.reason is EnsembleRefusalReason.RUNS_ALONE:
             assert any(state.role is ServerMode.STANDALONE for state in states.values())
