@@ -11,16 +11,16 @@ import tracemalloc
 from pathlib import Path
 
 from bench.figures import options
-from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
-from strongbox.roles.tls.pki import ca_lifecycle, keys, profiles
-from strongbox.roles.tls.pki.authority import CertificateAuthority, ClusterCas
-from strongbox.roles.tls.pki.keys import KeyType
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
+from strongbox.roles.tls.pki import ca_lifecycle, certificate_profiles, private_keys
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas
+from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.plan import decide_keystore_action
-from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
+from strongbox.roles.tls.rotation.hosts_and_clients import build_ca_rotation_states
 from strongbox.roles.tls.rotation.plan import simulate_ca_rotation
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore
+from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 
 CLUSTER, YEAR = "payments", datetime.timedelta(days=365)
 Seen = dict[str, dict[str, ObservedStore]]
@@ -30,7 +30,7 @@ def make(
     count: int, now: datetime.datetime
 ) -> tuple[ClusterCas, dict[str, HostCertificates], Seen]:
     """Brokers with three stores each, as the fact reads them."""
-    issuers = {name: keys.generate_private_key(KeyType.EC_P256) for name in CaName}
+    issuers = {name: private_keys.generate_private_key(KeyType.EC_P256) for name in CaName}
     generations = {
         name: (
             CertificateAuthority(
@@ -45,9 +45,9 @@ def make(
     for number in range(count):
         name = f"kafka{number}"
         specs = {
-            "internal": profiles.broker_internal(CLUSTER, name),
-            "client": profiles.broker_client_listener(CLUSTER, name),
-            "zookeeper": profiles.zookeeper_client_cert_spec(CLUSTER),
+            "internal": certificate_profiles.broker_internal(CLUSTER, name),
+            "client": certificate_profiles.broker_client_listener(CLUSTER, name),
+            "zookeeper": certificate_profiles.zookeeper_client_cert_spec(CLUSTER),
         }
         hosts[name] = HostCertificates(
             name,
@@ -61,9 +61,11 @@ def make(
         seen[name] = {}
         for store, spec in specs.items():
             issuer = generations[spec.authority][0].certificate
-            made = profiles.issue_leaf_certificate(spec, issuer, issuers[spec.authority], YEAR, now)
+            made = certificate_profiles.issue_leaf_certificate(
+                spec, issuer, issuers[spec.authority], YEAR, now
+            )
             seen[name][store] = ObservedStore(
-                True, (made.certificate,), keys.spki_sha256(made.key), True, (issuer,)
+                True, (made.certificate,), private_keys.spki_sha256(made.key), True, (issuer,)
             )  # fmt: skip
     return ClusterCas(CLUSTER, Path("ca"), generations), hosts, seen
 

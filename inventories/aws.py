@@ -8,7 +8,7 @@ import os as _os
 
 from strongbox.roles.ebs import discover as _discover
 from strongbox.roles.ebs.aws_client import EbsAwsClient
-from strongbox.roles.ebs.model import VolumeRef
+from strongbox.roles.ebs.aws_resource_types import VolumeRef
 
 _CLUSTER = _os.environ.get("STRONGBOX_CLUSTER", "payments")
 _REGION = _os.environ.get("AWS_REGION", "eu-central-1")

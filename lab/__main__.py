@@ -20,7 +20,7 @@ from lab.describe import describe
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.state import MOST_DATA_DISKS, PROJECT, USER, Host, Lab, LabError, current, environment
 from strongbox.roles.custody import age_identity
-from strongbox.roles.tls.pki import issued_certificates, keystores
+from strongbox.roles.tls.pki import issued_client_certs, keystores
 
 _BEGAN = time.monotonic()
 
@@ -304,10 +304,10 @@ def run(lab: Lab, /, messages: int, verify: bool, **size: Any) -> None:
 
 def _is_newest(lab: Lab, name: str, operator: bool) -> bool:
     """Whether nobody has renewed that identity elsewhere, as one does when authorities change."""
-    who = issued_certificates.format_client_principal(name, operator)
+    who = issued_client_certs.format_client_principal(name, operator)
     issued = {
         item.principal: item
-        for item in issued_certificates.load_issued_cert_records(lab.authority_dir / "lab")
+        for item in issued_client_certs.load_issued_cert_records(lab.authority_dir / "lab")
     }
     if who not in issued:
         return True  # forgotten on purpose

@@ -5,7 +5,7 @@ import json
 import os
 from pathlib import Path
 
-from strongbox.roles.volumes.luks2 import AREA, HEADER
+from strongbox.roles.volumes.luks2_header import AREA, HEADER
 
 _CHECKSUM = slice(448, 512)
 

@@ -40,9 +40,9 @@ from strongbox.cli.messages import messages as messages_commands
 from strongbox.cli.metrics import metrics
 from strongbox.cli.mirror import mirror
 from strongbox.cli.new_project import new
-from strongbox.protocol.run_name import set_operator_deploy_tag
-from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, passphrase
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.protocol.operator_attribution import set_operator_deploy_tag
+from strongbox.roles.tls.pki import ca_lifecycle, ca_passphrase, cluster_cas, keystores
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.runtime.output_format import format_count, format_step
 from strongbox.runtime.process_security import disable_core_dumps
@@ -167,12 +167,12 @@ def settings(markdown: bool, words: Sequence[str]) -> None:
       strongbox settings acl
       strongbox settings kafka_listeners
     """
-    from strongbox.cli import reference
+    from strongbox.cli import reference_pages
 
     if markdown:
-        _print_markdown_page(reference.render_settings_page, words)
+        _print_markdown_page(reference_pages.render_settings_page, words)
         return
-    rows = [item for row in reference.list_setting_rows() for item in row.flatten()]
+    rows = [item for row in reference_pages.list_setting_rows() for item in row.flatten()]
     exact_matches = [
         item for row in rows if row.has_name(" ".join(words)) for item in row.flatten()
     ]
@@ -273,14 +273,19 @@ def claims(markdown: bool, words: Sequence[str]) -> None:
     Example:
       strongbox claims swap
     """
-    from strongbox.cli import reference
-    from strongbox.wiring import evidence
+    from strongbox.cli import reference_pages
+    from strongbox.wiring import verification_inputs
 
     rows = [
-        (check.id, check.claim, ", ".join(check.serves)) for check in evidence.list_all_checks()
+        (check.id, check.claim, ", ".join(check.serves))
+        for check in verification_inputs.list_all_checks()
     ]
     _print_matching_rows(
-        markdown, reference.render_checks_table, ("check", "claim", "evidence of"), rows, words
+        markdown,
+        reference_pages.render_checks_table,
+        ("check", "claim", "evidence of"),
+        rows,
+        words,
     )
 
 
@@ -297,14 +302,14 @@ def refusals(markdown: bool, words: Sequence[str]) -> None:
     Example:
       strongbox refusals mounted
     """
-    from strongbox.cli import reference
+    from strongbox.cli import reference_pages
 
     rows = [
         (problem, remedy or "declare another disk, or confirm that it may be wiped")
-        for _, problem, remedy in reference.list_disk_refusal_reasons()
+        for _, problem, remedy in reference_pages.list_disk_refusal_reasons()
     ]
     _print_matching_rows(
-        markdown, reference.render_disk_refusals_page, ("problem", "remedy"), rows, words
+        markdown, reference_pages.render_disk_refusals_page, ("problem", "remedy"), rows, words
     )
 
 
@@ -348,9 +353,9 @@ def ca_init(inventory: str) -> None:
     """
     cluster = load_cluster_for_cli(inventory)
     settings = cluster.any_host.tls
-    keyring = authority.CaKeyring.from_settings(settings)
+    keyring = cluster_cas.CaKeyring.from_settings(settings)
     if not keyring.service:
-        passphrase.require_strong_passphrase(keyring.get_passphrase())
+        ca_passphrase.require_strong_passphrase(keyring.get_passphrase())
     try:
         authorities = ca_lifecycle.create_initial_cas(
             settings.authority_dir,
@@ -361,7 +366,7 @@ def ca_init(inventory: str) -> None:
             key_type=settings.key_type,
             names=[name for name in CaName if name is not CaName.ZOOKEEPER or cluster.zookeepers],
         )
-    except authority.CaExistsError as error:
+    except cluster_cas.CaExistsError as error:
         click.echo(f"nothing to do: {error}")
         return
     _print_ca_table(authorities, settings)
@@ -380,10 +385,10 @@ def ca_show(inventory: str) -> None:
     """
     cluster = load_cluster_for_cli(inventory)
     settings = cluster.any_host.tls
-    _print_ca_table(authority.load_cluster_cas(settings.authority_dir, cluster.name), settings)
+    _print_ca_table(cluster_cas.load_cluster_cas(settings.authority_dir, cluster.name), settings)
 
 
-def _print_ca_table(authorities: authority.ClusterCas, settings: TlsSettings) -> None:
+def _print_ca_table(authorities: cluster_cas.ClusterCas, settings: TlsSettings) -> None:
     now = datetime.datetime.now(datetime.UTC)
     rows = [
         (

@@ -16,7 +16,7 @@ from rich.table import Table
 from strongbox.cli import common
 from strongbox.cli.common import CliError, inventory_option
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.access.usage import format_utc_minute, suggest_acl_entry
+from strongbox.roles.access.client_usage_log import format_utc_minute, suggest_acl_entry
 
 if TYPE_CHECKING:
     from strongbox.cli.access_query import PrincipalAccess

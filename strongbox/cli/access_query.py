@@ -16,33 +16,33 @@ import pyinfra_cli  # noqa: F401
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access import acl_format, revocations
-from strongbox.roles.access.operations import ClientUsageFact, query_acls_quotas_scram_users
-from strongbox.roles.access.plan import find_revocation_acls
-from strongbox.roles.access.usage import (
+from strongbox.roles.access import acl_format, revocation_list
+from strongbox.roles.access.client_usage_log import (
     ANONYMOUS,
     UsageLog,
     UsageRecord,
     filter_application_usage,
     merge_usage_logs,
 )
+from strongbox.roles.access.operations import ClientUsageFact, query_acls_quotas_scram_users
+from strongbox.roles.access.plan import find_revocation_acls
 from strongbox.roles.kafka.facts import make_is_running_kafka_3_probe
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.tls.pki import issued_certificates
-from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
-from strongbox.runtime.adhoc_queries import (
+from strongbox.roles.tls.pki import issued_client_certs
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
+from strongbox.runtime.cli_host_queries import (
     HostConnections,
     NoResponseError,
     open_inventory_connections,
 )
-from strongbox.services.kafka_node import BROKER_PRINCIPAL
+from strongbox.services.broker_controller_common import BROKER_PRINCIPAL
 from strongbox.wiring.access import (
     admin_connection_by_broker,
     client_usage_log_paths,
     declared_super_users,
 )
-from strongbox.wiring.hosts import get_host_context
-from strongbox.wiring.kafka_upgrade import find_incompatible_clients
+from strongbox.wiring.host_context import get_host_context
+from strongbox.wiring.kafka_4_client_warnings import find_incompatible_clients
 
 _EVERYTHING, _STILL = "everything, as a super user", "everything, until the old ports close"
 _EACH = "what each of them may do"
@@ -89,7 +89,7 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
 
     for name, method in _list_auth_methods(
         kafka,
-        issued_certificates.load_issued_cert_records(cluster.ca_folder),
+        issued_client_certs.load_issued_cert_records(cluster.ca_folder),
         broker_state["logins"],
         now,
     ):
@@ -107,7 +107,7 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
     for name, method in _list_oidc_users(kafka, [*principals]):
         get_principal(name).ways_in.append(method)
     denied = {acl.principal for acl in find_revocation_acls(acls)}
-    unenforced = revocations.load(cluster.ca_folder).find_principals_lacking_deny_acls(acls)
+    unenforced = revocation_list.load(cluster.ca_folder).find_principals_lacking_deny_acls(acls)
     for name in unenforced:
         get_principal(name)
     if (

@@ -9,8 +9,8 @@ from typing import Any
 
 from strongbox.protocol.kafka_api import BY_DEFAULT, UNREGISTER_MIN_LEVEL, ConfigEntry
 from strongbox.roles.kafka.settings import validate_kafka_config
-from strongbox.services import kafka_configs
-from strongbox.services.kafka_node import CONTROLLER
+from strongbox.services import kafka_config_validation
+from strongbox.services.broker_controller_common import CONTROLLER
 
 Settings = Mapping[str, ConfigEntry]
 _PLAINTEXT = "PLAINTEXT"
@@ -268,7 +268,7 @@ def _find_shared_broker_config(settings: Sequence[Settings], zookeeper: bool) ->
     """Return the non-default settings that all old brokers share and that
     ``kafka_config`` accepts.
     """
-    release = kafka_configs.RELEASES[0 if zookeeper else 1]
+    release = kafka_config_validation.RELEASES[0 if zookeeper else 1]
     shared = {}
     for name, setting in settings[0].items():
         value = setting.value
@@ -282,6 +282,6 @@ def _find_shared_broker_config(settings: Sequence[Settings], zookeeper: bool) ->
             validate_kafka_config({name: value})
         except ValueError:  # managed by strongbox, or known only to the old release
             continue
-        if not kafka_configs.find_config_problem("broker", name, value, release=release):
+        if not kafka_config_validation.find_config_problem("broker", name, value, release=release):
             shared[name] = value
     return shared

@@ -41,7 +41,7 @@ from strongbox.roles.access.settings import validate_topic_properties
 from strongbox.roles.adoption.plan import describe_unlisted_disk_topics
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.admin_client import DURABILITY_SETTINGS, largest_replica_sizes
-from strongbox.services import kafka_configs
+from strongbox.services import kafka_config_validation
 from strongbox.services.host.quorum_admin import upgrade_kraft_version
 
 _PORT = 9092
@@ -165,8 +165,8 @@ def _find_topic_setting_problem(name: str, value: str) -> str:
         validate_topic_properties({name: value})
     except ValueError as error:
         return str(error)
-    return kafka_configs.find_config_problem(
-        "topic", name, value, release=kafka_configs.RELEASES[-1]
+    return kafka_config_validation.find_config_problem(
+        "topic", name, value, release=kafka_config_validation.RELEASES[-1]
     )
 
 

@@ -30,8 +30,8 @@ from strongbox.roles.audit.checkpoints import (
     format_checkpoint,
     parse_checkpoints,
 )
-from strongbox.roles.audit.exports import ORIGINAL_FIELDS, read_exported_events
-from strongbox.roles.audit.host.chain import (
+from strongbox.roles.audit.exported_event_parser import ORIGINAL_FIELDS, read_exported_events
+from strongbox.roles.audit.host.hash_chain import (
     BEGINS_AFTER,
     ChainReport,
     Checkpoints,

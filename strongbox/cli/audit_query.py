@@ -11,15 +11,15 @@ from typing import Any, TypeVar
 import pyinfra_cli  # noqa: F401
 
 from strongbox.engine.fact_cache import make_probe_query
-from strongbox.roles.audit.host.chain import ChainReport, Checkpoints
+from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints
 from strongbox.roles.audit.host.search import (
     AuditSearchResult,
     EventFilter,
     search_audit_logs,
     verify_folder_hash_chains,
 )
-from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory_connections
-from strongbox.wiring.audit import audit_dirs_by_host, controllers_awaiting_migration
+from strongbox.runtime.cli_host_queries import NoResponseError, open_inventory_connections
+from strongbox.wiring.audit_log_dirs import audit_dirs_by_host, controllers_awaiting_migration
 
 T = TypeVar("T", AuditSearchResult, ChainReport)
 

@@ -6,9 +6,9 @@ import click
 
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
-from strongbox.roles.tls.pki import manifest
-from strongbox.roles.tls.pki.manifest import CaManifest, ManifestError
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki import signed_ca_manifest
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest, ManifestError
 
 
 @click.command(name="sign")
@@ -45,7 +45,9 @@ def ca_sign(inventory: str, yes: bool) -> None:
         added = [
             it
             for it in ca_manifest.trusted_generations
-            if ca_manifest.describe_unsigned_entries(manifest.make_ca_generation_entries(it))
+            if ca_manifest.describe_unsigned_entries(
+                signed_ca_manifest.make_ca_generation_entries(it)
+            )
         ]
         for generation in (*ca_manifest.generations_that_must_sign, *added):
             ca_manifest.authenticate_generation(generation, issuer.keyring)
@@ -71,8 +73,8 @@ def _read_manifest(issuer: ClientCertIssuer, name: CaName) -> CaManifest:
     """Return a CA's manifest. An invalid one is treated as unsigned, so that all entries are
     listed.
     """
-    manifest.reject_inconsistent_ca_stages(issuer.authorities, name)
+    signed_ca_manifest.reject_inconsistent_ca_stages(issuer.authorities, name)
     try:
-        return manifest.read_ca_manifest(issuer.authorities, name, issuer.now)
+        return signed_ca_manifest.read_ca_manifest(issuer.authorities, name, issuer.now)
     except ManifestError:
         return CaManifest(issuer.authorities, name, issuer.now, None)

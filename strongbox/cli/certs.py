@@ -20,7 +20,7 @@ from strongbox.cli.common import (
     replace_inventory_placeholder,
 )
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.access.revocations import FILE
+from strongbox.roles.access.revocation_list import FILE
 
 
 @click.command(cls=InventoryFirstCommand)

@@ -13,7 +13,6 @@ from typing import Any
 import pyinfra_cli  # noqa: F401
 
 from strongbox.roles.tls import expiry_report
-from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.expiry_report import CertificateReport, CertificateStatus
 from strongbox.roles.tls.facts import (
     ObservedHostStores,
@@ -22,10 +21,14 @@ from strongbox.roles.tls.facts import (
     make_keystores_probe,
     parse_host_keystore_report,
 )
-from strongbox.roles.tls.pki import authority, external_ca, issued_certificates
-from strongbox.roles.tls.pki.authority import ClusterCas
-from strongbox.roles.tls.store_state import find_ca_directory_mismatches, jitter_renew_fraction
-from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory_connections
+from strongbox.roles.tls.keystore_planning import (
+    find_ca_directory_mismatches,
+    jitter_renew_fraction,
+)
+from strongbox.roles.tls.pki import cluster_cas, external_ca, issued_client_certs
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas
+from strongbox.roles.tls.store_specs import HostCertificates
+from strongbox.runtime.cli_host_queries import NoResponseError, open_inventory_connections
 from strongbox.wiring import build_rotation_hosts
 
 #: A host's stores, and the certificates that its ports present. None if they could not be read.
@@ -40,8 +43,8 @@ def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateR
         all_hosts = build_rotation_hosts(hosts.cluster)
         desired = {**all_hosts.hosts, **all_hosts.absent}
         settings = hosts.cluster.any_host.tls
-        authorities = authority.load_cluster_cas(settings.authority_dir, hosts.cluster.name)
-        issued = issued_certificates.load_issued_cert_records(authorities.folder)
+        authorities = cluster_cas.load_cluster_cas(settings.authority_dir, hosts.cluster.name)
+        issued = issued_client_certs.load_issued_cert_records(authorities.folder)
         stores = [store for item in desired.values() for store in item.stores.values()]
         files = sorted({store.issuers for store in stores if store.issuers})
         external_issuers = {file: external_ca.read_external_client_cas(file) for file in files}

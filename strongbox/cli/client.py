@@ -16,15 +16,15 @@ from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import BundleClient, ClientCertIssuer, ScramLogin
 from strongbox.roles.clients.oauth_config import OAuthClientConfig
 from strongbox.roles.kafka.scram_passwords import MECHANISMS, read_scram_password
-from strongbox.roles.tls.pki import issued_certificates
-from strongbox.roles.tls.pki.authority import has_passphrase_or_key_service
-from strongbox.roles.tls.pki.issued_certificates import (
+from strongbox.roles.tls.keystore_diff import summarize_certificate
+from strongbox.roles.tls.pki import issued_client_certs
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import has_passphrase_or_key_service
+from strongbox.roles.tls.pki.issued_client_certs import (
     ClientIdentity,
     IssuedRecordError,
     RecordedBundleOptions,
 )
-from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.store_diff import summarize_certificate
 from strongbox.wiring import (
     build_oauth_client_config,
     choose_bundle_compression,
@@ -32,7 +32,7 @@ from strongbox.wiring import (
     listener_addresses,
     principal_clash_problem,
 )
-from strongbox.wiring.messages import ApplicationEncryption
+from strongbox.wiring.message_encryption_config import ApplicationEncryption
 
 
 @click.command()
@@ -135,7 +135,7 @@ def client(
         issuer.require_signed_output_folder(previous)
     proven = partial(issuer.load_verified_ca_manifest, CaName.CLIENTS)
     application = ApplicationEncryption(
-        cluster, issued_certificates.format_client_principal(name, operator), proven=proven
+        cluster, issued_client_certs.format_client_principal(name, operator), proven=proven
     )
     signing_keys = application.list_public_signing_keys()
     bundle = client_bundle.create_bundle(
@@ -244,8 +244,8 @@ def _find_client_to_renew(
     would wait for, and a different listener would change how an application connects.
     """
     try:
-        (identity,) = issued_certificates.load_certs_issued_to_principal(
-            folder, issued_certificates.format_client_principal(name, operator), listener
+        (identity,) = issued_client_certs.load_certs_issued_to_principal(
+            folder, issued_client_certs.format_client_principal(name, operator), listener
         )
         return identity
     except IssuedRecordError as error:
@@ -260,11 +260,11 @@ def _remove_from_issued_list(
     :param listener: remove only the entry for this listener; empty for all listeners.
     :param outside: the listeners that accept certificates from external CAs.
     """
-    principal = issued_certificates.format_client_principal(name, operator)
+    principal = issued_client_certs.format_client_principal(name, operator)
     listener_filter = {"": None, "CLIENT": ""}.get(listener, listener)
-    removed = issued_certificates.load_certs_issued_to_principal(folder, principal, listener_filter)
+    removed = issued_client_certs.load_certs_issued_to_principal(folder, principal, listener_filter)
     try:
-        issued_certificates.delete_issued_cert_records(folder, name, operator, listener_filter)
+        issued_client_certs.delete_issued_cert_records(folder, name, operator, listener_filter)
     except OSError as error:
         raise CliError(
             f"{error.filename}: {error.strerror}; the client's record was not removed: make the CA "

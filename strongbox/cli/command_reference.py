@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli.reference import escape_markdown, escape_table_cell
+from strongbox.cli.reference_pages import escape_markdown, escape_table_cell
 
 _DEPLOYS = Path(__file__).parents[1] / "deploys"
 _HEAD = """\

@@ -10,7 +10,7 @@ from strongbox.engine.operations import run_and_parse_json
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.connectors.operations import reconcile_script_command
-from strongbox.runtime.adhoc_queries import NoResponseError, open_inventory_connections
+from strongbox.runtime.cli_host_queries import NoResponseError, open_inventory_connections
 from strongbox.wiring.connectors import rest_connection_by_worker
 
 

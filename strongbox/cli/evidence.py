@@ -20,7 +20,7 @@ from strongbox.cli.common import (
     build_table,
     inventory_argument,
 )
-from strongbox.compliance.checks import count_with_noun
+from strongbox.compliance.check_types import count_with_noun
 from strongbox.inventory.cluster import FORMER_KEYS
 from strongbox.inventory.loader import read_cluster
 

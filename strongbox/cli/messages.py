@@ -19,16 +19,16 @@ from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import MESSAGES, ClientCertIssuer
 from strongbox.roles.custody.kms_policy import LIMIT, fill_account_in_role_arn, format_policy_json
-from strongbox.roles.messages.policy import (
+from strongbox.roles.messages.kms_vault_policies import (
     build_message_kms_statements,
     build_message_vault_policies,
 )
 from strongbox.roles.messages.settings import MessagesSettings, validate_message_key_name
-from strongbox.roles.tls.pki import issued_certificates, manifest
-from strongbox.roles.tls.pki.issued_certificates import RecordedBundleOptions
-from strongbox.roles.tls.pki.manifest import CaManifest
-from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.wiring.messages import (
+from strongbox.roles.tls.pki import issued_client_certs, signed_ca_manifest
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.issued_client_certs import RecordedBundleOptions
+from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest
+from strongbox.wiring.message_encryption_config import (
     ApplicationEncryption,
     find_volume_setting_using_key,
     read_bundle_location,
@@ -84,7 +84,7 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
     # The entry for the CLIENT listener comes first.
     issued = (
         it
-        for it in issued_certificates.load_issued_cert_records(cluster.ca_folder)
+        for it in issued_client_certs.load_issued_cert_records(cluster.ca_folder)
         if it.principal == name
     )
     identity = next(issued, None)
@@ -118,7 +118,7 @@ def _load_clients_manifest(cluster: Cluster) -> CaManifest:
     try:
         loaded = issuer.load_verified_ca_manifest(CaName.CLIENTS)
     except SecretError:
-        loaded = manifest.load_manifest_covering_ca_dir(
+        loaded = signed_ca_manifest.load_manifest_covering_ca_dir(
             issuer.authorities, CaName.CLIENTS, issuer.now
         )
         click.echo(

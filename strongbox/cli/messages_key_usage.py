@@ -78,7 +78,8 @@ def _describe_topic_keys(
     scan_result = topic_scan.scan(topic, settings)
     yield f"{topic}:"
     for key, line in topic_scan.lines(scan_result):
-        yield f"  {line}{'' if _is_key_accepted_by_consumers(declared, key) else '; readers refuse them'}"
+        is_accepted = _is_key_accepted_by_consumers(declared, key)
+        yield f"  {line}{'' if is_accepted else '; readers refuse them'}"
     resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
     (future,) = admin.describe_configs([resource], request_timeout=TIMEOUT).values()
     if "compact" in future.result()["cleanup.policy"].value:

@@ -14,9 +14,9 @@ from strongbox.operator_io import atomic_write
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.metrics import monitoring_config
-from strongbox.roles.tls.pki import issued_certificates, manifest
-from strongbox.roles.tls.pki.issued_certificates import RecordedBundleOptions
-from strongbox.roles.tls.pki.profiles import EXPORTER_NAME
+from strongbox.roles.tls.pki import issued_client_certs, signed_ca_manifest
+from strongbox.roles.tls.pki.certificate_profiles import EXPORTER_NAME
+from strongbox.roles.tls.pki.issued_client_certs import RecordedBundleOptions
 from strongbox.wiring import metrics_scrape_targets
 
 _LOCATION_PATTERN = re.compile(r'^rule_files: \["(.+)/rules\.yml"\]$', re.MULTILINE)
@@ -53,9 +53,9 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
         )
     cluster = load_cluster_for_cli(inventory)
     issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
-    record = (issuer.authorities.folder, "prometheus", True, issued_certificates.METRICS)
+    record = (issuer.authorities.folder, "prometheus", True, issued_client_certs.METRICS)
     if forget:
-        issued_certificates.delete_issued_cert_records(*record)
+        issued_client_certs.delete_issued_cert_records(*record)
         click.echo("CA rotations no longer wait for Prometheus")
         return
     if not (hosts := metrics_scrape_targets(cluster)):
@@ -63,7 +63,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
             "no host serves metrics: set metrics_port in group_data/all.py, such as 9100, and run "
             "deploys/site.py"
         )
-    previous = issued_certificates.find_issued_cert_record(*record)
+    previous = issued_client_certs.find_issued_cert_record(*record)
     saved_options = previous.told if previous else RecordedBundleOptions()
     is_out_given, out = bool(out), out or Path(saved_options.out or "metrics")
     folder = out / cluster.name
@@ -85,13 +85,14 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
         ).items():
             atomic_write.write_atomically(folder / name, content, 0o644)
         new_options = RecordedBundleOptions(str(out), location and target_dir)
-        current = issued_certificates.find_issued_cert_record(*record)
+        current = issued_client_certs.find_issued_cert_record(*record)
         if current and needs_certificate:
             issuer.sign(
-                current.ca_name, manifest.make_bundle_folder_entry(current, new_options.out)
+                current.ca_name,
+                signed_ca_manifest.make_bundle_folder_entry(current, new_options.out),
             )
         if current and current.told != new_options:
-            issued_certificates.save_issued_cert_record(
+            issued_client_certs.save_issued_cert_record(
                 record[0], replace(current, told=new_options)
             )
     except OSError as error:

@@ -16,16 +16,16 @@ from strongbox.engine.operations import run_as_root_unlogged
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access import revocations
+from strongbox.roles.access import revocation_list
 from strongbox.roles.access.commands import build_acl_copy_arguments, reconcile_command
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import DesiredAccess, revocation_acls
-from strongbox.roles.access.revocations import RevocationListError
+from strongbox.roles.access.revocation_list import RevocationListError
 from strongbox.roles.connect import rest_access
 from strongbox.roles.kafka.external_principals import ExternalApplication
 from strongbox.roles.kafka.scram_passwords import ScramUser
-from strongbox.roles.tls.pki import issued_certificates
-from strongbox.runtime.adhoc_queries import (
+from strongbox.roles.tls.pki import issued_client_certs
+from strongbox.runtime.cli_host_queries import (
     HostConnections,
     NoResponseError,
     open_inventory_connections,
@@ -102,7 +102,7 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
         all_listeners = hosts.cluster.kafka.client_listeners if hosts.cluster.kafka else ()
         listeners = [
             item.listener
-            for item in issued_certificates.load_issued_cert_records(folder)
+            for item in issued_client_certs.load_issued_cert_records(folder)
             if item.principal == principal and item.listener
         ] or [
             item.name
@@ -120,8 +120,8 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
             or _is_on_revocation_list(hosts.cluster, principal)
             or any(acl.principal == f"User:{principal}" for acl in before)
         ):
-            issued_certificates.get_client_by_principal(
-                issued_certificates.load_issued_cert_records(folder), principal
+            issued_client_certs.get_client_by_principal(
+                issued_client_certs.load_issued_cert_records(folder), principal
             )
         denied = revocation_acls(f"User:{principal}")
         needs_acls = not denied <= before
@@ -132,7 +132,7 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
         # After the ACLs, so that an unwritable folder cannot delay them.
         if not dry:
             try:
-                revocations.update(folder, add=[principal])
+                revocation_list.update(folder, add=[principal])
             except RevocationListError as error:
                 raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
         unchecked = _check_not_super_user(hosts, principal, dry)
@@ -144,7 +144,7 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
     if not dry:
         # CA rotations must not wait for a revoked client.
         try:
-            issued_certificates.delete_issued_cert_records(folder, name, operator)
+            issued_client_certs.delete_issued_cert_records(folder, name, operator)
         except OSError as error:
             unless = " unless it is a super user" if unchecked else ""
             raise RevokeError(
@@ -180,18 +180,18 @@ def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tup
                 f"the revocation cannot be lifted while access_acls denies {principal} everything: "
                 "remove its may_not entries first"
             )
-        listed = principal in revocations.load(folder).principals
+        listed = principal in revocation_list.load(folder).principals
         broker, broker_state = query_broker_access(
             hosts, "no broker answered, so nothing was lifted"
         )
         is_revoked = listed or denied <= {Acl(*item) for item in broker_state["rights"]}
         if is_revoked and not dry:
             # Keep it listed until the last ACL is gone, so that a rerun finishes a killed command.
-            revocations.update(folder, add=[principal])
+            revocation_list.update(folder, add=[principal])
         on_workers = _unblock_on_connect_workers(hosts, principal, dry)
         if is_revoked and not dry:
             _apply_acl_change(hosts, broker, DesiredAccess(lifted=frozenset(lifted)))
-            revocations.update(folder, remove=[principal])
+            revocation_list.update(folder, remove=[principal])
     return principal, is_revoked or on_workers
 
 
@@ -238,7 +238,7 @@ def _resolve_principal(cluster: Cluster, name: str, operator: bool) -> str:
     """Return the Kafka principal for the client `name`, without the ``User:`` prefix."""
     # Accept NAME@operators too, as all listings show operators that way.
     operator, name = operator or name.endswith("@operators"), name.removesuffix("@operators")
-    principal = issued_certificates.format_client_principal(name, operator)
+    principal = issued_client_certs.format_client_principal(name, operator)
     is_person = principal.lower().partition("@")[2] in _get_oidc_domains(cluster)
     return principal.lower() if is_person else principal
 
@@ -249,7 +249,7 @@ def _is_on_revocation_list(cluster: Cluster, principal: str) -> bool:
     An unreadable list counts as empty, as it must not stop a revocation.
     """
     with suppress(RevocationListError):
-        return principal in revocations.load(cluster.ca_folder).principals
+        return principal in revocation_list.load(cluster.ca_folder).principals
     return False
 
 

@@ -14,7 +14,7 @@ from enum import StrEnum
 
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.compliance.checks import InspectionError
+from strongbox.compliance.check_types import InspectionError
 from strongbox.operator_io.errors import OperatorError
 
 

@@ -11,7 +11,7 @@ Examples:
 
 from strongbox.engine.operations import once_per_run
 from strongbox.roles.access.deploy import apply_declared_access, restore_revocation_list_and_acls
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring.access import (
     admin_connection_by_broker,
     desired_access_state,

@@ -23,11 +23,11 @@ from strongbox.roles.moves.deploy import (
     move_partitions_and_drain,
     unregister_removed_brokers,
 )
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.services.lifecycle import decide_next_migration_phase
 from strongbox.wiring import get_host_context
 from strongbox.wiring.access import admin_connection_by_broker
-from strongbox.wiring.adoption import (
+from strongbox.wiring.takeover_status import (
     adopted_controller_ids,
     declared_controller_ids,
     observe_adoption_status,

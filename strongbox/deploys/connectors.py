@@ -10,7 +10,7 @@ Example:
 
 from strongbox.roles.connect.files import USER
 from strongbox.roles.connectors.deploy import apply_declared_connectors
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
 from strongbox.wiring.connectors import load_declared_connectors, rest_connection_by_worker
 

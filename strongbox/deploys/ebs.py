@@ -9,7 +9,7 @@ Example:
 """
 
 from strongbox.roles.ebs.deploy import provision_ebs_volumes
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import build_ebs_hosts
 
 

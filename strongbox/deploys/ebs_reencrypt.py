@@ -20,7 +20,7 @@ from strongbox.roles.kafka.operations import (
     require_safe_to_stop,
     start_and_wait,
 )
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import build_ebs_hosts, get_host_context
 
 

@@ -11,7 +11,7 @@ Example:
 from pyinfra import host
 
 from strongbox.roles.hardening import deploy as hardening
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import hardening_by_host, make_safe_to_stop_check
 
 

@@ -20,9 +20,9 @@ from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.migration import deploy as migration
 from strongbox.roles.migration.plan import MigrationPhase
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
-from strongbox.wiring.migration import observe_migration_status
+from strongbox.wiring.migration_status import observe_migration_status
 
 
 def migrate_to_kraft() -> None:

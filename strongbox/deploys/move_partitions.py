@@ -11,9 +11,9 @@ Examples:
 
 from strongbox.engine.operations import once_per_run
 from strongbox.roles.moves.deploy import move_partitions_and_drain
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring.access import admin_connection_by_broker
-from strongbox.wiring.moves import reassignment_placement
+from strongbox.wiring.desired_placement import reassignment_placement
 
 
 def move_partitions() -> None:

@@ -10,8 +10,8 @@ Example:
 
 from strongbox.engine.operations import once_per_run
 from strongbox.roles.evidence import deploy
-from strongbox.runtime.session import begin_deploy
-from strongbox.wiring.evidence import build_crash_test_brokers, build_expected_hosts
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.wiring.verification_inputs import build_crash_test_brokers, build_expected_hosts
 
 
 def prove() -> None:

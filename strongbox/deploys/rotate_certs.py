@@ -17,11 +17,11 @@ from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.rotation import deploy as rotation
-from strongbox.roles.tls.rotation import recovery
-from strongbox.roles.tls.rotation.participants import RotationHosts
+from strongbox.roles.tls.rotation import expiry_recovery
+from strongbox.roles.tls.rotation.hosts_and_clients import RotationHosts
 from strongbox.roles.tls.rotation.plan import RotationStep
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
 
 
@@ -38,8 +38,8 @@ def rotate_certs() -> None:
 
 def _replace_expired_certificates(here: HostContext, hosts: RotationHosts) -> None:
     """Write new stores and restart all services, for a cluster whose certificates have expired."""
-    recovery.plan_expiry_recovery(hosts, lambda: _is_cluster_serving(here))
-    recovery.replace_expired_cas_and_stores(hosts)
+    expiry_recovery.plan_expiry_recovery(hosts, lambda: _is_cluster_serving(here))
+    expiry_recovery.replace_expired_cas_and_stores(hosts)
     zookeeper.restart_all(here.ensemble)
     controller.restart_all(here.controllers)
     kafka.restart_all(here.brokers)

@@ -31,7 +31,7 @@ from strongbox.roles.volumes.boot import deploy as boot
 from strongbox.roles.volumes.keys import deploy as keys
 from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
 from strongbox.wiring.access import (
     admin_connection_by_broker,
@@ -39,7 +39,7 @@ from strongbox.wiring.access import (
     load_cluster_revocations,
 )
 from strongbox.wiring.host_self_test import self_test_new_host
-from strongbox.wiring.kafka_upgrade import warn_of_incompatible_clients
+from strongbox.wiring.kafka_4_client_warnings import warn_of_incompatible_clients
 from strongbox.wiring.prechecks import run_prechecks
 
 

@@ -17,7 +17,7 @@ from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, get_host_context
 
 

@@ -10,13 +10,13 @@ Example:
 
 from pyinfra import host
 
+from strongbox.engine.connect_and_lock import begin_read_only_run
 from strongbox.engine.fact_cache import register_prefetch_queries
 from strongbox.engine.operations import is_host_in_limit, once_per_run
-from strongbox.engine.session import begin_read_only_run
 from strongbox.roles.evidence import deploy
-from strongbox.runtime.session import get_cluster_in_current_phase
-from strongbox.wiring.evidence import build_expected_hosts
-from strongbox.wiring.hosts import get_host_context
+from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
+from strongbox.wiring.host_context import get_host_context
+from strongbox.wiring.verification_inputs import build_expected_hosts
 
 
 def verify() -> None:

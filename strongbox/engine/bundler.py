@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from strongbox.protocol.run_name import RUN_VARIABLE, current_operator_deploy_tag
+from strongbox.protocol.operator_attribution import RUN_VARIABLE, current_operator_deploy_tag
 
 _PROJECT = Path(__file__).parents[2]
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from strongbox.compliance.checks import Check, RoleCheck
+from strongbox.compliance.check_types import Check, RoleCheck
 from strongbox.compliance.crypto_assets import Asset
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.listener import Listener
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 
 if TYPE_CHECKING:  # the only type of a higher layer that roles refer to
-    from strongbox.wiring.hosts import HostContext
+    from strongbox.wiring.host_context import HostContext
 
 
 class HostRole:

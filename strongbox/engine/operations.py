@@ -39,8 +39,8 @@ from strongbox.engine.fact_cache import (
     query_uncached,
 )
 from strongbox.engine.facts import Missing, MissingPrerequisites, UnavailablePackages
-from strongbox.engine.host.paths import probe_paths
-from strongbox.engine.host.text_files import probe_properties_file, read_files_masking_secrets
+from strongbox.engine.host.path_probes import probe_paths
+from strongbox.engine.host.text_file_probes import probe_properties_file, read_files_masking_secrets
 from strongbox.engine.plan import (
     ManagedDirectory,
     ManagedFile,

@@ -22,9 +22,9 @@ from strongbox.engine.settings import (
     find_unknown_keys,
 )
 from strongbox.inventory.connect_acls import add_connect_deny_acls
-from strongbox.inventory.services import BROKERS as BROKERS  # re-exported for deploys
-from strongbox.inventory.services import CONNECT, CONTROLLERS, GROUPS, SERVICES
-from strongbox.inventory.services import ZOOKEEPERS as ZOOKEEPERS
+from strongbox.inventory.service_catalog import BROKERS as BROKERS  # re-exported for deploys
+from strongbox.inventory.service_catalog import CONNECT, CONTROLLERS, GROUPS, SERVICES
+from strongbox.inventory.service_catalog import ZOOKEEPERS as ZOOKEEPERS
 from strongbox.roles.access import settings as access_settings
 from strongbox.roles.access.settings import AccessSettings, PrincipalAcls
 from strongbox.roles.adoption import plan as adoption
@@ -41,7 +41,7 @@ from strongbox.roles.ebs import settings as ebs_settings
 from strongbox.roles.ebs.settings import EbsSettings
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.hardening.settings import HardeningSettings
-from strongbox.roles.kafka.adopted_cluster import AdoptedCluster
+from strongbox.roles.kafka.adopted_cluster_settings import AdoptedCluster
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.messages.settings import MessagesSettings
 from strongbox.roles.metrics.settings import MetricsSettings
@@ -51,7 +51,7 @@ from strongbox.roles.moves.settings import MoveSettings
 from strongbox.roles.patches.settings import PatchSettings
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.tls import settings as tls_settings
-from strongbox.roles.tls.pki import authority
+from strongbox.roles.tls.pki import cluster_cas
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.volumes.files import describe_volumes_by_uuid
@@ -218,7 +218,7 @@ class Cluster:
     @property
     def ca_folder(self) -> Path:
         """The folder of the cluster's CAs, and of the list of certificates that they issued."""
-        return authority.cluster_ca_folder(self.any_host.tls.authority_dir, self.name)
+        return cluster_cas.cluster_ca_folder(self.any_host.tls.authority_dir, self.name)
 
     @property
     def message_encryption_settings(self) -> MessagesSettings:

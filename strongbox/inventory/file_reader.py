@@ -16,7 +16,7 @@ from pyinfra_cli.exceptions import UnexpectedExternalError
 
 from strongbox.engine import pyinfra_patches
 from strongbox.inventory.cluster import ROLES
-from strongbox.inventory.services import GROUPS
+from strongbox.inventory.service_catalog import GROUPS
 from strongbox.operator_io.text import decode_text
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import ROLES, Cluster, RawInventoryHost, build_cluster
-from strongbox.inventory.services import GROUPS, SERVICES
+from strongbox.inventory.service_catalog import GROUPS, SERVICES
 from strongbox.operator_io.text import abbreviate, decode_text
 
 WRONG_FOLDER_HINT = "there is no config.py here: run this in the cluster folder"

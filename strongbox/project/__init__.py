@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from strongbox.inventory.services import GROUPS
+from strongbox.inventory.service_catalog import GROUPS
 from strongbox.operator_io import atomic_write
 from strongbox.engine.settings import CLUSTER_NAME
 from strongbox.version import DISTRIBUTION, get_running_version

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from strongbox.protocol.codec import ProtocolError as ProtocolError  # re-exported
 from strongbox.protocol.codec import ResponseReader, encode_value, parse_schema
-from strongbox.protocol.run_name import current_operator_deploy_tag
+from strongbox.protocol.operator_attribution import current_operator_deploy_tag
 
 TOPIC, BROKER, BROKER_LOGGER = 2, 4, 8  # kinds of Kafka's config resources
 UNKNOWN_TOPIC = 3  # an error code

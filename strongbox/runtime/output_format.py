@@ -1,4 +1,6 @@
-"""Formats the lines that a run prints. `strongbox.runtime.output` decides when to print them."""
+"""Formats the lines that a run prints. `strongbox.runtime.run_reporter` decides when to
+print them.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +8,7 @@ import re
 import textwrap
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from strongbox.runtime.host_ranges import collapse_host_ranges, sort_naturally
+from strongbox.runtime.host_list_abbreviation import collapse_host_ranges, sort_naturally
 
 # How many files that change for the same reason are named; --diff shows them all.
 _MAX_LISTED = 3

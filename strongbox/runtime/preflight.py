@@ -20,15 +20,15 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.connectors.ssh import SSHConnector
 
 from strongbox.engine import pyinfra_patches
+from strongbox.engine.connect_and_lock import RunOptions
 from strongbox.engine.pyinfra_patches import Function
-from strongbox.engine.session import RunOptions
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory import file_reader
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import cluster_from_inventory
-from strongbox.inventory.services import GROUPS
-from strongbox.protocol.run_name import set_operator_deploy_tag
-from strongbox.runtime import command_line, output, output_format
+from strongbox.inventory.service_catalog import GROUPS
+from strongbox.protocol.operator_attribution import set_operator_deploy_tag
+from strongbox.runtime import deploy_detection, output_format, run_reporter
 from strongbox.runtime.process_security import disable_core_dumps, remove_passphrase_from_env
 from strongbox.runtime.ssh import client, known_hosts
 from strongbox.runtime.terminal import print_message
@@ -39,7 +39,7 @@ from strongbox.wiring import (
     redaction_rule_problems,
     siem_file_problems,
 )
-from strongbox.wiring.evidence import crash_test_problems
+from strongbox.wiring.verification_inputs import crash_test_problems
 
 INTERRUPTED = 130
 # These two deploys end with their own exit code, which pyinfra would turn into 0 or 1. The first
@@ -68,7 +68,7 @@ def install_pyinfra_hooks() -> None:
     pyinfra_patches.silence_duplicate_tracebacks()
     if pyinfra_patches.are_connect_and_plan_wrapped():
         return
-    reporter = output.install_run_output()
+    reporter = run_reporter.install_run_output()
     signal.signal(signal.SIGINT, partial(_handle_sigint, reporter))
 
     def check_and_connect(connect_all: Function, state: Any) -> None:
@@ -79,7 +79,7 @@ def install_pyinfra_hooks() -> None:
         context.with_resource(
             set_operator_deploy_tag(Path(operations[0]).name if operations else "")
         )
-        deploys = command_line.identify_deploys(operations)
+        deploys = deploy_detection.identify_deploys(operations)
         if any(deploys) or any(group in state.inventory.groups for group in GROUPS):
             _validate_options_and_inventory(state)
         if reporter and state.should_raise_failed_hosts:
@@ -107,7 +107,7 @@ def install_pyinfra_hooks() -> None:
     )
 
 
-def _handle_sigint(told: output.RunReporter | None, _signal: int, _frame: Any) -> None:
+def _handle_sigint(told: run_reporter.RunReporter | None, _signal: int, _frame: Any) -> None:
     if told:
         told.print_failures()
     client.kill_pending_proxies()
@@ -133,8 +133,8 @@ def _validate_options_and_inventory(state: Any) -> None:
             raise PreflightError(
                 f"--{option.replace('_', '-')} cannot be used here: {reason}; leave it out"
             )
-    deploys = command_line.identify_deploys(params["operations"])
-    if command_line.parse_deploy_name(params["operations"]) and len(params["operations"]) > 1:
+    deploys = deploy_detection.identify_deploys(params["operations"])
+    if deploy_detection.parse_deploy_name(params["operations"]) and len(params["operations"]) > 1:
         raise PreflightError(
             f"nothing may follow {params['operations'][0]}, a deploy given by its module name: "
             "run one deploy at a time, and pass settings with --data KEY=VALUE"
@@ -153,7 +153,7 @@ def _validate_options_and_inventory(state: Any) -> None:
     # a deploy would stop at its next barrier. A verification continues, and reports the host.
     if _VERIFICATION in deploys:
         state.should_raise_failed_hosts = lambda _: False
-    elif command_line.is_deploy_invocation(params["operations"]):
+    elif deploy_detection.is_deploy_invocation(params["operations"]):
         state.should_raise_failed_hosts = None
     cluster, problems = None, []
     try:
@@ -213,7 +213,7 @@ def _find_unreachable_leaving_hosts(state: Any, leaving: Sequence[str]) -> froze
     return frozenset(unreachable)
 
 
-def _format_unreachable_error(state: Any, told: output.RunReporter | None) -> str:
+def _format_unreachable_error(state: Any, told: run_reporter.RunReporter | None) -> str:
     """Return an error message that names the unreachable hosts, and how to skip them if the deploy
     can.
 
@@ -221,7 +221,7 @@ def _format_unreachable_error(state: Any, told: output.RunReporter | None) -> st
     """
     names = sorted(host.name for host in state.failed_hosts)
     causes = {name: told.causes.get(name, ()) if told else () for name in names}
-    deploys = command_line.identify_deploys(click.get_current_context().params["operations"])
+    deploys = deploy_detection.identify_deploys(click.get_current_context().params["operations"])
     remedy = "".join(
         f". To skip hosts that stay down: --data {setting}={','.join(names)}"
         for setting, deploy in _MAY_LEAVE_OUT.items()

@@ -12,7 +12,7 @@ import sys
 from typing import NoReturn
 
 from strongbox.inventory.cluster import Cluster
-from strongbox.roles.tls.pki import passphrase
+from strongbox.roles.tls.pki import ca_passphrase
 
 
 def disable_core_dumps() -> None:
@@ -27,8 +27,8 @@ def remove_passphrase_from_env(cluster: Cluster) -> None:
     needed.
     """
     sources = {node.tls.passphrase_source.variable for node in cluster.nodes.values()}
-    for variable in {passphrase.DEFAULT_VARIABLE, *sources} - {""}:
-        passphrase.pop_passphrase_from_environ(variable)
+    for variable in {ca_passphrase.DEFAULT_VARIABLE, *sources} - {""}:
+        ca_passphrase.pop_passphrase_from_environ(variable)
 
 
 def exit_forked_process(code: object) -> NoReturn:

@@ -18,9 +18,9 @@ from pydantic import AfterValidator, Field
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import CommonSettings, RoleSettings
-from strongbox.services import jvm
 from strongbox.services.host.service_state import RENEWED as RENEWED
 from strongbox.services.host.service_state import STORES as STORES
+from strongbox.services.jvm_options import UNIT_TEMPLATES, validate_jvm_options
 from strongbox.services.log4j import RedactedLogConfig
 from strongbox.system.archive import validate_archive_source, validate_digest_setting
 
@@ -97,7 +97,7 @@ def load_role_templates(folder: Path) -> Environment:
     templates.
     """
     return Environment(
-        loader=FileSystemLoader([folder, jvm.UNIT_TEMPLATES]),
+        loader=FileSystemLoader([folder, UNIT_TEMPLATES]),
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
@@ -142,7 +142,7 @@ class ServiceSettings(RoleSettings):
         description="SHA-512 checksum of the archive: 128 hex digits, or a file in the format of "
         "sha512sum or of Apache's .sha512 files. Default: the checksum file next to the archive.",
     )
-    jvm_options: Annotated[tuple[str, ...], AfterValidator(jvm.validate_jvm_options)] = Field(
+    jvm_options: Annotated[tuple[str, ...], AfterValidator(validate_jvm_options)] = Field(
         default=(),
         strict=False,
         description="Additional JVM options. Java agents are refused, as are options that open a "

@@ -37,6 +37,7 @@ from strongbox.engine.plan import (
     empty_volumes_error_message,
 )
 from strongbox.engine.wait_status import track_wait_status
+from strongbox.services.batch_schedule import BatchSchedule
 from strongbox.services.java_service import RENEWED, JavaServiceHost, keystores_digest_command
 from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.restart_order import (
@@ -44,7 +45,6 @@ from strongbox.services.restart_order import (
     choose_next_servers_to_restart,
     predict_restart_sequence,
 )
-from strongbox.services.restart_rounds import BatchSchedule
 from strongbox.services.systemd import (
     ServiceState,
     daemon_reload_command,

@@ -4,16 +4,16 @@ This is the only package in which one role's facts become another role's argumen
 """
 
 from strongbox.wiring.connectors import plugin_problems as plugin_problems
-from strongbox.wiring.hosts import HostContext as HostContext
-from strongbox.wiring.hosts import build_ebs_hosts as build_ebs_hosts
-from strongbox.wiring.hosts import build_rotation_hosts as build_rotation_hosts
-from strongbox.wiring.hosts import get_host_context as get_host_context
-from strongbox.wiring.hosts import hardening_by_host as hardening_by_host
-from strongbox.wiring.hosts import hosts_in_restart_order as hosts_in_restart_order
-from strongbox.wiring.hosts import listener_addresses as listener_addresses
-from strongbox.wiring.hosts import make_safe_to_stop_check as make_safe_to_stop_check
-from strongbox.wiring.hosts import metrics_scrape_targets as metrics_scrape_targets
-from strongbox.wiring.hosts import volumes_by_host as volumes_by_host
+from strongbox.wiring.host_context import HostContext as HostContext
+from strongbox.wiring.host_context import build_ebs_hosts as build_ebs_hosts
+from strongbox.wiring.host_context import build_rotation_hosts as build_rotation_hosts
+from strongbox.wiring.host_context import get_host_context as get_host_context
+from strongbox.wiring.host_context import hardening_by_host as hardening_by_host
+from strongbox.wiring.host_context import hosts_in_restart_order as hosts_in_restart_order
+from strongbox.wiring.host_context import listener_addresses as listener_addresses
+from strongbox.wiring.host_context import make_safe_to_stop_check as make_safe_to_stop_check
+from strongbox.wiring.host_context import metrics_scrape_targets as metrics_scrape_targets
+from strongbox.wiring.host_context import volumes_by_host as volumes_by_host
 from strongbox.wiring.role_inputs import archive_problems as archive_problems
 from strongbox.wiring.role_inputs import authentication_problems as authentication_problems
 from strongbox.wiring.role_inputs import build_oauth_client_config as build_oauth_client_config

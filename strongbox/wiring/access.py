@@ -12,9 +12,9 @@ from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.role import AccessRole
 from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.connect.files import PRINCIPAL, worker_acls
-from strongbox.roles.kafka.commands import build_broker_connection_json
-from strongbox.services.kafka_node import CONTROLLER_PRINCIPAL
-from strongbox.wiring.hosts import get_host_context
+from strongbox.roles.kafka.shell_commands import build_broker_connection_json
+from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
+from strongbox.wiring.host_context import get_host_context
 
 
 def admin_connection_by_broker(cluster: Cluster) -> dict[str, str]:

@@ -16,7 +16,7 @@ from strongbox.roles.clients.client_bundle import SIGNING_KEY, ClientCertIssuer
 from strongbox.roles.connect.files import USER, ConnectWorker
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import WorkerContext
-from strongbox.roles.connectors.host.rest import WorkerConnection
+from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
 from strongbox.roles.connectors.operations import (
     DeclaredConnectors,
     fetch_newest_secret,
@@ -27,15 +27,18 @@ from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchiv
 from strongbox.roles.connectors.role import ConnectorsHost
 from strongbox.roles.connectors.settings import mirror_connector_names
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.deploy import load_authenticated_ca_manifest, open_manifest_signing_keys
 from strongbox.roles.tls.operations import get_shared_ca_keyring
-from strongbox.roles.tls.pki import issued_certificates
-from strongbox.roles.tls.pki.manifest import CaManifest
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki import issued_client_certs
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest
+from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.system.archive import ArchiveError, resolve_archive
 from strongbox.wiring import role_inputs
-from strongbox.wiring.messages import ApplicationEncryption, register_writer_signing_key
+from strongbox.wiring.message_encryption_config import (
+    ApplicationEncryption,
+    register_writer_signing_key,
+)
 
 
 def build_connect_worker(cluster: Cluster, node: DeclaredHost) -> ConnectWorker:
@@ -192,7 +195,7 @@ def load_declared_connectors(
     keys, new_keys = _fetch_or_create_signing_keys(cluster, environment.secrets)
     for name, key in keys.items():
         files.setdefault(name, {})[SIGNING_KEY] = key.decode()
-    record_dir = cluster.ca_folder / issued_certificates.FOLDER
+    record_dir = cluster.ca_folder / issued_client_certs.FOLDER
     first = next(iter(build_connect_workers(cluster)))
     proven = cache(lambda: load_authenticated_ca_manifest(stores(first), CaName.CLIENTS))
     unrecorded = [

@@ -22,13 +22,13 @@ from strongbox.roles.common.host.self_test import TRIAL_UNIT, SelfTest
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.metrics.role import MetricsRole
 from strongbox.roles.volumes import scripts
-from strongbox.roles.volumes.host.disk import ONLY_THIS_KEY, WITH_FILES
-from strongbox.roles.volumes.host.volumes import FORMAT, KEY, STORE_TOKEN
+from strongbox.roles.volumes.host.block_device import ONLY_THIS_KEY, WITH_FILES
+from strongbox.roles.volumes.host.format_and_mount import FORMAT, KEY, STORE_TOKEN
 from strongbox.roles.volumes.pin import DECLARED
-from strongbox.services import jvm
+from strongbox.services import jvm_options
 from strongbox.services.java_service import load_role_templates
-from strongbox.wiring.host import journal_query
-from strongbox.wiring.hosts import HostContext
+from strongbox.wiring.host import journal_self_test
+from strongbox.wiring.host_context import HostContext
 
 #: Programs that none of our packages installs, and that a minimal image may lack.
 REQUIRED = ("awk", "base64", "find", "grep", "sed", "setpriv", "sha256sum", "stdbuf", "tar")
@@ -96,7 +96,7 @@ def required_programs_self_test(names: Sequence[str]) -> SelfTest:
 def java_sandbox_self_test(unit: str, java: str) -> SelfTest:
     """Return the self-test that Java starts inside the service's systemd sandbox."""
     folder = f"/run/{TRIAL_UNIT}"
-    template = load_role_templates(jvm.UNIT_TEMPLATES).get_template("sandbox.j2")
+    template = load_role_templates(jvm_options.UNIT_TEMPLATES).get_template("sandbox.j2")
     service = (
         f"User={unit}\nRuntimeDirectory={TRIAL_UNIT}\n"
         f"ExecStart=/bin/sh -c 'exec {java} -Xmx32m -XX:-UsePerfData -version'\n"
@@ -108,7 +108,7 @@ def java_sandbox_self_test(unit: str, java: str) -> SelfTest:
 
 def journal_query_self_test(unit: str) -> SelfTest:
     """Return the self-test that journalctl accepts the audit log's query."""
-    script = bundler.bundled_program_command(Path(journal_query.__file__), _LIMIT_S, unit)
+    script = bundler.bundled_program_command(Path(journal_self_test.__file__), _LIMIT_S, unit)
     return SelfTest("the audit log's journal query", _DEFAULT_FIX, script)
 
 

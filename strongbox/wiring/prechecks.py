@@ -12,8 +12,8 @@ from pyinfra.context import ctx_host
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.volumes.operations import check_all_volumes_unlocked
-from strongbox.wiring import key_exchange
-from strongbox.wiring.hosts import get_host_context
+from strongbox.wiring import hybrid_key_exchange_precheck
+from strongbox.wiring.host_context import get_host_context
 
 _UNCHANGED = "Nothing was changed."
 
@@ -35,7 +35,10 @@ def _collect_all_failures(cluster: Cluster) -> list[str]:
     names = sorted(filter(is_host_in_limit, cluster.nodes))
     failures = [line for name in names for line in _precheck_host_once(cluster, name)]
     failures += _capture_error_lines(
-        partial(key_exchange.refuse_key_exchange_lockouts, get_host_context(cluster, host.name))
+        partial(
+            hybrid_key_exchange_precheck.refuse_key_exchange_lockouts,
+            get_host_context(cluster, host.name),
+        )
     )
     return failures + _capture_error_lines(
         partial(

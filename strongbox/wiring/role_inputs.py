@@ -20,7 +20,7 @@ from strongbox.roles.connectors.settings import Connector
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.custody.protocol import Custody
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.kafka.adopted_cluster import AdoptedCluster
+from strongbox.roles.kafka.adopted_cluster_settings import AdoptedCluster
 from strongbox.roles.kafka.external_principals import ExternalApplication
 from strongbox.roles.kafka.layout import CHROOT
 from strongbox.roles.kafka.releases import (
@@ -39,13 +39,13 @@ from strongbox.roles.messages.files import topics_written_by
 from strongbox.roles.metrics.files import exporter_directory_paths, resolve_exporter_archive
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import RedactionRule, RedactionRuleError, load_redaction_rules
-from strongbox.roles.tls.pki import external_ca, issued_certificates, keystores
+from strongbox.roles.tls.pki import external_ca, issued_client_certs, keystores
 from strongbox.roles.tls.pki.external_ca import ExternalCaError
-from strongbox.roles.tls.pki.issued_certificates import IssuedRecordError
+from strongbox.roles.tls.pki.issued_client_certs import IssuedRecordError
 from strongbox.roles.volumes import files as volumes_files
 from strongbox.roles.volumes.files import VolumesHost
+from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from strongbox.services.java_service import AuditOptions, ServiceFolders, UnitGuard
-from strongbox.services.kafka_node import QuorumAccess, ZookeeperAccess
 from strongbox.system import archive as archives
 from strongbox.system.archive import Archive, ArchiveError
 
@@ -325,7 +325,7 @@ def authentication_problems(cluster: Cluster) -> list[str]:
     if not names and not cluster.connect_workers:
         return problems
     try:
-        issued = issued_certificates.load_issued_cert_records(cluster.ca_folder)
+        issued = issued_client_certs.load_issued_cert_records(cluster.ca_folder)
     except IssuedRecordError as error:
         return [*problems, str(error)]
     certificate_names = {item.name for item in issued if item.is_mtls_application}

@@ -12,14 +12,14 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from strongbox.engine.facts import END
 from strongbox.engine.plan import PathKind, PathState
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
-from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.host.stores import HostStoresReport, StoreReport
+from strongbox.roles.tls.host.keystore_probe import HostStoresReport, StoreReport
 from strongbox.roles.tls.operations import MODE
-from strongbox.roles.tls.pki import issued_certificates, keys, keystores
-from strongbox.roles.tls.pki.authority import ClusterCas
-from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
-from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf, client, operator
-from strongbox.roles.tls.rotation.participants import RotationHosts
+from strongbox.roles.tls.pki import issued_client_certs, keystores, private_keys
+from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf, client, operator
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
+from strongbox.roles.tls.rotation.hosts_and_clients import RotationHosts
+from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.wiring import build_rotation_hosts
 from tests.answers import answer
 from tests.fake.conftest import Inventory
@@ -63,7 +63,7 @@ class Recorded:
         """Write the CAs' real keys, and return the variables of a command that can decrypt them."""
         for item in self.authorities.all_generations():
             sealed = FastAge.encrypt(
-                keys.private_key_to_pem(self.keyring.get_private_key(item)), WORDS
+                private_keys.private_key_to_pem(self.keyring.get_private_key(item)), WORDS
             )
             (self.authorities.folder / item.key_path.name).write_bytes(sealed)
         return {"STRONGBOX_CA_PASSPHRASE": WORDS}
@@ -94,7 +94,7 @@ class Recorded:
         made = self.keyring.issue_certificate(
             spec, issuer, lasts, NOW - datetime.timedelta(minutes=1)
         )
-        issued_certificates.save_issued_cert_record(
+        issued_client_certs.save_issued_cert_record(
             self.authorities.folder,
             ClientIdentity(name, admin, made.certificate, (issuer.certificate,)),
         )
@@ -102,7 +102,10 @@ class Recorded:
     def record(self):
         """Writes down what each host says; called last."""
         for host in self.hosts:
-            answers = {"stores.probe_stores": self._stores(host), "patience=": self._ports(host)}
+            answers = {
+                "keystore_probe.probe_stores": self._stores(host),
+                "patience=": self._ports(host),
+            }
             answers["date +%s"] = [f"{time.time()}", END]
             self.inventory.data(host.removeprefix("@fake/"))["fake_responses"] = answers
 

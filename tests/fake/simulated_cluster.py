@@ -90,7 +90,7 @@ class _Cluster:
             return [str(now["boots"].get(name, 0))]
         elif "find_newer_kernel" in text:
             return [json.dumps({"packages": ["vim"] if " apt " in text[-80:] else []}), END]
-        elif "broker.probe_broker" in text or "member.probe_zookeeper" in text:
+        elif "broker_probe.probe_broker" in text or "server_probe.probe_zookeeper" in text:
             return answer(self.service(name, here))
         elif "fetch_leader_sizes" in text:
             return [json.dumps({"free": 1, "topics": {}})]

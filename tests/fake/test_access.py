@@ -229,7 +229,7 @@ def test_hosts_are_asked_for_their_records(inventory, pyinfra):
     def say(name, checked):
         inventory.data(name)["fake_responses"] = {
             "search.search_audit_logs": f"{json.dumps(found)}\n{END}",
-            "search.verify_log_folders": f"{json.dumps(checked)}\n{END}",
+            "search.verify_folder_hash_chains": f"{json.dumps(checked)}\n{END}",
         }
 
     say("kafka1", whole)

@@ -10,7 +10,7 @@ from pyinfra import host, state
 
 from strongbox.roles.audit.operations import remove_unused_tls_files
 from strongbox.roles.audit.role import AuditRole
-from strongbox.engine.session import connect_and_lock_hosts
+from strongbox.engine.connect_and_lock import connect_and_lock_hosts
 from strongbox.wiring import get_host_context
 
 connect_and_lock_hosts()
@@ -23,7 +23,7 @@ KEYS = "/srv/strongbox/kafka/host-audit-tls"
 def test_keys_that_no_setting_names_are_removed(inventory, pyinfra, tmp_path):
     for name, kind in (("kafka1", PathKind.DIRECTORY), ("kafka2", PathKind.ABSENT)):
         said = answer({KEYS: PathState(kind), TRUSTED: PathState(PathKind.ABSENT)})
-        inventory.data(name).update(fake_responses={"paths.probe_paths": said})
+        inventory.data(name).update(fake_responses={"path_probes.probe_paths": said})
     deploy = tmp_path / "remove.py"
     deploy.write_text(REMOVE)
     hosts = ("--limit", "@fake/kafka1", "--limit", "@fake/kafka2")

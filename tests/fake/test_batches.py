@@ -13,7 +13,7 @@ BEGIN = "from tests.fake.simulated_cluster import install\ninstall()\n"
 ROLL = """\
 from pyinfra import host
 from strongbox.roles.kafka import deploy as kafka
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
 
 brokers = get_host_context(begin_deploy(), host.name).brokers

@@ -10,9 +10,9 @@ import pyrage
 import pytest
 
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import ca_lifecycle, keystores, manifest
-from strongbox.roles.tls.pki.authority import CaKeyring, CaMissingError, RotationStage
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki import ca_lifecycle, keystores, signed_ca_manifest
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import CaKeyring, CaMissingError, RotationStage
 from tests.fake.conftest import ended, forked_run
 from tests.unit import ca_directory
 from tests.unit.ca_directory import NOW, PASSPHRASE, WORDS, snapshot
@@ -22,33 +22,33 @@ NAME = CaName.CLUSTER
 # What deploys/site.py does for a host's stores.
 DEPLOY = """
 from pyinfra import state
-from strongbox.engine.session import RunOptions
-from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
+from strongbox.engine.connect_and_lock import RunOptions
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.roles.tls.deploy import deploy_key_and_trust_stores
 from strongbox.roles.tls.settings import TlsSettings
 
 state.strongbox_options = RunOptions(dry={dry})
 settings = TlsSettings.load({{"tls_ca_dir": {ca!r}}})
-stores = {{{base!r}: StoreSpec(profiles.broker_internal("payments", "kafka1.test"))}}
+stores = {{{base!r}: StoreSpec(certificate_profiles.broker_internal("payments", "kafka1.test"))}}
 host = HostCertificates("@local", "payments", "kafka1.test", "java", settings, "root", stores)
 {steps}
 """
 SITE = "deploy_key_and_trust_stores(host)"
 # What deploys/rotate_certs.py does with rotate=recover, before the restarts.
 RECOVER = """
-from strongbox.roles.tls.rotation import recovery
-from strongbox.roles.tls.rotation.participants import RotationHosts
+from strongbox.roles.tls.rotation import expiry_recovery
+from strongbox.roles.tls.rotation.hosts_and_clients import RotationHosts
 from strongbox.roles.tls.rotation.settings import RotateSettings
 
 fleet = RotationHosts({"@local": host}, {}, RotateSettings.load({"rotate": "recover"}), None, None)
-recovery.plan_expiry_recovery(fleet, lambda: False)
-recovery.replace_expired_cas_and_stores(fleet)
+expiry_recovery.plan_expiry_recovery(fleet, lambda: False)
+expiry_recovery.replace_expired_cas_and_stores(fleet)
 """
 # How deploys/rotate_certs.py begins with rotate=ca.
 ANNOUNCE = """
 from strongbox.roles.tls.rotation import deploy
-from strongbox.roles.tls.rotation.participants import RotationHosts
+from strongbox.roles.tls.rotation.hosts_and_clients import RotationHosts
 from strongbox.roles.tls.rotation.settings import RotateSettings
 
 settings = RotateSettings.load({"rotate": "ca", "rotate_ca": "cluster,clients"})
@@ -114,14 +114,14 @@ def test_a_ca_that_is_planted_while_the_run_waits_is_refused(host):
     host.run(0, passphrase=WORDS)
     steps = f"""
 from pathlib import Path
-from strongbox.roles.tls.pki.authority import RotationStage
+from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.facts import fetch_keystores_uncached
 from strongbox.roles.tls.operations import write_key_and_trust_stores
-from strongbox.roles.tls.store_state import plan_host_keystore_actions
+from strongbox.roles.tls.keystore_planning import plan_host_keystore_actions
 from tests.unit.ca_directory import plant
 
 def read():  # as deploys/rotate_certs.py, which reads the directory again for each step
-    plant(Path({str(host.ca)!r}), profiles.CaName.CLUSTER, 2, RotationStage.ANNOUNCED)
+    plant(Path({str(host.ca)!r}), certificate_profiles.CaName.CLUSTER, 2, RotationStage.ANNOUNCED)
     return plan_host_keystore_actions(host, fetch_keystores_uncached(host))
 
 write_key_and_trust_stores(certificates=host, read=read, foreseen=True)
@@ -196,10 +196,12 @@ def test_a_rotation_lists_what_it_carries_over_and_says_when_it_creates_no_ca(ho
     host.run(0, passphrase=WORDS)
     keyring, clients = CaKeyring(lambda: PASSPHRASE), CaName.CLIENTS
     key = signing_keys.generate_signing_key()
-    entry = manifest.make_message_writer_key_entry(
+    entry = signed_ca_manifest.make_message_writer_key_entry(
         "orders", signing_keys.derive_public_signing_key("orders", key)
     )
-    manifest.add_manifest_entries(ca_directory.load(host.ca), clients, keyring, NOW, entry)
+    signed_ca_manifest.add_manifest_entries(
+        ca_directory.load(host.ca), clients, keyring, NOW, entry
+    )
     signing_keys.add_accepted_public_key(host.ca / "issued", "orders", key)
     first = host.run(0, "review them: the key ending in", passphrase=WORDS, steps=ANNOUNCE)
     assert "no new" not in first

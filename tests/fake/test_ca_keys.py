@@ -13,13 +13,13 @@ from tests.unit.ca_directory import WORDS, snapshot
 INIT = """
 from strongbox.roles.tls.pki import ca_lifecycle
 from strongbox.roles.tls.operations import get_shared_ca_keyring
-from strongbox.roles.tls.store_state import get_renewal_reference_time
+from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 
 keyring = get_shared_ca_keyring(settings)
-ca_lifecycle.create_initial_cas(settings.authority_dir, "payments", keyring, get_renewal_reference_time())
+ca_lifecycle.create_initial_cas(settings.authority_dir, "payments", keyring, now)
 """
 CHECK = """
-from strongbox.roles.tls.ca_key_check import check_ca_keys_not_exportable
+from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable
 
 found = check_ca_keys_not_exportable(settings, "payments")
 assert not (found.wrong or found.unclear or found.off), found

@@ -15,9 +15,9 @@ from strongbox.engine.facts import END
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import revocation_acls
 from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.issued_certificates import IssuedRecordError
-from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.rotation.participants import load_cas_and_clients
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.issued_client_certs import IssuedRecordError
+from strongbox.roles.tls.rotation.hosts_and_clients import load_cas_and_clients
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
@@ -102,7 +102,10 @@ def test_a_host_that_is_down_is_could_not_tell(recorded, pyinfra):
 def test_a_host_says_why_its_stores_cannot_be_read(recorded, pyinfra):
     recorded.record()
     problem = json.dumps({"problem": "OSError: the disk is failing"})
-    recorded.inventory.data("kafka1")["fake_responses"]["stores.probe_stores"] = [problem, END]
+    recorded.inventory.data("kafka1")["fake_responses"]["keystore_probe.probe_stores"] = [
+        problem,
+        END,
+    ]
     result = pyinfra(recorded.inventory, "-q", before=CERTS)
     ended(result, 1, f"could not check certificates: {KAFKA}: ", "the disk is failing")
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.roles.tls.pki.authority import RotationStage
+from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from tests.fake.conftest import ended
 from tests.fake.test_rotation_steps import Replaced
 from tests.unit.tls_support import CLUSTER
@@ -16,15 +16,15 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 from strongbox.operator_io import atomic_write
 from strongbox.engine.operations import fail_operation
-from strongbox.engine.session import connect_and_lock_hosts
-from strongbox.roles.tls.pki import authority, ca_lifecycle
+from strongbox.engine.connect_and_lock import connect_and_lock_hosts
+from strongbox.roles.tls.pki import cluster_cas, ca_lifecycle
 from strongbox.roles.tls.rotation.operations import run_on_operator_machine
 
 folder = Path(os.environ["FOLDER"])
 
 def advance():
-    new = authority.load_cluster_cas(folder, {cluster!r}).generations["clients"][-1]
-    ca_lifecycle.set_rotation_stage(new, authority.RotationStage.OFFERED)
+    new = cluster_cas.load_cluster_cas(folder, {cluster!r}).generations["clients"][-1]
+    ca_lifecycle.set_rotation_stage(new, cluster_cas.RotationStage.OFFERED)
 
 @operation()
 def late(command):

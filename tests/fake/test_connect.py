@@ -10,7 +10,7 @@ from tests.unit.roles.connectors.test_plugins import JAR, KAFKA, MOVED
 
 ALLOW = """\
 from strongbox.roles.access.deploy import grant_service_acls
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring.access import connect_worker_acls, admin_connection_by_broker
 
 cluster = begin_deploy()
@@ -42,7 +42,7 @@ def test_rights_that_cannot_be_compared_yet_are_still_planned(inventory, pyinfra
 CHECK = """\
 from pyinfra import host
 from strongbox.roles.connectors.role import ConnectorsRole
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
 
 for check in get_host_context(begin_deploy(), host.name).get_role(ConnectorsRole).obstacles:
@@ -76,9 +76,9 @@ def test_a_plugin_that_cannot_run_is_named_first(
         "kafka_archive_sha512": "0" * 128,
         "connect_plugins": {"sink": plugin},
         "fake_responses": {
-            "libs.probe_kafka_libs_folder": answers.answer(libs),
-            "libs.find_classes_in_jars": answers.answer(had),
-            "paths.probe_paths": answers.answer({held: PathState(PathKind.ABSENT)}),
+            "kafka_jar_probes.probe_kafka_libs_folder": answers.answer(libs),
+            "kafka_jar_probes.find_classes_in_jars": answers.answer(had),
+            "path_probes.probe_paths": answers.answer({held: PathState(PathKind.ABSENT)}),
         },
     }
     inventory.groups["connect"] = [("@fake/connect1", worker)]

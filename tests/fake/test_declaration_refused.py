@@ -296,7 +296,7 @@ def test_zookeeper_stays_until_the_last_phase(inventory, pyinfra):
         inventory.data(name).update(kafka_archive="https://repo.example/kafka_2.13-4.4.0.tgz")
     controllers(1001, 1002, 1003)(inventory)
     waiting = {"process.roles": "controller", "zookeeper.metadata.migration.enable": "true"}
-    inventory.everywhere(fake_responses={"text_files.probe_properties": answer(waiting)})
+    inventory.everywhere(fake_responses={"text_file_probes.probe_properties_file": answer(waiting)})
     # Nor does Kafka 4 end it when that is confirmed.
     result = pyinfra(inventory, SITE, "--dry", "--data", "migrate_finalise=fake")
     ended(result, 1, "still depends on ZooKeeper: restore the group zookeepers")
@@ -306,7 +306,7 @@ def test_whoever_declares_both_is_told_which_one_serves(inventory, pyinfra):
     ensemble = inventory.groups["zookeepers"]
     controllers(1001, 1002, 1003)(inventory)
     inventory.groups["zookeepers"] = ensemble
-    inventory.everywhere(fake_responses={"text_files.probe_properties": answer({})})
+    inventory.everywhere(fake_responses={"text_file_probes.probe_properties_file": answer({})})
     output = pyinfra(inventory, SITE, "--dry").stderr
     assert "fake: ZooKeeper keeps the metadata, and the controllers stay stopped until" in output
 

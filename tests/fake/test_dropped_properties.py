@@ -10,7 +10,7 @@ SHARED = {"log.retention.hours": 720, "num.partitions": 6}
 @pytest.fixture
 def run(inventory, pyinfra, tmp_path):
     path = tmp_path / "deploy.py"
-    path.write_text("from strongbox.runtime.session import begin_deploy\nbegin_deploy()\n")
+    path.write_text("from strongbox.runtime.deploy_startup import begin_deploy\nbegin_deploy()\n")
     inventory.all["kafka_config"] = SHARED
     return lambda *options: ended(pyinfra(inventory, str(path), "--dry", *options), 0)
 

@@ -106,7 +106,7 @@ class OnAws:
         self.inventory.data(host)["fake_responses"] = {
             "look.sh": [*lines, *more, END],
             "if {": ["yes", END],
-            "paths.probe_paths": answer({"/etc/strongbox": folder, path: there}),
+            "path_probes.probe_paths": answer({"/etc/strongbox": folder, path: there}),
         }
 
     def zone(self, name):

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from strongbox.engine.facts import END
-from strongbox.roles.metrics.host.exporter import ExporterState
+from strongbox.roles.metrics.host.exporter_probe import ExporterState
 from tests.answers import answer
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, YEAR, Recorded
@@ -18,7 +18,7 @@ DEPLOY = """\
 from pyinfra import host
 from strongbox.roles.metrics.role import MetricsRole
 from strongbox.roles.tls.deploy import deploy_key_and_trust_stores
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
 here = get_host_context(begin_deploy(), host.name)
 deploy_key_and_trust_stores(here.certificates)
@@ -55,7 +55,7 @@ def test_a_run_names_the_step_that_is_left(upgraded, pyinfra, tmp_path):
     (deploy := tmp_path / "stages.py").write_text(DEPLOY)
     for members in upgraded.groups.values():
         for _, data in members:
-            data["fake_responses"]["exporter.probe_exporter"] = answer(
+            data["fake_responses"]["exporter_probe.probe_exporter"] = answer(
                 ExporterState(True, True, False)
             )
     output = ended(pyinfra(upgraded, str(deploy), "--dry"), 0, STEP)

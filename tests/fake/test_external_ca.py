@@ -15,9 +15,9 @@ import pyrage
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from strongbox.roles.tls.pki import ca_lifecycle, keys, keystores, manifest
-from strongbox.roles.tls.pki.authority import CaKeyring
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki import ca_lifecycle, keystores, private_keys, signed_ca_manifest
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from tests import signing_ca
 from tests.examples import takes_long
 from tests.fake.conftest import forked_run
@@ -33,19 +33,21 @@ ISSUING = ROOT.subordinate("Bank issuing", NOW - 9 * DAY)
 # What deploys/site.py does for a host's stores.
 DEPLOY = """
 from pyinfra import state
-from strongbox.engine.session import RunOptions
-from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
+from strongbox.engine.connect_and_lock import RunOptions
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.roles.tls.deploy import deploy_key_and_trust_stores, clean_up_stores_and_check_csrs
 from strongbox.roles.tls.facts import fetch_keystores_uncached
 from strongbox.roles.tls.operations import write_key_and_trust_stores
-from strongbox.roles.tls.store_state import plan_host_keystore_actions
+from strongbox.roles.tls.keystore_planning import plan_host_keystore_actions
 from strongbox.roles.tls.settings import TlsSettings
 
 state.strongbox_options = RunOptions(dry={dry})
-spec = profiles.broker_client_listener("payments", {hostname!r}, ["10.0.0.1"], {names!r})
+spec = certificate_profiles.broker_client_listener(
+    "payments", {hostname!r}, ["10.0.0.1"], {names!r}
+)
 settings = TlsSettings.load({settings!r})
-worker = StoreSpec(profiles.client("payments", "connect"), kafka_client=True)
+worker = StoreSpec(certificate_profiles.client("payments", "connect"), kafka_client=True)
 stores = {{base: worker if base.endswith("/worker") else StoreSpec(spec) for base in {bases!r}}}
 host = HostCertificates(
     "@local", "payments", {hostname!r}, {java!r}, settings, "root", stores
@@ -139,7 +141,7 @@ def host(tmp_path, monkeypatch, ready):
     (tmp_path / "passphrase").write_text(WORDS)
     made.external.mkdir()
     (made.external / "trusted.pem").write_bytes(pem(ROOT.root))
-    clients = manifest.read_ca_manifest(authorities, CaName.CLIENTS, NOW)
+    clients = signed_ca_manifest.read_ca_manifest(authorities, CaName.CLIENTS, NOW)
     clients.sign_and_write(
         clients.required_entries,
         map(CaKeyring(lambda: PASSPHRASE).get_private_key, clients.generations_that_must_sign),
@@ -173,7 +175,7 @@ def test_round_trip(host):
     assert first.startswith("1 ") and "kafka1.test.csr waits for its signature" in first, first
     key = host.tls / "client-new.key"
     assert (key.stat().st_uid, key.stat().st_mode & 0o777) == (0, 0o600)
-    public = keys.spki_sha256(keys.private_key_from_pem(key.read_bytes()))
+    public = private_keys.spki_sha256(private_keys.private_key_from_pem(key.read_bytes()))
     asked = host.files()
     assert not any(b"PRIVATE" in path.read_bytes() for path in host.external.iterdir())
 
@@ -185,9 +187,9 @@ def test_round_trip(host):
     third = host.run()
     assert third.startswith("0 "), third
     store = (host.tls / "client.pem").read_bytes()
-    assert keys.spki_sha256(keys.private_key_from_pem(store)) == public
+    assert private_keys.spki_sha256(private_keys.private_key_from_pem(store)) == public
     chain = keystores.parse_pem_certificates(store)
-    assert keys.spki_sha256(chain[0]) == public
+    assert private_keys.spki_sha256(chain[0]) == public
     assert chain[1:] == (ISSUING.certificate,)
     assert not key.exists()
     settled = host.files()
@@ -199,13 +201,15 @@ def test_round_trip(host):
 def test_a_store_with_a_password(host):
     host.store_type = "pkcs12"
     host.run()
-    public = keys.spki_sha256(keys.private_key_from_pem((host.tls / "client-new.key").read_bytes()))
+    public = private_keys.spki_sha256(
+        private_keys.private_key_from_pem((host.tls / "client-new.key").read_bytes())
+    )
     host.sign()
     signed = host.run()
     assert signed.startswith("0 "), signed
     password = (host.tls / "client.password").read_text()
     chain = keystores.parse_pkcs12_certificates((host.tls / "client.p12").read_bytes(), password)
-    assert (keys.spki_sha256(chain[0]), chain[1:]) == (public, (ISSUING.certificate,))
+    assert (private_keys.spki_sha256(chain[0]), chain[1:]) == (public, (ISSUING.certificate,))
     assert not (host.tls / "client-new.key").exists()
     assert "nothing changed" in host.run()
 

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 from strongbox.engine.facts import END
 from strongbox.engine.plan import ManagedFile, PathKind, PathState
-from strongbox.roles.common.host.policy import HostRestrictions
+from strongbox.roles.common.host.os_restrictions import HostRestrictions
 from strongbox.roles.hardening.files import render_hardening_files
-from strongbox.roles.hardening.host.heap import HeapDumpState
-from strongbox.roles.hardening.host.kernel import KernelState, SwapArea
+from strongbox.roles.hardening.host.heap_dump_probe import HeapDumpState
+from strongbox.roles.hardening.host.kernel_probe import KernelState, SwapArea
 from strongbox.roles.hardening.plan import UNITS, get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
 from tests.answers import answer
@@ -29,8 +29,8 @@ def says(inventory, **changed):
         for item in render_hardening_files(SETTINGS)
     }  # fmt: skip
     answers = {
-        "kernel.probe_kernel_state": answer(replace(kernel, **changed)),
-        "paths.probe_paths": answer(files),
+        "kernel_probe.probe_kernel_state": answer(replace(kernel, **changed)),
+        "path_probes.probe_paths": answer(files),
     }
     inventory.everywhere(fake_responses=answers)
 
@@ -71,7 +71,7 @@ def test_a_container_is_left_alone_when_the_inventory_says_so(inventory, pyinfra
 def test_a_heap_dump_is_refused_without_a_host_and_off_the_encrypted_volume(inventory, pyinfra):
     assert "is not a host of this cluster" in pyinfra(inventory, DUMP, "-y").stderr
     seen = HeapDumpState(7, 2, dump=False, free_kib=9, process_kib=1, exposed="plain folder")
-    inventory.everywhere(fake_responses={"heap.probe_heap_dump_state": answer(seen)})
+    inventory.everywhere(fake_responses={"heap_dump_probe.probe_heap_dump_state": answer(seen)})
     result = pyinfra(inventory, DUMP, "-y", "--data", "hardening_heap_dump=kafka1.fake.test")
     ended(result, 1, "would not be encrypted: plain folder")
 
@@ -87,7 +87,7 @@ def test_all_that_stands_in_the_way_is_said_in_one_go(inventory, pyinfra):
     }
     own = answer(HostRestrictions(closed=(9093,), no_folders=True))
     inventory.data("kafka3")["fake_responses"] = (
-        right | installs | {"policy.probe_host_restrictions": own}
+        right | installs | {"os_restrictions.probe_host_restrictions": own}
     )
     output = ended(pyinfra(inventory, "deploys/site.py", "--dry"), 1, "Nothing was changed.")
     said = [line.partition("@fake/")[2].partition(": ")[::2] for line in output.splitlines()]

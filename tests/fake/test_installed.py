@@ -20,7 +20,7 @@ from tests.installed import Repository, environment, install
 
 DIGEST = hashlib.sha256(b"a wheel").hexdigest()
 NEW = """
-import strongbox.cli, roles.tls.leaf, strongbox.roles.tls.pki.profiles as leaf
+import strongbox.cli, roles.tls.leaf, strongbox.roles.tls.pki.certificate_profiles as leaf
 print(strongbox.__file__, roles.tls.leaf is leaf)
 strongbox.cli.main(["help", "volumes"], standalone_mode=False)
 strongbox.cli.main(["new", "payments"])

@@ -14,10 +14,10 @@ from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.messages.role import MessageEncryptionRole
-from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import encode_pem_keystore
 from strongbox.wiring import get_host_context
-from strongbox.wiring.evidence import build_expected_hosts
+from strongbox.wiring.verification_inputs import build_expected_hosts
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import FAKE_KEYS, Recorded
 from tests.fake.test_connectors import CONNECTORS, SECRETS, SHOP, answer
@@ -85,7 +85,7 @@ def test_a_siem_client_certificate(inventory, tmp_path):
 
     def age(time):
         authorities, keyring = make_cluster(time)
-        spec = profiles.client("payments", "siem")
+        spec = certificate_profiles.client("payments", "siem")
         made = keyring.issue_certificate(
             spec, authorities.get_host_cert_issuer(spec.authority, time), 2 * YEAR, time
         )

@@ -1,20 +1,20 @@
 """A run asks all hosts before a listener becomes hybrid-only, and tests what it installs."""
 
 from strongbox.engine.facts import END
-from strongbox.services.host.key_exchange import ClientHybridSupport, ProcessKeyExchange
+from strongbox.services.host.key_exchange_probe import ClientHybridSupport, ProcessKeyExchange
 from tests.answers import answer
 from tests.fake.conftest import ended
 
 DEPLOY = """
 from pyinfra import host, state
 from strongbox.engine.operations import once_per_run
-from strongbox.engine.session import connect_and_lock_hosts
-from strongbox.wiring import key_exchange, get_host_context
+from strongbox.engine.connect_and_lock import connect_and_lock_hosts
+from strongbox.wiring import hybrid_key_exchange_precheck, get_host_context
 
 connect_and_lock_hosts()
 here = get_host_context(state.strongbox_cluster, host.name)
-once_per_run("lockouts", lambda: key_exchange.refuse_key_exchange_lockouts(here))
-here.get_role(key_exchange.HybridKeyExchangeRole).install()
+once_per_run("lockouts", lambda: hybrid_key_exchange_precheck.refuse_key_exchange_lockouts(here))
+here.get_role(hybrid_key_exchange_precheck.HybridKeyExchangeRole).install()
 """
 ALL = ClientHybridSupport(True, True, True)
 
@@ -22,8 +22,10 @@ ALL = ClientHybridSupport(True, True, True)
 def run(inventory, pyinfra, tmp_path, *options, missing=(), exchange="hybrid", **clients):
     for name in (f"{kind}{number}" for kind in ("zk", "kafka") for number in (1, 2, 3)):
         inventory.data(name)["fake_responses"] = {
-            "key_exchange.probe_process_key_exchange": answer(ProcessKeyExchange(running=True)),
-            "key_exchange.probe_hybrid_clients": answer(clients.get(name, ALL)),
+            "key_exchange_probe.probe_process_key_exchange": answer(
+                ProcessKeyExchange(running=True)
+            ),
+            "key_exchange_probe.probe_clients_for_hybrid_kex": answer(clients.get(name, ALL)),
             "dpkg-query": [*missing, END],
         }
     inventory.everywhere(kafka_client_key_exchange=exchange)

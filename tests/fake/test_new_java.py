@@ -9,7 +9,7 @@ from tests.fake.conftest import ended
 
 DEPLOY = """
 from pyinfra import host, state
-from strongbox.engine.session import connect_and_lock_hosts
+from strongbox.engine.connect_and_lock import connect_and_lock_hosts
 from strongbox.wiring import java_change, get_host_context
 
 connect_and_lock_hosts()
@@ -24,7 +24,7 @@ MISSING = "zk2: /usr/bin/java (common_java) does not exist"
 def run(inventory, pyinfra, tmp_path, option, *missing):
     for name in (f"{kind}{number}" for kind in ("zk", "kafka") for number in (1, 2, 3)):
         inventory.data(name)["fake_responses"] = {
-            "java_probe.is_restart_java_missing": answer(name == "zk2"),
+            "java_probe.is_running_but_java_missing": answer(name == "zk2"),
             "dpkg-query": [*missing, END],
         }
     (tmp_path / "step.py").write_text(DEPLOY)

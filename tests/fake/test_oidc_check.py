@@ -22,7 +22,7 @@ def declare(inventory, listed, **provider):
         data["kafka_listeners"] = {"STAFF": staff(provider=PROVIDER | provider)}
         data["fake_responses"] = {
             "def collect_host_state(": f"{{}}\n{END}",
-            "commands.read_file_lines": answer(listed),
+            "probe_helpers.read_file_lines": answer(listed),
         }
 
 

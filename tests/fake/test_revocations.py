@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from strongbox.roles.access import revocations
+from strongbox.roles.access import revocation_list
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import revocation_acls
-from strongbox.roles.access.revocations import FILE
+from strongbox.roles.access.revocation_list import FILE
 from tests.answers import answer
 from tests.fake import test_access
 from tests.fake.conftest import ended
@@ -19,10 +19,11 @@ FAILS = {"success": False, "stderr": "asked to change ACLs"}
 # The step of deploys/site.py, which recorded hosts cannot run to its end.
 STEP = """\
 from strongbox.roles.access.deploy import restore_revocation_list_and_acls
-from strongbox.runtime.session import begin_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring.access import admin_connection_by_broker, load_cluster_revocations
 cluster = begin_deploy()
-restore_revocation_list_and_acls(load_cluster_revocations(cluster), admin_connection_by_broker(cluster))
+revocations = load_cluster_revocations(cluster)
+restore_revocation_list_and_acls(revocations, admin_connection_by_broker(cluster))
 """
 
 
@@ -49,7 +50,7 @@ def kafka_has(inventory, acls, change=FAILS, **servers):
 
 
 def listed(folder):
-    return revocations.load(folder).principals
+    return revocation_list.load(folder).principals
 
 
 @pytest.fixture
@@ -66,7 +67,7 @@ def verified(inventory, pyinfra, tmp_path):
 
 
 def test_deleted_deny_acls_are_reported_and_restored(inventory, pyinfra, folder, step, verified):
-    revocations.update(folder, add=["billing"])
+    revocation_list.update(folder, add=["billing"])
     kafka_has(inventory, DENIED[1:])
     assert "finding: billing is revoked, but DENY ACLs are missing in Kafka" in verified()
     ended(pyinfra(inventory, step, "-y"), 1, "restore the DENY ACLs of billing", FAILS["stderr"])
@@ -113,10 +114,10 @@ def test_no_acl_is_added_during_a_takeover(inventory, pyinfra, folder, step):
     joins = {"brokers": {9: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
              "zookeeper": "old1:2181", "protocol": "2.8"}  # fmt: skip
     inventory.everywhere(kafka_joins=joins)
-    revocations.update(folder, add=["billing"])
+    revocation_list.update(folder, add=["billing"])
     kafka_has(inventory, [])
     for data in (data for _, data in inventory.groups["brokers"]):
-        data["fake_responses"]["text_files.probe_properties"] = answer({})
+        data["fake_responses"]["text_file_probes.probe_properties_file"] = answer({})
     ended(pyinfra(inventory, step, "-y"), 0, "billing is revoked, but ACLs stop nobody")
 
 

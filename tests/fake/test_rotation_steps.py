@@ -10,13 +10,15 @@ import pytest
 from pyinfra import state
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.session import RunOptions
+from strongbox.engine.connect_and_lock import RunOptions
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.tls.facts import ObservedHostStores, PortHandshake
-from strongbox.roles.tls.pki import authority, keys, keystores
-from strongbox.roles.tls.pki.authority import CaError, RotationStage
-from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.rotation import deploy, operations, plan_table, recovery
+from strongbox.roles.tls.keystore_diff import ObservedStore
+from strongbox.roles.tls.keystore_planning import CertificateError
+from strongbox.roles.tls.pki import cluster_cas, keystores, private_keys
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import CaError, RotationStage
+from strongbox.roles.tls.rotation import deploy, expiry_recovery, operations, plan_table
 from strongbox.roles.tls.rotation.deploy import (
     advance_cas_and_sign_manifests,
     check_old_cas_unused,
@@ -24,8 +26,6 @@ from strongbox.roles.tls.rotation.deploy import (
 )
 from strongbox.roles.tls.rotation.plan import SIEM, CaRotationForecast, RotationStep
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.roles.tls.store_diff import ObservedStore
-from strongbox.roles.tls.store_state import CertificateError
 from strongbox.services.systemd import ServiceState
 from tests.fake.recorded_certificates import NOW, Recorded
 from tests.unit.roles.kafka.test_operations import NAMES, Run
@@ -52,7 +52,7 @@ class Replaced(Recorded):
         (self.authorities.folder / f"{name}-g2.key.age").write_text("sealed")
 
     def load(self):
-        return authority.load_cluster_cas(self.folder, CLUSTER), []
+        return cluster_cas.load_cluster_cas(self.folder, CLUSTER), []
 
     def look(self, certificates):
         host = certificates.name
@@ -62,7 +62,7 @@ class Replaced(Recorded):
                 base: ObservedStore(
                     True,
                     (self.leaves[host, base].certificate,),
-                    keys.spki_sha256(self.leaves[host, base].key),
+                    private_keys.spki_sha256(self.leaves[host, base].key),
                     True,
                     tuple(item.certificate for item in generations[of.spec.authority]),
                 )
@@ -166,8 +166,8 @@ def test_what_to_do_when_a_host_that_was_left_out_is_back(replaced, caplog, monk
 def test_a_cluster_that_serves_is_not_restarted_for_one_expired_certificate(
     replaced, monkeypatch, capsys, serves
 ):
-    monkeypatch.setattr(recovery, "get_keystores_at_run_start", replaced.look)
-    monkeypatch.setattr(recovery, "fetch_port_handshakes", replaced.served)
+    monkeypatch.setattr(expiry_recovery, "get_keystores_at_run_start", replaced.look)
+    monkeypatch.setattr(expiry_recovery, "fetch_port_handshakes", replaced.served)
     monkeypatch.setattr("strongbox.roles.tls.deploy.get_run_options", lambda: RunOptions(dry=True))
     fleet = replace(replaced.fleet, settings=RotateSettings.load({"rotate": "recover"}))
 
@@ -175,7 +175,7 @@ def test_a_cluster_that_serves_is_not_restarted_for_one_expired_certificate(
         # What one run has read is kept in pyinfra's state, which is the whole process's.
         monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
         with Run({}) as run, run.on(KAFKA):
-            recovery.plan_expiry_recovery(fleet, lambda: serves)
+            expiry_recovery.plan_expiry_recovery(fleet, lambda: serves)
 
     with pytest.raises(CertificateError, match="there is nothing to recover"):
         outlook()

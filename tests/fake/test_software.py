@@ -11,7 +11,7 @@ INSTALL = """\
 from pyinfra import host, state
 
 from strongbox.roles.common.deploy import install_software_archive
-from strongbox.engine.session import connect_and_lock_hosts
+from strongbox.engine.connect_and_lock import connect_and_lock_hosts
 from strongbox.wiring import get_host_context
 
 connect_and_lock_hosts()
@@ -25,7 +25,7 @@ def test_an_old_zookeeper_is_told_with_the_remedy(inventory, pyinfra, tmp_path, 
     for name, jar in (("zk1", PathKind.FILE), ("zk2", PathKind.ABSENT)):
         said = answer({ARCHIVE.libs_directory: libs, ARCHIVE.old_zookeeper_jar: PathState(jar)})
         inventory.data(name).update(
-            zookeeper_archive=ARCHIVE.source, fake_responses={"paths.probe_paths": said}
+            zookeeper_archive=ARCHIVE.source, fake_responses={"path_probes.probe_paths": said}
         )
     deploy = tmp_path / "install.py"
     deploy.write_text(INSTALL)

@@ -7,7 +7,7 @@ from tests.fake.conftest import ended
 TRY = """
 from pyinfra import host, state
 from pyinfra.operations import server
-from strongbox.engine.session import connect_and_lock_hosts
+from strongbox.engine.connect_and_lock import connect_and_lock_hosts
 from strongbox.wiring import get_host_context
 from strongbox.wiring.host_self_test import self_test_new_host
 
@@ -23,7 +23,7 @@ def run(inventory, pyinfra, tmp_path, **responses):
     there, absent = PathState(PathKind.FILE), PathState(PathKind.ABSENT)
     states = {"kafka1": (absent, absent), "kafka2": (absent, there), "kafka3": (there, absent)}
     for name, (root, unit) in states.items():
-        said = {"paths.probe_paths": answer({ROOT: root, UNIT: unit})}
+        said = {"path_probes.probe_paths": answer({ROOT: root, UNIT: unit})}
         inventory.data(name).update(fake_responses=responses | said)
     (tmp_path / "try.py").write_text(TRY)
     hosts = [word for name in states for word in ("--limit", f"@fake/{name}")]

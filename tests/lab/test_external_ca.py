@@ -12,8 +12,13 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.tls.pki import issued_certificates, keys, keystores, profiles
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki import (
+    certificate_profiles,
+    issued_client_certs,
+    keystores,
+    private_keys,
+)
+from strongbox.roles.tls.pki.private_keys import KeyType
 from tests import signing_ca
 from tests.examples import takes_long
 from tests.lab.conftest import INVENTORY, Cluster, changed, nothing_lost, said
@@ -28,7 +33,7 @@ ISSUING = ROOT.subordinate("Bank issuing", NOW - 9 * DAY)
 
 def renew_applications(cluster: Cluster, elsewhere: Path) -> None:
     """Everybody on record gets a new bundle; the lab's own stays where it is."""
-    for item in issued_certificates.load_issued_cert_records(cluster.lab.authority_dir / "lab"):
+    for item in issued_client_certs.load_issued_cert_records(cluster.lab.authority_dir / "lab"):
         if not item.operator:
             out = cluster.lab.clients if item.name == "demo" else elsewhere
             renewed = cluster.python("-m", "strongbox", "client", "-i", INVENTORY, item.name,
@@ -104,14 +109,14 @@ def test_round_trip_with_an_intermediate(cluster: Cluster, outside: Path, tmp_pa
 def refuses_who_is_signed_outside(cluster: Cluster, folder: Path) -> None:
     """The listener shows that authority's certificates and trusts none of them, whatever name it
     gives; with the lab's own identity the same attempt succeeds."""
-    key = keys.generate_private_key(KeyType.EC_P256)
-    subject = profiles.client("lab", "demo").subject
+    key = private_keys.generate_private_key(KeyType.EC_P256)
+    subject = certificate_profiles.client("lab", "demo").subject
     names = x509.SubjectAlternativeName([x509.DNSName("demo")])
     asked = x509.CertificateSigningRequestBuilder().subject_name(subject)
     request = asked.add_extension(names, False).sign(key, hashes.SHA256())
     made = ISSUING.sign(request.public_bytes(Encoding.PEM), NOW - DAY, subject=subject)
     identity, root = folder / "demo.pem", folder / "root.pem"
-    identity.write_bytes(keys.private_key_to_pem(key) + pem(made, ISSUING.certificate))
+    identity.write_bytes(private_keys.private_key_to_pem(key) + pem(made, ISSUING.certificate))
     root.write_bytes(pem(ROOT.root))
     own = str(cluster.lab.clients / "demo" / "keystore.pem")
     answers = probe(

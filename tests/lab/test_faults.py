@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.tls.pki import ca_lifecycle
-from strongbox.roles.tls.pki.passphrase import Passphrase
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase
 from tests.examples import takes_long
 from tests.lab.conftest import PROJECT, SITE, WAYS, Cluster, Running, said, serves
 from tests.speed import until

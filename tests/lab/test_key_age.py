@@ -9,10 +9,10 @@ from contextlib import suppress
 import pyrage
 import pytest
 
-from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, profiles
-from strongbox.roles.tls.pki.authority import CaKeyring
-from strongbox.roles.tls.pki.passphrase import Passphrase
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki import ca_lifecycle, certificate_profiles, cluster_cas, keystores
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from tests.cbom import validated
 from tests.examples import takes_long
 from tests.lab.conftest import INVENTORY, Cluster, lab_beside, provisioned, said
@@ -38,7 +38,7 @@ def aged(ready):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(pyrage, "passphrase", FastAge)
         folder = made.lab.authority_dir
-        with suppress(authority.CaMissingError):  # the other CAs, which the next call adds
+        with suppress(cluster_cas.CaMissingError):  # the other CAs, which the next call adds
             ca_lifecycle.create_initial_cas(
                 folder, "lab", passphrase(made), THEN, names=[CaName.CLIENTS]
             )
@@ -99,9 +99,11 @@ def command_in(finding):
 
 
 def test_a_ca_and_a_host_certificate_are_rotated_by_the_printed_commands(aged):
-    ca = authority.load_cluster_cas(aged.lab.authority_dir, "lab").generations[CaName.CLIENTS][-1]
-    spec = profiles.broker_client_listener("lab", "kafka1.lab.test", [aged.address("kafka1")])
-    old = profiles.issue_leaf_certificate(
+    ca = cluster_cas.load_cluster_cas(aged.lab.authority_dir, "lab").generations[CaName.CLIENTS][-1]
+    spec = certificate_profiles.broker_client_listener(
+        "lab", "kafka1.lab.test", [aged.address("kafka1")]
+    )
+    old = certificate_profiles.issue_leaf_certificate(
         spec, ca.certificate, CaKeyring(lambda: passphrase(aged)).get_private_key(ca), YEAR, THEN
     )
     _write(

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from lab.state import PROJECT
-from strongbox.roles.tls.pki import authority, passphrase, profiles
-from strongbox.roles.tls.pki.authority import CaKeyring
-from strongbox.roles.tls.pki.keys import private_key_to_pem
-from strongbox.roles.tls.pki.passphrase import PassphraseSource
+from strongbox.roles.tls.pki import ca_passphrase, certificate_profiles, cluster_cas
+from strongbox.roles.tls.pki.ca_passphrase import PassphraseSource
+from strongbox.roles.tls.pki.cluster_cas import CaKeyring
+from strongbox.roles.tls.pki.private_keys import private_key_to_pem
 from tests.examples import takes_long
 from tests.lab.conftest import Cluster
 
@@ -30,19 +30,19 @@ PROTOCOLS = {2182: "zookeeper", 2888: "quorum", 3888: "quorum", 9093: "kafka", 9
 def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """A PEM file with key and certificate for each kind of peer, from the lab's authorities."""
     folder = tmp_path_factory.mktemp("identities")
-    authorities = authority.load_cluster_cas(cluster.lab.authority_dir, "lab")
+    authorities = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
     source = PassphraseSource(file=str(cluster.lab.passphrase))
-    keyring = CaKeyring(lambda: passphrase.read_ca_passphrase(source))
+    keyring = CaKeyring(lambda: ca_passphrase.read_ca_passphrase(source))
     now = datetime.datetime.now(datetime.UTC)
     peer = ("peer.lab.test", ["10.77.0.101"])
     specs = {
-        "zookeeper": profiles.zookeeper_server("lab", *peer),
-        "zookeeper-client": profiles.zookeeper_client_cert_spec("lab"),
-        "cluster": profiles.broker_internal("lab", *peer),
-        "operator": profiles.operator("lab", "admin"),
-        "clients": profiles.client("lab", "demo"),
+        "zookeeper": certificate_profiles.zookeeper_server("lab", *peer),
+        "zookeeper-client": certificate_profiles.zookeeper_client_cert_spec("lab"),
+        "cluster": certificate_profiles.broker_internal("lab", *peer),
+        "operator": certificate_profiles.operator("lab", "admin"),
+        "clients": certificate_profiles.client("lab", "demo"),
         # A client that calls itself what the brokers are called must not become one.
-        "impostor": profiles.client("lab", "broker"),
+        "impostor": certificate_profiles.client("lab", "broker"),
     }
     made = {}
     for name, spec in specs.items():
@@ -50,7 +50,7 @@ def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> di
         for suffix, when, days in (("", now, 1.0), ("-expired", now, 1 / 86400 / 1000)):
             if suffix:
                 # Issued with the authority's real key, a day that ended before now.
-                item = profiles.issue_leaf_certificate(
+                item = certificate_profiles.issue_leaf_certificate(
                     spec, issuer.certificate, keyring.get_private_key(issuer),
                     datetime.timedelta(seconds=1), when,
                 )  # fmt: skip
@@ -63,7 +63,9 @@ def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> di
     for name in ("cluster", "zookeeper", "clients"):
         ca = folder / f"{name}-ca.pem"
         ca.write_bytes(
-            _pem(authorities.get_host_cert_issuer(profiles.CaName(name), now).certificate)
+            _pem(
+                authorities.get_host_cert_issuer(certificate_profiles.CaName(name), now).certificate
+            )
         )
         made[f"ca-{name}"] = str(ca)
     return made
@@ -98,7 +100,7 @@ def probe(cluster: Cluster, attempts: list[dict[str, Any]], source: str) -> list
 
 
 def attempt(cluster: Cluster, host: str, port: int, **how: Any) -> dict[str, Any]:
-    name = profiles.EXPORTER_NAME if port == 9100 else f"{host}.lab.test"
+    name = certificate_profiles.EXPORTER_NAME if port == 9100 else f"{host}.lab.test"
     return {
         "address": cluster.address(host), "port": port, "name": name,
         "protocol": PROTOCOLS[port],

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.tls.pki import authority, ca_lifecycle, keystores, profiles
-from strongbox.roles.tls.pki.authority import CaKeyring
-from strongbox.roles.tls.pki.keys import PrivateKey
-from strongbox.roles.tls.pki.passphrase import Passphrase
-from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf
+from strongbox.roles.tls.pki import ca_lifecycle, certificate_profiles, cluster_cas, keystores
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase
+from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf
+from strongbox.roles.tls.pki.cluster_cas import CaKeyring
+from strongbox.roles.tls.pki.private_keys import PrivateKey
 from tests.examples import takes_long
 from tests.lab import handshakes
 from tests.lab.conftest import INVENTORY, Cluster, changed, nothing_lost, said, serves
@@ -49,7 +49,7 @@ def serials(cluster: Cluster) -> dict[str, str]:
 
 def newest(cluster: Cluster, name: CaName) -> int:
     return (
-        authority.load_cluster_cas(cluster.lab.authority_dir, "lab")
+        cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
         .generations[name][-1]
         .generation
     )
@@ -252,8 +252,8 @@ def test_an_expired_cluster_is_brought_back(cluster: Cluster, what: str) -> None
     then = now - datetime.timedelta(days=60)
     serves(cluster, "rotation")
     passphrase = Passphrase(cluster.lab.passphrase.read_text().strip())
-    loaded = authority.load_cluster_cas(cluster.lab.authority_dir, "lab")
-    issuers: dict[CaName, tuple[authority.CertificateAuthority, PrivateKey]] = {}
+    loaded = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
+    issuers: dict[CaName, tuple[cluster_cas.CertificateAuthority, PrivateKey]] = {}
     ring = CaKeyring(lambda: passphrase)
     for name in CaName:
         current = loaded.get_host_cert_issuer(name, now)
@@ -263,23 +263,29 @@ def test_an_expired_cluster_is_brought_back(cluster: Cluster, what: str) -> None
         )  # fmt: skip
         current.path.write_bytes(keystores.encode_pem_certificates([begun]))
         issuers[name] = current, ring.get_private_key(current)
-    loaded = authority.load_cluster_cas(cluster.lab.authority_dir, "lab")
+    loaded = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
     month = datetime.timedelta(days=30)
     for host in cluster.hosts:
         name, address = f"{host}.lab.test", cluster.address(host)
         if host in cluster.zookeepers:
-            specs = {"zookeeper/tls/server": profiles.zookeeper_server("lab", name, [address])}
+            specs = {
+                "zookeeper/tls/server": certificate_profiles.zookeeper_server(
+                    "lab", name, [address]
+                )
+            }
         else:
             specs = {
-                "kafka/tls/internal": profiles.broker_internal("lab", name, [address]),
-                "kafka/tls/client": profiles.broker_client_listener("lab", name, [address]),
-                "kafka/tls/zookeeper": profiles.zookeeper_client_cert_spec("lab"),
+                "kafka/tls/internal": certificate_profiles.broker_internal("lab", name, [address]),
+                "kafka/tls/client": certificate_profiles.broker_client_listener(
+                    "lab", name, [address]
+                ),
+                "kafka/tls/zookeeper": certificate_profiles.zookeeper_client_cert_spec("lab"),
             }
         exporter = f"{cluster.service(host)}/exporter/exporter"
-        specs[exporter] = profiles.node_exporter_cert_spec("lab", name, [address])
+        specs[exporter] = certificate_profiles.node_exporter_cert_spec("lab", name, [address])
         for store, spec in specs.items():
             item = loaded.generations[spec.authority][-1]
-            made: IssuedLeaf = profiles.issue_leaf_certificate(
+            made: IssuedLeaf = certificate_profiles.issue_leaf_certificate(
                 spec, item.certificate, issuers[spec.authority][1], month, then
             )
             base = f"/srv/strongbox/{store}"

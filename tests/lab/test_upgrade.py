@@ -17,7 +17,7 @@ from lab.state import PROJECT
 from strongbox.roles.custody import age_identity
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.volumes.luks2 import AREA
+from strongbox.roles.volumes.luks2_header import AREA
 from strongbox.roles.volumes.token import Token
 from tests.examples import takes_long
 from tests.lab import outage

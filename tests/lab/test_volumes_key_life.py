@@ -19,8 +19,8 @@ from strongbox.roles.custody.age_identity import IdentitySource, create_age_iden
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import WrappedKey
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
-from strongbox.roles.volumes.keys.executor import KeyExecutor, LuksVolume, fetch_luks_header
-from strongbox.roles.volumes.luks2 import LuksHeader, parse_header_backup
+from strongbox.roles.volumes.keys.step_executor import KeyExecutor, LuksVolume, fetch_luks_header
+from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
 from strongbox.roles.volumes.scripts import HostScript, ScriptResult
 from strongbox.roles.volumes.token import Purpose, Token
 from tests.examples import takes_long

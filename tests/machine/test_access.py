@@ -59,18 +59,13 @@ from strongbox.protocol.connection import make_tls_client_context, open_transpor
 from strongbox.roles.access.commands import reconcile_command
 from strongbox.roles.access.plan import DesiredAccess, Topic, revocation_acls
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.chain import verify_export_chains
-from strongbox.roles.audit.host.events import parse_event
+from strongbox.roles.audit.host.event_parser import parse_event
+from strongbox.roles.audit.host.hash_chain import verify_export_chains
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.evidence.host import collect_state, port_scan
 from strongbox.roles.kafka import config_check, external_principals, releases
-from strongbox.roles.kafka.commands import (
-    build_broker_connection_json,
-    build_scram_program_argument,
-    scram_users_command,
-)
 from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.host import scram_users
 from strongbox.roles.kafka.layout import (
@@ -80,12 +75,17 @@ from strongbox.roles.kafka.layout import (
     ListenerStores,
     broker_directories,
 )
+from strongbox.roles.kafka.shell_commands import (
+    build_broker_connection_json,
+    build_scram_program_argument,
+    scram_users_command,
+)
 from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.roles.tls.pki import keys, profiles
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki import certificate_profiles, private_keys
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.keystores import (
     StorePaths,
     StoreType,
@@ -97,9 +97,9 @@ from strongbox.roles.tls.pki.keystores import (
     generate_store_password,
     parse_pem_certificates,
 )
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.services.broker_controller_common import CONTROLLER, QuorumAccess
 from strongbox.services.java_service import AuditOptions, keystores_digest_command
-from strongbox.services.kafka_node import CONTROLLER, QuorumAccess
 from strongbox.services.log4j import RedactedLogConfig
 from strongbox.services.systemd import wait_for_keystore_reload_command
 from strongbox.wiring.access import desired_access_state
@@ -215,7 +215,7 @@ def ours(libs: Path) -> Ours:
 
 
 def stored(
-    base: str, spec: profiles.LeafSpec, of: Any, kind: StoreType = StoreType.PEM
+    base: str, spec: certificate_profiles.LeafSpec, of: Any, kind: StoreType = StoreType.PEM
 ) -> StorePaths:
     authorities, keyring = of
     now = datetime.datetime.now(datetime.UTC)
@@ -232,7 +232,7 @@ def stored(
     return found
 
 
-def write_key(store: StorePaths, made: profiles.IssuedLeaf) -> None:
+def write_key(store: StorePaths, made: certificate_profiles.IssuedLeaf) -> None:
     password = Path(store.password).read_text() if store.password else ""
     content = encode_pkcs12_keystore(made, password) if password else encode_pem_keystore(made)
     Path(store.keystore).write_bytes(content)
@@ -365,7 +365,7 @@ def _with_controller(java: Java, of: Any, brokers: Sequence[BrokerHost]) -> Brok
     first = brokers[0]
     tls = first.layout.tls
     Path(tls).mkdir(parents=True, exist_ok=True)
-    shown = stored(f"{tls}/{STORE}", profiles.controller(CLUSTER, NAME), of)
+    shown = stored(f"{tls}/{STORE}", certificate_profiles.controller(CLUSTER, NAME), of)
     servers, listeners = [f"{NAME}:{port}"], {CONTROLLER: port}
     controller = ControllerHost(
         settings=ControllerSettings.load(
@@ -404,17 +404,19 @@ def _with_controller(java: Java, of: Any, brokers: Sequence[BrokerHost]) -> Brok
 
 
 def all_stores(folder: Path, of: Any, kind: StoreType) -> ListenerStores:
-    def made(name: str, spec: profiles.LeafSpec) -> StorePaths:
+    def made(name: str, spec: certificate_profiles.LeafSpec) -> StorePaths:
         return stored(f"{BrokerLayout(str(folder)).tls}/{name}", spec, of, kind)
 
-    entrance = profiles.broker_client_listener(CLUSTER, NAME)
+    entrance = certificate_profiles.broker_client_listener(CLUSTER, NAME)
     added = {
         "PARTNERS": made("partners", entrance),
-        "STRICT": made("strict", profiles.broker_client_listener(CLUSTER, NAME, logs_in=True)),
+        "STRICT": made(
+            "strict", certificate_profiles.broker_client_listener(CLUSTER, NAME, logs_in=True)
+        ),
         "COMPANY": made("company", entrance),
     }
     write_trust(added["COMPANY"], [COMPANY.certificate])
-    internal = made("internal", profiles.broker_internal(CLUSTER, NAME))
+    internal = made("internal", certificate_profiles.broker_internal(CLUSTER, NAME))
     return ListenerStores(internal, made("client", entrance), added=added)
 
 
@@ -515,7 +517,7 @@ def test_a_user_named_like_a_super_user_is_refused(broker: Running, tmp_path: Pa
 
 @pytest.mark.parametrize("name", ["PARTNERS", "STRICT"])
 def test_a_new_certificate_is_taken_over_without_a_restart(broker: Running, name: str) -> None:
-    spec = profiles.broker_client_listener(CLUSTER, NAME, logs_in=name == "STRICT")
+    spec = certificate_profiles.broker_client_listener(CLUSTER, NAME, logs_in=name == "STRICT")
     base = broker.node.stores.added[name].keystore.removesuffix(".pem")
     new = parse_pem_certificates(
         Path(stored(base, spec, broker.authorities).keystore).read_bytes()
@@ -549,7 +551,7 @@ def test_settings_that_are_only_tried_change_no_store(broker: Running, tmp_path:
 
     assert refused("shop", "CLIENT", AlterConfigOpType.SET, False)
     assert not refused("admin", "INTERNAL", AlterConfigOpType.SET, True)
-    spec = profiles.broker_client_listener(CLUSTER, NAME)
+    spec = certificate_profiles.broker_client_listener(CLUSTER, NAME)
     stored(str(kept.with_suffix("")), spec, broker.authorities)
     until(lambda: state.read_text() != before, "a look at the stores")
     new = parse_pem_certificates(kept.read_bytes())[0]
@@ -567,7 +569,10 @@ _MARK = b"-----BEGIN CERT"
 
 def _stranger() -> bytes:
     """Of an authority that no broker trusts."""
-    now, spec = datetime.datetime.now(datetime.UTC), profiles.broker_internal(CLUSTER, NAME)
+    now, spec = (
+        datetime.datetime.now(datetime.UTC),
+        certificate_profiles.broker_internal(CLUSTER, NAME),
+    )
     authorities, keyring = make_cluster(now)
     issuer = authorities.get_host_cert_issuer(spec.authority, now)
     return encode_pem_keystore(keyring.issue_certificate(spec, issuer, YEAR, now))
@@ -589,7 +594,7 @@ def test_stores_that_cannot_be_used_are_not(
 ) -> None:
     keystore, spec = (
         Path(broker.node.stores.internal.keystore),
-        profiles.broker_internal(CLUSTER, NAME),
+        certificate_profiles.broker_internal(CLUSTER, NAME),
     )
     before, port = keystore.read_bytes(), broker.node.settings.internal_port
     new = Path(stored(str(tmp_path / "new"), spec, broker.authorities).keystore).read_bytes()
@@ -676,11 +681,13 @@ def test_a_company_signs_for_listed_applications_on_its_listener_alone(
         "unlisted": signed(tmp_path, name("CN=reports,OU=apps,O=Example Bank")),
         "expired": signed(tmp_path, name(BILLING), start=START - 3 * DAY),
         "of another authority": signed(tmp_path, name(BILLING), by=other),
-        "an operator": signed(tmp_path, profiles.operator(CLUSTER, "admin").subject),
+        "an operator": signed(tmp_path, certificate_profiles.operator(CLUSTER, "admin").subject),
         "an operator's name": signed(tmp_path, name("CN=admin@operators")),
-        "a broker": signed(tmp_path, profiles.broker_internal(CLUSTER, NAME).subject),
+        "a broker": signed(tmp_path, certificate_profiles.broker_internal(CLUSTER, NAME).subject),
         "a broker's name": signed(tmp_path, name("CN=broker@cluster")),
-        "an application of ours": signed(tmp_path, profiles.client(CLUSTER, "orders").subject),
+        "an application of ours": signed(
+            tmp_path, certificate_profiles.client(CLUSTER, "orders").subject
+        ),
         "in other letters": signed(tmp_path, name(BILLING.replace("billing", "Billing"))),
         "in one value": signed(tmp_path, name(BILLING.replace(",", "\\,"))),
     }
@@ -691,7 +698,9 @@ def test_a_company_signs_for_listed_applications_on_its_listener_alone(
     }
     assert not any(said.values()), said
     # Nor does our own authority sign for that listener.
-    own = stored(str(tmp_path / "own"), profiles.client(CLUSTER, "billing"), broker.authorities)
+    own = stored(
+        str(tmp_path / "own"), certificate_profiles.client(CLUSTER, "billing"), broker.authorities
+    )
     assert let_in(broker, ports["CLIENT"], Path(own.keystore))
     assert not let_in(broker, company, Path(own.keystore))
 
@@ -782,7 +791,7 @@ def named(parts: list[list[tuple[x509.ObjectIdentifier, str]]]) -> x509.Name:
 def who_is(ours: Ours, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     """Whom the broker's class takes the owner of a certificate with that subject for."""
     path = tmp_path_factory.mktemp("list") / "applications"
-    key = keys.generate_private_key(KeyType.EC_P256)
+    key = private_keys.generate_private_key(KeyType.EC_P256)
     with subprocess.Popen(
         [*JAVA, "-cp", ours.classpath, "tests/data/WhoIs.java", path],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
@@ -790,7 +799,9 @@ def who_is(ours: Ours, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any
 
         def tell(lines: bytes, subject: x509.Name, by: Signer = COMPANY) -> str:
             path.write_bytes(lines)
-            made = profiles.make_certificate_builder(subject, key, START, START + 2 * DAY, ())
+            made = certificate_profiles.make_certificate_builder(
+                subject, key, START, START + 2 * DAY, ()
+            )
             made = made.issuer_name(by.certificate.subject)
             shown = made.sign(by.key, hashes.SHA256()).public_bytes(Encoding.DER)
             assert java.stdin and java.stdout
@@ -1033,7 +1044,9 @@ def test_only_a_brokers_certificate_passes_as_one(
     broker: Running, tmp_path: Path, kind: str
 ) -> None:
     """As a client of the INTERNAL listener, with the broker's CA and host name."""
-    store = stored(str(tmp_path / kind), getattr(profiles, kind)(CLUSTER, NAME), broker.authorities)
+    store = stored(
+        str(tmp_path / kind), getattr(certificate_profiles, kind)(CLUSTER, NAME), broker.authorities
+    )
     port = broker.node.settings.internal_port
     try:
         with open_transport(
@@ -1401,7 +1414,10 @@ class Listener {
 @takes_long
 def test_new_stores_are_used_once_nothing_stands_in_the_way(ours: Ours, tmp_path: Path) -> None:
     """As a clock that is behind; and a password that was lost is no hindrance."""
-    now, spec = datetime.datetime.now(datetime.UTC), profiles.broker_internal(CLUSTER, NAME)
+    now, spec = (
+        datetime.datetime.now(datetime.UTC),
+        certificate_profiles.broker_internal(CLUSTER, NAME),
+    )
     authorities, keyring = make_cluster(now)
     issuer = authorities.get_host_cert_issuer(spec.authority, now)
     store = build_store_paths(str(tmp_path / "internal"), StoreType.PKCS12)
@@ -1425,7 +1441,7 @@ def test_new_stores_are_used_once_nothing_stands_in_the_way(ours: Ours, tmp_path
         java.start(str(program), str(declared))
         _everybody_uses_what_is_there(tmp_path)
         soon = datetime.timedelta(seconds=2)
-        write(datetime.datetime.now(datetime.UTC) + profiles.CLOCK_SKEW + soon)
+        write(datetime.datetime.now(datetime.UTC) + certificate_profiles.CLOCK_SKEW + soon)
         _everybody_uses_what_is_there(tmp_path)
 
 
@@ -1462,13 +1478,13 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
     folder, port = broker.log.parent, broker.node.settings.internal_port
     now = datetime.datetime.now(datetime.UTC)
     specs = {
-        node.stores.internal: profiles.broker_internal(CLUSTER, NAME)
+        node.stores.internal: certificate_profiles.broker_internal(CLUSTER, NAME)
         for node in (broker.first, broker.node)
     }
     if broker.node.quorum:
         (tls,) = folder.glob("*/*/tls/controller.pem")
-        specs[build_store_paths(str(tls.with_suffix("")), StoreType.PEM)] = profiles.controller(
-            CLUSTER, NAME
+        specs[build_store_paths(str(tls.with_suffix("")), StoreType.PEM)] = (
+            certificate_profiles.controller(CLUSTER, NAME)
         )
     old, new = (
         (made.get_host_cert_issuer(CaName.CLUSTER, now), keyring)
@@ -1477,7 +1493,9 @@ def test_the_cluster_s_authority_is_replaced_while_all_are_connected(broker: Run
     operator = folder / "operator.pem"
     operator.write_bytes(
         encode_pem_keystore(
-            old[1].issue_certificate(profiles.operator(CLUSTER, "admin"), old[0], YEAR, now)
+            old[1].issue_certificate(
+                certificate_profiles.operator(CLUSTER, "admin"), old[0], YEAR, now
+            )
         )
     )
 

@@ -16,8 +16,8 @@ import pytest
 
 from strongbox.engine import bundler
 from strongbox.roles.audit.host import forward
-from strongbox.roles.tls.pki import keystores, profiles
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki import certificate_profiles, keystores
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from tests.machine import siem
 from tests.machine.conftest import free_ports
 from tests.unit.tls_support import CLUSTER, make_cluster, pem
@@ -47,8 +47,8 @@ class Trial:
             CaName.CLUSTER, datetime.datetime.now(datetime.UTC)
         )
         (folder / "trusted").write_bytes(pem(*trusted))
-        self.identity("siem", profiles.controller(CLUSTER, "localhost"))
-        self.identity("host", profiles.controller(CLUSTER, HOST))
+        self.identity("siem", certificate_profiles.controller(CLUSTER, "localhost"))
+        self.identity("host", certificate_profiles.controller(CLUSTER, HOST))
         self.config = {
             "host": HOST,
             "unit": "kafka",
@@ -130,7 +130,7 @@ def test_all_records_arrive_whoever_is_killed_meanwhile(trial):
 
 
 def test_nothing_is_sent_to_a_receiver_whose_certificate_is_another_s(trial):
-    trial.identity("stranger", profiles.controller(CLUSTER, "other.test"))
+    trial.identity("stranger", certificate_profiles.controller(CLUSTER, "other.test"))
     receiver = trial.receive("stranger")
     trial.write(10)
     trial.forward()
@@ -147,7 +147,7 @@ def test_a_renewed_certificate_is_shown_without_a_restart(trial):
     trial.forward()
     trial.write(10)
     trial.all_arrive()
-    number = trial.identity("host", profiles.controller(CLUSTER, HOST))
+    number = trial.identity("host", certificate_profiles.controller(CLUSTER, HOST))
 
     def shown():
         trial.write(1)
@@ -186,7 +186,7 @@ def test_connections_are_closed_properly_at_a_renewal_and_at_the_end(trial, capf
     forwarder = trial.forward()
     trial.write(1)
     trial.all_arrive()
-    number = trial.identity("host", profiles.controller(CLUSTER, HOST))
+    number = trial.identity("host", certificate_profiles.controller(CLUSTER, HOST))
     until(lambda: trial.write(1) or number in trial.out.read_text(), "the new one is shown")
     forwarder.terminate()
     assert forwarder.wait() == 0

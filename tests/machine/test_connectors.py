@@ -17,7 +17,7 @@ from strongbox.cli.mirror_progress import PartitionRange, _make_connect_rest_off
 from strongbox.engine import bundler
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import WorkerContext
-from strongbox.roles.connectors.host import reconcile, rest
+from strongbox.roles.connectors.host import reconcile, retrying_rest_client
 from strongbox.roles.connectors.plan import ConnectorStep, DesiredConnectors
 from strongbox.roles.connectors.settings import ConnectorsSettings
 from tests.examples import takes_long
@@ -27,7 +27,7 @@ from tests.speed import HANGS_S, until
 from tests.unit.tls_support import canary
 
 pytestmark = takes_long
-PROGRAM = Path(rest.__file__).parent / "reconcile.py"
+PROGRAM = Path(retrying_rest_client.__file__).parent / "reconcile.py"
 SOURCE = "org.apache.kafka.connect.file.FileStreamSourceConnector"
 SINK = "org.apache.kafka.connect.file.FileStreamSinkConnector"
 
@@ -37,9 +37,9 @@ class Declared:
     worker: Worker
 
     @property
-    def question(self) -> rest.WorkerConnection:
+    def question(self) -> retrying_rest_client.WorkerConnection:
         at = f"{HOST}:{self.worker.port}"
-        return rest.WorkerConnection(
+        return retrying_rest_client.WorkerConnection(
             at, [at], f"{self.worker.tls}/rest", f"{self.worker.folder}/secrets"
         )
 
@@ -148,7 +148,7 @@ def test_a_connector_goes_on_where_it_was(declared: Declared, tmp_path: Path) ->
     declared.worker.ask("/connectors", "POST", new)
     # Workers do not list it at once, so a run may make it again.
     reconcile.apply_connector_step(
-        rest.RetryingRestClient(declared.question),
+        retrying_rest_client.RetryingRestClient(declared.question),
         ConnectorStep("create", "lines"),
         DesiredConnectors(wanted),
     )

@@ -20,7 +20,8 @@ from strongbox.engine.operations import ensure_files_and_folders
 from strongbox.engine.plan import ManagedFile
 
 if {how!r} == "file":
-    ensure_files_and_folders(name="x", wanted=[ManagedFile("{disk}/x", bytes(9999), "root", "root", "600")])
+    file = ManagedFile("{disk}/x", bytes(9999), "root", "root", "600")
+    ensure_files_and_folders(name="x", wanted=[file])
 elif {how!r} == "upload":
     files.put(name="x", src=BytesIO(bytes(9999)), dest="{disk}/x")
 else:

@@ -4,8 +4,8 @@ import datetime
 
 import pytest
 
-from strongbox.roles.tls.pki import profiles
-from strongbox.services.host import key_exchange
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.services.host import key_exchange_probe
 from tests.machine.test_access import CLUSTER, NAME, Java, libs, make_cluster, ours, stored
 from tests.speed import HANGS_S, JAVA
 
@@ -29,10 +29,12 @@ class Configure {
 
 def configure(ours, folder, factory):
     """Return the exit code, the output and what a run would learn about the process."""
-    if key_exchange.probe_clients_for_hybrid_kex(JAVA[0]).java:
+    if key_exchange_probe.probe_clients_for_hybrid_kex(JAVA[0]).java:
         pytest.skip("needs a Java without hybrid key exchange")
     authorities = make_cluster(datetime.datetime.now(datetime.UTC))
-    store = stored(str(folder / "internal"), profiles.broker_internal(CLUSTER, NAME), authorities)
+    store = stored(
+        str(folder / "internal"), certificate_profiles.broker_internal(CLUSTER, NAME), authorities
+    )
     (folder / "Configure.java").write_text(_CONFIGURE)
     with Java(folder, ours) as java:
         java.start("Configure.java", f"strongbox.{factory}", store.keystore, store.truststore)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from lab.dist.__main__ import KAFKA_4
-from strongbox.roles.clients.application_tokens import render_listener_token_rules
+from strongbox.roles.clients.application_token_rules import render_listener_token_rules
 from strongbox.roles.clients.standalone.oauth import decode_jwt_claims
 from tests.examples import takes_long
 from tests.machine.keycloak import Keycloak

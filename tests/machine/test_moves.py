@@ -12,7 +12,7 @@ def test_a_broker_of_kafka_3_keeps_nothing_of_a_run(broker):
 
     def run(frames):
         question = json.dumps({"servers": [broker.address], "keystore": "", "password": ""})
-        words = [sys.executable, "-m", "strongbox.roles.moves.host.relay", question]
+        words = [sys.executable, "-m", "strongbox.roles.moves.host.kafka_request_relay", question]
         return subprocess.run(
             words, input=frames, capture_output=True, text=True, check=True
         ).stdout

@@ -15,9 +15,9 @@ from strongbox.roles.clients import client_bundle
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.tls.pki import authority, issued_certificates, keystores, passphrase
-from strongbox.roles.tls.pki.authority import CaKeyring
-from strongbox.roles.tls.pki.passphrase import PassphraseSource
+from strongbox.roles.tls.pki import ca_passphrase, cluster_cas, issued_client_certs, keystores
+from strongbox.roles.tls.pki.ca_passphrase import PassphraseSource
+from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from strongbox.roles.volumes import token
 
 RELEASED = Path(__file__).parents[1] / "data/released"
@@ -37,9 +37,9 @@ def released(tmp_path: Path) -> Path:
 
 
 def test_authorities_and_a_client_s_identity(released: Path) -> None:
-    authorities = authority.load_cluster_cas(released / "ca", "lab")
+    authorities = cluster_cas.load_cluster_cas(released / "ca", "lab")
     keyring = CaKeyring(
-        lambda: passphrase.read_ca_passphrase(
+        lambda: ca_passphrase.read_ca_passphrase(
             PassphraseSource(file=str(released / "ca-passphrase"))
         )
     )
@@ -48,7 +48,7 @@ def test_authorities_and_a_client_s_identity(released: Path) -> None:
     )[:1]
     known = {
         item.principal: item.certificate
-        for item in issued_certificates.load_issued_cert_records(authorities.folder)
+        for item in issued_client_certs.load_issued_cert_records(authorities.folder)
     }
     assert known.keys() == {"admin@operators", "demo"}
     assert known["demo"] == before

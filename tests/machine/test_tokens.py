@@ -32,7 +32,7 @@ from strongbox.roles.clients.standalone.oauth import authenticate_with_token
 from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.layout import BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.releases import KafkaRelease
-from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.wiring import build_oauth_client_config
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
@@ -150,7 +150,7 @@ def started(
     of = make_cluster(datetime.datetime.now(datetime.UTC))
     tls = BrokerLayout(str(folder)).tls
     Path(tls).mkdir(parents=True)
-    store = stored(f"{tls}/staff", profiles.broker_client_listener(CLUSTER, NAME), of)
+    store = stored(f"{tls}/staff", certificate_profiles.broker_client_listener(CLUSTER, NAME), of)
     common = CommonSettings(cluster=CLUSTER, hostname=NAME)
     node = replace(
         host(

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from strongbox.engine import bundler
-from strongbox.roles.patches.host import updates
-from strongbox.roles.patches.host.updates import find_newer_kernel
+from strongbox.roles.patches.host import pending_updates
+from strongbox.roles.patches.host.pending_updates import find_newer_kernel
 from tests.machine.conftest import free_ports
 
 
@@ -29,7 +29,7 @@ def told(
     config = folder / "apt.conf"
     # None of this machine's configuration is read.
     config.write_text(f'Dir::Etc "{folder}/etc";\nAcquire::Retries "0";\n')
-    program = bundler.bundle_program(Path(updates.__file__))
+    program = bundler.bundle_program(Path(pending_updates.__file__))
     done = subprocess.run(
         [sys.executable, "-I", "-c", program, "cron", "apt", java],
         env={"APT_CONFIG": str(config), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},

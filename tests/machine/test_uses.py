@@ -11,15 +11,15 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from strongbox.roles.access.commands import reconcile_command
-from strongbox.roles.access.plan import DesiredAccess
-from strongbox.roles.access.settings import PrincipalAcls
-from strongbox.roles.access.usage import (
+from strongbox.roles.access.client_usage_log import (
     UsageRecord,
     filter_application_usage,
     parse_usage_log,
     suggest_acl_entry,
 )
+from strongbox.roles.access.commands import reconcile_command
+from strongbox.roles.access.plan import DesiredAccess
+from strongbox.roles.access.settings import PrincipalAcls
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
 from tests.machine.test_access import Java, Ours, ours

@@ -25,8 +25,8 @@ import pytest
 
 from strongbox.roles.custody.protocol import WrappedKey
 from strongbox.roles.volumes import scripts
-from strongbox.roles.volumes.host.disk import ObservedDisk
-from strongbox.roles.volumes.host.status import probe_volumes
+from strongbox.roles.volumes.host.block_device import ObservedDisk
+from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
 from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.plan import (
     GIB,
@@ -441,7 +441,7 @@ def test_a_disk_is_formatted_for_known_reasons_only(disk: MakeDisk) -> None:
 def test_a_disk_stays_locked_while_a_command_changes_it(disk: MakeDisk) -> None:
     made = disk(SIZE)
     program = (
-        "import sys; from strongbox.roles.volumes.host.disk import lock_disk;"
+        "import sys; from strongbox.roles.volumes.host.block_device import lock_disk;"
         "lock_disk(sys.argv[1]).run_command('sh', '-c', 'echo $$ >&2; exec sleep 60')"
     )
     words = [sys.executable, "-c", program, made.path]

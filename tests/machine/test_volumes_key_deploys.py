@@ -12,13 +12,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from strongbox.roles.custody import drill_log
+from strongbox.roles.custody import recovery_drill_log
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.keys.executor import fetch_luks_header
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.recovery_drill import find_overdue_drills
+from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from tests.examples import takes_long
 from tests.fake.conftest import forked_run, ready
 from tests.machine.disks import MakeDisk, etc_of
@@ -30,7 +30,7 @@ VOLUME = "zk1/main"
 
 _COMPLETE = """\
 from pyinfra import host, state
-from strongbox.engine.session import connect_and_lock_hosts
+from strongbox.engine.connect_and_lock import connect_and_lock_hosts
 from strongbox.roles.volumes.keys.deploy import ensure_recovery_keys_and_backups
 from strongbox.wiring import volumes_by_host
 
@@ -175,9 +175,9 @@ def test_whoever_can_open_a_volume_shows_it_before_that_is_needed(controller: Co
     assert controller.header() == before
     assert find_overdue_drills(hosts, 30) == []
     long_ago = datetime.date(2020, 1, 1)
-    drill_log.record_drill_date(hosts.records_dir, [holder], volume.keys.name, long_ago)
+    recovery_drill_log.record_drill_date(hosts.records_dir, [holder], volume.keys.name, long_ago)
     assert "since 2020-01-01" in find_overdue_drills(hosts, 30)[0]
-    drill_log.record_drill_date(
+    recovery_drill_log.record_drill_date(
         hosts.records_dir, [holder], volume.keys.name, datetime.date(2099, 1, 1)
     )
     assert "2099-01-01, which is in the future" in find_overdue_drills(hosts, 30)[0]

@@ -17,11 +17,11 @@ from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes import scripts
-from strongbox.roles.volumes.keys import erase, plan, restore
-from strongbox.roles.volumes.keys.executor import LuksVolume, fetch_luks_header
+from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan
+from strongbox.roles.volumes.keys.header_restore import HeaderRemedy
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
-from strongbox.roles.volumes.keys.restore import HeaderRemedy
+from strongbox.roles.volumes.keys.step_executor import LuksVolume, fetch_luks_header
 from strongbox.roles.volumes.scripts import BUSY, HostScript, ScriptError, ScriptResult
 from tests.examples import takes_long
 from tests.machine.disks import MIB, MakeDisk, attach, detach
@@ -292,7 +292,7 @@ def test_damaged_header_is_restored(
 
 
 def _restore(volume: LocalVolume) -> tuple[HeaderRemedy, str]:
-    return restore.recover_luks_header(volume.life())
+    return header_restore.recover_luks_header(volume.life())
 
 
 def _overwrite(device: str, at: int, size: int) -> None:
@@ -335,7 +335,7 @@ def test_header_of_another_volume_is_refused_by_every_deploy(
     for attempt in (
         lambda: run(stranger),
         lambda: _restore(stranger),
-        lambda: erase.crypto_erase_volume(stranger.life()),
+        lambda: crypto_erase.crypto_erase_volume(stranger.life()),
         lambda: list(Reencryption(stranger.life(), offline=True).run_to_completion()),
     ):
         with pytest.raises(OperatorError, match="it is another disk"):
@@ -346,12 +346,15 @@ def test_header_of_another_volume_is_refused_by_every_deploy(
 def test_erased_volume_opens_with_no_key_and_no_backup_is_left(complete: LocalVolume) -> None:
     keys = [complete.key(purpose) for purpose in Purpose]
     header = fetch_luks_header(local, complete.keys)
-    assert erase.find_volume_to_erase(complete.keys.uuid, {complete.keys: header}) == complete.keys
-    erase.crypto_erase_volume(complete.life())
+    assert (
+        crypto_erase.find_volume_to_erase(complete.keys.uuid, {complete.keys: header})
+        == complete.keys
+    )
+    crypto_erase.crypto_erase_volume(complete.life())
     assert not any(opens(complete.device, key) for key in keys)
     with open(complete.device, "rb") as file:  # noqa: PTH123
         assert not any(file.read(16 << 20))
-    assert erase.is_volume_erased(
+    assert crypto_erase.is_volume_erased(
         complete.keys, fetch_luks_header(local, complete.keys), complete.records
     )
     context = complete.keys.make_encryption_context("header")
@@ -377,7 +380,7 @@ def assert_left_alone(volume: LocalVolume, said: str) -> None:
     """By the decision, and by the scripts if that was wrong."""
     before, header = _whole_disk(volume.device), fetch_luks_header(local, volume.keys)
     for attempt in (
-        lambda: erase.crypto_erase_volume(volume.life()),
+        lambda: crypto_erase.crypto_erase_volume(volume.life()),
         lambda: _restore(volume),
     ):
         with pytest.raises((OperatorError, ScriptError), match=said):
@@ -428,14 +431,16 @@ def test_uuid_confirms_only_what_is_on_the_disk(complete: LocalVolume) -> None:
     _overwrite(complete.device, 0, 4096)
     header = fetch_luks_header(local, complete.keys)
     with pytest.raises(OperatorError, match="erased disk by its serial"):
-        erase.find_volume_to_erase(complete.keys.uuid, {complete.keys: header})
-    assert erase.find_volume_to_erase(header.serial, {complete.keys: header}) == complete.keys
+        crypto_erase.find_volume_to_erase(complete.keys.uuid, {complete.keys: header})
+    assert (
+        crypto_erase.find_volume_to_erase(header.serial, {complete.keys: header}) == complete.keys
+    )
 
 
 def test_volume_is_erased_whatever_is_left_of_its_header(complete: LocalVolume) -> None:
     _overwrite(complete.device, 0, 8192)
-    erase.crypto_erase_volume(complete.life())
-    assert erase.is_volume_erased(
+    crypto_erase.crypto_erase_volume(complete.life())
+    assert crypto_erase.is_volume_erased(
         complete.keys, fetch_luks_header(local, complete.keys), complete.records
     )
 

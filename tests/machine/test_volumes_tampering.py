@@ -20,13 +20,13 @@ from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
-from strongbox.roles.volumes.host.disk import LUKS_DATA_OFFSET, ObservedVolumes
-from strongbox.roles.volumes.host.status import probe_volumes
-from strongbox.roles.volumes.keys import erase, restore, trust
-from strongbox.roles.volumes.keys.executor import fetch_luks_header
+from strongbox.roles.volumes.host.block_device import LUKS_DATA_OFFSET, ObservedVolumes
+from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
+from strongbox.roles.volumes.keys import crypto_erase, header_authentication, header_restore
 from strongbox.roles.volumes.keys.operations import find_header_deviations, plan_volume_keys
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
-from strongbox.roles.volumes.luks2 import AREA, HEADER
+from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
+from strongbox.roles.volumes.luks2_header import AREA, HEADER
 from strongbox.roles.volumes.operations import _plan_or_refuse_volumes
 from strongbox.roles.volumes.scripts import HostScript, encode_key_for_stdin
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
@@ -341,7 +341,7 @@ def assert_refused(host, said):
         lambda: list(host.life().run_key_steps_until_done()),
         lambda: list(Reencryption(host.life(), offline=True).run_to_completion()),
     ):
-        with pytest.raises(trust.NotAuthenticError) as refused:
+        with pytest.raises(header_authentication.NotAuthenticError) as refused:
             attempt()
         assert said in str(refused.value)
     assert said in host.unlock_plan()
@@ -361,7 +361,7 @@ def test_tampering_is_refused_and_reported(host, template, attack):
         opening = local(HostScript("open", arguments, (encode_key_for_stdin(key),)))
         assert opening.status == 1
         assert ATTACKS[attack] in opening.errors[-1]
-    restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.life())
     assert host.findings() == []
     assert opens(host.device, key)
     assert not opens(host.device, STRANGERS)
@@ -385,7 +385,7 @@ def test_a_swapped_recovery_key_is_refused_and_a_rewrapped_one_is_not(host):
         host.site,
         lambda: list(Reencryption(host.life(), offline=True).run_to_completion()),
     ):
-        with pytest.raises(trust.NotAuthenticError, match="it holds another key"):
+        with pytest.raises(header_authentication.NotAuthenticError, match="it holds another key"):
             attempt()
     assert host.stored() == before
     host.records.save_recovery_key(host.keys.make_encryption_context(""), host.keys.uuid, 2, key)
@@ -405,14 +405,14 @@ def test_a_header_with_a_ruined_keyslot_does_not_replace_the_backup(host):
     with pytest.raises(OperatorError, match="so the header is not backed up: restore it"):
         host.site()
     assert host.stored() == before
-    restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.life())
     assert opens(host.device, host.key(Purpose.RECOVERY))
 
 
 def test_a_header_that_cryptsetup_rejects_is_restored(host):
     edit_header(host.device, lambda data: data["tokens"].update({"9": {"type": "other"}}))
     assert host.findings()
-    restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.life())
     assert opens(host.device, host.key(Purpose.VOLUME))
 
 
@@ -427,7 +427,7 @@ def test_metadata_that_cryptsetup_reads_differently_counts_as_damaged(host):
     with pytest.raises(OperatorError, match="restore_header"):
         host.site()
     assert host.stored() == before
-    restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.life())
     assert host.findings() == []
 
 
@@ -435,7 +435,7 @@ def test_a_token_does_not_decide_what_is_backed_up(host):
     put_token(host, {"type": "other", "keyslots": [], "keyslots_size": "1"})
     host.site()
     write_start(host.device, bytes(MIB))
-    restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.life())
     assert opens(host.device, host.key(Purpose.RECOVERY))
 
 
@@ -469,17 +469,21 @@ def test_a_planted_header_backup_is_not_restored(host, template):
     )
     assert_refused(host, "header-99.sealed is not authentic")
     write_start(host.device, bytes(MIB))
-    with pytest.raises(trust.NotAuthenticError, match="is not the header backup that the host"):
-        restore.recover_luks_header(host.life())
-    with pytest.raises(trust.NotAuthenticError, match="as it is from before a key rotation"):
-        restore.recover_luks_header(host.confirmed.life())
+    with pytest.raises(
+        header_authentication.NotAuthenticError, match="is not the header backup that the host"
+    ):
+        header_restore.recover_luks_header(host.life())
+    with pytest.raises(
+        header_authentication.NotAuthenticError, match="as it is from before a key rotation"
+    ):
+        header_restore.recover_luks_header(host.confirmed.life())
 
 
 def test_a_host_restored_from_a_snapshot_gets_its_newest_header_back(host, template):
     old_header(host, template)
     host.pin.write_text(template.old_pin)
     assert_refused(host, "If the host was restored from a snapshot")
-    restore.recover_luks_header(host.confirmed.life())
+    header_restore.recover_luks_header(host.confirmed.life())
     host.site()
     assert host.findings() == []
     assert not any(opens(host.device, key) for key in template.old_keys.values())
@@ -488,7 +492,7 @@ def test_a_host_restored_from_a_snapshot_gets_its_newest_header_back(host, templ
 @takes_long
 def test_an_erased_volume_does_not_come_back(host):
     header = read_start(host.device, 2 * MIB)
-    erase.crypto_erase_volume(host.life())
+    crypto_erase.crypto_erase_volume(host.life())
     write_start(host.device, header)
     assert_refused(host, "is that of an erased disk")
 
@@ -520,9 +524,9 @@ def test_only_a_reencryption_that_strongbox_began_is_resumed(host):
         "reencrypt", "--batch-mode", "--init-only", "--key-slot", slot, *PBKDF2, "--key-file", "-",
         host.device, key=host.key(Purpose.VOLUME),
     )  # fmt: skip
-    with pytest.raises(trust.NotAuthenticError, match="it has another volume key"):
+    with pytest.raises(header_authentication.NotAuthenticError, match="it has another volume key"):
         list(Reencryption(host.life(), offline=True).run_to_completion())
-    restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.life())
     assert host.findings() == []
 
 
@@ -588,7 +592,7 @@ def in_keyring(name, key):
 def test_erasing_a_replaced_disk_keeps_the_backups_of_its_replacement(host, template):
     strangers_header(host, template)
     before = host.stored()[1:]
-    assert "are kept" in erase.crypto_erase_volume(host.life())
+    assert "are kept" in crypto_erase.crypto_erase_volume(host.life())
     assert not opens(host.device, STRANGERS)
     assert host.stored()[1:] == before
 
@@ -596,9 +600,13 @@ def test_erasing_a_replaced_disk_keeps_the_backups_of_its_replacement(host, temp
 def test_a_header_without_its_signature_is_not_erased_yet(host):
     subprocess.run(["wipefs", "--all", "--quiet", host.device], check=True)
     shutil.rmtree(host.folder)
-    assert not erase.is_volume_erased(host.keys, fetch_luks_header(local, host.keys), host.records)
-    erase.crypto_erase_volume(host.life())
-    assert erase.is_volume_erased(host.keys, fetch_luks_header(local, host.keys), host.records)
+    assert not crypto_erase.is_volume_erased(
+        host.keys, fetch_luks_header(local, host.keys), host.records
+    )
+    crypto_erase.crypto_erase_volume(host.life())
+    assert crypto_erase.is_volume_erased(
+        host.keys, fetch_luks_header(local, host.keys), host.records
+    )
 
 
 def test_a_keyslot_of_another_program_is_reported_unless_it_is_declared(host):
@@ -686,12 +694,12 @@ def test_adoption_compares_the_header_with_its_backup(host, template, attack, ho
     how(host)
     attack(host, template)
     before = host.stored()
-    with pytest.raises(trust.NotAuthenticError) as refused:
+    with pytest.raises(header_authentication.NotAuthenticError) as refused:
         host.life().fetch_and_pin_header()
     # On another host, the newer recovery key in the backups is noticed first.
     assert ATTACKS[attack] in str(refused.value) or (how, attack) == (Host.moved, old_header)
     assert host.stored() == before
-    restore.recover_luks_header(host.confirmed.life())
+    header_restore.recover_luks_header(host.confirmed.life())
     host.site()
     assert host.findings() == []
 
@@ -723,7 +731,9 @@ def test_a_retired_recovery_key_does_not_pass_as_the_adopted_one(host, template)
     old = template.old_keys[Purpose.RECOVERY]
     host.records.save_recovery_key(host.keys.make_encryption_context(""), host.keys.uuid, 2, old)
     assert opens(host.device, old)
-    with pytest.raises(trust.NotAuthenticError, match=r"recovery-2\.json is not authentic"):
+    with pytest.raises(
+        header_authentication.NotAuthenticError, match=r"recovery-2\.json is not authentic"
+    ):
         host.site()
     assert host.findings()
 
@@ -749,7 +759,9 @@ def test_a_retired_machine_key_with_another_epoch_is_not_adopted(host, template,
     retired_keyslot(host, template, 0, token.slot)
     relabelled = template.old_token | {"epoch": str(epoch), "keyslots": [str(token.slot)]}
     edit_header(host.device, lambda data: data["tokens"].update({str(token.id): relabelled}))
-    with pytest.raises(trust.NotAuthenticError, match="that is retired or that strongbox did not"):
+    with pytest.raises(
+        header_authentication.NotAuthenticError, match="that is retired or that strongbox did not"
+    ):
         host.site()
 
 

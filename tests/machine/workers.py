@@ -21,8 +21,8 @@ from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.roles.tls.pki import keystores, profiles
-from strongbox.roles.tls.pki.profiles import LeafSpec
+from strongbox.roles.tls.pki import certificate_profiles, keystores
+from strongbox.roles.tls.pki.certificate_profiles import LeafSpec
 from tests.machine.conftest import free_ports
 from tests.machine.software import compiled
 from tests.speed import JAVA, until
@@ -32,18 +32,18 @@ HOST = "localhost"
 DATA = Path(__file__).parents[1] / "data"
 NUMBERS = "strongbox.lab.Numbers"
 SHOWN = {
-    "operator": profiles.operator(CLUSTER, "ann"),
-    "viewer": profiles.operator(CLUSTER, "monitor"),
-    "unlisted": profiles.operator(CLUSTER, "bob"),
-    "application": profiles.client(CLUSTER, "billing"),
-    "prometheus": profiles.prometheus(CLUSTER),
-    "worker": profiles.worker(CLUSTER, "connect2.test", ()),
+    "operator": certificate_profiles.operator(CLUSTER, "ann"),
+    "viewer": certificate_profiles.operator(CLUSTER, "monitor"),
+    "unlisted": certificate_profiles.operator(CLUSTER, "bob"),
+    "application": certificate_profiles.client(CLUSTER, "billing"),
+    "prometheus": certificate_profiles.prometheus(CLUSTER),
+    "worker": certificate_profiles.worker(CLUSTER, "connect2.test", ()),
 }
 OPERATORS = RestAccessList(["ann@operators"], ["monitor@operators"])
 
 
 def of_worker() -> LeafSpec:
-    return replace(profiles.controller(CLUSTER, HOST), unit="workers")
+    return replace(certificate_profiles.controller(CLUSTER, HOST), unit="workers")
 
 
 @dataclass(frozen=True)
@@ -77,7 +77,7 @@ class Worker:
         lines = [line for file in files for line in file.read_text().split("\n")[:-1]]
         return [event for event in map(json.loads, lines) if "api" in event]
 
-    def identity(self, spec: LeafSpec) -> profiles.IssuedLeaf:
+    def identity(self, spec: LeafSpec) -> certificate_profiles.IssuedLeaf:
         authorities, keyring = self.authorities
         now = datetime.datetime.now(datetime.UTC)
         return keyring.issue_certificate(
@@ -91,7 +91,7 @@ class Worker:
             password.write_text(keystores.generate_store_password())
         authorities, _ = self.authorities
         now = datetime.datetime.now(datetime.UTC)
-        trusted = authorities.trusted_certificates(profiles.CaName.CLUSTER, now)
+        trusted = authorities.trusted_certificates(certificate_profiles.CaName.CLUSTER, now)
         secret = password.read_text()
         written = {
             "rest-trust.p12": keystores.encode_pkcs12_truststore(trusted, secret),
@@ -104,7 +104,7 @@ class Worker:
     def context(self, who: str) -> ssl.SSLContext:
         """:param who: one of `SHOWN`, or nobody."""
         trusted = self.authorities[0].trusted_certificates(
-            profiles.CaName.CLUSTER, datetime.datetime.now(datetime.UTC)
+            certificate_profiles.CaName.CLUSTER, datetime.datetime.now(datetime.UTC)
         )
         made = ssl.create_default_context(
             cadata=keystores.encode_pem_certificates(trusted).decode()

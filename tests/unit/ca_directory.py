@@ -3,9 +3,9 @@
 import datetime
 from dataclasses import replace
 
-from strongbox.roles.tls.pki import authority, ca_lifecycle, keys
-from strongbox.roles.tls.pki.authority import RotationStage
-from strongbox.roles.tls.pki.passphrase import Passphrase
+from strongbox.roles.tls.pki import ca_lifecycle, cluster_cas, private_keys
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase
+from strongbox.roles.tls.pki.cluster_cas import RotationStage
 
 from .tls_support import CLUSTER, FastAge, make_authority, pem
 
@@ -15,7 +15,7 @@ NOW = datetime.datetime.now(datetime.UTC)
 
 
 def load(folder):
-    return authority.load_cluster_cas(folder.parent, CLUSTER)
+    return cluster_cas.load_cluster_cas(folder.parent, CLUSTER)
 
 
 def remove_manifests(folder):
@@ -27,8 +27,8 @@ def as_released(folder):
     """Turn it into a directory of data formats 1 to 4: no manifests, and keys without labels."""
     remove_manifests(folder)
     for path in folder.glob("*.key.age"):
-        key = authority.decrypt_ca_key(path, PASSPHRASE)
-        path.write_bytes(FastAge.encrypt(keys.private_key_to_pem(key), WORDS))
+        key = cluster_cas.decrypt_ca_key(path, PASSPHRASE)
+        path.write_bytes(FastAge.encrypt(private_keys.private_key_to_pem(key), WORDS))
 
 
 def plant(folder, name, generation, stage=RotationStage.ISSUING):
@@ -38,7 +38,7 @@ def plant(folder, name, generation, stage=RotationStage.ISSUING):
         path.unlink()
     (folder / replace(made, stage=stage).path.name).write_bytes(pem(made.certificate))
     (folder / made.key_path.name).write_bytes(
-        FastAge.encrypt(keys.private_key_to_pem(key), "another one")
+        FastAge.encrypt(private_keys.private_key_to_pem(key), "another one")
     )
     return key
 

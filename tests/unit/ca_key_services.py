@@ -5,11 +5,11 @@ import pyrage
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.ca_key_check import check_ca_keys_not_exportable
+from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable
 from strongbox.roles.tls.key_services.settings import get_key_service_client
-from strongbox.roles.tls.pki import ca_lifecycle, manifest, profiles
-from strongbox.roles.tls.pki.authority import CaKeyring, RotationStage
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki import ca_lifecycle, certificate_profiles, signed_ca_manifest
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import CaKeyring, RotationStage
 from strongbox.roles.tls.settings import TlsSettings
 from tests import softhsm, vault
 
@@ -17,7 +17,7 @@ from .ca_directory import NOW, PASSPHRASE, load
 from .tls_support import CLUSTER, YEAR, FastAge
 
 NAME = CaName.CLUSTER
-SPEC = profiles.broker_internal(CLUSTER, "kafka1")
+SPEC = certificate_profiles.broker_internal(CLUSTER, "kafka1")
 EVERYWHERE = pytest.mark.parametrize("service", ["hsm", "transit", "aws"], indirect=True)
 
 
@@ -103,7 +103,7 @@ class Ca:
             )
 
     def manifest(self):
-        return manifest.load_manifest_covering_ca_dir(load(self.folder), NAME, NOW)
+        return signed_ca_manifest.load_manifest_covering_ca_dir(load(self.folder), NAME, NOW)
 
     def check(self):
         return check_ca_keys_not_exportable(self.settings, CLUSTER)

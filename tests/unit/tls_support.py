@@ -13,12 +13,12 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from strongbox.roles.tls.pki import ca_lifecycle, keys, keystores
-from strongbox.roles.tls.pki.authority import CaKeyring, CertificateAuthority, ClusterCas
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki import ca_lifecycle, keystores, private_keys
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import CaKeyring, CertificateAuthority, ClusterCas
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.passphrase import Passphrase
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki.private_keys import KeyType
 
 CLUSTER = "payments"
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)
@@ -31,7 +31,7 @@ def canary():
 
 
 def make_authority(name, generation=1, days=3650, now=NOW, key_type=KeyType.EC_P256):
-    key = keys.generate_private_key(key_type)
+    key = private_keys.generate_private_key(key_type)
     certificate = ca_lifecycle.build_ca_certificate(CLUSTER, name, generation, key, days, now)
     path = Path(f"{name}-g{generation}.key.age")
     return CertificateAuthority(name, generation, certificate, path), key

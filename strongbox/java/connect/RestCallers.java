@@ -11,7 +11,7 @@ import java.util.regex.Pattern;
  * Maps a client certificate's subject to its role at Connect's REST API.
  *
  * <p>The files are read for each request, so a change applies at once, also on open connections.
- * roles/connect/operators.py writes them.
+ * roles/connect/rest_access.py writes them.
  */
 final class RestCallers {
     enum Role { NONE, VIEWER, OPERATOR, WORKER }

@@ -22,7 +22,7 @@ def reconcile_command(question: str, step: str, holder: str = "", lasts_s: float
     Except for ``look``, the command reads the desired state from stdin.
 
     :param question: how to connect to the brokers, from
-        `roles.kafka.commands.build_broker_connection_json`.
+        `roles.kafka.shell_commands.build_broker_connection_json`.
     :param holder: from `engine.operations.lock_holder_pid`; ``change`` stops when that process
         ends.
     :param lasts_s: how long Kafka's throttling is expected to take; extends the timeout.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from strongbox.compliance.checks import (
+from strongbox.compliance.check_types import (
     Check,
     CheckResult,
     InspectionError,
@@ -13,10 +13,10 @@ from strongbox.compliance.checks import (
     count_with_noun,
 )
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
-from strongbox.engine.host.commands import read_file_lines
+from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.probes import ProbeError
-from strongbox.roles.clients.application_tokens import Proof, render_listener_token_rules
+from strongbox.roles.clients.application_token_rules import Proof, render_listener_token_rules
 
 APPLICATIONS = Check(
     "oidc.applications",

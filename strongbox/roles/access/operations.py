@@ -23,10 +23,10 @@ from strongbox.engine.operations import (
     should_print_changes,
 )
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.access import usage
+from strongbox.roles.access import client_usage_log
+from strongbox.roles.access.client_usage_log import UsageLog
 from strongbox.roles.access.commands import reconcile_command
 from strongbox.roles.access.plan import PARTS, DesiredAccess
-from strongbox.roles.access.usage import UsageLog
 
 _MAX_CHANGES_SHOWN = 50
 _LABELS = {"rights": "ACLs"}
@@ -64,7 +64,7 @@ class ClientUsageFact(SentinelFact[UsageLog]):
         return StringCommand(f"cat {file} && echo {END}")
 
     def read(self, lines: list[str]) -> UsageLog:
-        return usage.parse_usage_log(lines)
+        return client_usage_log.parse_usage_log(lines)
 
 
 def fetch_access_diff(name: str, question: str, wanted: DesiredAccess) -> AccessDiff:

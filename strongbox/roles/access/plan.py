@@ -13,7 +13,7 @@ from decimal import Decimal, InvalidOperation
 from itertools import product
 from typing import Any, NamedTuple, TypeVar
 
-from strongbox.protocol.bootstrap import BROKER_PRINCIPAL
+from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.protocol.kafka_api import Acl, request_client_id
 
 # The values that access_complete can list.

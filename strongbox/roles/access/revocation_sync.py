@@ -22,11 +22,11 @@ from strongbox.engine.operations import (
 )
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access import revocations
+from strongbox.roles.access import revocation_list
 from strongbox.roles.access.commands import reconcile_command
 from strongbox.roles.access.operations import query_acls_quotas_scram_users
 from strongbox.roles.access.plan import DesiredAccess
-from strongbox.roles.access.revocations import RevocationList, RevocationListError
+from strongbox.roles.access.revocation_list import RevocationList, RevocationListError
 
 
 @dataclass(frozen=True)
@@ -48,7 +48,7 @@ class RevocationContext:
 
     def load_revocation_list(self) -> RevocationList:
         try:
-            return revocations.load(self.folder)
+            return revocation_list.load(self.folder)
         except RevocationListError as error:
             raise OperationError(str(error)) from None
 
@@ -153,7 +153,7 @@ def _fetch_acls(name: str, question: str) -> set[Acl]:
 
 def _add_to_revocation_list(state: Any, host: Any, folder: Path, principals: Sequence[str]) -> bool:
     try:
-        revocations.update(folder, add=principals)
+        revocation_list.update(folder, add=principals)
     except RevocationListError as error:
         return fail_operation(state, host, str(error))
     return True

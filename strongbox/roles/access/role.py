@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from functools import partial
 
-from strongbox.compliance.checks import Check, RoleCheck
+from strongbox.compliance.check_types import Check, RoleCheck
 from strongbox.engine.host_role import HostRole
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.access import acl_format, revocation_sync

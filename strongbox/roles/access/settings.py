@@ -19,7 +19,7 @@ from strongbox.engine.settings import (
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import acl_format
 from strongbox.roles.access.plan import CLUSTER, INTERNAL, PARTS
-from strongbox.services import kafka_configs
+from strongbox.services import kafka_config_validation
 
 # Names from `strongbox client` and kafka_users, and the principals of operators and hosts.
 _PRINCIPAL = re.compile(
@@ -70,8 +70,8 @@ def _collect_topic_properties(value: object) -> object:
 def validate_topic_properties(values: dict[str, str]) -> dict[str, str]:
     """Validate a topic's Kafka properties, and return them in the form that Kafka reports."""
     for name, value in values.items():
-        kafka_configs.reject_reserved_config(name, _CONFIG_REFUSED)
-        if found := kafka_configs.find_config_problem(
+        kafka_config_validation.reject_reserved_config(name, _CONFIG_REFUSED)
+        if found := kafka_config_validation.find_config_problem(
             "topic", name, value, ("partitions", "replicas")
         ):
             raise ValueError(found)
@@ -80,7 +80,7 @@ def validate_topic_properties(values: dict[str, str]) -> dict[str, str]:
 
 def _normalize_property(name: str, value: str) -> str:
     """Format a topic property's value as Kafka reports it, so that the two compare equal."""
-    kind = kafka_configs.load_config_definitions("topic")[name].kind
+    kind = kafka_config_validation.load_config_definitions("topic")[name].kind
     if kind == "list":
         return ",".join(item.strip() for item in value.split(","))
     return value.lower() if kind == "boolean" else value
@@ -95,7 +95,7 @@ class Topic(Settings):
     )
     settings: Annotated[
         dict[str, str],
-        BeforeValidator(kafka_configs.stringify_config_values),
+        BeforeValidator(kafka_config_validation.stringify_config_values),
         AfterValidator(validate_topic_properties),
     ] = Field(
         default={},

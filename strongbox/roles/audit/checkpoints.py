@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from strongbox.roles.audit.event_format import format_utc_ms
-from strongbox.roles.audit.host.chain import ChainSummary
+from strongbox.roles.audit.host.hash_chain import ChainSummary
 
 _CHECKPOINT = re.compile(
     r"checkpoint of (\S+ \S+): event (\d+) at (\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC, "

@@ -38,13 +38,13 @@ from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.audit.host.chain import DIFFERS, ENDS_BEFORE, MATCHES, ChainSummary
-from strongbox.roles.audit.host.events import (
+from strongbox.roles.audit.host.event_parser import (
     EventLoss,
     event_hostname,
     event_operator,
     event_principal,
 )
+from strongbox.roles.audit.host.hash_chain import DIFFERS, ENDS_BEFORE, MATCHES, ChainSummary
 
 # Other requests are shown under Kafka's names.
 _REQUEST_VERBS = {

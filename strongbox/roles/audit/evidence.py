@@ -5,7 +5,12 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
-from strongbox.compliance.checks import CheckResult, InspectionError, PassEvidence, count_with_noun
+from strongbox.compliance.check_types import (
+    CheckResult,
+    InspectionError,
+    PassEvidence,
+    count_with_noun,
+)
 from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import require_fact
@@ -13,7 +18,7 @@ from strongbox.operator_io.secret_source import SecretError, run_secret_command
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.checkpoints import Checkpoint, checkpoints_by_log, format_checkpoint
 from strongbox.roles.audit.files import CONFIG, AuditHost
-from strongbox.roles.audit.host.chain import BEGINS_AFTER, MATCHES
+from strongbox.roles.audit.host.hash_chain import BEGINS_AFTER, MATCHES
 from strongbox.roles.audit.host.log_status import (
     AuditLogStatus,
     probe_audit_logs,

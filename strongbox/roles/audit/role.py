@@ -8,18 +8,18 @@ from typing import Any
 
 from pyinfra import logger
 
-from strongbox.compliance.checks import Check, RoleCheck, disabled_check
+from strongbox.compliance.check_types import Check, RoleCheck, disabled_check
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.audit import deploy, evidence, files, identity
+from strongbox.roles.audit import deploy, evidence, files, impersonation_check
 from strongbox.roles.audit.checkpoints import Checkpoint, parse_checkpoints
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.host.log_status import AuditLogStatus
 from strongbox.roles.audit.operations import make_forwarder_probe
-from strongbox.roles.tls.certificates import StoreSpec
-from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.system.distros import PackageNeed
 
 WRITTEN = Check(
@@ -99,10 +99,10 @@ class AuditRole(HostRole):
             store.spec
             for name in self.here.brokers
             for store in self.here.of.hosts[name].certificates.stores.values()
-            if store.spec.authority is profiles.CaName.CLIENTS
+            if store.spec.authority is certificate_profiles.CaName.CLIENTS
         ]
         sans = (name for spec in specs for name in (*spec.dns_names, *spec.addresses))
-        if names := identity.server_names_cert_is_valid_for(
+        if names := impersonation_check.server_names_cert_is_valid_for(
             files.load_siem_client_certificate(self.host), sans
         ):
             return [
@@ -143,7 +143,9 @@ class AuditRole(HostRole):
         node = self.here.node
         if not node.audit.uses_cluster_certificate:
             return {}
-        spec = profiles.audit_forwarder_cert_spec(node.common.cluster, node.common.hostname)
+        spec = certificate_profiles.audit_forwarder_cert_spec(
+            node.common.cluster, node.common.hostname
+        )
         return {files.forwarder_keystore_path(self.here.root): StoreSpec(spec, pem=True)}
 
     @cached_property

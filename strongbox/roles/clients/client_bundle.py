@@ -35,14 +35,19 @@ from strongbox.roles.clients.standalone.client_properties import (
     is_java_config,
     parse_client_properties,
 )
-from strongbox.roles.tls.pki import authority, issued_certificates, manifest, profiles
+from strongbox.roles.tls.pki import (
+    certificate_profiles,
+    cluster_cas,
+    issued_client_certs,
+    signed_ca_manifest,
+)
 from strongbox.roles.tls.pki import keystores as pki_keystores
-from strongbox.roles.tls.pki.authority import CaKeyring, CertificateAuthority, ClusterCas
-from strongbox.roles.tls.pki.issued_certificates import ClientIdentity, RecordedBundleOptions
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf, LeafSpec
+from strongbox.roles.tls.pki.cluster_cas import CaKeyring, CertificateAuthority, ClusterCas
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, RecordedBundleOptions
 from strongbox.roles.tls.pki.keystores import StoreError
-from strongbox.roles.tls.pki.manifest import CaManifest, Entries
-from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf, LeafSpec
+from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest, Entries
 from strongbox.roles.tls.settings import LONGEST_LEAF, TlsSettings
 
 KEYSTORE, TRUSTSTORE = "keystore.pem", "truststore.pem"
@@ -153,11 +158,15 @@ class BundleClient:
 
     @property
     def principal(self) -> str:
-        return f"User:{issued_certificates.format_client_principal(self.name, self.operator)}"
+        return f"User:{issued_client_certs.format_client_principal(self.name, self.operator)}"
 
     def certificate_spec(self, cluster: str) -> LeafSpec:
         make = (
-            profiles.operator if self.operator else profiles.user if self.login else profiles.client
+            certificate_profiles.operator
+            if self.operator
+            else certificate_profiles.user
+            if self.login
+            else certificate_profiles.client
         )
         return make(cluster, self.name)
 
@@ -180,7 +189,7 @@ class ClientCertIssuer:
     @classmethod
     def from_settings(cls, settings: TlsSettings, cluster: str) -> ClientCertIssuer:
         return cls(
-            authority.load_cluster_cas(settings.authority_dir, cluster),
+            cluster_cas.load_cluster_cas(settings.authority_dir, cluster),
             CaKeyring.from_settings(settings),
             datetime.timedelta(days=settings.leaf_days),
             datetime.datetime.now(datetime.UTC),
@@ -198,7 +207,7 @@ class ClientCertIssuer:
         """Return a CA's manifest, verified with the passphrase unless the issuer is
         ``unanchored``.
         """
-        found = manifest.load_manifest_covering_ca_dir(self.authorities, name, self.now)
+        found = signed_ca_manifest.load_manifest_covering_ca_dir(self.authorities, name, self.now)
         return found if self.unanchored else found.authenticate(self.keyring)
 
     def trusted_certificates(self, name: CaName) -> tuple[x509.Certificate, ...]:
@@ -210,11 +219,13 @@ class ClientCertIssuer:
 
     def sign(self, name: CaName, entries: Entries) -> None:
         """Add entries to a CA's manifest."""
-        manifest.add_manifest_entries(self.authorities, name, self.keyring, self.now, entries)
+        signed_ca_manifest.add_manifest_entries(
+            self.authorities, name, self.keyring, self.now, entries
+        )
 
     def require_signed_output_folder(self, identity: ClientIdentity) -> None:
         """Raise BundleError unless the output folder in the identity's record is signed."""
-        entry = manifest.make_bundle_folder_entry(identity, identity.told.out)
+        entry = signed_ca_manifest.make_bundle_folder_entry(identity, identity.told.out)
         if entry and self.load_verified_ca_manifest(identity.ca_name).describe_unsigned_entries(
             entry
         ):
@@ -237,11 +248,12 @@ class ClientCertIssuer:
         folder, who = self.authorities.folder, (identity.name, identity.operator, identity.listener)
         if not self.unanchored:
             self.sign(
-                identity.ca_name, manifest.make_bundle_folder_entry(identity, identity.told.out)
+                identity.ca_name,
+                signed_ca_manifest.make_bundle_folder_entry(identity, identity.told.out),
             )
-        if renewed := issued_certificates.has_issued_cert_record(folder, *who):
+        if renewed := issued_client_certs.has_issued_cert_record(folder, *who):
             write()
-        issued_certificates.save_issued_cert_record(folder, identity)
+        issued_client_certs.save_issued_cert_record(folder, identity)
         if not renewed:
             write()
 
@@ -308,7 +320,7 @@ def create_bundle(
         with _lock_output_folder(target.parent):
             _recover_interrupted_write(target)
             client_key = (client.name, client.operator, client.listener)
-            previous = issued_certificates.find_issued_cert_record(authorities.folder, *client_key)
+            previous = issued_client_certs.find_issued_cert_record(authorities.folder, *client_key)
             _check_bundle_may_be_written(target, renew, previous is not None, owner)
             if renew:
                 options = previous.told if previous else RecordedBundleOptions()
@@ -371,7 +383,7 @@ def _keep_edits_from_old_bundle(
 
 def write_prometheus_bundle(folder: Path, issuer: ClientCertIssuer) -> None:
     """Issue a client certificate for Prometheus, and write it and the trusted CAs into *folder*."""
-    spec = profiles.prometheus(issuer.authorities.cluster)
+    spec = certificate_profiles.prometheus(issuer.authorities.cluster)
     trusted = issuer.trusted_certificates(spec.authority)
     leaf = issuer.issue(spec)
 
@@ -384,7 +396,7 @@ def write_prometheus_bundle(folder: Path, issuer: ClientCertIssuer) -> None:
 
     name = spec.common_name
     issuer.record_issuance_and_write_files(
-        ClientIdentity(name, True, leaf.certificate, trusted, issued_certificates.METRICS), write
+        ClientIdentity(name, True, leaf.certificate, trusted, issued_client_certs.METRICS), write
     )
 
 

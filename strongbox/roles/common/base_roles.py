@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.compliance.checks import Check, PassEvidence, RoleCheck
+from strongbox.compliance.check_types import Check, PassEvidence, RoleCheck
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import host_distro

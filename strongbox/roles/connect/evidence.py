@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from pyinfra import inventory
 
-from strongbox.compliance.checks import CheckResult, InspectionError, PassEvidence
+from strongbox.compliance.check_types import CheckResult, InspectionError, PassEvidence
 from strongbox.engine.probes import ProbeError
 from strongbox.roles.connect.facts import make_rest_access_list_probe, make_rest_rejection_probe
 from strongbox.roles.connect.files import ConnectHost

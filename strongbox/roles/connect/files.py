@@ -9,6 +9,7 @@ from pathlib import Path
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.connect.rest_access import LIST, RestAccessList
 from strongbox.roles.connect.settings import ConnectSettings
+from strongbox.services.broker_controller_common import PROVIDER, TLS13
 from strongbox.services.java_service import (
     JavaServiceHost,
     ServiceFileRenderer,
@@ -17,7 +18,6 @@ from strongbox.services.java_service import (
     load_role_templates,
     store_type,
 )
-from strongbox.services.kafka_node import PROVIDER, TLS13
 from strongbox.system.archive import SOFTWARE
 
 USER = ConnectSettings.unit

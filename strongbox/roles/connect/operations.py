@@ -17,7 +17,7 @@ from strongbox.roles.connect.facts import (
     make_worker_probe,
 )
 from strongbox.roles.connect.files import ConnectHost, expected_start_digests, render_worker_files
-from strongbox.services.jvm import port_listening_command
+from strongbox.services.jvm_options import port_listening_command
 from strongbox.services.lifecycle import ServiceLifecycle
 
 Workers = Mapping[str, ConnectHost]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from strongbox.compliance.checks import Check, RoleCheck
+from strongbox.compliance.check_types import Check, RoleCheck
 from strongbox.engine.host_role import HostRole
 from strongbox.roles.connect import evidence
 

@@ -10,7 +10,7 @@ from pydantic import AfterValidator, BeforeValidator, Field
 from typing_extensions import override
 
 from strongbox.engine.settings import Names, Port, find_differing_settings
-from strongbox.services import jvm, kafka_configs
+from strongbox.services import jvm_options, kafka_config_validation
 from strongbox.services.java_service import ServiceSettings
 
 _LEAST_HEAP_MIB = 256
@@ -42,8 +42,8 @@ def _validate_worker_config(values: dict[str, str]) -> dict[str, str]:
                 f"{key[:60]!r} is not a valid worker property name: write it as Kafka documents "
                 "it, such as offset.flush.interval.ms"
             )
-        kafka_configs.reject_reserved_config(key, _REFUSED)
-        kafka_configs.validate_property_value(key, value)
+        kafka_config_validation.reject_reserved_config(key, _REFUSED)
+        kafka_config_validation.validate_property_value(key, value)
     return values
 
 
@@ -76,7 +76,7 @@ class ConnectSettings(ServiceSettings):
         description="Operators, as NAME@operators, who may only read from the REST API. A failed "
         "task's error, which they can read, can quote a message.",
     )
-    heap: Annotated[str, AfterValidator(jvm.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
+    heap: Annotated[str, AfterValidator(jvm_options.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
         default="1g",
         description="JVM heap size, such as 512m or 2g. All connectors on a worker share it.",
     )
@@ -92,7 +92,7 @@ class ConnectSettings(ServiceSettings):
     )
     config: Annotated[
         dict[str, str],
-        BeforeValidator(kafka_configs.stringify_config_values),
+        BeforeValidator(kafka_config_validation.stringify_config_values),
         AfterValidator(_validate_worker_config),
     ] = Field(
         default={},

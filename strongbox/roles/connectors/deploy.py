@@ -8,7 +8,7 @@ from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.operations import barrier, host_error, is_host_in_limit, once_per_run
-from strongbox.roles.connectors.host.rest import WorkerConnection
+from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
 from strongbox.roles.connectors.operations import (
     DeclaredConnectors,
     fetch_connector_diff,

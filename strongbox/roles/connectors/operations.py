@@ -24,7 +24,7 @@ from strongbox.engine.operations import (
 )
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.connectors.host.rest import WorkerConnection
+from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
 from strongbox.roles.connectors.plan import Config
 
 _HERE = Path(__file__).parent / "host"

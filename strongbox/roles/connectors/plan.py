@@ -11,7 +11,11 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from strongbox.roles.connectors.plaintext import MASK, is_plaintext_secret, mask_embedded_secrets
+from strongbox.roles.connectors.secret_detection import (
+    MASK,
+    is_plaintext_secret,
+    mask_embedded_secrets,
+)
 
 RUNS, FAILED, STOPPED = "RUNNING", "FAILED", "STOPPED"
 #: States that an operator has put a connector into on purpose.

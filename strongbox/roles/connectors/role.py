@@ -7,21 +7,27 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.compliance.checks import Check, CheckResult, PassEvidence, RoleCheck, count_with_noun
+from strongbox.compliance.check_types import (
+    Check,
+    CheckResult,
+    PassEvidence,
+    RoleCheck,
+    count_with_noun,
+)
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import ensure_archive_installed
 from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.connect.files import USER, ConnectWorker
-from strongbox.roles.connectors.host.rest import WorkerConnection
-from strongbox.roles.connectors.installation import (
+from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
+from strongbox.roles.connectors.operations import fetch_drift_and_secret_findings
+from strongbox.roles.connectors.plan import Config
+from strongbox.roles.connectors.plugin_installation import (
     check_plugin_compatibility,
     compile_encryption_converter,
 )
-from strongbox.roles.connectors.operations import fetch_drift_and_secret_findings
-from strongbox.roles.connectors.plan import Config
 from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
-from strongbox.roles.tls.certificates import StoreSpec
-from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.store_specs import StoreSpec
 
 DECLARED = Check(
     "connect.declared",
@@ -113,7 +119,7 @@ class ConnectorsRole(HostRole):
             return {}
         return {
             self.host.worker.keystore_base_path(f"connector-{name}"): StoreSpec(
-                profiles.client(self.host.worker.cluster, name=name), kafka_client=True
+                certificate_profiles.client(self.host.worker.cluster, name=name), kafka_client=True
             )
             for name in self.host.names
         }

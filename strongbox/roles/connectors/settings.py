@@ -15,8 +15,8 @@ from strongbox.engine.settings import RoleSettings, Settings, validate_principal
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.secret_source import Secret, SecretError, parse_command_setting
 from strongbox.operator_io.text import decode_text, strip_invisible
-from strongbox.roles.connectors.plaintext import embeds_secret, is_plaintext_secret
-from strongbox.services import kafka_configs
+from strongbox.roles.connectors.secret_detection import embeds_secret, is_plaintext_secret
+from strongbox.services import kafka_config_validation
 from strongbox.system.archive import validate_archive_source, validate_digest_setting
 
 # The client properties that a connector may override; the same list as in OwnIdentity.java.
@@ -51,7 +51,7 @@ def _validate_property_name(name: str) -> None:
             f"{name[:60]!r} is not a valid connector property name: write it as the connector "
             "documents it, such as topic.prefix"
         )
-    kafka_configs.reject_reserved_config(name, _REFUSED)
+    kafka_config_validation.reject_reserved_config(name, _REFUSED)
     if (found := _OVERRIDE.fullmatch(name)) and found[2] not in CLIENT_OVERRIDES:
         raise ValueError(
             f"{name} is refused: a connector may override only these client properties: "
@@ -207,7 +207,7 @@ class Connector(Settings):
     )
     settings: Annotated[
         dict[str, str],
-        BeforeValidator(kafka_configs.stringify_config_values),
+        BeforeValidator(kafka_config_validation.stringify_config_values),
         AfterValidator(_validate_properties),
     ] = Field(
         default={},

@@ -27,7 +27,7 @@ from strongbox.roles.controller.operations import (
     stop_and_wipe_controller,
     unregister_old_controllers,
 )
-from strongbox.services.kafka_node import QuorumAccess
+from strongbox.services.broker_controller_common import QuorumAccess
 from strongbox.services.lifecycle import OfHost
 
 configure, reload_on_current_host = CONTROLLER.configure, CONTROLLER.reload_certs_on_current_host

@@ -5,9 +5,11 @@ from __future__ import annotations
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.controller.files import ControllerHost
-from strongbox.roles.controller.host.controller import ObservedController as ObservedController
-from strongbox.roles.controller.host.controller import probe_controller, probe_quorum
-from strongbox.services.kafka_node import QuorumAccess
+from strongbox.roles.controller.host.controller_probes import (
+    ObservedController as ObservedController,
+)
+from strongbox.roles.controller.host.controller_probes import probe_controller, probe_quorum
+from strongbox.services.broker_controller_common import QuorumAccess
 
 
 def make_controller_probe(node: ControllerHost) -> HostQuery[ObservedController]:

@@ -8,14 +8,7 @@ from pathlib import Path
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.controller.settings import ControllerSettings
-from strongbox.services.java_service import (
-    JavaServiceHost,
-    ServiceFileRenderer,
-    ServiceFolders,
-    load_role_templates,
-    store_type,
-)
-from strongbox.services.kafka_node import (
+from strongbox.services.broker_controller_common import (
     BROKER_PRINCIPAL,
     CONTROLLER_PRINCIPAL,
     PROVIDER,
@@ -23,6 +16,13 @@ from strongbox.services.kafka_node import (
     QuorumAccess,
     ZookeeperAccess,
     principal_mapping_rule,
+)
+from strongbox.services.java_service import (
+    JavaServiceHost,
+    ServiceFileRenderer,
+    ServiceFolders,
+    load_role_templates,
+    store_type,
 )
 
 USER = ControllerSettings.unit

@@ -24,8 +24,8 @@ from strongbox.roles.controller.files import (
     expected_start_digests,
     render_controller_files,
 )
-from strongbox.services.jvm import port_listening_command
-from strongbox.services.kafka_node import QuorumAccess
+from strongbox.services.broker_controller_common import QuorumAccess
+from strongbox.services.jvm_options import port_listening_command
 from strongbox.services.lifecycle import ServiceLifecycle, poll_until_no_problem
 
 Controllers = Mapping[str, ControllerHost]

@@ -8,7 +8,7 @@ from enum import Enum
 
 from strongbox.engine.plan import NodeRefusal, majority_size
 from strongbox.protocol.kafka_api import UNREGISTER_MIN_LEVEL, ObservedQuorum
-from strongbox.services.kafka_configs import RELEASES
+from strongbox.services.kafka_config_validation import RELEASES
 from strongbox.services.systemd import ServiceState
 
 

@@ -22,7 +22,7 @@ from strongbox.engine.settings import Names
 from strongbox.operator_io.secret_source import SecretSource, parse_command_setting
 from strongbox.roles.custody import age_identity, checks
 from strongbox.roles.custody.age_identity import AgeIdentities
-from strongbox.roles.custody.backend import CustodyBackendSettings
+from strongbox.roles.custody.backend_base import CustodyBackendSettings
 from strongbox.roles.custody.protocol import (
     Custody,
     CustodyError,

@@ -15,7 +15,7 @@ from pyrage import IdentityError, x25519
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.secret_source import SecretSource
 from strongbox.operator_io.text import strip_invisible
-from strongbox.roles.custody.backend import read_secret_from_file_or_command
+from strongbox.roles.custody.backend_base import read_secret_from_file_or_command
 from strongbox.roles.custody.protocol import CustodyError
 
 CREATE_IDENTITY_COMMAND = "strongbox custody init --identity FILE"

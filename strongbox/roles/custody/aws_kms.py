@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self
 from pydantic import Field, model_validator
 
 from strongbox.roles.custody.aws_regions import regional_kms_endpoint
-from strongbox.roles.custody.backend import (
+from strongbox.roles.custody.backend_base import (
     BootUnwrapConfig,
     CustodyBackendSettings,
     list_boot_unwrap_modules,

@@ -9,7 +9,7 @@ from functools import cache
 from strongbox.compliance.crypto_assets import KeyAsset, KeyKind
 from strongbox.compliance.cryptoperiods import DATES_SETTING
 from strongbox.roles.custody import age_identity
-from strongbox.roles.custody.inventory_entries import (
+from strongbox.roles.custody.key_inventory_entries import (
     InventoryKeyUse,
     make_age_key_entry,
     make_key_service_key_entry,

@@ -9,7 +9,7 @@ from pydantic import model_validator
 
 from strongbox.roles.custody.age import AgeSettings
 from strongbox.roles.custody.aws_kms import AwsKmsSettings
-from strongbox.roles.custody.backend import (
+from strongbox.roles.custody.backend_base import (
     BootUnwrapConfig,
     CustodyBackendSettings,
     MigratingCustody,

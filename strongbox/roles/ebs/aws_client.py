@@ -1,4 +1,5 @@
-"""The boto3 client for EC2 and KMS: sends all requests and converts responses to the `model` types.
+"""The boto3 client for EC2 and KMS: sends all requests and converts responses to the
+`aws_resource_types` types.
 
 In a dry run the client cannot change anything: botocore is stopped before any request whose name
 does not begin with Describe, Get or List. Every error is one line that names the fix.
@@ -22,15 +23,7 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from strongbox.roles.ebs.errors import (
-    DENIED,
-    AwsError,
-    DryRunError,
-    aws_error_code,
-    is_temporary_aws_error,
-    make_aws_error,
-)
-from strongbox.roles.ebs.model import (
+from strongbox.roles.ebs.aws_resource_types import (
     CLUSTER,
     COPY_OF,
     HOST,
@@ -44,8 +37,16 @@ from strongbox.roles.ebs.model import (
     VolumeRef,
     make_idempotency_token,
 )
+from strongbox.roles.ebs.errors import (
+    DENIED,
+    AwsError,
+    DryRunError,
+    aws_error_code,
+    is_temporary_aws_error,
+    make_aws_error,
+)
+from strongbox.roles.ebs.kms_key_policy import policy_to_json
 from strongbox.roles.ebs.plan import DEFAULT_ROTATION_DAYS
-from strongbox.roles.ebs.policy import policy_to_json
 from strongbox.roles.ebs.settings import EbsSettings
 
 T = TypeVar("T")

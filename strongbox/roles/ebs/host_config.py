@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.ebs.model import VolumeRef
+from strongbox.roles.ebs.aws_resource_types import VolumeRef
 from strongbox.roles.ebs.settings import EbsSettings
 
 VERIFIED = "/etc/strongbox/ebs-verified"

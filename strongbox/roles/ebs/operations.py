@@ -13,6 +13,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat.arguments import accepts_former_args
+from strongbox.engine.connect_and_lock import get_run_options
 from strongbox.engine.operations import (
     Commands,
     ensure_files_and_folders,
@@ -21,10 +22,10 @@ from strongbox.engine.operations import (
     require_fact,
     should_print_changes,
 )
-from strongbox.engine.session import get_run_options
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.ebs import reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.aws_resource_types import Ec2Instance, nvme_serial
 from strongbox.roles.ebs.facts import (
     ROOT,
     CommandSucceeds,
@@ -33,7 +34,6 @@ from strongbox.roles.ebs.facts import (
     ebs_script_command,
 )
 from strongbox.roles.ebs.host_config import EbsHost, render_verified_volumes_file
-from strongbox.roles.ebs.model import Ec2Instance, nvme_serial
 from strongbox.roles.ebs.plan import EbsRefusedError, find_nvme_device
 from strongbox.roles.ebs.reencryption_plan import (
     OTHER,

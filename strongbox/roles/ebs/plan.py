@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.kms import format_kms_cli_options
-from strongbox.roles.ebs.model import (
+from strongbox.roles.ebs.aws_resource_types import (
     DEVICE_LINK,
     EbsDisk,
     Ec2Instance,
@@ -21,7 +21,7 @@ from strongbox.roles.ebs.model import (
     VolumeRef,
     nvme_serial,
 )
-from strongbox.roles.ebs.policy import is_same_policy
+from strongbox.roles.ebs.kms_key_policy import is_same_policy
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 
 K = TypeVar("K")

@@ -11,9 +11,15 @@ from functools import partial
 
 from strongbox.roles.custody.kms_policy import Policy
 from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.aws_resource_types import (
+    EbsDisk,
+    Ec2Instance,
+    ReencryptionStage,
+    VolumeRef,
+)
 from strongbox.roles.ebs.errors import AwsError
 from strongbox.roles.ebs.host_config import EbsHost
-from strongbox.roles.ebs.model import EbsDisk, Ec2Instance, ReencryptionStage, VolumeRef
+from strongbox.roles.ebs.kms_key_policy import build_ebs_key_policy, policy_to_json
 from strongbox.roles.ebs.plan import (
     EbsRefusedError,
     KmsKeyStep,
@@ -23,7 +29,6 @@ from strongbox.roles.ebs.plan import (
     plan_each_collecting_errors,
     plan_kms_key,
 )
-from strongbox.roles.ebs.policy import build_ebs_key_policy, policy_to_json
 from strongbox.roles.ebs.reencryption_plan import ReencryptionState, ReencryptionStep
 
 # Multiplies the timeout: a first snapshot copies the whole volume, while other steps take seconds.

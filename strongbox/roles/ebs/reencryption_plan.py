@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from strongbox.roles.ebs.model import (
+from strongbox.roles.ebs.aws_resource_types import (
     EbsDisk,
     EbsSnapshot,
     Ec2Instance,

@@ -8,11 +8,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict
 from typing import Any, TypeVar
 
-from strongbox.compliance.checks import PassEvidence, count_with_noun
+from strongbox.compliance.check_types import PassEvidence, count_with_noun
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.protocol.zookeeper_api import READ
-from strongbox.roles.evidence.check_registry import ObservedHost, define_check
+from strongbox.roles.evidence.check_definition import ObservedHost, define_check
 from strongbox.roles.evidence.model import (
     CheckResult,
     ExpectedBroker,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from strongbox.compliance.checks import Check
+from strongbox.compliance.check_types import Check
 
 PCI = "PCI DSS 4.0.1"
 HIPAA = "HIPAA 45 CFR"

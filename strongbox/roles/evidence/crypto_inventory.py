@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any, NamedTuple, TypeVar
 
-from strongbox.compliance.checks import count_with_noun
+from strongbox.compliance.check_types import count_with_noun
 from strongbox.compliance.crypto_assets import (
     Algorithm,
     Asset,

@@ -16,6 +16,7 @@ from pyinfra.api.exceptions import OperationError, PyinfraError
 from rich.console import Console
 
 from strongbox.compliance.crypto_assets import AssetListing
+from strongbox.engine.connect_and_lock import get_run_options
 from strongbox.engine.operations import (
     get_path_states,
     is_host_in_limit,
@@ -23,9 +24,8 @@ from strongbox.engine.operations import (
     write_file_command,
 )
 from strongbox.engine.plan import ManagedFile
-from strongbox.engine.session import get_run_options
-from strongbox.roles.evidence import crash_test, evaluate, port_assets
-from strongbox.roles.evidence.crash_test import CrashTestBroker
+from strongbox.roles.evidence import canary_crash_proof, evaluate, port_tls_inventory
+from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
 from strongbox.roles.evidence.facts import (
     EvidenceProbeFact,
     build_host_state_query,
@@ -66,15 +66,15 @@ def verify_cluster(cluster: str, hosts: Hosts, unreachable: Mapping[str, str], f
 def crash_test_and_verify(
     cluster: str, hosts: Hosts, brokers: Mapping[str, CrashTestBroker], folder: str
 ) -> None:
-    """Run the tests of `roles.evidence.crash_test`, then a verification, and write one report for
-    both.
+    """Run the tests of `roles.evidence.canary_crash_proof`, then a verification, and write one
+    report for both.
 
     Call on every host.
     """
 
     def run() -> str:
         try:
-            crash_answers = crash_test.run_crash_tests(hosts, brokers)
+            crash_answers = canary_crash_proof.run_crash_tests(hosts, brokers)
         except InspectionError as error:
             # Returned so that `once_per_run` caches it. Otherwise the next host would start the
             # tests again.
@@ -197,11 +197,11 @@ def _scan_ports_for_tls_inventory(declared: ExpectedHost) -> AssetListing:
     """Return the inventory entries for the TLS versions and cipher suites of the host's ports."""
     try:
         response = _run_probe_program_on_host(
-            declared.name, "cipher_suites", port_assets.build_cipher_scan_query(declared)
+            declared.name, "cipher_suites", port_tls_inventory.build_cipher_scan_query(declared)
         )
     except InspectionError as error:
         response = {"error": str(error)}
-    return port_assets.list_tls_inventory_entries(declared, response)
+    return port_tls_inventory.list_tls_inventory_entries(declared, response)
 
 
 def _read_remote_path_states(name: str, paths: Sequence[str]) -> Mapping[str, Any]:

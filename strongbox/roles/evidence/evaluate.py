@@ -11,13 +11,8 @@ from typing import Any
 
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.roles.evidence import (
-    broker_checks,
-    file_checks,
-    process_checks,
-    wire_checks,
-)
-from strongbox.roles.evidence.check_registry import HostCheck, collect_checks_from_modules
+from strongbox.roles.evidence import broker_checks, file_checks, process_checks, tls_port_checks
+from strongbox.roles.evidence.check_definition import HostCheck, collect_checks_from_modules
 from strongbox.roles.evidence.model import (
     Check,
     CheckAnswer,
@@ -28,14 +23,14 @@ from strongbox.roles.evidence.model import (
     InspectionError,
     RoleCheck,
 )
-from strongbox.roles.evidence.wire_checks import ScannedPort
+from strongbox.roles.evidence.tls_port_checks import ScannedPort
 
 # Every host connects to every port. Rejections do not depend on the client and fill the service's
 # log, so only this many hosts of each service test them. Each service takes part because the hosts
 # of one may have no route to the port.
 REJECTION_TESTERS = 2
 CHECKS = collect_checks_from_modules(*map(vars, (file_checks, process_checks, broker_checks)))
-ALL = tuple(item.check for item in (*CHECKS, *wire_checks.CHECKS))
+ALL = tuple(item.check for item in (*CHECKS, *tls_port_checks.CHECKS))
 CLEAN, COULD_NOT_TELL, FINDINGS = 0, 1, 2
 
 
@@ -144,7 +139,7 @@ def evaluate_all_checks(
             [
                 *host_answers,
                 *role_answers,
-                *_evaluate_applicable_checks(wire_checks.CHECKS, expected, ports),
+                *_evaluate_applicable_checks(tls_port_checks.CHECKS, expected, ports),
             ],
         )
     return results

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from strongbox.compliance.checks import PassEvidence
+from strongbox.compliance.check_types import PassEvidence
 from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
-from strongbox.roles.evidence.check_registry import (
+from strongbox.roles.evidence.check_definition import (
     CheckFunction,
     ObservedHost,
     define_check,

@@ -11,7 +11,7 @@ from functools import cached_property
 from itertools import groupby
 from typing import NamedTuple
 
-from strongbox.compliance.checks import count_with_noun
+from strongbox.compliance.check_types import count_with_noun
 from strongbox.engine.setting_aliases import replace_setting_names
 from strongbox.roles.evidence.model import CheckOutcome, parse_setting_name, worst_outcome
 from strongbox.roles.evidence.report import render_html_page

@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 from collections.abc import Iterable, Mapping
 
-from strongbox.compliance.checks import Check, CheckResult, PassEvidence, count_with_noun
+from strongbox.compliance.check_types import Check, CheckResult, PassEvidence, count_with_noun
 from strongbox.compliance.crypto_assets import Asset, AssetListing, KeyAsset
 from strongbox.compliance.cryptoperiods import DATES_SETTING, SETTING, Cryptoperiods, is_in_future
 

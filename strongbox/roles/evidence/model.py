@@ -10,11 +10,11 @@ from typing import Any
 
 from cryptography import x509
 
-from strongbox.compliance.checks import Check as Check
-from strongbox.compliance.checks import CheckResult as CheckResult
-from strongbox.compliance.checks import InspectionError as InspectionError
-from strongbox.compliance.checks import PassEvidence as PassEvidence
-from strongbox.compliance.checks import RoleCheck as RoleCheck
+from strongbox.compliance.check_types import Check as Check
+from strongbox.compliance.check_types import CheckResult as CheckResult
+from strongbox.compliance.check_types import InspectionError as InspectionError
+from strongbox.compliance.check_types import PassEvidence as PassEvidence
+from strongbox.compliance.check_types import RoleCheck as RoleCheck
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.listener import Listener

@@ -6,15 +6,15 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from strongbox.compliance.checks import PassEvidence
-from strongbox.roles.evidence.check_registry import (
+from strongbox.compliance.check_types import PassEvidence
+from strongbox.roles.evidence.check_definition import (
     ObservedHost,
     define_check,
     join_truncated,
     unwrap_probe_value_or_raise,
 )
 from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
-from strongbox.services import advisories
+from strongbox.services import cve_advisories
 
 # The key under which a process records, at startup, that it passed the log redaction test.
 _REDACTION = "redaction"
@@ -81,7 +81,7 @@ def check_known_cves(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     in_use, off = {}, []
     if declared.unit != "zookeeper":
         software = "connect" if declared.unit == "kafka-connect" else "kafka"
-        in_use[software] = versions.get("kafka", advisories.VENDORS)
+        in_use[software] = versions.get("kafka", cve_advisories.VENDORS)
         if "kafka" not in versions:
             off = ["kafka_archive is not an Apache release, so its CVEs are not known"]
     if "zookeeper" in declared.identities:
@@ -91,14 +91,14 @@ def check_known_cves(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     findings = [
         line
         for item in in_use.items()
-        for line in advisories.list_unmitigated_cves(*item, arguments)
+        for line in cve_advisories.list_unmitigated_cves(*item, arguments)
     ]
     running = ", ".join(map(" ".join, in_use.items()))
     running += (
-        f" (Kafka's version is unknown, and assumed to be {advisories.VENDORS})" if off else ""
+        f" (Kafka's version is unknown, and assumed to be {cve_advisories.VENDORS})" if off else ""
     )
     return CheckResult(
-        findings, PassEvidence(len(in_use), f"{running}; list of {advisories.DATE}"), off=off
+        findings, PassEvidence(len(in_use), f"{running}; list of {cve_advisories.DATE}"), off=off
     )
 
 

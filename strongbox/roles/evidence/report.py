@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from strongbox import version
-from strongbox.compliance.checks import count_with_noun
+from strongbox.compliance.check_types import count_with_noun
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.engine.plan import PathState
 from strongbox.operator_io import atomic_write
@@ -220,7 +220,8 @@ class VerificationReport:
         ]
         hosts = count_with_noun(len(self.hosts), "host")
         down = f" ({', '.join(self.uninspected)} could not be inspected)" * bool(self.uninspected)
-        return f"{count_with_noun(len(self.check_summaries), 'check')} on {hosts}: {', '.join(parts)}{down}"
+        checks = count_with_noun(len(self.check_summaries), "check")
+        return f"{checks} on {hosts}: {', '.join(parts)}{down}"
 
     @property
     def _legacy_headline(self) -> str:

@@ -8,7 +8,7 @@ from pathlib import Path
 from pyinfra import inventory
 
 from strongbox.compliance import cryptoperiods
-from strongbox.compliance.checks import CheckResult, RoleCheck, disabled_check
+from strongbox.compliance.check_types import CheckResult, RoleCheck, disabled_check
 from strongbox.compliance.crypto_assets import (
     Algorithm,
     Asset,

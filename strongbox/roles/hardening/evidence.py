@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from strongbox.compliance.checks import InspectionError, PassEvidence
+from strongbox.compliance.check_types import InspectionError, PassEvidence
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.operations import host_distro, require_fact
 from strongbox.roles.hardening import plan
 from strongbox.roles.hardening.facts import make_kernel_probe
 from strongbox.roles.hardening.files import NO_DUMPS
-from strongbox.roles.hardening.host.clock import TimeSource, probe_time_source
-from strongbox.roles.hardening.host.kernel import KernelState, probe_systemd_config
+from strongbox.roles.hardening.host.kernel_probe import KernelState, probe_systemd_config
+from strongbox.roles.hardening.host.ntp_source_probe import TimeSource, probe_time_source
 from strongbox.roles.hardening.settings import HardeningSettings
 
 _CONFIGURATION = "systemd/coredump.conf"

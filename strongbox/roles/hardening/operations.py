@@ -28,7 +28,7 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.plan import PathKind
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.hardening import heap_dumper, plan
+from strongbox.roles.hardening import heap_dump_plan, plan
 from strongbox.roles.hardening.facts import (
     ACCESSIBLE_TO_OTHERS,
     CHANGEABLE,
@@ -41,7 +41,7 @@ from strongbox.roles.hardening.facts import (
     make_permissions_probe,
 )
 from strongbox.roles.hardening.files import HardenedHost
-from strongbox.roles.hardening.host.kernel import KernelState
+from strongbox.roles.hardening.host.kernel_probe import KernelState
 from strongbox.roles.hardening.plan import KernelHardeningSteps
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.system.archive import LISTING, SOFTWARE, checksum_list_path
@@ -263,7 +263,7 @@ def write_heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
 
     + spared: raises an error if pausing the service would harm the cluster's availability
     """
-    folder = heap_dumper.get_heap_dump_dir(node)
+    folder = heap_dump_plan.get_heap_dump_dir(node)
     dump_state = require_fact(
         query_fresh_before_change(make_heap_dump_probe(node, folder)), "the state of the service"
     )
@@ -273,7 +273,7 @@ def write_heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
         )
         return
     try:
-        heap_dumper.check_heap_dump_possible(node, dump_state)
+        heap_dump_plan.check_heap_dump_possible(node, dump_state)
     except OperatorError as error:
         raise host_error(str(error)) from None
     if state.is_executing:
@@ -287,21 +287,21 @@ def write_heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
             raise host_error(f"{why}:\n    {error}") from None
     minutes = node.settings.heap_dump_minutes
     report_change(
-        f"write the heap of {node.unit} to {heap_dumper.get_heap_dump_path(node)}, for {minutes} "
-        "minutes"
+        f"write the heap of {node.unit} to {heap_dump_plan.get_heap_dump_path(node)}, for "
+        f"{minutes} minutes"
     )
     manager, (debugger,) = (
         host_distro().manager,
-        host_distro().resolve_package_names([heap_dumper.PACKAGE]),
+        host_distro().resolve_package_names([heap_dump_plan.PACKAGE]),
     )
     arguments = [
         node.unit,
         node.root,
-        heap_dumper.get_heap_dump_path(node),
+        heap_dump_plan.get_heap_dump_path(node),
         str(minutes),
         node.java,
     ]
     arguments += [manager.install([debugger]), manager.remove(debugger)]
     yield StringCommand(
-        "sh -c", QuoteString(heap_dumper.SCRIPT), "heap-dump", *quote_shell_words(arguments)
+        "sh -c", QuoteString(heap_dump_plan.SCRIPT), "heap-dump", *quote_shell_words(arguments)
     )

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from strongbox.roles.hardening.host.kernel import KernelState, SwapArea
+from strongbox.roles.hardening.host.kernel_probe import KernelState, SwapArea
 from strongbox.roles.hardening.settings import HardeningSettings
 
 PTRACE_SCOPE = "kernel.yama.ptrace_scope"

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.compliance.checks import Check, RoleCheck, disabled_check
+from strongbox.compliance.check_types import Check, RoleCheck, disabled_check
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import host_distro

@@ -12,7 +12,7 @@ from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.facts import END, SentinelFact
 from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.layout import USER, BrokerHost
-from strongbox.services.kafka_node import PROVIDER
+from strongbox.services.broker_controller_common import PROVIDER
 
 _NOISE = re.compile(r"\[|log4j:|SLF4J|\s+at |\s*\.\.\. \d+ more|$")
 _EXCEPTION = re.compile(r'^(Exception in thread "main" |Caused by: )?([\w.$]+(Exception|Error): )?')

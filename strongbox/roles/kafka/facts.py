@@ -15,15 +15,15 @@ from typing_extensions import override
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.engine.facts import END, SentinelFact
-from strongbox.roles.kafka.commands import largest_topics_command, partition_state_command
-from strongbox.roles.kafka.host.broker import ObservedBroker as ObservedBroker
-from strongbox.roles.kafka.host.broker import (
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker as ObservedBroker
+from strongbox.roles.kafka.host.broker_probe import (
     is_running_kafka_3,
     probe_broker,
     read_cluster_join_date,
 )
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.plan import PartitionStatus
+from strongbox.roles.kafka.shell_commands import largest_topics_command, partition_state_command
 
 
 def make_broker_probe(node: BrokerHost) -> HostQuery[ObservedBroker]:

@@ -7,14 +7,13 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.roles.clients.application_tokens import render_listener_token_rules
+from strongbox.roles.clients.application_token_rules import render_listener_token_rules
 from strongbox.roles.kafka import external_principals
 from strongbox.roles.kafka.layout import CLI, BrokerHost, broker_directories
-from strongbox.roles.kafka.oidc import MECHANISM
+from strongbox.roles.kafka.oidc_settings import MECHANISM
 from strongbox.roles.kafka.scram_passwords import MECHANISMS
 from strongbox.roles.kafka.settings import ClientListener
-from strongbox.services.java_service import ServiceFileRenderer, load_role_templates, store_type
-from strongbox.services.kafka_node import (
+from strongbox.services.broker_controller_common import (
     BROKER_PRINCIPAL,
     CONTROLLER_PRINCIPAL,
     PROVIDER,
@@ -22,6 +21,7 @@ from strongbox.services.kafka_node import (
     password_reference,
     principal_mapping_rule,
 )
+from strongbox.services.java_service import ServiceFileRenderer, load_role_templates, store_type
 from strongbox.system.distros import Distro
 
 _SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"

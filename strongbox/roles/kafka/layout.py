@@ -11,8 +11,8 @@ from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.kafka.cli_tools import KRAFT_TOOLS, CliTool
 from strongbox.roles.kafka.releases import KAFKA_3, KafkaRelease
 from strongbox.roles.kafka.settings import KafkaSettings
+from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from strongbox.services.java_service import JavaServiceHost, ServiceFolders, StoreFilePaths
-from strongbox.services.kafka_node import QuorumAccess, ZookeeperAccess
 
 USER = "kafka"
 UNIT = "/etc/systemd/system/kafka.service"

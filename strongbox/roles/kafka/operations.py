@@ -26,13 +26,7 @@ from strongbox.engine.operations import (
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.kafka import placement, plan, scram_passwords
-from strongbox.roles.kafka.commands import (
-    build_broker_connection_json,
-    listeners_ready_command,
-    partition_state_command,
-    scram_users_command,
-)
+from strongbox.roles.kafka import plan, replica_placement_checks, scram_passwords
 from strongbox.roles.kafka.facts import (
     ClusterReport,
     ClusterState,
@@ -42,6 +36,12 @@ from strongbox.roles.kafka.facts import (
 )
 from strongbox.roles.kafka.files import expected_config_digests, render_broker_files
 from strongbox.roles.kafka.layout import BrokerHost
+from strongbox.roles.kafka.shell_commands import (
+    build_broker_connection_json,
+    listeners_ready_command,
+    partition_state_command,
+    scram_users_command,
+)
 from strongbox.services.lifecycle import BatchRestartHooks, ServiceLifecycle
 from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.systemd import UPTIME
@@ -313,7 +313,7 @@ def _fetch_replica_placement(brokers: Brokers) -> ReplicaPlacement | None:
     node = next(iter(brokers.values()))
     leader = report.controller if _is_a_broker_the_controller(brokers) else None
     return ReplicaPlacement(
-        placement.find_restart_batch_conflicts(
+        replica_placement_checks.find_restart_batch_conflicts(
             report.partitions, ids, node.settings.effective_min_isr
         ),
         racks={name: node.settings.broker_rack for name, node in brokers.items()},
@@ -334,7 +334,7 @@ def _explain_unsafe_batch_stop(batch: Sequence[str], brokers: Brokers) -> str:
             "    Fix the cause and run again: the next run continues with these brokers."
         )
     ids = {name: brokers[name].settings.broker_id for name in batch}
-    return placement.explain_unsafe_restart_batch(
+    return replica_placement_checks.explain_unsafe_restart_batch(
         report.partitions, ids, brokers[host.name].settings.effective_min_isr
     )
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from strongbox.roles.kafka.cli_tools import TOOLS, TOOLS_4, CliTool
-from strongbox.services import kafka_configs
-from strongbox.services.advisories import list_unmitigated_cves
+from strongbox.services import kafka_config_validation
+from strongbox.services.cve_advisories import list_unmitigated_cves
 from strongbox.system.archive import Archive, ArchiveError
 
 
@@ -33,14 +33,14 @@ class KafkaRelease:
         :param of: ``broker`` or ``topic``: the kind of properties.
         """
         found = (
-            kafka_configs.find_config_problem(of, *item, release=self.name)
+            kafka_config_validation.find_config_problem(of, *item, release=self.name)
             for item in config.items()
         )
         return list(filter(None, found))
 
 
-KAFKA_3 = KafkaRelease(kafka_configs.RELEASES[0], True, 1, TOOLS)
-KAFKA_4 = KafkaRelease(kafka_configs.RELEASES[1], False, 2, TOOLS_4)
+KAFKA_3 = KafkaRelease(kafka_config_validation.RELEASES[0], True, 1, TOOLS)
+KAFKA_4 = KafkaRelease(kafka_config_validation.RELEASES[1], False, 2, TOOLS_4)
 SUPPORTED_RELEASES = (KAFKA_3, KAFKA_4)
 MIN_MIGRATION_VERSION = (
     "3.9.2"  # the first release whose migration from ZooKeeper to KRaft is known to be safe

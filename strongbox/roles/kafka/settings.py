@@ -21,16 +21,16 @@ from strongbox.engine.settings import (
     find_duplicate_values,
 )
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.clients import application_tokens
-from strongbox.roles.kafka.adopted_cluster import AdoptedCluster
+from strongbox.roles.clients import application_token_rules
+from strongbox.roles.kafka.adopted_cluster_settings import AdoptedCluster
 from strongbox.roles.kafka.external_principals import Applications, ExternalApplication
-from strongbox.roles.kafka.oidc import Domains, OidcProvider
+from strongbox.roles.kafka.oidc_settings import Domains, OidcProvider
 from strongbox.roles.kafka.rack_settings import report_brokers_without_rack, validate_rack_name
 from strongbox.roles.kafka.scram_passwords import ScramUser, check_principal_names
-from strongbox.services import jvm, kafka_configs
+from strongbox.services import jvm_options, kafka_config_validation
+from strongbox.services.broker_controller_common import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
+from strongbox.services.hybrid_key_exchange_lockouts import KeyExchange
 from strongbox.services.java_service import ServiceSettings
-from strongbox.services.kafka_node import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
-from strongbox.services.key_exchange_plan import KeyExchange
 
 PROTOCOLS = ("TLSv1.3", "TLSv1.2")
 
@@ -98,11 +98,11 @@ def validate_kafka_config(values: dict[str, str]) -> dict[str, str]:
     :raises ValueError: for a property that strongbox manages, or that Kafka would reject.
     """
     for key, value in values.items():
-        kafka_configs.reject_reserved_config(key, _CONFIG_REFUSED)
+        kafka_config_validation.reject_reserved_config(key, _CONFIG_REFUSED)
         # The Kafka release is not known here: only the archive shows it.
-        if problem := kafka_configs.find_config_problem("broker", key, value):
+        if problem := kafka_config_validation.find_config_problem("broker", key, value):
             raise ValueError(problem)
-        kafka_configs.validate_property_value(key, value)
+        kafka_config_validation.validate_property_value(key, value)
     return values
 
 
@@ -368,7 +368,7 @@ class KafkaSettings(ServiceSettings):
         description=f"Super users in addition to the brokers and {ADMIN_PRINCIPAL}. They bypass "
         "ACLs. Write NAME@operators for the operator certificate NAME.",
     )
-    heap: Annotated[str, AfterValidator(jvm.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
+    heap: Annotated[str, AfterValidator(jvm_options.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
         default="1g", description="JVM heap size, such as 1g or 6g."
     )
     default_replication_factor: Annotated[int, Field(ge=1, le=100)] = Field(
@@ -411,7 +411,7 @@ class KafkaSettings(ServiceSettings):
     )
     config: Annotated[
         dict[str, str],
-        BeforeValidator(kafka_configs.stringify_config_values),
+        BeforeValidator(kafka_config_validation.stringify_config_values),
         AfterValidator(validate_kafka_config),
     ] = Field(
         default={},
@@ -603,13 +603,13 @@ class KafkaSettings(ServiceSettings):
     def oidc_impersonation_warnings(self) -> list[str]:
         """A warning for each OIDC listener on which a user may pass as an application."""
         return [
-            application_tokens.user_token_as_app_warning(
+            application_token_rules.user_token_as_app_warning(
                 name, abbreviate(sorted(item.applications))
             )
             for name, item in self.listeners.items()
             if item.provider
             and item.applications
-            and not application_tokens.can_tell_app_from_user_tokens(
+            and not application_token_rules.can_tell_app_from_user_tokens(
                 item.provider.required_app_token_claims, item.provider.claim
             )
         ]

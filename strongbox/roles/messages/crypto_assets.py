@@ -11,8 +11,8 @@ from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, KeyAsset,
 from strongbox.compliance.cryptoperiods import DATES_SETTING
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.clients.client_bundle import SIGNING_KEY
-from strongbox.roles.custody.backend import read_pem_certificates_file
-from strongbox.roles.custody.inventory_entries import (
+from strongbox.roles.custody.backend_base import read_pem_certificates_file
+from strongbox.roles.custody.key_inventory_entries import (
     InventoryKeyUse,
     make_age_key_entry,
     make_kms_key_entry,

@@ -10,7 +10,7 @@ from typing import Any
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.backend import read_pem_certificates_file
+from strongbox.roles.custody.backend_base import read_pem_certificates_file
 from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.custody.vault.client import VaultClient, VaultError

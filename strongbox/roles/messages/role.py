@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from strongbox.compliance.checks import Check, CheckResult, RoleCheck, disabled_check
+from strongbox.compliance.check_types import Check, CheckResult, RoleCheck, disabled_check
 from strongbox.compliance.crypto_assets import Asset, KeyKind
 from strongbox.engine.host_role import HostRole
 from strongbox.roles.messages.crypto_assets import list_message_keys, list_writer_signing_keys
 from strongbox.roles.messages.evidence import evaluate_message_encryption, sample_recent_records
-from strongbox.roles.tls.pki import issued_certificates
+from strongbox.roles.tls.pki import issued_client_certs
 
 MESSAGES = Check(
     "messages.encrypted",
@@ -45,9 +45,9 @@ class MessageEncryptionRole(HostRole):
         folder = cluster.ca_folder
         commands = {
             item.principal: item.command
-            for item in issued_certificates.load_issued_cert_records(folder)
+            for item in issued_client_certs.load_issued_cert_records(folder)
         }
-        issued = folder / issued_certificates.FOLDER
+        issued = folder / issued_client_certs.FOLDER
         yield from list_writer_signing_keys(
             cluster.message_encryption_settings, issued, commands, self.here.connector_secret_dirs
         )

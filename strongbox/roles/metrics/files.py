@@ -122,7 +122,7 @@ def render_exporter_files(host: MetricsHost) -> list[ManagedFile]:
         "visible": exporter_directory_paths(host.root),
         "look": CERTIFICATE_METRICS_SCRIPT,
     }
-    script = (Path(__file__).parent / "host/certificates.py").read_bytes()
+    script = (Path(__file__).parent / "host/cert_expiry_metrics.py").read_bytes()
     return [
         ManagedFile(CERTIFICATE_METRICS_SCRIPT, script, "root", "root", "644"),
         *(

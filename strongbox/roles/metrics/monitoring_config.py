@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 
-from strongbox.roles.tls.pki.profiles import EXPORTER_NAME
+from strongbox.roles.tls.pki.certificate_profiles import EXPORTER_NAME
 from strongbox.services.java_service import load_role_templates
 
 _HERE = Path(__file__).parent / "templates"

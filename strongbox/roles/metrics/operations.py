@@ -22,7 +22,7 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.plan import PathKind
 from strongbox.roles.metrics.files import PACKAGES, PATHS, PLAINTEXT_UNIT, UNIT, MetricsHost
-from strongbox.roles.metrics.host.exporter import ExporterState, probe_exporter
+from strongbox.roles.metrics.host.exporter_probe import ExporterState, probe_exporter
 from strongbox.services.systemd import HELPER_START_TIMEOUT_S, start_unit_commands
 
 _LISTENS = "grep -qsi ':{port:04X} 0*:0000 0A ' /proc/net/tcp /proc/net/tcp6"

@@ -8,7 +8,7 @@ from typing import Any
 
 from pyinfra import logger
 
-from strongbox.compliance.checks import Check, InspectionError, RoleCheck
+from strongbox.compliance.check_types import Check, InspectionError, RoleCheck
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.listener import Listener
@@ -21,9 +21,9 @@ from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.metrics import deploy, files
 from strongbox.roles.metrics.files import MetricsHost
 from strongbox.roles.metrics.operations import check_metrics_port_free, make_exporter_probe
-from strongbox.roles.tls.certificates import StoreSpec
-from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.store_state import get_keystores_at_run_start, jitter_renew_fraction
+from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start, jitter_renew_fraction
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.store_specs import StoreSpec
 
 IDENTITY = Check(
     "metrics.identity",
@@ -97,7 +97,7 @@ class MetricsRole(HostRole):
         )
         common = self.here.node.common
         return (
-            profiles.find_matching_sans(current, (common.hostname, *common.addresses))
+            certificate_profiles.find_matching_sans(current, (common.hostname, *common.addresses))
             if current
             else []
         )
@@ -143,7 +143,7 @@ class MetricsRole(HostRole):
             return {}
         common = self.here.node.common
         keep_host_sans = not self.host.settings.drop_host_sans
-        spec = profiles.node_exporter_cert_spec(
+        spec = certificate_profiles.node_exporter_cert_spec(
             common.cluster, common.hostname, common.addresses, keep_host_sans
         )
         return {self.host.store: StoreSpec(spec, pem=True)}
@@ -152,7 +152,11 @@ class MetricsRole(HostRole):
     def listeners(self) -> Iterable[Listener]:
         if self.host is None:
             return ()
-        return (Listener(self.host.port, "https", "cluster", server_name=profiles.EXPORTER_NAME),)
+        return (
+            Listener(
+                self.host.port, "https", "cluster", server_name=certificate_profiles.EXPORTER_NAME
+            ),
+        )
 
     @property
     def role_checks(self) -> Iterable[RoleCheck]:

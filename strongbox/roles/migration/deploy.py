@@ -23,7 +23,7 @@ from strongbox.roles.migration.plan import (
 )
 from strongbox.roles.migration.settings import MigrateSettings
 from strongbox.services import lifecycle
-from strongbox.services.kafka_node import ZookeeperAccess
+from strongbox.services.broker_controller_common import ZookeeperAccess
 
 
 def choose_migration_phase(

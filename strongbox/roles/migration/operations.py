@@ -19,7 +19,7 @@ from strongbox.roles.migration.plan import (
     ZookeeperMigrationState,
     explain_incomplete_phase,
 )
-from strongbox.services.kafka_node import ZookeeperAccess
+from strongbox.services.broker_controller_common import ZookeeperAccess
 from strongbox.services.lifecycle import wait_until_migration_phase_done
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from strongbox.protocol.bootstrap import REACH_TOPIC_PREFIX
+from strongbox.protocol.any_server_query import REACH_TOPIC_PREFIX
 from strongbox.protocol.kafka_api import (
     ALTER_CONFIGS,
     BROKER,
@@ -85,8 +85,8 @@ _UNREGISTER = KafkaApi(64, 0, "id:int32", f"{DELAY} {ERROR}", flexible=True)
 class BrokerRelay:
     """Sends Kafka requests to brokers through a relay program on one broker's host.
 
-    :param run: runs the program `roles.moves.host.relay` with the given stdin, and returns its
-        output.
+    :param run: runs the program `roles.moves.host.kafka_request_relay` with the given stdin, and
+        returns its output.
     :param servers: ``host:port`` of every broker, including those that are down.
     :param old: some brokers may be older than Kafka 3.3, in an adopted cluster.
     """

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from pyinfra import host
 
 from strongbox.engine.operations import barrier, host_error, is_host_in_limit
-from strongbox.roles.moves.move_assessment import DesiredPlacement
 from strongbox.roles.moves.operations import (
     cancel_all_reassignments,
     make_kafka_request_relay,
@@ -16,6 +15,7 @@ from strongbox.roles.moves.operations import (
     stop_and_disable_service,
     unregister_drained_brokers,
 )
+from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 
 
 def check_broker_connectivity(wanted: DesiredPlacement, questions: Mapping[str, str]) -> None:

@@ -26,18 +26,18 @@ from strongbox.roles.moves.admin_client import (
     fetch_assignment,
     list_reassignments,
 )
-from strongbox.roles.moves.move_assessment import (
+from strongbox.roles.moves.plan import (
+    TopicPartition,
+    find_added_replicas,
+    select_next_reassignments,
+)
+from strongbox.roles.moves.reassignment_assessment import (
     NO_LEADER,
     DesiredPlacement,
     MoveAssessment,
     find_moves_between_log_dirs,
     format_partition_count,
     sum_bytes_by_broker,
-)
-from strongbox.roles.moves.plan import (
-    TopicPartition,
-    find_added_replicas,
-    select_next_reassignments,
 )
 
 T = TypeVar("T")

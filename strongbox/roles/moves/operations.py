@@ -24,12 +24,12 @@ from strongbox.engine.operations import (
     should_print_changes,
 )
 from strongbox.protocol.kafka_api import ProtocolError
-from strongbox.roles.moves import admin_client, executor, move_assessment
+from strongbox.roles.moves import admin_client, executor, reassignment_assessment
 from strongbox.roles.moves.admin_client import BrokerRelay
-from strongbox.roles.moves.connectivity import replicate_test_topic
-from strongbox.roles.moves.move_assessment import DesiredPlacement
+from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
+from strongbox.roles.moves.replication_precheck import replicate_test_topic
 
-_RELAY = Path(__file__).parent / "host/relay.py"
+_RELAY = Path(__file__).parent / "host/kafka_request_relay.py"
 _LIMIT_S = 300
 
 
@@ -75,19 +75,20 @@ def reassign_partitions(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
     """Reassign partitions, so that the brokers' load is even and decommissioned ones are empty."""
     try:
         assessment = executor.retry_broker_request(
-            partial(move_assessment.assess_reassignment, ask, wanted), executor.FAILURE_DETECTION_S
+            partial(reassignment_assessment.assess_reassignment, ask, wanted),
+            executor.FAILURE_DETECTION_S,
         )
     except ProtocolError as error:
         raise OperationError(
             f"the brokers could not report the partition assignment: {error}"
         ) from None
-    if refused := move_assessment.find_reassignment_problems(assessment):
+    if refused := reassignment_assessment.find_reassignment_problems(assessment):
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))
     if not (assessment.has_pending_moves or assessment.left.brokers or assessment.left.topics):
         host.noop("no partition needs to be reassigned")
         return
     if should_print_changes():
-        for line in move_assessment.format_reassignment_plan(assessment):
+        for line in reassignment_assessment.format_reassignment_plan(assessment):
             logger.info(f"{host.print_prefix}{line}")
     report_change("move partitions")
     yield FunctionCommand(

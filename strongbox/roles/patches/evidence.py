@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 from collections.abc import Callable, Sequence
 
-from strongbox.compliance.checks import InspectionError
+from strongbox.compliance.check_types import InspectionError
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.operations import host_distro, require_fact
 from strongbox.roles.patches import plan

@@ -13,7 +13,7 @@ from typing_extensions import override
 from strongbox.engine import bundler
 from strongbox.engine.facts import END, SentinelFact
 
-_PROGRAM = Path(__file__).parent / "host/updates.py"
+_PROGRAM = Path(__file__).parent / "host/pending_updates.py"
 _LIMIT_S = 1800
 
 

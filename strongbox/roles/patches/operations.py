@@ -15,7 +15,7 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
-from strongbox.engine import session
+from strongbox.engine import connect_and_lock
 from strongbox.engine.fact_cache import HostQuery, query_uncached
 from strongbox.engine.operations import (
     Commands,
@@ -29,7 +29,7 @@ from strongbox.engine.operations import (
 )
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
-from strongbox.services.restart_rounds import BatchSchedule
+from strongbox.services.batch_schedule import BatchSchedule
 
 _BOOTS_S, _AGAIN_S = 1800.0, 3.0  # large machines test their memory before they boot
 
@@ -181,7 +181,7 @@ def _reboot_and_reconnect(state: Any, host: Any) -> bool:
         host.connect(show_errors=False)
         if host.connected and _read_boot_id(host) not in ("", old_boot_id):
             try:
-                session.relock_after_reboot(host)
+                connect_and_lock.relock_after_reboot(host)
             except PyinfraError as error:
                 host.log(str(error), logger.error)
                 return False

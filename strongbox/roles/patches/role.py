@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from strongbox.compliance.checks import Check, RoleCheck, disabled_check
+from strongbox.compliance.check_types import Check, RoleCheck, disabled_check
 from strongbox.engine.host_role import HostRole
 from strongbox.roles.patches.evidence import OverdueUpdatesCheck
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import datetime
 
-from strongbox.compliance.checks import PassEvidence
+from strongbox.compliance.check_types import PassEvidence
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.operations import require_fact
-from strongbox.roles.redaction.host.logs import LogHistory, probe_log_retention
+from strongbox.roles.redaction.host.log_retention_probe import LogHistory, probe_log_retention
 from strongbox.roles.redaction.settings import RedactionSettings
 
 

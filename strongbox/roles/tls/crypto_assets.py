@@ -11,19 +11,19 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import SignatureAlgorithmOID
 
-from strongbox.compliance.checks import InspectionError
+from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.crypto_assets import Algorithm, Asset, CertificateAsset, KeyKind
 from strongbox.engine.host_role import HostRole
-from strongbox.roles.tls import store_diff
-from strongbox.roles.tls.certificates import HostCertificates
+from strongbox.roles.tls import keystore_diff
 from strongbox.roles.tls.expiry_report import RENEW
 from strongbox.roles.tls.facts import ObservedHostStores
-from strongbox.roles.tls.key_services.reference import KEY_SERVICE_LABELS
+from strongbox.roles.tls.key_services.ca_key_reference import KEY_SERVICE_LABELS
 from strongbox.roles.tls.key_services.settings import KeyServiceSettings
-from strongbox.roles.tls.pki import authority, issued_certificates
-from strongbox.roles.tls.pki.authority import CertificateAuthority, ClusterCas, RotationStage
-from strongbox.roles.tls.pki.profiles import get_common_name
-from strongbox.roles.tls.store_state import get_keystores_at_run_start
+from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start
+from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
+from strongbox.roles.tls.pki.certificate_profiles import get_common_name
+from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
+from strongbox.roles.tls.store_specs import HostCertificates
 
 _CURVES = {"secp256r1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521"}
 _SIGNATURES = {
@@ -45,7 +45,7 @@ def describe_ca_key_protection(
 ) -> str:
     """Describe how a CA's private key is protected, without contacting a key service.
 
-    The `ca_key_check` module verifies the protection.
+    The `ca_key_storage_check` module verifies the protection.
     """
     if not ca.reference:
         return "the CA passphrase (age, scrypt)"
@@ -152,18 +152,18 @@ def list_ca_inventory_entries(
 
 def list_client_cert_inventory_entries(authorities: ClusterCas) -> Iterator[CertificateAsset]:
     """Yield an inventory entry for the newest certificate of each client bundle."""
-    for client in issued_certificates.load_issued_cert_records(authorities.folder):
+    for client in issued_client_certs.load_issued_cert_records(authorities.folder):
         if client.has_certificate:
             name = f"client certificate {client.principal} {client.listener}".strip()
             asset = make_cert_inventory_entry(
                 client.certificate, name, "mTLS client", "client bundle", "its holder"
             )
             if not any(
-                store_diff.is_issued_by(client.certificate, ca)
+                keystore_diff.is_issued_by(client.certificate, ca)
                 for ca in authorities.all_certificates()
             ):
                 error = (
-                    f"its record in {authorities.folder / issued_certificates.FOLDER} is not from "
+                    f"its record in {authorities.folder / issued_client_certs.FOLDER} is not from "
                     f"a CA of this cluster: restore that file, or run `{client.command}`"
                 )
                 asset = replace(asset, created=None, date_error=error, is_observed=False)
@@ -180,7 +180,7 @@ class CertificateAssetsRole(HostRole):
     @property
     def crypto_assets(self) -> Iterator[Asset]:
         certificates = self.here.certificates
-        authorities = authority.load_cluster_cas(
+        authorities = cluster_cas.load_cluster_cas(
             certificates.settings.authority_dir, certificates.cluster
         )
         if self.here.lists_cluster_assets:

@@ -19,19 +19,23 @@ from strongbox.engine.operations import (
     once_per_run,
     require_fact,
 )
-from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import SigningRequest
-from strongbox.roles.tls.pki import external_ca, external_signer, keystores
+from strongbox.roles.tls.keystore_diff import (
+    DesiredStore,
+    format_certificate_time,
+    renewal_due_time,
+)
+from strongbox.roles.tls.pki import external_ca, external_csr_signer, keystores
+from strongbox.roles.tls.pki.certificate_profiles import LeafSpec
 from strongbox.roles.tls.pki.external_ca import ExternalCaExchange
-from strongbox.roles.tls.pki.external_signer import SignerError, SignerUnavailableError
-from strongbox.roles.tls.pki.keys import KeyType, spki_sha256
-from strongbox.roles.tls.pki.profiles import LeafSpec
+from strongbox.roles.tls.pki.external_csr_signer import SignerError, SignerUnavailableError
+from strongbox.roles.tls.pki.private_keys import KeyType, spki_sha256
 from strongbox.roles.tls.plan import (
     StoreDecision,
     decide_keystore_action,
     validate_external_ca_response,
 )
-from strongbox.roles.tls.store_diff import DesiredStore, format_certificate_time, renewal_due_time
+from strongbox.roles.tls.store_specs import HostCertificates
 
 _SIGNING = RLock()
 
@@ -73,7 +77,7 @@ def sign_with_external_signer(
             days = certificates.settings.external_cert_lifetime_days
             sign = once_per_run(
                 f"signer for {days} days",
-                lambda: external_signer.make_external_signer(signer_settings, days),
+                lambda: external_csr_signer.make_external_signer(signer_settings, days),
             )
             if outages := once_per_run("signer away", list[SignerUnavailableError]):
                 raise outages[0]

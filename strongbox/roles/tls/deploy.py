@@ -8,27 +8,15 @@ from pyinfra import logger
 from pyinfra.api.operation import operation
 
 from strongbox.compat.arguments import accepts_former_args
+from strongbox.engine.connect_and_lock import get_run_options
 from strongbox.engine.operations import Commands
-from strongbox.engine.session import get_run_options
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import trust_anchors
-from strongbox.roles.tls.certificates import HostCertificates
+from strongbox.roles.tls import ca_directory_verification
+from strongbox.roles.tls.ca_directory_signing import sign_ca_directory_if_unsigned
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.facts import make_keystores_probe
-from strongbox.roles.tls.manifest_signing import sign_ca_directory_if_unsigned
-from strongbox.roles.tls.operations import (
-    get_shared_ca_keyring,
-    remove_obsolete_store_files,
-    write_key_and_trust_stores,
-)
-from strongbox.roles.tls.pki import authority
-from strongbox.roles.tls.pki.authority import ClusterCas
-from strongbox.roles.tls.pki.manifest import CaManifest
-from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.plan import StoreDecision
-from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import ObservedStore
-from strongbox.roles.tls.store_state import (
+from strongbox.roles.tls.keystore_diff import ObservedStore
+from strongbox.roles.tls.keystore_planning import (
     CertificateError,
     HostStorePlan,
     find_ca_directory_mismatches,
@@ -36,6 +24,18 @@ from strongbox.roles.tls.store_state import (
     get_keystores_at_run_start,
     get_renewal_reference_time,
 )
+from strongbox.roles.tls.operations import (
+    get_shared_ca_keyring,
+    remove_obsolete_store_files,
+    write_key_and_trust_stores,
+)
+from strongbox.roles.tls.pki import cluster_cas
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas
+from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest
+from strongbox.roles.tls.plan import StoreDecision
+from strongbox.roles.tls.settings import TlsSettings
+from strongbox.roles.tls.store_specs import HostCertificates
 
 question = make_keystores_probe  # its former name
 
@@ -73,7 +73,7 @@ def require_ca_dir_matches_host(
     :raises CertificateError: if the directory belongs to another cluster, is a copy from before a
         CA rotation, or fails authentication.
     """
-    authorities = authority.load_cluster_cas(
+    authorities = cluster_cas.load_cluster_cas(
         certificates.settings.authority_dir, certificates.cluster
     )
     for base, mismatch in find_ca_directory_mismatches(
@@ -91,7 +91,7 @@ def require_ca_dir_matches_host(
 
 def _authenticate_ca_manifests(
     certificates: HostCertificates,
-    seen: trust_anchors.ObservedStoresByPath,
+    seen: ca_directory_verification.ObservedStoresByPath,
     authorities: ClusterCas,
 ) -> list[CaManifest]:
     """Authenticate the manifests of the host's CAs, and return them.
@@ -99,7 +99,7 @@ def _authenticate_ca_manifests(
     A dry run opens no CA key, and only warns about a CA that the host's trust anchors do not cover.
     """
     try:
-        manifests = trust_anchors.load_manifests_with_anchors(
+        manifests = ca_directory_verification.load_manifests_with_anchors(
             certificates, seen, authorities, get_renewal_reference_time()
         )
         for ca_manifest, trusted in () if get_run_options().dry else manifests:
@@ -127,7 +127,7 @@ def load_authenticated_ca_manifest(certificates: HostCertificates, name: CaName)
     """Return the manifest of one of the host's CAs, authenticated with the host's stores as the
     trust anchor.
     """
-    authorities = authority.load_cluster_cas(
+    authorities = cluster_cas.load_cluster_cas(
         certificates.settings.authority_dir, certificates.cluster
     )
     manifests = _authenticate_ca_manifests(
@@ -178,7 +178,7 @@ def preload_ca_private_keys(
     else:
         settings, cluster = certificates.settings, certificates.cluster
     try:
-        authorities = authority.load_cluster_cas(settings.authority_dir, cluster)
+        authorities = cluster_cas.load_cluster_cas(settings.authority_dir, cluster)
         for name in names:
             for ca in (
                 authorities.get_host_cert_issuer(name, get_renewal_reference_time()),

@@ -11,11 +11,11 @@ from cryptography import x509
 
 from strongbox.engine.listener import Listener
 from strongbox.roles.tls.facts import PortHandshake, describe_served_cert_mismatch
-from strongbox.roles.tls.pki.authority import ClusterCas, RotationStage
-from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
-from strongbox.roles.tls.pki.profiles import get_common_name
+from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by, renewal_due_time
+from strongbox.roles.tls.pki.certificate_profiles import get_common_name
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import ObservedStore, is_issued_by, renewal_due_time
 
 SITE = "pyinfra INVENTORY deploys/site.py"
 RENEW = "pyinfra INVENTORY deploys/rotate_certs.py"

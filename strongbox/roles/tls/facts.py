@@ -25,13 +25,18 @@ from strongbox.engine.facts import END, SentinelFact, lines_with_prefix, quote_s
 from strongbox.engine.listener import Listener
 from strongbox.engine.operations import require_fact
 from strongbox.engine.plan import PathState
-from strongbox.roles.tls.certificates import HostCertificates
-from strongbox.roles.tls.host.stores import HostStoresReport, StoreQuery, StoreReport, probe_stores
+from strongbox.roles.tls.host.keystore_probe import (
+    HostStoresReport,
+    StoreQuery,
+    StoreReport,
+    probe_stores,
+)
+from strongbox.roles.tls.keystore_diff import ObservedStore, format_san
 from strongbox.roles.tls.pki import keystores
+from strongbox.roles.tls.pki.certificate_profiles import LeafSpec
 from strongbox.roles.tls.pki.external_ca import Chain
 from strongbox.roles.tls.pki.keystores import StoreError, StorePaths, StoreType
-from strongbox.roles.tls.pki.profiles import LeafSpec
-from strongbox.roles.tls.store_diff import ObservedStore, format_san
+from strongbox.roles.tls.store_specs import HostCertificates
 
 _HANDSHAKE_TIMEOUT_S, _POLL_INTERVAL_S = (
     5,

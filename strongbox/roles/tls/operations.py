@@ -24,21 +24,21 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.plan import ManagedFile, PathKind
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import trust_anchors
-from strongbox.roles.tls.certificates import HostCertificates
+from strongbox.roles.tls import ca_directory_verification
 from strongbox.roles.tls.csr import create_host_csr, sign_with_external_signer
 from strongbox.roles.tls.facts import ObservedHostStores
-from strongbox.roles.tls.pki import authority, external_ca, keystores
-from strongbox.roles.tls.pki.authority import CaError, CaKeyring, ClusterCas
-from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.plan import StoreDecision
-from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import (
+from strongbox.roles.tls.keystore_diff import (
     summarize_certificate,
     summarize_desired_certificate,
     summarize_truststore,
 )
-from strongbox.roles.tls.store_state import HostStorePlan, get_renewal_reference_time
+from strongbox.roles.tls.keystore_planning import HostStorePlan, get_renewal_reference_time
+from strongbox.roles.tls.pki import cluster_cas, external_ca, keystores
+from strongbox.roles.tls.pki.cluster_cas import CaError, CaKeyring, ClusterCas
+from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.roles.tls.plan import StoreDecision
+from strongbox.roles.tls.settings import TlsSettings
+from strongbox.roles.tls.store_specs import HostCertificates
 
 MODE = "640"  # readable by the service's group, which has no other member
 
@@ -92,7 +92,7 @@ def write_key_and_trust_stores(
     if not state.is_executing:
         yield StringCommand(":")  # the rest needs CA keys, so it is not run while planning
         return
-    authorities = authority.load_cluster_cas(
+    authorities = cluster_cas.load_cluster_cas(
         certificates.settings.authority_dir, certificates.cluster
     )
     try:
@@ -140,7 +140,7 @@ def _authenticate_newly_trusted_cas(
             "(git status), then run again"
         )
     keys = get_shared_ca_keyring(certificates.settings)
-    trust_anchors.authenticate_host_cas(
+    ca_directory_verification.authenticate_host_cas(
         certificates, reading.seen.stores, authorities, get_renewal_reference_time(), keys
     )
 

@@ -12,8 +12,7 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError, ExternalCaExchange
-from strongbox.roles.tls.store_diff import (
+from strongbox.roles.tls.keystore_diff import (
     EARLY_RENEWAL_REASONS,
     DesiredStore,
     ObservedStore,
@@ -24,6 +23,7 @@ from strongbox.roles.tls.store_diff import (
     format_certificate_time,
     is_issued_by,
 )
+from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError, ExternalCaExchange
 
 # These reasons need no new key or certificate.
 _KEEPS_KEY = {

@@ -8,20 +8,29 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from strongbox.compliance.checks import Check, CheckResult, PassEvidence, RoleCheck, count_with_noun
+from strongbox.compliance.check_types import (
+    Check,
+    CheckResult,
+    PassEvidence,
+    RoleCheck,
+    count_with_noun,
+)
+from strongbox.engine.connect_and_lock import get_run_options
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.engine.plan import PathKind
-from strongbox.engine.session import get_run_options
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import trust_anchors
-from strongbox.roles.tls.ca_key_check import CA_KEYS, check_ca_keys_not_exportable
-from strongbox.roles.tls.certificates import HostCertificates
+from strongbox.roles.tls import ca_directory_verification
+from strongbox.roles.tls.ca_key_storage_check import CA_KEYS, check_ca_keys_not_exportable
 from strongbox.roles.tls.facts import CLOCK, make_keystores_probe
+from strongbox.roles.tls.keystore_planning import (
+    get_cached_keystore_plan,
+    get_renewal_reference_time,
+)
 from strongbox.roles.tls.operations import MODE
-from strongbox.roles.tls.pki import authority
-from strongbox.roles.tls.store_state import get_cached_keystore_plan, get_renewal_reference_time
+from strongbox.roles.tls.pki import cluster_cas
+from strongbox.roles.tls.store_specs import HostCertificates
 
 CERTIFICATES = Check(
     "stores.certificates",
@@ -42,16 +51,16 @@ _MAX_CLOCK_OFFSET_S = 5  # close enough to order events on different hosts
 
 
 def find_unauthenticated_ca_files(
-    certificates: HostCertificates, seen: trust_anchors.ObservedStoresByPath
+    certificates: HostCertificates, seen: ca_directory_verification.ObservedStoresByPath
 ) -> list[str]:
     """Return a finding for everything in the CA directory that the host's trusted CAs do not
     authenticate.
     """
-    authorities = authority.load_cluster_cas(
+    authorities = cluster_cas.load_cluster_cas(
         certificates.settings.authority_dir, certificates.cluster
     )
     try:
-        manifests = trust_anchors.load_manifests_with_anchors(
+        manifests = ca_directory_verification.load_manifests_with_anchors(
             certificates, seen, authorities, get_renewal_reference_time()
         )
         unproven = [

@@ -13,10 +13,10 @@ from strongbox.engine.settings import Hostname, RoleSettings, Settings, find_dif
 from strongbox.operator_io.secret_source import SecretSource, parse_command_setting
 from strongbox.roles.custody.vault.settings import ADDRESS
 from strongbox.roles.tls.key_services.settings import KeyServiceSettings, reject_shared_credentials
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.ca_passphrase import DEFAULT_VARIABLE
+from strongbox.roles.tls.pki.certificate_profiles import COMMON_NAME_LIMIT, CaName
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.passphrase import DEFAULT_VARIABLE
-from strongbox.roles.tls.pki.profiles import COMMON_NAME_LIMIT, CaName
+from strongbox.roles.tls.pki.private_keys import KeyType
 
 LONGEST_LEAF = 825  # days
 LONGEST_AUTHORITY = 7305  # days, twenty years

@@ -10,7 +10,7 @@ import datetime
 from collections.abc import Iterator
 from dataclasses import replace
 
-from strongbox.compliance.checks import InspectionError
+from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.crypto_assets import (
     AES_256_GCM,
     AES_256_XTS,
@@ -23,8 +23,8 @@ from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.roles.custody.protocol import KEY_BYTES
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.files import LuksVolume
-from strongbox.roles.volumes.keys import trust
-from strongbox.roles.volumes.luks2 import LuksHeader
+from strongbox.roles.volumes.keys import header_authentication
+from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.pin import (
     CIPHER_KEY_BYTES,
     HeaderMismatchError,
@@ -111,7 +111,7 @@ def _verify_header_against_digest(volume: LuksVolume, header: LuksHeader) -> Pin
     unlisted = f"the keys of volume {volume.volume!r} cannot be listed"
     if header.newest_intact_copy is None or header.newest_intact_copy.uuid != volume.uuid:
         raise InspectionError(f"{unlisted}: {volume.device} does not have its LUKS header")
-    stored = trust.parse_stored_header_pin(volume, header)
+    stored = header_authentication.parse_stored_header_pin(volume, header)
     try:
         return check_header(header.metadata, stored) if stored else pin_of(header.metadata)
     except HeaderMismatchError as error:

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from strongbox.compliance.checks import CheckResult, PassEvidence
+from strongbox.compliance.check_types import CheckResult, PassEvidence
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
-from strongbox.engine.host.commands import read_file_lines
+from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.engine.operations import require_fact
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
-from strongbox.roles.volumes.host.status import EBS_VERIFIED_FILE
-from strongbox.roles.volumes.keys.executor import KEY_STEP_ERRORS, assess_volume_keys
+from strongbox.roles.volumes.host.volume_status_probe import EBS_VERIFIED_FILE
 from strongbox.roles.volumes.keys.operations import find_header_deviations, observe_luks_headers
-from strongbox.roles.volumes.luks2 import LuksHeader
+from strongbox.roles.volumes.keys.step_executor import KEY_STEP_ERRORS, assess_volume_keys
+from strongbox.roles.volumes.luks2_header import LuksHeader
 
 
 def check_luks_headers_and_backups(name: str, host: VolumesHost) -> CheckResult:

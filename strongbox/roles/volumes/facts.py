@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.host.disk import ObservedVolumes
-from strongbox.roles.volumes.host.status import probe_volumes
+from strongbox.roles.volumes.host.block_device import ObservedVolumes
+from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
 
 
 def make_volumes_probe(of: VolumesHost) -> HostQuery[ObservedVolumes]:

@@ -30,10 +30,10 @@ from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes import files, plan
 from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
-from strongbox.roles.volumes.host.disk import CRYPTTAB, FSTAB, ObservedDisk, ObservedVolumes
-from strongbox.roles.volumes.keys import trust
-from strongbox.roles.volumes.keys.executor import KeyExecutor
-from strongbox.roles.volumes.keys.runner import make_key_action_command
+from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedDisk, ObservedVolumes
+from strongbox.roles.volumes.keys import header_authentication
+from strongbox.roles.volumes.keys.script_runner import make_key_action_command
+from strongbox.roles.volumes.keys.step_executor import KeyExecutor
 from strongbox.roles.volumes.plan import (
     DesiredVolume,
     VolumeAction,
@@ -112,8 +112,10 @@ def _verify_header_and_add_pin_step(
     :raises OperatorError: if the header or the key backups are not authentic.
     """
     if any(step.action is VolumeAction.FORMAT for step in steps):
-        trust.check_volume_never_used(volume, disk.header, volumes.key_backup_store)
-    elif trust.needs_first_header_pin(volume, disk.header, volumes.key_backup_store):
+        header_authentication.check_volume_never_used(volume, disk.header, volumes.key_backup_store)
+    elif header_authentication.needs_first_header_pin(
+        volume, disk.header, volumes.key_backup_store
+    ):
         at = sum(step.action is VolumeAction.REPAIR for step in steps)
         return [*steps[:at], VolumeStep(VolumeAction.PIN, VolumeStepReason.UNPINNED), *steps[at:]]
     return steps

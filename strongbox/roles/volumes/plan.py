@@ -17,14 +17,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from strongbox.roles.volumes.host.disk import (
+from strongbox.roles.volumes.host.block_device import (
     BLKID_AMBIVALENT,
     BLKID_NOTHING,
     KINDS,
     ObservedDisk,
     OpenMapping,
 )
-from strongbox.roles.volumes.luks2 import LuksSummary
+from strongbox.roles.volumes.luks2_header import LuksSummary
 from strongbox.roles.volumes.names import label, luks_uuid, mapping
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
 from strongbox.roles.volumes.token import Token

@@ -7,14 +7,14 @@ from dataclasses import replace
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.compliance.checks import Check, InspectionError, RoleCheck, disabled_check
+from strongbox.compliance.check_types import Check, InspectionError, RoleCheck, disabled_check
 from strongbox.compliance.crypto_assets import Asset, KeyKind, chain_asset_generators
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.custody.aws_kms import ARN
 from strongbox.roles.custody.crypto_assets import list_wrapping_keys
-from strongbox.roles.custody.inventory_entries import InventoryKeyUse, shared_kms_key
+from strongbox.roles.custody.key_inventory_entries import InventoryKeyUse, shared_kms_key
 from strongbox.roles.volumes import crypto_assets, evidence, files
 from strongbox.roles.volumes.boot import files as boot
 from strongbox.roles.volumes.boot.files import BootUnlockConfig

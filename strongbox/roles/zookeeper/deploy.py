@@ -8,7 +8,7 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.engine.plan import NodeRefusal
-from strongbox.roles.zookeeper import membership, plan
+from strongbox.roles.zookeeper import plan, unsafe_changes
 from strongbox.roles.zookeeper.facts import ObservedZookeeper
 from strongbox.roles.zookeeper.operations import (
     ZOOKEEPER,
@@ -78,7 +78,7 @@ def _check_changes_are_safe(
     Runs during planning, before anything is changed.
     """
     declared = {name: node.settings for name, node in ensemble.items()}
-    problems = membership.find_unsafe_ensemble_changes(seen, declared, states)
+    problems = unsafe_changes.find_unsafe_ensemble_changes(seen, declared, states)
     larger = plan.find_undeclared_server_refusal(states, ", ".join(sorted(states)), "changed")
     if larger and not problems:
         problems = [str(larger)]

@@ -19,7 +19,7 @@ from strongbox.services.java_service import (
     load_role_templates,
     store_type,
 )
-from strongbox.services.jvm import port_listening_command
+from strongbox.services.jvm_options import port_listening_command
 
 USER = "zookeeper"
 UNIT = "/etc/systemd/system/zookeeper.service"

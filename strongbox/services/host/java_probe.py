@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 
-from strongbox.services.host.key_exchange import probe_process_key_exchange
+from strongbox.services.host.key_exchange_probe import probe_process_key_exchange
 
 
 def is_running_but_java_missing(unit: str, java: str, runtime: str = "/run") -> bool:

@@ -29,7 +29,7 @@ from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
-from strongbox.protocol.bootstrap import Answer, Transport, fetch_quorum, query_any_server
+from strongbox.protocol.any_server_query import Answer, Transport, fetch_quorum, query_any_server
 from strongbox.protocol.kafka_api import (
     ADD_VOTER,
     ALTER_CONFIGS,

@@ -11,8 +11,8 @@ from pathlib import Path
 from time import localtime, mktime, strptime
 from typing import Any
 
-from strongbox.engine.host.commands import command_stdout
-from strongbox.engine.host.paths import open_nofollow, sha256_of_file
+from strongbox.engine.host.path_probes import open_nofollow, sha256_of_file
+from strongbox.engine.host.probe_helpers import command_stdout
 
 STORES = "stores"
 """What a unit calls the digest over the key and trust stores that its process uses."""

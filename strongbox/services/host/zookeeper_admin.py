@@ -17,7 +17,7 @@ import json
 import sys
 from typing import Any
 
-from strongbox.protocol.bootstrap import Transport, query_any_server
+from strongbox.protocol.any_server_query import Transport, query_any_server
 from strongbox.protocol.zookeeper_api import (
     END_OF_SESSION,
     ZOOKEEPER_SESSION,

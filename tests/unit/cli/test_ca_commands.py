@@ -9,9 +9,9 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import ca_lifecycle, keystores, passphrase
-from strongbox.roles.tls.pki.authority import RotationStage
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki import ca_lifecycle, ca_passphrase, keystores
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from tests import signing_ca
 from tests.unit.ca_directory import NOW, as_released, plant, remove_manifests, snapshot
 from tests.unit.roles.messages.test_bundles import INVENTORY, ORDERS, site  # noqa: F401
@@ -87,7 +87,7 @@ def test_a_planted_ca_gets_into_no_truststore(cluster, name, words, released):
 def test_a_replaced_directory_is_refused_where_no_certificate_is_issued(cluster):
     shutil.rmtree(CA)
     ca_lifecycle.create_initial_cas(
-        "ca", CLUSTER, passphrase.Passphrase("somebody else's words"), NOW
+        "ca", CLUSTER, ca_passphrase.Passphrase("somebody else's words"), NOW
     )
     refused(
         cluster, "the passphrase does not decrypt", "client", "partner", "--listener", "PARTNERS"
@@ -136,14 +136,14 @@ def test_a_removed_writer_key_cannot_be_put_back_once_that_is_signed(cluster):
 def test_settings_need_no_passphrase_but_say_what_is_not_proven(cluster, monkeypatch):
     works(cluster, "client", "payments")
     proven = works(cluster, *SETTINGS)
-    monkeypatch.setattr(passphrase, "_taken", {})
+    monkeypatch.setattr(ca_passphrase, "_taken", {})
     result = CliRunner().invoke(main, [*SETTINGS, *INVENTORY])
     assert (result.exit_code, result.stdout, proven.stderr) == (0, proven.stdout, "")
     assert "the writers' public keys could not be authenticated" in result.stderr
 
 
 def test_a_bundle_without_a_certificate_needs_no_passphrase_but_warns(cluster, monkeypatch):
-    monkeypatch.setattr(passphrase, "_taken", {})
+    monkeypatch.setattr(ca_passphrase, "_taken", {})
     words = ["client", "partner", "--listener", "PARTNERS", "--out", "elsewhere", *INVENTORY]
     result = CliRunner().invoke(main, words)
     assert result.exit_code == 0, result.output

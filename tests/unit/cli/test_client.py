@@ -11,8 +11,8 @@ from lab.load import read_properties
 from strongbox.cli import common
 from strongbox.engine.listener import LOGIN
 from strongbox.roles.clients.standalone.client_properties import parse_client_properties
-from strongbox.roles.tls.pki import issued_certificates, keystores
-from strongbox.wiring import authentication_problems, evidence, kafka
+from strongbox.roles.tls.pki import issued_client_certs, keystores
+from strongbox.wiring import authentication_problems, broker_inputs, verification_inputs
 from tests import signing_ca
 from tests.unit.roles.kafka.test_settings import staff
 from tests.unit.roles.messages.test_bundles import INVENTORY, Applications
@@ -163,7 +163,7 @@ def test_a_verification_knows_a_port_for_tokens(site):
     """One that lets nobody in who does not log in, and asks for no certificate."""
     site.write(kafka_listeners={"STAFF": staff()}, kafka_users={})
     declared = site.cluster("cluster.py")
-    stores = kafka.stores(declared, next(iter(declared.brokers.values())))
+    stores = broker_inputs.stores(declared, next(iter(declared.brokers.values())))
     (port,) = [it for store in stores.values() for it in store.listeners if it.name == "STAFF"]
     assert (port.protocol, port.certificate) == (LOGIN, False)
 
@@ -185,7 +185,7 @@ def test_who_would_be_refused_with_a_token_gets_no_bundle(site, name, reason):
 def on_record(site):
     return [
         item.listener
-        for item in issued_certificates.load_issued_cert_records(site.folder / "ca" / "payments")
+        for item in issued_client_certs.load_issued_cert_records(site.folder / "ca" / "payments")
     ]
 
 
@@ -244,7 +244,7 @@ def as_released(site):
 
 def printed(site):
     """What a rotation tells the operator to run."""
-    (identity,) = issued_certificates.load_issued_cert_records(site.folder / "ca" / "payments")
+    (identity,) = issued_client_certs.load_issued_cert_records(site.folder / "ca" / "payments")
     return identity.command.replace("INVENTORY", "cluster.py").split()[1:]
 
 
@@ -400,7 +400,7 @@ def test_authorities_that_cannot_be_trusted_are_told_before_a_host_is_contacted(
 
 def test_a_verification_reports_that_others_sign_for_applications(site):
     site.write(kafka_listeners=company())
-    lines = evidence.list_weaker_settings(site.cluster("cluster.py").nodes["kafka1"])
+    lines = verification_inputs.list_weaker_settings(site.cluster("cluster.py").nodes["kafka1"])
     assert "kafka_listeners: COMPANY: issuers = 'company.pem'" in [
         line.partition(": the listener")[0] for line in lines
     ]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli import command_reference, main, manual, reference
+from strongbox.cli import command_reference, main, manual, reference_pages
 from strongbox.inventory.cluster import FORMER_KEYS
 from tests.unit.engine.test_setting_aliases import cluster
 
@@ -76,7 +76,9 @@ def test_no_summary_is_cut_off_in_80_columns_and_each_option_is_explained(contex
 
 def test_help_and_descriptions_use_no_former_name():
     former = "|".join([*FORMER_KEYS, "--left", "--controller", "volumes_rotate=volume"])
-    meanings = (item.meaning for row in reference.list_setting_rows() for item in row.flatten())
+    meanings = (
+        item.meaning for row in reference_pages.list_setting_rows() for item in row.flatten()
+    )
     assert not re.findall(former, " ".join([*(item.search_text for item in ENTRIES), *meanings]))
 
 
@@ -205,7 +207,7 @@ def test_an_abbreviation_is_not_found_within_words():
 
 
 def test_types_and_defaults_are_shown_as_they_are_written():
-    rows = {item.key: item for row in reference.list_setting_rows() for item in row.flatten()}
+    rows = {item.key: item for row in reference_pages.list_setting_rows() for item in row.flatten()}
     for key, kind, default in (
         ("tls_key_type", '`"ec-p256"` or `"rsa-3072"`', '`"ec-p256"`'),
         ("tls_renew_fraction", "number", "`1/3`"),

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.cli import drift_check, main, reference
+from strongbox.cli import drift_check, main, reference_pages
 from strongbox.compat.former_names import MODULES, NAMES
 from strongbox.engine import operations
 from strongbox.roles.redaction.rules import RedactionRule
-from strongbox.wiring.evidence import list_all_checks
+from strongbox.wiring.verification_inputs import list_all_checks
 
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests/data/released"
@@ -155,7 +155,7 @@ def alerts():
 
 PRESENT = {
     "setting": lambda: (
-        key for row in reference.list_setting_rows() for key in (row.key, *row.former)
+        key for row in reference_pages.list_setting_rows() for key in (row.key, *row.former)
     ),
     "command": lambda: (path for path, _ in commands()),
     "flag": flags,

@@ -20,7 +20,7 @@ from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.engine import bundler
 from strongbox.engine.listener import Listener
 from strongbox.protocol import tls_hello
-from strongbox.roles.evidence import port_assets, role, stored_reports
+from strongbox.roles.evidence import port_tls_inventory, role, stored_reports
 from strongbox.roles.evidence.host import cipher_suites, port_scan
 from strongbox.roles.evidence.model import HostInspection
 from strongbox.roles.evidence.report import VerificationReport, store_report
@@ -48,7 +48,7 @@ def probed(context):
             input=json.dumps({"ports": [target]}), capture_output=True, text=True, check=True,
         )  # fmt: skip
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return port_assets.list_tls_inventory_entries(host, json.loads(said.stdout))
+    return port_tls_inventory.list_tls_inventory_entries(host, json.loads(said.stdout))
 
 
 def server(identities, *ciphers):
@@ -98,7 +98,7 @@ def test_a_port_that_cannot_be_probed_is_declared_and_a_gap(tmp_path):
 @pytest.mark.parametrize("said", [{}, {"ports": [None]}, {"ports": [{"versions": {"1.3": 1}}]}])
 def test_an_invalid_probe_result_is_a_gap(said):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster")])
-    assert "invalid" in port_assets.list_tls_inventory_entries(host, said).gaps[0]
+    assert "invalid" in port_tls_inventory.list_tls_inventory_entries(host, said).gaps[0]
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_an_invalid_probe_result_is_a_gap(said):
     ],
 )
 def test_key_exchange(versions, groups, words):
-    assert port_assets.classify_key_exchange(versions, groups) == words
+    assert port_tls_inventory.classify_key_exchange(versions, groups) == words
 
 
 def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp_path):
@@ -223,7 +223,7 @@ HYBRID, X25519 = 0x11EC, 0x001D
 
 def enumerated(target):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return port_assets.list_tls_inventory_entries(
+    return port_tls_inventory.list_tls_inventory_entries(
         host, {"ports": [cipher_suites.enumerate_tls_support(target)]}
     )
 

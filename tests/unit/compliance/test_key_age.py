@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 
-from strongbox.compliance.checks import InspectionError
+from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.crypto_assets import (
     AES_256,
     AssetListing,
@@ -24,16 +24,21 @@ from strongbox.compliance.cryptoperiods import Cryptoperiods, today_utc
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.custody import age_identity
 from strongbox.roles.custody.crypto_assets import list_wrapping_keys
-from strongbox.roles.custody.inventory_entries import shared_kms_key
+from strongbox.roles.custody.key_inventory_entries import shared_kms_key
 from strongbox.roles.evidence import evaluate
 from strongbox.roles.evidence.key_age import KEY_AGE, check_key_ages, render_rotation_due_metrics
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.evidence.report import print_report, store_report
 from strongbox.roles.messages.role import MessageEncryptionRole
 from strongbox.roles.tls import crypto_assets
-from strongbox.roles.tls.pki import authority, ca_lifecycle, issued_certificates, profiles
-from strongbox.roles.tls.pki.keys import KeyType, generate_private_key
-from strongbox.roles.tls.pki.passphrase import Passphrase
+from strongbox.roles.tls.pki import (
+    ca_lifecycle,
+    certificate_profiles,
+    cluster_cas,
+    issued_client_certs,
+)
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase
+from strongbox.roles.tls.pki.private_keys import KeyType, generate_private_key
 from strongbox.roles.volumes import evidence as volume_evidence
 from strongbox.roles.volumes.crypto_assets import (
     find_keys_due_for_rotation,
@@ -273,22 +278,22 @@ def test_a_signing_key(site):
 
 def test_a_client_certificate(site):
     site.client("billing")
-    authorities = authority.load_cluster_cas("ca", "payments")
-    (issued,) = issued_certificates.load_issued_cert_records(authorities.folder)
-    spec = profiles.client("payments", "billing")
+    authorities = cluster_cas.load_cluster_cas("ca", "payments")
+    (issued,) = issued_client_certs.load_issued_cert_records(authorities.folder)
+    spec = certificate_profiles.client("payments", "billing")
     ca = authorities.generations[spec.authority][0]
 
     def record(key):
         issuer = ca_lifecycle.build_ca_certificate("payments", ca.name, 1, key, 3650, THEN)
-        made = profiles.issue_leaf_certificate(spec, issuer, key, 2 * YEAR, THEN)
-        issued_certificates.save_issued_cert_record(
+        made = certificate_profiles.issue_leaf_certificate(spec, issuer, key, 2 * YEAR, THEN)
+        issued_client_certs.save_issued_cert_record(
             authorities.folder, replace(issued, certificate=made.certificate)
         )
         return judged(crypto_assets.list_client_cert_inventory_entries(authorities))
 
     forged = record(generate_private_key(KeyType.EC_P256))
     assert forged.outcome is CheckOutcome.UNKNOWN and "is not from a CA of" in forged.evidence[0]
-    keyring = authority.CaKeyring(lambda: Passphrase("correct horse battery staple"))
+    keyring = cluster_cas.CaKeyring(lambda: Passphrase("correct horse battery staple"))
     run_printed(site, rotation(record(keyring.get_private_key(ca))))
     assert (
         judged(crypto_assets.list_client_cert_inventory_entries(authorities)).outcome

@@ -106,8 +106,8 @@ def test_stale_references_are_noticed():
     assert not path_exists("declared/")
     assert not is_defined("strongbox.wiring", "HostSite")
     assert not is_defined("strongbox.site", "get_host_context")
-    source = "from strongbox.runtime import output, preflight\npreflight.other()"
+    source = "from strongbox.runtime import run_reporter, preflight\npreflight.other()"
     assert find_unlisted_imports(source) == {
-        "strongbox.runtime.output",
+        "strongbox.runtime.run_reporter",
         "strongbox.runtime.preflight.other",
     }

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli import command_reference, main, reference
+from strongbox.cli import command_reference, main, reference_pages
 from strongbox.inventory.cluster import FORMER_KEYS, ROLES
 
 PROJECT = Path(__file__).resolve().parents[3]
@@ -13,14 +13,14 @@ PROJECT = Path(__file__).resolve().parents[3]
 
 def test_the_settings_page_is_the_one_that_the_declarations_give():
     page = (PROJECT / "docs" / "settings.md").read_text()
-    assert page == reference.render_settings_page(), (
+    assert page == reference_pages.render_settings_page(), (
         "strongbox settings --markdown >docs/settings.md"
     )
 
 
 def test_the_page_of_refusals_is_the_one_that_the_code_gives():
     page = (PROJECT / "docs" / "refusals.md").read_text()
-    assert page == reference.render_disk_refusals_page(), (
+    assert page == reference_pages.render_disk_refusals_page(), (
         "strongbox refusals --markdown >docs/refusals.md"
     )
 
@@ -41,10 +41,10 @@ def test_pages_that_the_code_names_exist():
 
 
 def test_every_setting_says_what_it_means():
-    for row in reference.list_setting_rows():
+    for row in reference_pages.list_setting_rows():
         for item in row.flatten():
             assert len(item.meaning) > 10, item.key
-    assert {row.key for row in reference.list_setting_rows()} == {
+    assert {row.key for row in reference_pages.list_setting_rows()} == {
         key for role in ROLES for key in role.field_names_by_key() if key not in FORMER_KEYS
     }
 
@@ -68,7 +68,9 @@ def test_files_and_headings_that_the_pages_name_exist():
 
 def test_the_page_about_verification_lists_the_claims_that_are_checked():
     page = (PROJECT / "docs" / "verify.md").read_text()
-    assert page.endswith(f"\n\n{reference.render_checks_table()}"), "strongbox claims --markdown"
+    assert page.endswith(f"\n\n{reference_pages.render_checks_table()}"), (
+        "strongbox claims --markdown"
+    )
 
 
 def test_a_user_s_password_is_made_in_a_new_folder_and_stays_out_of_git(tmp_path):

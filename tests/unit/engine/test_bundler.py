@@ -14,10 +14,10 @@ import strongbox
 from strongbox.engine.bundler import bundle_program
 from strongbox.roles.access.host import reconcile
 from strongbox.roles.clients.standalone import check_connection, oidc_login
-from strongbox.roles.custody.backend import list_boot_unwrap_modules
+from strongbox.roles.custody.backend_base import list_boot_unwrap_modules
 from strongbox.roles.evidence import host
 from strongbox.roles.kafka.host import partition_state, scram_users
-from strongbox.roles.volumes.boot import key_service, try_identity
+from strongbox.roles.volumes.boot import unlock_key_server, verify_unlock_credential
 from strongbox.roles.volumes.boot.files import PIN_MODULES
 from strongbox.services.host import quorum_admin, zookeeper_admin
 from tests.speed import HANGS_S
@@ -32,7 +32,8 @@ PROGRAMS = [
 ]
 PACKAGE = Path(strongbox.__file__).parent
 STANDALONE = [
-    Path(module.__file__) for module in (check_connection, oidc_login, try_identity, key_service)
+    Path(module.__file__)
+    for module in (check_connection, oidc_login, verify_unlock_credential, unlock_key_server)
 ]
 SENT = [*(path for path in PACKAGE.rglob("host/*.py") if path.name != "__init__.py"), *STANDALONE]
 OLDEST = (3, 9)

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.engine.facts import END, lines_before_sentinel
-from strongbox.engine.host.paths import probe_paths
+from strongbox.engine.host.path_probes import probe_paths
 from strongbox.engine.operations import create_directory_command, write_file_command
 from strongbox.engine.plan import (
     ManagedDirectory,

@@ -20,14 +20,14 @@ from strongbox.engine.fact_cache import (
     query_uncached,
     register_prefetch_queries,
 )
-from strongbox.engine.host.text_files import probe_properties_file
+from strongbox.engine.host.text_file_probes import probe_properties_file
 from strongbox.engine.probes import ProbeError, ProbeFact
-from strongbox.roles.hardening.host.kernel import (
+from strongbox.roles.hardening.host.kernel_probe import (
     KernelState,
     probe_kernel_state,
     probe_systemd_config,
 )
-from strongbox.roles.hardening.host.permissions import find_wrong_permission_files
+from strongbox.roles.hardening.host.permissions_probe import find_wrong_permission_files
 from tests.unit.engine.test_fact_cache import question as in_shell
 
 PACKAGE = Path(strongbox.__file__).parent

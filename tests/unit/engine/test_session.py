@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.engine import session
+from strongbox.engine import connect_and_lock
 
 
 @pytest.mark.parametrize(
@@ -34,13 +34,15 @@ def test_who_logs_in_may_use_sudo_after_what_the_message_says(said, remedy):
     transport.open_session = lambda: channel
     client = SimpleNamespace(get_transport=lambda: transport)
     host = SimpleNamespace(name="kafka2", data={}, connector=SimpleNamespace(client=client))
-    with pytest.raises(session.SessionError, match=rf"^kafka2: .*: {remedy}"):
-        session._check_sudo(host)
+    with pytest.raises(connect_and_lock.SessionError, match=rf"^kafka2: .*: {remedy}"):
+        connect_and_lock._check_sudo(host)
 
 
 def test_a_host_whose_connection_ends_is_named():
     def lose(_):
         raise EOFError
 
-    with pytest.raises(session.SessionError, match=r"^kafka2: its SSH connection was lost \(clo"):
-        session._run_on_all_hosts(lose, [SimpleNamespace(name="kafka2")])
+    with pytest.raises(
+        connect_and_lock.SessionError, match=r"^kafka2: its SSH connection was lost \(clo"
+    ):
+        connect_and_lock._run_on_all_hosts(lose, [SimpleNamespace(name="kafka2")])

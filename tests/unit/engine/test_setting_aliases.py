@@ -10,7 +10,7 @@ from strongbox.engine.setting_aliases import current_and_former_keys, replace_se
 from strongbox.engine.settings import Settings, SettingsError
 from strongbox.inventory.cluster import FORMER_KEYS, ROLES, RawInventoryHost, build_cluster
 from strongbox.roles.evidence.model import parse_setting_name
-from strongbox.wiring import evidence
+from strongbox.wiring import verification_inputs
 from tests.unit.roles.kafka.test_settings import PROVIDER, staff
 
 ONE_COPY, ONE_REPLICA = "kafka_allow_acks_from_one_copy", "kafka_allow_acks_from_one_replica"
@@ -175,13 +175,15 @@ def test_reports_have_the_name_of_the_folder_and_its_last_day_counts(written, ac
         evidence_accepted={accepted: {"reason": "a trial", "until": "2020-01-01"}},
         **{written: True},
     )
-    expected = evidence.build_expected_hosts(declared)
+    expected = verification_inputs.build_expected_hosts(declared)
     choices = expected["kafka1"].weaker
     assert {*map(parse_setting_name, choices)} == {"volumes_unencrypted", written}
     # A report takes the reasons from one host, which need not be a broker.
     assert expected["controller"].accepted[written]["reason"] == "a trial"
     assert (
-        evidence._check_risk_acceptance_expiry(declared.nodes["kafka1"], choices).evaluate().wrong
+        verification_inputs._check_risk_acceptance_expiry(declared.nodes["kafka1"], choices)
+        .evaluate()
+        .wrong
     )
 
 

@@ -55,8 +55,8 @@ def test_every_long_test_fits_into_ci_by_itself():
     [
         ("strongbox/roles/connect/templates/worker.properties.j2", "tests/lab/test_connect.py"),
         ("strongbox/java/connect/RestGate.java", "tests/machine/test_connect.py"),
-        ("strongbox/roles/controller/host/controller.py", "tests/lab/test_kraft.py"),
-        ("strongbox/roles/volumes/boot/key_service.py", "tests/lab/test_volumes_boot.py"),
+        ("strongbox/roles/controller/host/controller_probes.py", "tests/lab/test_kraft.py"),
+        ("strongbox/roles/volumes/boot/unlock_key_server.py", "tests/lab/test_volumes_boot.py"),
         ("lab/image.py", "make vagrant"),
         ("lab/uml.py", "make lab"),
         ("tests/lab/test_adopt.py", "tests/lab/test_adopt.py"),

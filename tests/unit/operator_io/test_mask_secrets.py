@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.engine.host.text_files import read_files_masking_secrets
+from strongbox.engine.host.text_file_probes import read_files_masking_secrets
 from strongbox.engine.plan import ManagedFile
 from strongbox.operator_io.mask_secrets import MASK, mask_config_secrets
 from strongbox.roles.kafka import files as kafka_files

@@ -20,8 +20,8 @@ from strongbox.protocol.kafka_api import (
     QuorumReplica,
 )
 from strongbox.protocol.zookeeper_api import ZnodeAclEntry
-from strongbox.roles.access import requests
-from strongbox.roles.access.requests import ChangeRequest
+from strongbox.roles.access import admin_requests
+from strongbox.roles.access.admin_requests import ChangeRequest
 from strongbox.roles.moves import admin_client
 from tests.examples import examples
 
@@ -132,7 +132,7 @@ CLUSTERS = st.builds(
 RECORDED = json.loads((Path(__file__).parents[2] / "data/answers.json").read_text())
 APIS = {
     name.strip("_"): item
-    for module in (kafka_api, requests, admin_client)
+    for module in (kafka_api, admin_requests, admin_client)
     for name, item in vars(module).items()
     if isinstance(item, KafkaApi)
 }
@@ -218,7 +218,7 @@ def test_what_was_answered_is_told_in_our_words(release):
     acl = Acl("TOPIC", "orders", "LITERAL", "User:billing", "*", "READ", True)
     assert kafka_api.parse_acls_response(of("DESCRIBE_ACLS")) == [acl]
     quotas = {(("client-id", None), ("user", "billing")): {"request_percentage": 12.5}}
-    assert requests.fetch_quotas(lambda _: of("DESCRIBE_QUOTAS")) == quotas
+    assert admin_requests.fetch_quotas(lambda _: of("DESCRIBE_QUOTAS")) == quotas
 
     refused = [
         ChangeRequest(APIS[name], b"", rights).send(lambda _, at=(name, number): of(*at))

@@ -11,8 +11,8 @@ from click.testing import CliRunner
 from strongbox import cli
 from strongbox.engine import bundler
 from strongbox.protocol import kafka_api
-from strongbox.protocol.run_name import set_operator_deploy_tag
-from strongbox.roles.access.usage import UsageRecord, filter_application_usage
+from strongbox.protocol.operator_attribution import set_operator_deploy_tag
+from strongbox.roles.access.client_usage_log import UsageRecord, filter_application_usage
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 # In a process of its own, as pyinfra replaces parts of Python.
 ASK = """
 from types import SimpleNamespace
-from strongbox.runtime.adhoc_queries import HostConnections, NoResponseError
+from strongbox.runtime.cli_host_queries import HostConnections, NoResponseError
 from paramiko import SSHException
 
 def lose(host):

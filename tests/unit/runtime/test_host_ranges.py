@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.runtime import output_format
-from strongbox.runtime.host_ranges import collapse_host_ranges
+from strongbox.runtime.host_list_abbreviation import collapse_host_ranges
 from tests.examples import examples
 
 MANY = [f"kafka{number}" for number in range(27, 0, -1)]

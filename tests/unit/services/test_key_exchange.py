@@ -15,12 +15,12 @@ from strongbox.engine.plan import ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.protocol import tls_hello
 from strongbox.roles.clients.standalone.check_key_exchange import requires_hybrid_key_exchange
-from strongbox.roles.evidence import evaluate, wire_checks
+from strongbox.roles.evidence import evaluate, tls_port_checks
 from strongbox.roles.evidence.host import port_scan
 from strongbox.roles.evidence.model import CheckOutcome, HostInspection
-from strongbox.services.host import key_exchange as on_host
-from strongbox.services.host.key_exchange import ClientHybridSupport, ProcessKeyExchange
-from strongbox.services.key_exchange_plan import KeyExchangePeer, find_hybrid_lockouts
+from strongbox.services.host import key_exchange_probe
+from strongbox.services.host.key_exchange_probe import ClientHybridSupport, ProcessKeyExchange
+from strongbox.services.hybrid_key_exchange_lockouts import KeyExchangePeer, find_hybrid_lockouts
 from tests.speed import HANGS_S
 from tests.unit.roles.clients.test_check_connection import check, made
 from tests.unit.roles.clients.test_check_connection import cluster as cluster
@@ -150,12 +150,17 @@ def test_a_repair_does_not_lock_out_a_host_outside_the_limit():
 
 
 def test_a_process_says_what_it_does(tmp_path):
-    assert on_host.probe_process_key_exchange("kafka", str(tmp_path)) == ProcessKeyExchange()
+    assert (
+        key_exchange_probe.probe_process_key_exchange("kafka", str(tmp_path))
+        == ProcessKeyExchange()
+    )
     (tmp_path / "strongbox-kafka").mkdir()
-    assert on_host.probe_process_key_exchange("kafka", str(tmp_path)) == CLASSICAL
+    assert key_exchange_probe.probe_process_key_exchange("kafka", str(tmp_path)) == CLASSICAL
     for name in ("hybrid-offered", "hybrid-required-client", "stores"):
         (tmp_path / "strongbox-kafka" / name).touch()
-    assert on_host.probe_process_key_exchange("kafka", str(tmp_path)) == requiring("client")
+    assert key_exchange_probe.probe_process_key_exchange("kafka", str(tmp_path)) == requiring(
+        "client"
+    )
 
 
 def test_a_program_is_judged_by_its_client_hello():
@@ -163,11 +168,14 @@ def test_a_program_is_judged_by_its_client_hello():
         hello = tls_hello.build_client_hello(0x0303, (0x1302,), "localhost", groups)
         send = "import socket, sys; s = socket.create_connection(sys.argv[1].split(':')); "
         send += f"s.sendall({hello!r}); s.recv(1)"
-        assert on_host.program_offers_hybrid_kex(sys.executable, "-S", "-c", send) is expected
-    assert on_host.program_offers_hybrid_kex("false") is None
-    assert on_host.program_offers_hybrid_kex("/nonexistent/java") is None
+        assert (
+            key_exchange_probe.program_offers_hybrid_kex(sys.executable, "-S", "-c", send)
+            is expected
+        )
+    assert key_exchange_probe.program_offers_hybrid_kex("false") is None
+    assert key_exchange_probe.program_offers_hybrid_kex("/nonexistent/java") is None
     listed = subprocess.run(["openssl", "list", "-kem-algorithms"], capture_output=True, check=True)
-    assert on_host.probe_clients_for_hybrid_kex("false").openssl is (
+    assert key_exchange_probe.probe_clients_for_hybrid_kex("false").openssl is (
         b"X25519MLKEM768" in listed.stdout
     )
 
@@ -254,7 +262,7 @@ def test_a_hybrid_port_that_answers_a_classical_client_hello_is_a_finding(groups
             "group": port_scan.find_preferred_tls_group(target),
             "classical": port_scan.try_classical_key_exchange(target),
         }
-    assert wire_checks.classify_scanned_key_exchange(said) == kind
+    assert tls_port_checks.classify_scanned_key_exchange(said) == kind
     assert outcomes(said, said) == {}
     expected = {} if kind == "hybrid only" else {"wire.hybrid": {CheckOutcome.FINDING}}
     assert outcomes(said, said, replace(LISTENER, hybrid=True)) == expected
@@ -273,7 +281,7 @@ def test_a_dropped_connection_is_no_refusal(groups, dropped):
             "group": port_scan.find_preferred_tls_group(target),
             "classical": port_scan.try_classical_key_exchange(target),
         }
-    assert wire_checks.classify_scanned_key_exchange(said) == "offers hybrid"
+    assert tls_port_checks.classify_scanned_key_exchange(said) == "offers hybrid"
     found = outcomes(said, said, replace(LISTENER, hybrid=True))
     assert found == {"wire.hybrid": {CheckOutcome.UNKNOWN}}
 
@@ -293,7 +301,9 @@ def test_the_report_names_what_stays_classical():
     assert all(words in line for words in ("hybrid only", "SSH", "age", "signatures"))
 
 
-@pytest.mark.skipif(on_host.python_offers_hybrid_kex(), reason="needs a Python that is refused")
+@pytest.mark.skipif(
+    key_exchange_probe.python_offers_hybrid_kex(), reason="needs a Python that is refused"
+)
 def test_check_py_explains_the_alert(cluster, tmp_path):
     with port(MLKEM) as target:
         bundle = made(cluster, tmp_path, target["port"])

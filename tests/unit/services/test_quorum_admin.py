@@ -9,8 +9,8 @@ import pytest
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import ConfigEntry, QuorumReplica
 from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.services.broker_controller_common import QuorumAccess
 from strongbox.services.host import quorum_admin
-from strongbox.services.kafka_node import QuorumAccess
 from tests.unit.protocol.test_kafka_api import (
     ACTIVE,
     CONTROLLERS,

@@ -6,8 +6,8 @@ import pytest
 
 from strongbox.roles.ebs import deploy as ebs
 from strongbox.roles.ebs.reencryption_plan import ReencryptionStep
-from strongbox.roles.evidence import crash_test
-from strongbox.roles.evidence.crash_test import CrashTestBroker
+from strongbox.roles.evidence import canary_crash_proof
+from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
 from strongbox.services.restart_order import (
     TurnCandidate,
     choose_next_servers_to_restart,
@@ -123,15 +123,15 @@ def test_disks_are_exchanged_in_their_turns(monkeypatch, leader):
 
 def test_the_leader_is_the_last_to_crash_for_a_proof(monkeypatch):
     crashed = []
-    monkeypatch.setattr(crash_test, "_capture_canary_traffic", lambda hosts, *_: hosts)
+    monkeypatch.setattr(canary_crash_proof, "_capture_canary_traffic", lambda hosts, *_: hosts)
     monkeypatch.setattr(
-        crash_test, "_crash_and_recover_broker", lambda name, _: crashed.append(name)
+        canary_crash_proof, "_crash_and_recover_broker", lambda name, _: crashed.append(name)
     )
-    monkeypatch.setattr(crash_test.evaluate, "evaluate_check", lambda *_: [])
+    monkeypatch.setattr(canary_crash_proof.evaluate, "evaluate_check", lambda *_: [])
     brokers = {
         name: CrashTestBroker(lambda: None, "", 1, (), leads=lambda name=name: name == "a")
         for name in ("b", "a", "c")
     }
     hosts = {name: declared(name) for name in brokers}
-    crash_test._run_canary_and_crash_steps(hosts, brokers, "topic")
+    canary_crash_proof._run_canary_and_crash_steps(hosts, brokers, "topic")
     assert crashed == ["b", "c", "a"]

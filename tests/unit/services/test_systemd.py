@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.engine.host.paths import open_nofollow
+from strongbox.engine.host.path_probes import open_nofollow
 from strongbox.services.host import service_state
 from strongbox.services.host.service_state import read_common_service_state
 from strongbox.services.java_service import keystores_digest_command

@@ -8,10 +8,10 @@ from pyrage import x25519
 
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
-from strongbox.roles.access import revocations
+from strongbox.roles.access import revocation_list
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import issued_certificates, profiles
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.system.archive import checksum_list_path
 from strongbox.wiring import (
     authentication_problems,
@@ -19,7 +19,7 @@ from strongbox.wiring import (
     get_host_context,
     principal_clash_problem,
 )
-from strongbox.wiring.connect import rest_api_principals
+from strongbox.wiring.connect_worker_inputs import rest_api_principals
 from strongbox.wiring.connectors import (
     build_connector_configs,
     plugin_problems,
@@ -85,7 +85,7 @@ def test_readers_are_told_a_signing_key_as_they_will_be_once_it_is_on_record(tmp
         build_connector_configs(declared, {}, {"shop-db": key}),
     )
     assert not [*declared.ca_folder.iterdir()]
-    of = declared.ca_folder / issued_certificates.FOLDER, "shop-db"
+    of = declared.ca_folder / issued_client_certs.FOLDER, "shop-db"
     assert not signing_keys.is_public_key_accepted(*of, key)
     signing_keys.add_accepted_public_key(*of, key)
     assert signing_keys.is_public_key_accepted(*of, key)
@@ -174,11 +174,11 @@ def test_no_application_comes_by_the_workers_name(tmp_path):
     authorities, keyring = make_cluster(now)
     issuer = authorities.get_host_cert_issuer(CaName.CLIENTS, now)
     issued = keyring.issue_certificate(
-        profiles.client("a", "connect"), issuer, YEAR, now
+        certificate_profiles.client("a", "connect"), issuer, YEAR, now
     ).certificate
     declared.ca_folder.mkdir()
-    issued_certificates.save_issued_cert_record(
-        declared.ca_folder, issued_certificates.ClientIdentity("connect", False, issued, ())
+    issued_client_certs.save_issued_cert_record(
+        declared.ca_folder, issued_client_certs.ClientIdentity("connect", False, issued, ())
     )
     assert "--forget connect" in authentication_problems(declared)[0]
 
@@ -195,11 +195,11 @@ def test_a_connector_shares_no_principal_unasked(tmp_path):
     authorities, keyring = make_cluster(now)
     issuer = authorities.get_host_cert_issuer(CaName.CLIENTS, now)
     issued = keyring.issue_certificate(
-        profiles.client("a", "billing"), issuer, YEAR, now
+        certificate_profiles.client("a", "billing"), issuer, YEAR, now
     ).certificate
     of().ca_folder.mkdir()
-    issued_certificates.save_issued_cert_record(
-        of().ca_folder, issued_certificates.ClientIdentity("billing", False, issued, ())
+    issued_client_certs.save_issued_cert_record(
+        of().ca_folder, issued_client_certs.ClientIdentity("billing", False, issued, ())
     )
     assert "connectors: billing would share its principal" in authentication_problems(of())[0]
     assert authentication_problems(of(same_as_certificate=True)) == []
@@ -241,7 +241,7 @@ def test_the_rest_api_follows_super_users_and_revocations(tmp_path):
         tls_authority_dir=str(tmp_path), kafka_super_users=["ann@operators"],
         connect_operators=["bob@operators"], connect_viewers=["monitor@operators"],
     )  # fmt: skip
-    revocations.update(declared.ca_folder, add=["bob@operators", "billing"])
+    revocation_list.update(declared.ca_folder, add=["bob@operators", "billing"])
     found = rest_api_principals(declared, declared.nodes["connect1"])
     assert found.access_list_lines == [
         *(f"operator {name}@operators" for name in ("admin", "ann", "bob")),

@@ -60,7 +60,7 @@ def declare_cluster(folder, release, groups, settings):
 
 
 def file_lines(host):
-    for item in host.managed:
+    for item in host.managed_files_and_dirs:
         line = f"{item.path} {item.owner}:{item.group} {item.mode}"
         is_file = isinstance(item, ManagedFile)
         yield f"{line} {hashlib.sha256(item.content).hexdigest()[:16]}" if is_file else line

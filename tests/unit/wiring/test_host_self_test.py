@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common.host import policy, self_test
+from strongbox.roles.common.host import os_restrictions, self_test
 from strongbox.roles.volumes import scripts
 from strongbox.wiring import host_self_test
 
@@ -16,7 +16,7 @@ from strongbox.wiring import host_self_test
 def tool(tmp_path, monkeypatch):
     """Puts a script in the place of a program."""
     monkeypatch.setattr(self_test, "_UNIT_FILE", tmp_path / "trial.service")
-    monkeypatch.setattr(policy, "_UNITS", tmp_path)
+    monkeypatch.setattr(os_restrictions, "_UNITS", tmp_path)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}:/usr/sbin")
 
     def put(name, script):

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from strongbox.roles.access.client_usage_log import UsageLog, UsageRecord
 from strongbox.roles.access.operations import ClientUsageFact
-from strongbox.roles.access.usage import UsageLog, UsageRecord
 from strongbox.roles.kafka.facts import ObservedBroker
-from strongbox.roles.kafka.host.broker import has_kafka_3_classpath
-from strongbox.roles.kafka.old_clients import find_kafka_4_client_problem
-from strongbox.wiring import kafka_upgrade
+from strongbox.roles.kafka.host.broker_probe import has_kafka_3_classpath
+from strongbox.roles.kafka.kafka_4_client_compat import find_kafka_4_client_problem
+from strongbox.wiring import kafka_4_client_warnings
 from tests.unit.wiring.test_migration import declare
 
 GROUPS = ("controllers", "brokers")
@@ -55,9 +55,9 @@ def test_only_the_latest_library_of_scram_applications_counts(tmp_path):
         use("librdkafka 2.0.2", "upgraded"),
         use("", "admin@operators", "INTERNAL"),
     ]
-    assert kafka_upgrade.find_incompatible_clients(declare(tmp_path, GROUPS, **SCRAM), uses) == [
-        LOCKED_OUT
-    ]
+    assert kafka_4_client_warnings.find_incompatible_clients(
+        declare(tmp_path, GROUPS, **SCRAM), uses
+    ) == [LOCKED_OUT]
 
 
 @pytest.mark.parametrize(("jar", "expected"), [("zookeeper-3.8.6", True), ("kafka-4.4.0", False)])
@@ -87,12 +87,12 @@ def test_only_the_run_that_upgrades_warns(
     def observe_all(_self, hosts):
         return dict.fromkeys(hosts, ObservedBroker(running=True))
 
-    monkeypatch.setattr(kafka_upgrade, "host", SimpleNamespace(name="brokers1"))
-    monkeypatch.setattr(kafka_upgrade, "inventory", SimpleNamespace(get_host=get_host))
-    monkeypatch.setattr(kafka_upgrade, "is_host_in_limit", lambda _: True)
-    monkeypatch.setattr(kafka_upgrade, "once_per_run", lambda _, compute: compute())
-    monkeypatch.setattr(kafka_upgrade, "logger", logging.getLogger(__name__))
-    monkeypatch.setattr(type(kafka_upgrade.KAFKA), "observe_all", observe_all)
-    kafka_upgrade.warn_of_incompatible_clients(cluster)
+    monkeypatch.setattr(kafka_4_client_warnings, "host", SimpleNamespace(name="brokers1"))
+    monkeypatch.setattr(kafka_4_client_warnings, "inventory", SimpleNamespace(get_host=get_host))
+    monkeypatch.setattr(kafka_4_client_warnings, "is_host_in_limit", lambda _: True)
+    monkeypatch.setattr(kafka_4_client_warnings, "once_per_run", lambda _, compute: compute())
+    monkeypatch.setattr(kafka_4_client_warnings, "logger", logging.getLogger(__name__))
+    monkeypatch.setattr(type(kafka_4_client_warnings.KAFKA), "observe_all", observe_all)
+    kafka_4_client_warnings.warn_of_incompatible_clients(cluster)
     assert (LOCKED_OUT in caplog.messages) is warns
     assert ("brokers3: has no record of its clients" in caplog.text) is warns

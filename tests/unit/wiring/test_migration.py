@@ -13,8 +13,8 @@ from strongbox.roles.migration import plan
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.tls import role as stores
 from strongbox.roles.tls.expiry_report import find_unresponsive_ports
-from strongbox.wiring import get_host_context, migration
-from strongbox.wiring.evidence import build_expected_hosts
+from strongbox.wiring import get_host_context, migration_status
+from strongbox.wiring.verification_inputs import build_expected_hosts
 
 # Enough of what a host's configuration says to know its phase.
 TOLD = {
@@ -67,9 +67,9 @@ def test_a_host_that_cannot_be_looked_at_leaves_the_phase_to_the_others(declared
         told = None if name == "brokers2" else TOLD[MigrationPhase.HYBRID]
         return SimpleNamespace(connected=True, get_fact=lambda *_, **__: told)
 
-    monkeypatch.setattr(migration, "inventory", SimpleNamespace(get_host=get_host))
+    monkeypatch.setattr(migration_status, "inventory", SimpleNamespace(get_host=get_host))
     assert (
-        migration.with_migration_phase(declared, {"brokers2"}).migration_phase
+        migration_status.with_migration_phase(declared, {"brokers2"}).migration_phase
         is MigrationPhase.HYBRID
     )
 
@@ -84,8 +84,8 @@ def test_controllers_that_cannot_be_looked_at_are_no_sign_of_a_way_back(
         connected = name not in declared.controllers
         return SimpleNamespace(connected=connected, get_fact=lambda *_, **__: TOLD[phase])
 
-    monkeypatch.setattr(migration, "inventory", SimpleNamespace(get_host=get_host))
-    found = migration.with_migration_phase(declared)
+    monkeypatch.setattr(migration_status, "inventory", SimpleNamespace(get_host=get_host))
+    found = migration_status.with_migration_phase(declared)
     assert found.migration_phase is max(phase, MigrationPhase.CONTROLLERS)
     assert declared.controllers.keys() <= build_expected_hosts(found).keys()
 

@@ -13,9 +13,9 @@ import yaml
 
 from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.metrics import monitoring_config
-from strongbox.roles.tls.pki import keys, keystores, profiles
+from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
+from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
 from strongbox.roles.tls.plan import decide_keystore_action
-from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore
 from strongbox.wiring import get_host_context
 from tests.speed import HANGS_S
 from tests.unit.roles.access.test_settings import cluster
@@ -23,12 +23,12 @@ from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 NOW = datetime.datetime.now(datetime.UTC)
 AUTHORITIES, KEYRING = make_cluster(NOW)
-CA = AUTHORITIES.get_host_cert_issuer(profiles.CaName.CLUSTER, NOW)
+CA = AUTHORITIES.get_host_cert_issuer(certificate_profiles.CaName.CLUSTER, NOW)
 HOST, ADDRESS = "kafka1.example.com", "10.0.0.1"
-BROKER = profiles.broker_internal(CLUSTER, HOST, [ADDRESS])
+BROKER = certificate_profiles.broker_internal(CLUSTER, HOST, [ADDRESS])
 # As releases issued it.
-OLD_EXPORTER = replace(BROKER, unit="metrics", usages=(profiles.SERVER_AUTH,))
-PROMETHEUS = profiles.prometheus(CLUSTER)
+OLD_EXPORTER = replace(BROKER, unit="metrics", usages=(certificate_profiles.SERVER_AUTH,))
+PROMETHEUS = certificate_profiles.prometheus(CLUSTER)
 
 
 def issued(spec):
@@ -79,22 +79,39 @@ def server_name():
 @pytest.mark.parametrize("name", [HOST, ADDRESS])
 def test_neither_passes_as_the_server(handshake, name):
     assert handshake(BROKER, name) == ""
-    assert "mismatch" in handshake(profiles.node_exporter_cert_spec(CLUSTER, HOST, [ADDRESS]), name)
-    assert "purpose" in handshake(profiles.audit_forwarder_cert_spec(CLUSTER, HOST), name)
+    assert "mismatch" in handshake(
+        certificate_profiles.node_exporter_cert_spec(CLUSTER, HOST, [ADDRESS]), name
+    )
+    assert "purpose" in handshake(
+        certificate_profiles.audit_forwarder_cert_spec(CLUSTER, HOST), name
+    )
 
 
 def test_a_worker_does_not_pass_as_a_broker(handshake):
-    assert "mismatch" in handshake(profiles.worker(CLUSTER, "connect1.example.com"), HOST)
+    assert "mismatch" in handshake(
+        certificate_profiles.worker(CLUSTER, "connect1.example.com"), HOST
+    )
 
 
 def test_only_the_forwarder_is_a_client(handshake):
-    assert handshake(BROKER, HOST, client=profiles.audit_forwarder_cert_spec(CLUSTER, HOST)) == ""
-    assert handshake(BROKER, HOST, client=profiles.node_exporter_cert_spec(CLUSTER, HOST)) != ""
+    assert (
+        handshake(
+            BROKER, HOST, client=certificate_profiles.audit_forwarder_cert_spec(CLUSTER, HOST)
+        )
+        == ""
+    )
+    assert (
+        handshake(BROKER, HOST, client=certificate_profiles.node_exporter_cert_spec(CLUSTER, HOST))
+        != ""
+    )
 
 
 def test_prometheus_accepts_the_exporter(handshake):
     assert (
-        handshake(profiles.node_exporter_cert_spec(CLUSTER, HOST), server_name(), PROMETHEUS) == ""
+        handshake(
+            certificate_profiles.node_exporter_cert_spec(CLUSTER, HOST), server_name(), PROMETHEUS
+        )
+        == ""
     )
 
 
@@ -108,7 +125,7 @@ def decided(current, **settings):
     trusted, seen = (CA.certificate,), ObservedStore()
     if current:
         made = issued(current).certificate
-        seen = ObservedStore(True, (made,), keys.spki_sha256(made), True, trusted)
+        seen = ObservedStore(True, (made,), private_keys.spki_sha256(made), True, trusted)
     return decide_keystore_action(
         seen, DesiredStore(store.spec, CA.certificate, trusted, trusted, YEAR, 0.3), NOW
     )
@@ -139,12 +156,12 @@ def test_an_upgrade_cuts_off_no_prometheus(handshake):
         ({"dns_names": ()}, "kafka1"),  # by its common name
         ({"dns_names": ("*.example.com",)}, "kafka.example.com"),
         ({"dns_names": ("audit-kafka1",)}, ""),
-        ({"usages": (profiles.CLIENT_AUTH,)}, ""),
+        ({"usages": (certificate_profiles.CLIENT_AUTH,)}, ""),
     ],
 )
 def test_a_corporate_certificate_of_the_forwarder_is_checked(tmp_path, changed, reported):
     file = tmp_path / "identity.pem"
-    spec = replace(profiles.broker_internal(CLUSTER, "kafka1"), **changed)
+    spec = replace(certificate_profiles.broker_internal(CLUSTER, "kafka1"), **changed)
     file.touch(0o600)
     file.write_bytes(keystores.encode_pem_keystore(issued(spec)))
     (tmp_path / "kafka.tgz").touch()

@@ -30,7 +30,7 @@ import java.util.stream.Stream;
 
 /**
  * Writes audit events as lines of OCSF 1.1 JSON, each with the SHA-256 of the previous line, to a
- * series of files. roles/audit/records.py describes the format. Not thread-safe.
+ * series of files. event_format.py describes the format. Not thread-safe.
  */
 final class AuditFiles {
     // OCSF activity IDs of a service's lifecycle events.
@@ -55,7 +55,7 @@ final class AuditFiles {
     private static final int ACCESS_PERCENT = 95;
     private static final int LOGINS_PERCENT = 98;
     private static final int CHANGES_PERCENT = 100;
-    /** Matches the client IDs of kafka-cli and of a strongbox run; see roles/common/run_name.py. */
+    /** Matches the client IDs of kafka-cli and of a strongbox run; see operator_attribution.py. */
     private static final Pattern OPERATOR_CLIENT_ID =
             Pattern.compile("cli-([\\w.@-]+)|strongbox:([\\w.@-]+):([\\w.@-]+)");
     /** OCSF requires a user and an endpoint to have some identifier. */

@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from strongbox.protocol.bootstrap import (
+from strongbox.protocol.any_server_query import (
     Transport,
     fetch_cluster_metadata,
     make_server_connect_function,
@@ -43,6 +43,18 @@ from strongbox.roles.access.acl_format import (
     format_acls,
     format_quota_entity,
 )
+from strongbox.roles.access.admin_requests import (
+    ChangeRequest,
+    RefusedChange,
+    alter_quotas_request,
+    alter_topic_configs_request,
+    create_acls_request,
+    create_partitions_request,
+    create_topics_request,
+    delete_acls_request,
+    delete_topics_request,
+    fetch_quotas,
+)
 from strongbox.roles.access.plan import (
     INTERNAL,
     AccessChanges,
@@ -56,18 +68,6 @@ from strongbox.roles.access.plan import (
     parse_desired_access,
     plan_access_changes,
     undeclared_acls,
-)
-from strongbox.roles.access.requests import (
-    ChangeRequest,
-    RefusedChange,
-    alter_quotas_request,
-    alter_topic_configs_request,
-    create_acls_request,
-    create_partitions_request,
-    create_topics_request,
-    delete_acls_request,
-    delete_topics_request,
-    fetch_quotas,
 )
 
 # Limits per request: items, and metadata records that the controller writes for them. It accepts

@@ -11,8 +11,8 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from strongbox.engine.host.paths import sha256_of_file
-from strongbox.engine.host.text_files import probe_properties_file
+from strongbox.engine.host.path_probes import sha256_of_file
+from strongbox.engine.host.text_file_probes import probe_properties_file
 from strongbox.services.host.service_state import read_startup_digests, read_unit_properties
 
 # What a unit hashes when it starts: see

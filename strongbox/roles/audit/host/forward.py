@@ -28,7 +28,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.audit.host.journal import copy_journal_to_audit_log
+from strongbox.roles.audit.host.journal_recorder import copy_journal_to_audit_log
 from strongbox.roles.audit.host.log_files import (
     DeliveryOffsets,
     LogOffset,

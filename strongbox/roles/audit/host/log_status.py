@@ -11,8 +11,8 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from strongbox.roles.audit.host.chain import ChainReport, Checkpoints, verify_log_chain
-from strongbox.roles.audit.host.events import EventLoss
+from strongbox.roles.audit.host.event_parser import EventLoss
+from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints, verify_log_chain
 from strongbox.roles.audit.host.log_files import (
     Position,
     event_time_s,

@@ -12,8 +12,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.audit.host.chain import ChainReport, Checkpoints, verify_log_chain
-from strongbox.roles.audit.host.events import (
+from strongbox.roles.audit.host.event_parser import (
     AuditEvent,
     EventLoss,
     Fields,
@@ -24,6 +23,7 @@ from strongbox.roles.audit.host.events import (
     parse_event,
     parse_reported_event_loss,
 )
+from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints, verify_log_chain
 from strongbox.roles.audit.host.log_files import last_log_line
 
 #: In a service's audit folder: the losses that it has not been able to log yet.

@@ -16,7 +16,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.roles.common.host.policy import read_systemd_drop_in_lines
+from strongbox.roles.common.host.os_restrictions import read_systemd_drop_in_lines
 
 TRIAL_UNIT = "strongbox-trial"
 # Fixed names, so that the next run removes what a killed one has left.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 
-from strongbox.roles.connect.host.worker import get_worker_health_error
+from strongbox.roles.connect.host.worker_probes import get_worker_health_error
 
 if __name__ == "__main__":
     sys.exit(get_worker_health_error(sys.argv[1], sys.argv[2:]) or None)

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from strongbox.roles.connectors.host.rest import (
+from strongbox.roles.connectors.host.retrying_rest_client import (
     ConnectRestError,
     RetryingRestClient,
     WorkerConnection,
@@ -28,11 +28,6 @@ from strongbox.roles.connectors.host.rest import (
     parse_worker_connection,
     read_stored_secrets,
     to_masked_json,
-)
-from strongbox.roles.connectors.plaintext import (
-    embeds_secret,
-    is_plaintext_secret,
-    mask_embedded_secrets,
 )
 from strongbox.roles.connectors.plan import (
     PAUSED_OR_STOPPED,
@@ -48,6 +43,11 @@ from strongbox.roles.connectors.plan import (
     strip_secret_versions,
     summarize_stack_trace,
     undeclared_connectors,
+)
+from strongbox.roles.connectors.secret_detection import (
+    embeds_secret,
+    is_plaintext_secret,
+    mask_embedded_secrets,
 )
 
 _STARTS_S, _POLL_S = 180.0, 0.5

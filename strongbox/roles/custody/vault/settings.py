@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Self
 from pydantic import BeforeValidator, Field, model_validator
 
 from strongbox.operator_io.secret_source import parse_command_setting
-from strongbox.roles.custody.backend import (
+from strongbox.roles.custody.backend_base import (
     BootUnwrapConfig,
     CustodyBackendSettings,
     list_boot_unwrap_modules,

@@ -23,7 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from strongbox.engine.host.paths import (
+from strongbox.engine.host.path_probes import (
     has_posix_acl,
     lookup_user_or_group_name,
     open_nofollow,

@@ -2,7 +2,7 @@
 
 Runs on hosts, as root: ``python3 -I -c THIS QUESTION [in|out]``, see `engine.bundler`. It
 takes a few hundredths of a second, where Kafka's own tools start a JVM. QUESTION is JSON, see
-`roles.kafka.commands.build_broker_connection_json`.
+`roles.kafka.shell_commands.build_broker_connection_json`.
 
 Prints one line of JSON: ``controller`` (None while there is none) and ``partitions``, each with
 topic, number, leader (None while offline), replicas, ISR, the topic's own ``min.insync.replicas``
@@ -23,7 +23,7 @@ import zlib
 from contextlib import suppress
 from typing import Any
 
-from strongbox.protocol.bootstrap import (
+from strongbox.protocol.any_server_query import (
     Transport,
     fetch_cluster_metadata,
     fetch_quorum,

@@ -16,7 +16,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from strongbox.protocol.bootstrap import (
+from strongbox.protocol.any_server_query import (
     fetch_cluster_metadata,
     make_server_connect_function,
     query_any_server,

@@ -1,8 +1,8 @@
 """Finds the SCRAM passwords that differ from the declared ones, and sets them.
 
 Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|set``, see `engine.bundler`.
-QUESTION is JSON, see `roles.kafka.commands.build_scram_program_argument`. The passwords come on
-stdin as JSON, by user and mechanism.
+QUESTION is JSON, see `roles.kafka.shell_commands.build_scram_program_argument`. The passwords come
+on stdin as JSON, by user and mechanism.
 
 With ``look`` it prints one line of JSON: ``due`` lists the user and mechanism of each password to
 set, and ``gone`` of each to remove; or ``problem``, if the broker could not be queried. With
@@ -20,7 +20,7 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from strongbox.protocol.bootstrap import PATIENCE_S, make_server_connect_function
+from strongbox.protocol.any_server_query import PATIENCE_S, make_server_connect_function
 from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import (
     ProtocolError,

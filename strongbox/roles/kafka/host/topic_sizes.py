@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from strongbox.protocol.bootstrap import query_any_server
+from strongbox.protocol.any_server_query import query_any_server
 from strongbox.protocol.kafka_api import (
     TOPIC,
     ProtocolError,

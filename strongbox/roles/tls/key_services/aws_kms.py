@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
-from strongbox.roles.tls.key_services.service import (
+from strongbox.roles.tls.key_services.key_service_base import (
     POLICY,
     KeyInfo,
     KeyServiceError,
@@ -22,7 +22,7 @@ from strongbox.roles.tls.key_services.service import (
     ca_key_name_prefix,
     make_key_missing_error,
 )
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.private_keys import KeyType
 
 if TYPE_CHECKING:
     from strongbox.roles.tls.key_services.settings import KeyServiceSettings

@@ -16,13 +16,13 @@ from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.key_services.service import (
+from strongbox.roles.tls.key_services.key_service_base import (
     KeyInfo,
     KeyServiceError,
     KeyServiceUnavailableError,
     make_key_missing_error,
 )
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.private_keys import KeyType
 
 if TYPE_CHECKING:
     from strongbox.roles.tls.key_services.settings import KeyServiceSettings

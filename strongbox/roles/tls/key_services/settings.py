@@ -17,7 +17,7 @@ from strongbox.engine.settings import Settings
 from strongbox.operator_io.secret_source import parse_command_setting
 from strongbox.roles.custody.aws_regions import REGION
 from strongbox.roles.custody.vault.settings import ADDRESS
-from strongbox.roles.tls.key_services.service import KeyService
+from strongbox.roles.tls.key_services.key_service_base import KeyService
 
 #: The key that selects each kind of service, and the keys that go with it.
 KINDS = {

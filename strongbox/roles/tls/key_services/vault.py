@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
-from strongbox.roles.custody import backend
+from strongbox.roles.custody import backend_base
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError
 from strongbox.roles.custody.vault import client
 from strongbox.roles.custody.vault.settings import read_vault_token
-from strongbox.roles.tls.key_services.service import (
+from strongbox.roles.tls.key_services.key_service_base import (
     POLICY,
     KeyInfo,
     KeyServiceError,
@@ -21,7 +21,7 @@ from strongbox.roles.tls.key_services.service import (
     ca_key_name_prefix,
     make_key_missing_error,
 )
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.private_keys import KeyType
 
 if TYPE_CHECKING:
     from strongbox.roles.tls.key_services.settings import KeyServiceSettings
@@ -156,7 +156,9 @@ END"""
 
     @cached_property
     def _client(self) -> client.VaultClient:
-        roots = backend.read_pem_certificates_file(self._settings.ca_file, f"{_SETTING}ca_file")
+        roots = backend_base.read_pem_certificates_file(
+            self._settings.ca_file, f"{_SETTING}ca_file"
+        )
         return client.VaultClient(
             self._settings.address.rstrip("/"), self._read_credentials, roots, _SETTING
         )
@@ -168,6 +170,6 @@ END"""
                 settings.token_file, f"set {_SETTING}role_id and .secret_id_file"
             )
         secret_id = client.check_approle_secret_id(
-            backend.read_secret_from_file_or_command("Vault secret ID", file), file
+            backend_base.read_secret_from_file_or_command("Vault secret ID", file), file
         )
         return client.AppRoleCredentials(settings.approle, settings.role_id, secret_id)

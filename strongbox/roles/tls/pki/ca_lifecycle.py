@@ -18,9 +18,17 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.confirmation import confirm_before_change
-from strongbox.roles.tls.key_services import creation, reference
-from strongbox.roles.tls.pki import keys, manifest
-from strongbox.roles.tls.pki.authority import (
+from strongbox.roles.tls.key_services import ca_key_creation, ca_key_reference
+from strongbox.roles.tls.pki import private_keys, signed_ca_manifest
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase, require_strong_passphrase
+from strongbox.roles.tls.pki.certificate_profiles import (
+    CLOCK_SKEW,
+    CaName,
+    build_ca_subject,
+    build_key_usage,
+    make_certificate_builder,
+)
+from strongbox.roles.tls.pki.cluster_cas import (
     CaError,
     CaExistsError,
     CaKeyring,
@@ -36,15 +44,7 @@ from strongbox.roles.tls.pki.authority import (
     list_ca_certificate_files,
     load_cluster_cas,
 )
-from strongbox.roles.tls.pki.keys import KeyType, PrivateKey
-from strongbox.roles.tls.pki.passphrase import Passphrase, require_strong_passphrase
-from strongbox.roles.tls.pki.profiles import (
-    CLOCK_SKEW,
-    CaName,
-    build_ca_subject,
-    build_key_usage,
-    make_certificate_builder,
-)
+from strongbox.roles.tls.pki.private_keys import KeyType, PrivateKey
 
 
 def create_initial_cas(
@@ -91,8 +91,8 @@ def create_initial_cas(
             decrypt_ca_key(rotated_key, keyring.get_passphrase())
 
     def sign_manifest(made: CertificateAuthority, key: PrivateKey) -> None:
-        manifest.write_ca_manifest(
-            folder, cluster, made.name, manifest.make_ca_generation_entries(made), [key]
+        signed_ca_manifest.write_ca_manifest(
+            folder, cluster, made.name, signed_ca_manifest.make_ca_generation_entries(made), [key]
         )
 
     for name, path in paths.items():
@@ -140,7 +140,7 @@ def create_next_ca_generation(
     if successor and issuing.id not in lost:
         return successor
     lost_cas = [item for item in authorities.generations[name] if item.id in lost]
-    ca_manifest = manifest.load_manifest_covering_ca_dir(authorities, name, now)
+    ca_manifest = signed_ca_manifest.load_manifest_covering_ca_dir(authorities, name, now)
     if issuing in lost_cas:
         ca_manifest.authenticate(keyring, anchors)
     else:
@@ -148,15 +148,15 @@ def create_next_ca_generation(
         ca_manifest.authenticate(keyring)
 
     def sign_manifest(made: CertificateAuthority, key: PrivateKey) -> None:
-        entries = manifest.make_ca_generation_entries(made)
+        entries = signed_ca_manifest.make_ca_generation_entries(made)
         if issuing in lost_cas:
-            manifest.record_lost_ca_keys(ca_manifest, lost_cas, entries, key)
+            signed_ca_manifest.record_lost_ca_keys(ca_manifest, lost_cas, entries, key)
             # Advance only now, so that the previous generation keeps issuing if no new key can be
             # created.
             if issuing.stage is not RotationStage.ISSUING:
                 set_rotation_stage(issuing, RotationStage.ISSUING)
         else:
-            manifest.update_ca_manifest(authorities, name, keyring, now, entries, key)
+            signed_ca_manifest.update_ca_manifest(authorities, name, keyring, now, entries, key)
 
     if not successor:
         if not keyring.service and (issuing.reference or issuing in lost_cas):
@@ -176,7 +176,7 @@ def create_next_ca_generation(
         )
     elif issuing not in ca_manifest.lost_key_generations:
         sign_manifest(successor, keyring.get_private_key(successor))
-    manifest.backup_manifest_path(folder, name).unlink(missing_ok=True)
+    signed_ca_manifest.backup_manifest_path(folder, name).unlink(missing_ok=True)
     return successor
 
 
@@ -235,12 +235,15 @@ def _create_ca_generation(
         # command.
         if key_path.suffix == ".json":
             kind = keyring.service.kind if keyring.service else ""
-            if generation > 1 or reference.read_key_reference(key_path, cluster).kind != kind:
-                creation.abandon_uncertified_ca_key(key_path, cluster, keyring.services)
+            if (
+                generation > 1
+                or ca_key_reference.read_key_reference(key_path, cluster).kind != kind
+            ):
+                ca_key_creation.abandon_uncertified_ca_key(key_path, cluster, keyring.services)
                 key_path = find_ca_key_path(folder, name, generation)
         if keyring.service:
             key_path = key_path.with_suffix(".json")
-            key_reference, key = creation.create_ca_key_in_service(
+            key_reference, key = ca_key_creation.create_ca_key_in_service(
                 key_path, cluster, keyring.service, key_type
             )
         else:
@@ -280,8 +283,8 @@ def _create_encrypted_ca_key_file(
         ):
             return existing[0]
         path.rename(f"{path}.unused-{secrets.token_hex(4)}")
-    key = keys.generate_private_key(key_type)
-    labelled = f"{label}\n".encode() + keys.private_key_to_pem(key)
+    key = private_keys.generate_private_key(key_type)
+    labelled = f"{label}\n".encode() + private_keys.private_key_to_pem(key)
     encrypted = pyrage.passphrase.encrypt(labelled, passphrase.reveal(), armored=True)
     atomic_write.create_atomically(path, encrypted, 0o600)
     return key

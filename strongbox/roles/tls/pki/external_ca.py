@@ -37,10 +37,10 @@ from cryptography.x509.verification import (
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import decode_text
-from strongbox.roles.tls.pki import keys, keystores, unsupported_algorithms
-from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
+from strongbox.roles.tls.pki import keystores, private_keys, unsupported_algorithms
+from strongbox.roles.tls.pki.certificate_profiles import LeafSpec, parse_san
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.pki.keystores import StoreError
-from strongbox.roles.tls.pki.profiles import LeafSpec, parse_san
 
 FOLDER = "external"
 ROOTS = "trusted.pem"
@@ -230,7 +230,7 @@ class ExternalCaExchange:
         """Return the certificates in the CA's response, the one for *public_key* first; empty if
         none is for that key.
 
-        :param public_key: the key's `keys.spki_sha256` digest.
+        :param public_key: the key's `private_keys.spki_sha256` digest.
         """
         if not self.answer:
             return ()
@@ -255,7 +255,7 @@ class ExternalCaExchange:
         except (ValueError, x509.ExtensionNotFound):
             return False
         return (
-            keys.spki_sha256(request) == public_key
+            private_keys.spki_sha256(request) == public_key
             and request.subject == spec.subject
             and set(names) == set(spec.subject_alt_names)
         )
@@ -277,7 +277,7 @@ def describe_cert_signing_extensions(leaf: x509.Certificate) -> str:
 
 def _matches_public_key(certificate: x509.Certificate, public_key: str) -> bool:
     try:
-        return keys.spki_sha256(certificate) == public_key
+        return private_keys.spki_sha256(certificate) == public_key
     except (
         ValueError,
         UnsupportedAlgorithm,

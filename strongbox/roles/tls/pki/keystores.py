@@ -24,10 +24,10 @@ from cryptography.hazmat.primitives.serialization import (
     pkcs12,
 )
 
-from strongbox.operator_io.certificate_files import CertificateFileError, read_certificates
+from strongbox.operator_io.certificate_parser import CertificateFileError, read_certificates
 from strongbox.operator_io.text import decode_text
-from strongbox.roles.tls.pki.keys import private_key_to_pem
-from strongbox.roles.tls.pki.profiles import IssuedLeaf, get_common_name
+from strongbox.roles.tls.pki.certificate_profiles import IssuedLeaf, get_common_name
+from strongbox.roles.tls.pki.private_keys import private_key_to_pem
 
 ALIAS = "strongbox"
 # Few rounds suffice, as passwords have 192 random bits, and Java reads a store again at each

@@ -15,7 +15,11 @@ from functools import partial
 from pyinfra import host, logger
 
 from strongbox.engine.operations import barrier, once_per_run
-from strongbox.roles.tls import trust_anchors
+from strongbox.roles.tls import ca_directory_verification
+from strongbox.roles.tls.ca_directory_signing import (
+    drop_retired_cas_from_manifests,
+    sign_ca_directory_if_unsigned,
+)
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.deploy import (
     preload_ca_private_keys,
@@ -23,32 +27,28 @@ from strongbox.roles.tls.deploy import (
     require_ca_dir_matches_host,
 )
 from strongbox.roles.tls.facts import fetch_keystores_uncached, fetch_port_handshakes
-from strongbox.roles.tls.manifest_signing import (
-    drop_retired_cas_from_manifests,
-    sign_ca_directory_if_unsigned,
-)
-from strongbox.roles.tls.operations import find_wrong_store_permissions, write_key_and_trust_stores
-from strongbox.roles.tls.pki import manifest
-from strongbox.roles.tls.pki.authority import ClusterCas, RotationStage
-from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.plan import StoreDecision
-from strongbox.roles.tls.rotation import operations, plan_table
-from strongbox.roles.tls.rotation.operations import run_on_operator_machine
-from strongbox.roles.tls.rotation.participants import (
-    RotationHosts,
-    build_ca_rotation_states,
-    forwards_to_siem,
-    load_cas_and_clients,
-)
-from strongbox.roles.tls.rotation.plan import RotationStep, StoreRef, simulate_ca_rotation
-from strongbox.roles.tls.rotation.settings import CertRotationMode
-from strongbox.roles.tls.store_state import (
+from strongbox.roles.tls.keystore_planning import (
     CertificateError,
     HostStorePlan,
     get_cached_keystore_plan,
     get_renewal_reference_time,
     plan_host_keystore_actions,
 )
+from strongbox.roles.tls.operations import find_wrong_store_permissions, write_key_and_trust_stores
+from strongbox.roles.tls.pki import signed_ca_manifest
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
+from strongbox.roles.tls.plan import StoreDecision
+from strongbox.roles.tls.rotation import operations, plan_table
+from strongbox.roles.tls.rotation.hosts_and_clients import (
+    RotationHosts,
+    build_ca_rotation_states,
+    forwards_to_siem,
+    load_cas_and_clients,
+)
+from strongbox.roles.tls.rotation.operations import run_on_operator_machine
+from strongbox.roles.tls.rotation.plan import RotationStep, StoreRef, simulate_ca_rotation
+from strongbox.roles.tls.rotation.settings import CertRotationMode
 
 
 @dataclass(frozen=True)
@@ -166,7 +166,7 @@ def _collect_lost_ca_key_ids(fleet: RotationHosts, authorities: ClusterCas) -> s
             f"from {', '.join(known_ids)}. Nothing was changed on any host"
         )
     manifests = [
-        manifest.read_ca_manifest(authorities, name, get_renewal_reference_time())
+        signed_ca_manifest.read_ca_manifest(authorities, name, get_renewal_reference_time())
         for name in authorities.generations
     ]
     return {
@@ -362,7 +362,7 @@ def create_planned_cas(fleet: RotationHosts, names: Sequence[CaName]) -> None:
     trusted = [
         certificate
         for host_certificates in (fleet.hosts.values() if lost else ())
-        for _, host_anchors in trust_anchors.load_manifests_with_anchors(
+        for _, host_anchors in ca_directory_verification.load_manifests_with_anchors(
             host_certificates,
             get_cached_keystore_plan(host_certificates).seen.stores,
             authorities,

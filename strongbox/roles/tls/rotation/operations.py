@@ -10,18 +10,18 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import Commands
-from strongbox.roles.tls.certificates import HostCertificates
 from strongbox.roles.tls.facts import fetch_keystores_uncached
-from strongbox.roles.tls.key_services.creation import format_key_destroy_instructions
+from strongbox.roles.tls.key_services.ca_key_creation import format_key_destroy_instructions
+from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 from strongbox.roles.tls.operations import get_shared_ca_keyring
-from strongbox.roles.tls.pki import ca_lifecycle, manifest
-from strongbox.roles.tls.pki.authority import CertificateAuthority, ClusterCas, RotationStage
-from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
-from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
+from strongbox.roles.tls.pki import ca_lifecycle, signed_ca_manifest
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
+from strongbox.roles.tls.rotation.hosts_and_clients import build_ca_rotation_states
 from strongbox.roles.tls.rotation.plan import SIEM, CaRotationState
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_state import get_renewal_reference_time
+from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.services.systemd import ServiceState
 
 Hosts = Mapping[str, HostCertificates]
@@ -57,7 +57,7 @@ def create_successor_cas(
     review.
     """
     for name in names:
-        before = manifest.load_manifest_covering_ca_dir(
+        before = signed_ca_manifest.load_manifest_covering_ca_dir(
             load()[0], name, get_renewal_reference_time()
         )
         if not before.signed and not before.authorities.get_pending_successor(name):

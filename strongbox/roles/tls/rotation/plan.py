@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TypeVar
 
-from strongbox.roles.tls.pki.authority import RotationStage
+from strongbox.roles.tls.pki.cluster_cas import RotationStage
 
 StoreRef = tuple[str, str]
 """A host, and the path without ending of one of its stores."""

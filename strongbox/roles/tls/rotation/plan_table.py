@@ -11,8 +11,8 @@ from cryptography import x509
 from rich.console import Console
 from rich.table import Table
 
-from strongbox.roles.tls.pki.authority import ClusterCas
-from strongbox.roles.tls.pki.profiles import CaName, get_common_name
+from strongbox.roles.tls.pki.certificate_profiles import CaName, get_common_name
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.rotation.plan import SIEM, CaRotationForecast, RotationStep, StoreRef
 

@@ -13,11 +13,12 @@ from pathlib import Path
 
 import strongbox
 from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
-from strongbox.roles.custody.backend import BootUnwrapConfig
+from strongbox.roles.custody.backend_base import BootUnwrapConfig
 from strongbox.roles.volumes import names
 from strongbox.system.distros import PackageNeed
 
-#: Needed to run `key_service.py` (python3-minimal has neither json nor http) and to open volumes.
+#: Needed to run `unlock_key_server.py` (python3-minimal has neither json nor http) and to open
+#: volumes.
 PACKAGES = (
     PackageNeed.PYTHON,
     PackageNeed.CERTIFICATES,
@@ -87,7 +88,7 @@ def render_boot_unlock_files(service: BootUnlockConfig) -> list[ManagedDirectory
         ManagedDirectory("/etc/strongbox", "root", "root", "755"),
         _render_systemd_unit(SERVICE_UNIT, identity if service.custody.by_identity else ""),
         ManagedFile(MODULES, _build_python_modules_zip(service.custody), "root", "root", "644"),
-        ManagedFile(PROGRAM, (_HERE / "key_service.py").read_bytes(), "root", "root", "755"),
+        ManagedFile(PROGRAM, (_HERE / "unlock_key_server.py").read_bytes(), "root", "root", "755"),
         ManagedFile(CONFIG, _render_config_json(service), "root", "root", "600"),
         _render_systemd_unit(SOCKET_UNIT),
     ]
@@ -102,7 +103,9 @@ def render_credential_digest_file(service: BootUnlockConfig, content: bytes) -> 
 
 
 def render_credential_test_input(service: BootUnlockConfig, content: bytes) -> str:
-    """Return the JSON that `try_identity.py` reads on stdin to test a host credential."""
+    """Return the JSON that `verify_unlock_credential.py` reads on stdin to test a host
+    credential.
+    """
     return json.dumps(
         {
             "cluster": service.cluster,

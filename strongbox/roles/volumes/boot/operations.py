@@ -35,7 +35,9 @@ systemctl disable --now --quiet strongbox-key.socket 2>/dev/null || :
 systemctl stop 'strongbox-key@*.service'
 rm -f {shlex.join(files.OWN_PATHS)}
 systemctl daemon-reload"""
-_TRIAL = bundler.bundled_program_command(Path(__file__).with_name("try_identity.py"), 120)
+_TRIAL = bundler.bundled_program_command(
+    Path(__file__).with_name("verify_unlock_credential.py"), 120
+)
 
 # The credential is never written to a file in plaintext. The TPM releases it whatever was booted,
 # because an update of the Secure Boot lists would otherwise keep the host down: PCR 16 is for

@@ -14,8 +14,7 @@ from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.engine.operations import barrier, once_per_run
 from strongbox.roles.volumes.crypto_assets import find_keys_due_for_rotation
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
-from strongbox.roles.volumes.keys import erase, plan
-from strongbox.roles.volumes.keys.executor import KEY_STEP_ERRORS
+from strongbox.roles.volumes.keys import crypto_erase, plan
 from strongbox.roles.volumes.keys.operations import (
     drill_volume_recovery,
     erase_luks_volume,
@@ -27,7 +26,8 @@ from strongbox.roles.volumes.keys.operations import (
     restore_luks_header,
 )
 from strongbox.roles.volumes.keys.reencrypt import is_reencryption_in_progress
-from strongbox.roles.volumes.luks2 import LuksHeader
+from strongbox.roles.volumes.keys.step_executor import KEY_STEP_ERRORS
+from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.token import Purpose
 
@@ -137,7 +137,7 @@ def erase_volume(hosts: Hosts) -> None:
     every host.
     """
     this_host = hosts[host.name]
-    volume = erase.find_volume_to_erase(
+    volume = crypto_erase.find_volume_to_erase(
         this_host.settings.erase_confirm, _read_all_luks_headers(hosts)
     )
     if volume in this_host.luks_volumes:

@@ -24,26 +24,25 @@ from strongbox.engine.operations import (
     should_print_changes,
 )
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
-from strongbox.roles.volumes.host.disk import ObservedVolumes
-from strongbox.roles.volumes.keys import erase as erasing
-from strongbox.roles.volumes.keys import plan, reencrypt, restore
-from strongbox.roles.volumes.keys.executor import (
-    KEY_STEP_ERRORS,
-    KeyExecutor,
-    assess_volume_keys,
-    predict_keys_after_format,
-)
-from strongbox.roles.volumes.keys.pinning import describe_header_pin_update
+from strongbox.roles.volumes.host.block_device import ObservedVolumes
+from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan, reencrypt
+from strongbox.roles.volumes.keys.header_pin_update import describe_header_pin_update
 from strongbox.roles.volumes.keys.plan import KeyGoal
 from strongbox.roles.volumes.keys.recovery_drill import run_recovery_drill
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
-from strongbox.roles.volumes.keys.runner import (
+from strongbox.roles.volumes.keys.script_runner import (
     KeyAction,
     format_volume_error,
     make_host_script_runner,
     make_key_action_command,
 )
-from strongbox.roles.volumes.luks2 import LuksHeader
+from strongbox.roles.volumes.keys.step_executor import (
+    KEY_STEP_ERRORS,
+    KeyExecutor,
+    assess_volume_keys,
+    predict_keys_after_format,
+)
+from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.operations import make_volume_state_probe
 from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose
@@ -240,12 +239,16 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
     action = _call_with_current_header(
         volume,
         keys,
-        lambda found: restore.choose_header_remedy(volume, found, keys.key_backup_store),
+        lambda found: header_restore.choose_header_remedy(volume, found, keys.key_backup_store),
     )
 
     def act(life: KeyExecutor) -> Iterable[str]:
-        remedy, tested = restore.recover_luks_header(life)
-        done = "repaired" if remedy is restore.HeaderRemedy.REPAIR else "restored from its backup"
+        remedy, tested = header_restore.recover_luks_header(life)
+        done = (
+            "repaired"
+            if remedy is header_restore.HeaderRemedy.REPAIR
+            else "restored from its backup"
+        )
         yield f"the LUKS header was {done}, and {tested}"
 
     yield from _log_and_run_key_steps(volume, keys, [action.value], act)
@@ -255,14 +258,16 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
 def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Crypto-erase a volume irreversibly, and delete its key backups."""
     if _call_with_current_header(
-        volume, keys, lambda found: erasing.is_volume_erased(volume, found, keys.key_backup_store)
+        volume,
+        keys,
+        lambda found: crypto_erase.is_volume_erased(volume, found, keys.key_backup_store),
     ):
         host.noop(f"{volume.name} is erased")
         return
-    _call_with_current_header(volume, keys, partial(erasing.check_safe_to_erase, volume))
+    _call_with_current_header(volume, keys, partial(crypto_erase.check_safe_to_erase, volume))
     steps = ["erase the LUKS header with all keyslots, and delete the key backups"]
     yield from _log_and_run_key_steps(
-        volume, keys, steps, lambda life: [erasing.crypto_erase_volume(life)]
+        volume, keys, steps, lambda life: [crypto_erase.crypto_erase_volume(life)]
     )
 
 

@@ -7,9 +7,9 @@ import hashlib
 from collections.abc import Iterator, Sequence
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody import drill_log
+from strongbox.roles.custody import recovery_drill_log
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.keys.executor import KeyExecutor
+from strongbox.roles.volumes.keys.step_executor import KeyExecutor
 from strongbox.roles.volumes.token import Purpose
 
 
@@ -42,7 +42,7 @@ def run_recovery_drill(life: KeyExecutor, records_dir: str) -> Iterator[str]:
             "deploys/site.py to take a new one"
         )
     holders = life.custody.opened_as()
-    drill_log.record_drill_date(
+    recovery_drill_log.record_drill_date(
         records_dir, holders, volume.name, datetime.datetime.now(datetime.UTC).date()
     )
     yield f"both keys and the header backup passed the test, run as {', '.join(holders)}"
@@ -52,7 +52,7 @@ def find_overdue_drills(keys: VolumesHost, days: int) -> list[str]:
     """Return one line for each key holder and volume without a key test in the last *days* days."""
     today, findings = datetime.datetime.now(datetime.UTC).date(), []
     for holder in keys.custody().holders():
-        drill_dates = drill_log.read_drill_dates(keys.records_dir, holder)
+        drill_dates = recovery_drill_log.read_drill_dates(keys.records_dir, holder)
         for volume in keys.luks_volumes:
             last = drill_dates.get(volume.name)
             if last is not None and last > today:
@@ -74,7 +74,7 @@ def describe_last_drills(keys: VolumesHost) -> str:
     """Return a summary with, for each key holder, the oldest of the volumes' latest key tests."""
 
     def list_drill_dates(holder: str) -> Sequence[datetime.date]:
-        drill_dates = drill_log.read_drill_dates(keys.records_dir, holder)
+        drill_dates = recovery_drill_log.read_drill_dates(keys.records_dir, holder)
         return [
             drill_dates[volume.name] for volume in keys.luks_volumes if volume.name in drill_dates
         ]

@@ -13,13 +13,13 @@ from dataclasses import dataclass, replace
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import HEADER
 from strongbox.roles.volumes.files import LuksVolume
-from strongbox.roles.volumes.keys import plan, trust
-from strongbox.roles.volumes.keys.executor import (
+from strongbox.roles.volumes.keys import header_authentication, plan
+from strongbox.roles.volumes.keys.step_executor import (
     KeyExecutor,
     check_device_has_volume_uuid,
     fetch_luks_header,
 )
-from strongbox.roles.volumes.luks2 import LuksHeader
+from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.pin import HeaderMismatchError, Pin, check_header
 from strongbox.roles.volumes.token import Purpose
 
@@ -114,7 +114,7 @@ class Reencryption:
         # From now on, any backup that is restored must show that the re-encryption has begun.
         pin, backups = (
             self.life.get_stored_header_pin(header),
-            trust.list_header_backups(self.life.volume, self.life.records),
+            header_authentication.list_header_backups(self.life.volume, self.life.records),
         )
         epoch = max([pin.get_newest_epoch(HEADER), *(item.epoch for item in backups)]) + 1
         header = self.life.store_header_backup(header, pin, epoch)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from strongbox.engine import bundler
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.volumes.host.disk import BUSY, CHANGED, WRONG_KEY
+from strongbox.roles.volumes.host.block_device import BUSY, CHANGED, WRONG_KEY
 
 __all__ = ["BUSY", "CHANGED", "WRONG_KEY"]
 _HOST = Path(__file__).parents[1] / "host"
@@ -20,7 +20,9 @@ _HOST = Path(__file__).parents[1] / "host"
 
 def get_host_program_source_for_step(name: str) -> str:
     """Return the source of the host program that implements the named step."""
-    return bundler.bundle_program(_HOST / ("keys.py" if name.startswith("keys-") else "volumes.py"))
+    return bundler.bundle_program(
+        _HOST / ("luks_keyslots.py" if name.startswith("keys-") else "format_and_mount.py")
+    )
 
 
 def read_start_guard_script() -> bytes:

@@ -15,10 +15,10 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from strongbox.engine import session
+from strongbox.engine import connect_and_lock
 from strongbox.protocol.codec import ResponseReader, parse_schema
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access import acl_format, requests
+from strongbox.roles.access import acl_format, admin_requests
 from strongbox.roles.access.host import reconcile
 from strongbox.roles.access.plan import (
     PARTS,
@@ -316,7 +316,7 @@ CREATE_TOPICS = 19
 def of_topics(delay_s: float, **codes: int) -> bytes:
     """An answer to a request for new ones."""
     told = [(name, code, None, 1, 1, None) for name, code in codes.items()]
-    return answered(requests.CREATE_TOPICS, told, delay_ms=int(1000 * delay_s))
+    return answered(admin_requests.CREATE_TOPICS, told, delay_ms=int(1000 * delay_s))
 
 
 def test_partitions_are_made_as_fast_as_kafka_lets_brokers(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -433,9 +433,9 @@ def test_a_run_that_has_ended_changes_nothing_more(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """The lock's process tells it, as on a host."""
-    words_ = session.HOLD_LOCK_COMMAND.replace(session.LOCK, str(tmp_path / "lock")).replace(
-        "sudo -n ", ""
-    )
+    words_ = connect_and_lock.HOLD_LOCK_COMMAND.replace(
+        connect_and_lock.LOCK, str(tmp_path / "lock")
+    ).replace("sudo -n ", "")
     kafka = Kafka(ObservedAccess(controller="c"), monkeypatch)
     with subprocess.Popen(
         ["sh", "-c", words_], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True

@@ -8,7 +8,7 @@ import pytest
 
 from strongbox.engine import bundler
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access import revocations
+from strongbox.roles.access import revocation_list
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import (
@@ -18,7 +18,7 @@ from strongbox.roles.access.plan import (
     plan_access_changes,
     revocation_acls,
 )
-from strongbox.roles.access.revocations import FILE, RevocationListError
+from strongbox.roles.access.revocation_list import FILE, RevocationListError
 from strongbox.wiring.access import desired_access_state
 from tests.unit.roles.access.test_settings import cluster
 from tests.unit.roles.kafka.test_files import file, host
@@ -36,13 +36,13 @@ def test_a_link_to_a_secret_is_not_read_as_the_list(tmp_path):
     (tmp_path / "passphrase").write_text("Zm9vYmFyYmF6cXV4\n")
     (tmp_path / FILE).symlink_to("passphrase")
     with pytest.raises(RevocationListError, match="is a symbolic link"):
-        revocations.update(tmp_path, add=["billing"])
+        revocation_list.update(tmp_path, add=["billing"])
     assert (tmp_path / FILE).is_symlink()
 
 
 @pytest.mark.parametrize("deleted", [*({acl} for acl in sorted(DENIED)), DENIED])
 def test_deleted_deny_acls_are_restored_and_the_others_stay(declared, deleted):
-    revocations.update(declared.ca_folder, add=["billing"])
+    revocation_list.update(declared.ca_folder, add=["billing"])
     changes = plan_access_changes(
         ObservedAccess(acls=DENIED - deleted), desired_access_state(declared)
     )
@@ -56,15 +56,15 @@ def test_an_edited_list_removes_no_deny_acl(declared, content):
     assert not plan_access_changes(
         ObservedAccess(acls=DENIED), desired_access_state(declared)
     ).old_acls
-    assert revocations.load(declared.ca_folder).find_unlisted_revoked_principals(DENIED, ()) == [
-        "billing"
-    ]
+    assert revocation_list.load(declared.ca_folder).find_unlisted_revoked_principals(
+        DENIED, ()
+    ) == ["billing"]
 
 
 def test_a_planted_list_grants_nothing_and_spares_the_servers(tmp_path):
     lines = ["broker@cluster", "controller@cluster", "*", "User:*", "<<<<<<< HEAD", "billing"]
     (tmp_path / FILE).write_text("\n".join(lines))
-    listed = revocations.load(tmp_path)
+    listed = revocation_list.load(tmp_path)
     assert (listed.deny_acls, listed.invalid) == (DENIED, (1, 2, 3, 4, 5))
     planted = [
         acl
@@ -76,20 +76,20 @@ def test_a_planted_list_grants_nothing_and_spares_the_servers(tmp_path):
 
 def test_every_kind_of_principal_is_listed(tmp_path):
     names = {"billing", "Scram_user.1", "monitor@operators", "anna.o'neil+x@example.com"}
-    revocations.update(tmp_path, add=names)
-    revocations.update(tmp_path, remove=["billing"])
-    listed = revocations.load(tmp_path)
+    revocation_list.update(tmp_path, add=names)
+    revocation_list.update(tmp_path, remove=["billing"])
+    listed = revocation_list.load(tmp_path)
     assert (listed.principals, listed.invalid) == (names - {"billing"}, ())
 
 
 def test_a_declared_denial_is_no_revocation(tmp_path):
-    assert revocations.load(tmp_path).find_unlisted_revoked_principals(DENIED, DENIED) == []
+    assert revocation_list.load(tmp_path).find_unlisted_revoked_principals(DENIED, DENIED) == []
 
 
 def test_an_unreadable_list_is_not_an_empty_one(tmp_path):
     (tmp_path / FILE).mkdir()
     with pytest.raises(RevocationListError, match="Is a directory: make it a readable file"):
-        revocations.load(tmp_path)
+        revocation_list.load(tmp_path)
 
 
 def test_lifting_removes_only_the_deny_acls():

@@ -4,14 +4,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.access.settings import PrincipalAcls
-from strongbox.roles.access.usage import (
+from strongbox.roles.access.client_usage_log import (
     UsageRecord,
     filter_application_usage,
     find_missing_acls,
     parse_usage_log,
     suggest_acl_entry,
 )
+from strongbox.roles.access.settings import PrincipalAcls
 
 WORDS = st.text(st.characters(exclude_categories=("Cs",)), max_size=5)
 

@@ -14,7 +14,7 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.plan import ManagedFile
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
-from strongbox.protocol.bootstrap import REACH_TOPIC_PREFIX
+from strongbox.protocol.any_server_query import REACH_TOPIC_PREFIX
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.protocol.kafka_api import (
     OF_TOPIC,
@@ -33,11 +33,11 @@ from strongbox.roles.adoption.plan import (
     next_adoption_phase,
 )
 from strongbox.roles.migration.plan import MigrationPhase
-from strongbox.roles.moves import admin_client, connectivity
+from strongbox.roles.moves import admin_client, replication_precheck
 from strongbox.roles.moves.admin_client import ObservedAssignment
-from strongbox.roles.moves.move_assessment import DesiredPlacement
 from strongbox.roles.moves.plan import ReplicaSet, TopicPartition
-from strongbox.wiring import adoption, get_host_context
+from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
+from strongbox.wiring import get_host_context, takeover_status
 from tests.unit.protocol.test_kafka_api import answered, cluster_answer, min_isr_answer
 from tests.unit.wiring.test_migration import declare
 
@@ -160,14 +160,16 @@ def test_hosts_tell_the_phase_that_they_were_given(
 ) -> None:
     given_ = with_takeover_phase(joined, phase)
     monkeypatch.setattr(
-        adoption, "fetch_server_properties", lambda *_: {"brokers1": told(given_, "brokers1")}
+        takeover_status,
+        "fetch_server_properties",
+        lambda *_: {"brokers1": told(given_, "brokers1")},
     )
-    found = adoption.with_adoption_phase(joined)
+    found = takeover_status.with_adoption_phase(joined)
     # Of the others nobody knows.
     assert found.kafka and found.kafka.joins
     assert found.kafka.joins.takeover_phase is min(phase, Phase.CLOSED)
     early = {"brokers1": told(given_, "brokers1"), "controllers1": {"zookeeper.connect": "old1"}}
-    assert adoption.infer_adoption_phase(joined, early) is min(phase, Phase.CLOSED)
+    assert takeover_status.infer_adoption_phase(joined, early) is min(phase, Phase.CLOSED)
 
 
 @pytest.fixture(scope="module")
@@ -213,8 +215,8 @@ def test_controllers_take_over_from_old_ones(
     assert (seen["brokers1"][names], seen["brokers1"].get(servers, "")) == broker
     if controller:
         assert (seen["controllers1"][names], seen["controllers1"]["listeners"]) == controller
-    monkeypatch.setattr(adoption, "fetch_server_properties", lambda *_: seen)
-    found = adoption.with_adoption_phase(with_quorum)
+    monkeypatch.setattr(takeover_status, "fetch_server_properties", lambda *_: seen)
+    found = takeover_status.with_adoption_phase(with_quorum)
     assert found.kafka and found.left is (phase is Phase.CLOSED)
     if found.kafka.joins:
         assert found.kafka.joins.takeover_phase is phase
@@ -233,12 +235,12 @@ def test_brokers_do_not_lose_the_controllers_that_they_know(
 ) -> None:
     shared = with_takeover_phase(with_quorum, Phase.SHARED)
     seen = {name: told(shared, name) for name in shared.brokers}
-    monkeypatch.setattr(adoption, "fetch_server_properties", lambda *_: seen)
+    monkeypatch.setattr(takeover_status, "fetch_server_properties", lambda *_: seen)
     without = replace(with_quorum, nodes=with_quorum.brokers)
     with pytest.raises(
         OperationError, match=r"controllers1:9093.* add them to the inventory again"
     ):
-        adoption.with_adoption_phase(without)
+        takeover_status.with_adoption_phase(without)
 
 
 def test_a_run_that_ended_between_two_phases_is_gone_on_with(with_quorum: Cluster) -> None:
@@ -248,9 +250,9 @@ def test_a_run_that_ended_between_two_phases_is_gone_on_with(with_quorum: Cluste
     )
     # Controllers may have a vote before any broker knows them.
     seen = {"brokers1": told(joined_, "brokers1"), "controllers1": told(shared, "controllers1")}
-    assert adoption.infer_adoption_phase(with_quorum, seen) is Phase.SHARED
+    assert takeover_status.infer_adoption_phase(with_quorum, seen) is Phase.SHARED
     seen = {"brokers1": told(closed, "brokers1"), "brokers2": told(alone, "brokers2")}
-    assert adoption.infer_adoption_phase(with_quorum, seen) is Phase.CLOSED
+    assert takeover_status.infer_adoption_phase(with_quorum, seen) is Phase.CLOSED
 
 
 def test_nobody_shares_a_port_in_the_end(joined: Cluster) -> None:
@@ -272,7 +274,7 @@ def test_metadata_leaves_the_old_zookeeper_as_it_would_leave_ours(joined: Cluste
         now = replace(closed, migration=phase)
         seen = {name: told(now, name) for name in now.nodes}
         assert seen["controllers1"]["zookeeper.connect"] == "old1:2181/old"
-        assert adoption.infer_adoption_phase(joined, seen) is Phase.CLOSED
+        assert takeover_status.infer_adoption_phase(joined, seen) is Phase.CLOSED
     last = told(replace(closed, migration=MigrationPhase.FINAL), "brokers1")
     assert broker_adoption_phase(last) is Phase.OWN
     assert last == told(with_takeover_phase(joined, Phase.OWN), "brokers1")
@@ -353,7 +355,7 @@ def test_brokers_that_delete_no_topics_are_told_before_one_is_made(
     def answer(frame: bytes) -> bytes:
         asked.append(struct.unpack_from(">h", frame)[0])
         if asked[-1] == DELETE:
-            return answered(connectivity._DELETE, [(REACH_TOPIC_PREFIX, 73)])
+            return answered(replication_precheck._DELETE, [(REACH_TOPIC_PREFIX, 73)])
         if asked[-1] == METADATA:
             states = [PartitionState(topic, 0, 1, [1], [1]) for topic in left]
             return cluster_answer(ClusterMetadata({1: "old1:9092"}, 1, states))
@@ -361,10 +363,10 @@ def test_brokers_that_delete_no_topics_are_told_before_one_is_made(
 
     relay = SimpleNamespace(transport_to=lambda _: answer)
     monkeypatch.setattr(
-        connectivity, "fetch_assignment", lambda _: replace(seen({}, {}), tries=left)
+        replication_precheck, "fetch_assignment", lambda _: replace(seen({}, {}), tries=left)
     )
     with pytest.raises(ProtocolError, match=r"set delete.topic.enable=true on the old brokers"):
-        [*connectivity.replicate_test_topic(relay, DesiredPlacement({}))]  # type: ignore[arg-type]
+        [*replication_precheck.replicate_test_topic(relay, DesiredPlacement({}))]  # type: ignore[arg-type]
     assert asked[-1] == DELETE and CREATE not in asked
 
 
@@ -376,23 +378,23 @@ def test_topics_that_brokers_do_not_show_are_not_left_behind(
     found = seen({orders: ReplicaSet((1,))}, {orders: 1})
     disks = [LogDir("/data", 0, 0, {("orders", 0): 1, (f"{REACH_TOPIC_PREFIX}1", 0): 0})]
     known = replace(found, tries={f"{REACH_TOPIC_PREFIX}1": True}, folders={1: disks})
-    monkeypatch.setattr(adoption, "fetch_assignment", lambda _: known)
+    monkeypatch.setattr(takeover_status, "fetch_assignment", lambda _: known)
     relay = admin_client.BrokerRelay(str, [])
-    assert adoption._observe_partitions(relay, False) is known
+    assert takeover_status._observe_partitions(relay, False) is known
     disks.append(LogDir("/more", 0, 0, {("salaries", 3): 1}))
     what = (
         r"^salaries: these topics .*allow User:ANONYMOUS .*stop Kafka .*remove the topics' folders"
     )
     with pytest.raises(ProtocolError, match=what):
-        adoption._observe_partitions(relay, False)
-    assert adoption._observe_partitions(relay, True) is known  # they stay where they are
+        takeover_status._observe_partitions(relay, False)
+    assert takeover_status._observe_partitions(relay, True) is known  # they stay where they are
     assert re.search(what, caplog.messages[-1])
 
 
 def test_settings_are_those_of_topics_that_are_still_there() -> None:
     own = ConfigEntry("min.insync.replicas", "1", OF_TOPIC)
     answer = min_isr_answer({"clicks": ("1", OF_TOPIC), "deleted": (None, 3)})
-    found = adoption._fetch_topic_configs(
+    found = takeover_status._fetch_topic_configs(
         lambda _: answer, [TopicPartition("clicks", 0), TopicPartition("deleted", 0)]
     )
     assert found == {"clicks": [own]}

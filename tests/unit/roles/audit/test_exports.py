@@ -14,8 +14,8 @@ from strongbox.cli.audit import audit
 from strongbox.cli.common import build_table
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.host import search
+from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
 from strongbox.roles.audit.host.journal_entries import entry_to_event
-from strongbox.roles.audit.host.writer import HashChainWriter
 from tests.unit.roles.audit.test_journal import SSH, entry
 from tests.unit.roles.audit.test_records import FILE, LINES
 

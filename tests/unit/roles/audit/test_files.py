@@ -14,7 +14,7 @@ from strongbox.roles.audit import files
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.tls.pki import keystores, profiles
+from strongbox.roles.tls.pki import certificate_profiles, keystores
 from strongbox.wiring import get_host_context, role_inputs
 from tests.unit.roles.access.test_settings import cluster
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
@@ -25,7 +25,7 @@ SIEM = "relp://siem.test:2514"
 def identity(host="kafka1"):
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
-    spec = profiles.audit_forwarder_cert_spec(CLUSTER, host)
+    spec = certificate_profiles.audit_forwarder_cert_spec(CLUSTER, host)
     return keyring.issue_certificate(
         spec, authorities.get_host_cert_issuer(spec.authority, now), YEAR, now
     )

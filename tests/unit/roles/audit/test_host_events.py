@@ -10,10 +10,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.engine import session
-from strongbox.protocol.run_name import set_operator_deploy_tag
+from strongbox.engine import connect_and_lock
+from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.roles.audit import event_format
-from strongbox.roles.audit.host import journal
+from strongbox.roles.audit.host import journal_recorder
+from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
 from strongbox.roles.audit.host.journal_entries import (
     DROPPED,
     compile_redaction_rule,
@@ -29,7 +30,6 @@ from strongbox.roles.audit.host.search import (
     search_audit_logs,
     verify_folder_hash_chains,
 )
-from strongbox.roles.audit.host.writer import HashChainWriter
 from strongbox.roles.redaction.rules import load_redaction_rules
 from tests.speed import HANGS_S
 from tests.unit.roles.audit.test_journal import SSH, entry, ran
@@ -50,7 +50,7 @@ def accounts(monkeypatch):
 def events(*entries):
     return [
         it
-        for batch, _ in journal.batch_journal_events(iter([*entries, None]), RULES)
+        for batch, _ in journal_recorder.batch_journal_events(iter([*entries, None]), RULES)
         for it in batch
     ]
 
@@ -207,7 +207,7 @@ def test_the_options_suit_the_journalctl_of_rhel_9(tmp_path, monkeypatch):
     script = """for it; do case $it in --follow) boot=1;; --boot=all) boot=;; --merge) merge=1;;
         esac; done; [ "$boot$merge" = 11 ] && exit 1; echo '{"MESSAGE": "x"}'; exit 3"""
     journalctl(tmp_path, monkeypatch, script)
-    entries = filter(None, journal.follow_journal("kafka", ""))
+    entries = filter(None, journal_recorder.follow_journal("kafka", ""))
     assert next(entries) == {"MESSAGE": "x"}
     with pytest.raises(OSError, match="journalctl exited with code 3"):
         next(entries)
@@ -240,10 +240,10 @@ def test_the_host_log_resumes_after_its_size_limit(tmp_path, monkeypatch):
             raise KeyboardInterrupt
         return iter([entry(SSH)])
 
-    monkeypatch.setattr(journal, "follow_journal", follow)
-    monkeypatch.setattr(journal, "_PAUSE_S", 0)
+    monkeypatch.setattr(journal_recorder, "follow_journal", follow)
+    monkeypatch.setattr(journal_recorder, "_PAUSE_S", 0)
     with pytest.raises(KeyboardInterrupt):
-        journal.copy_journal_to_audit_log(config(tmp_path, 100_000, receiver=True))
+        journal_recorder.copy_journal_to_audit_log(config(tmp_path, 100_000, receiver=True))
     assert b"alice" in read_lines_after(str(tmp_path), None, 99)[-1][1]
 
 
@@ -275,8 +275,8 @@ def test_the_last_event_stays_readable_behind_an_empty_file(tmp_path):
 def test_the_lock_of_a_run_announces_it(monkeypatch):
     monkeypatch.setenv("LOGNAME", "anna")
     with set_operator_deploy_tag("site.py"):
-        command = session._tag_sudo_with_operator_and_deploy(
-            session.HOLD_LOCK_COMMAND
+        command = connect_and_lock._tag_sudo_with_operator_and_deploy(
+            connect_and_lock.HOLD_LOCK_COMMAND
         ).removeprefix("sudo -n ")
     assert events(ran(command))[0]["unmapped"]["deploy"] == "site.py"
 
@@ -294,7 +294,7 @@ def test_a_huge_entry_is_cut_before_it_is_held(tmp_path, monkeypatch):
     huge = {"MESSAGE": "x" * 10**6, "_COMM": [255] * 10**5, "JUNK": "y", "__CURSOR": "s=1"}
     (tmp_path / "entries").write_text(f"{json.dumps(huge)}\n{json.dumps(entry(SSH))}\n")
     journalctl(tmp_path, monkeypatch, f"cat {tmp_path}/entries; kill $$")
-    first, second = filter(None, journal.follow_journal("kafka", ""))
+    first, second = filter(None, journal_recorder.follow_journal("kafka", ""))
     assert first.keys() == huge.keys() - {"JUNK"} and max(map(len, first.values())) < 10_000
     assert second == entry(SSH)
 
@@ -304,7 +304,7 @@ def test_a_huge_entry_is_cut_before_it_is_held(tmp_path, monkeypatch):
     [{"_UID": "12345"}, {"_UID": "12345", "_EXE": "/usr/bin/sudo"}, {"_EXE": "/usr/bin/sudo"}],
 )
 def test_a_user_cannot_fill_the_log_with_sudo_commands(tmp_path, monkeypatch, sender):
-    monkeypatch.setitem(journal._BUDGET_BYTES, "sudo", 20_000)
+    monkeypatch.setitem(journal_recorder._BUDGET_BYTES, "sudo", 20_000)
     said = f"{MALLORY} : user NOT in sudoers ; PWD=/ ; USER=root ; COMMAND=/{'x' * 290}"
     lines = logged(tmp_path, *[entry(said, "sudo", **sender)] * 500, ran("/bin/ls"))
     assert sum(map(len, lines)) < 30_000 and b"/bin/ls" in b"".join(lines)

@@ -11,14 +11,15 @@ from pathlib import Path
 import pytest
 
 from strongbox.engine.bundler import bundle_program
-from strongbox.roles.audit.host import journal, journal_entries, retention
-from strongbox.roles.audit.host.journal import batch_journal_events
+from strongbox.roles.audit.host import journal_entries, journal_recorder, retention
+from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
 from strongbox.roles.audit.host.journal_entries import (
     DROPPED,
     STARTED,
     entry_to_event,
     redact_journal_text,
 )
+from strongbox.roles.audit.host.journal_recorder import batch_journal_events
 from strongbox.roles.audit.host.log_files import (
     apply_log_retention,
     last_log_line,
@@ -26,7 +27,6 @@ from strongbox.roles.audit.host.log_files import (
     read_lines_after,
     uncompressed_log_names,
 )
-from strongbox.roles.audit.host.writer import HashChainWriter
 from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
 
 SSH = "Connection closed by authenticating user alice 192.0.2.9 port 4711 [preauth]"
@@ -168,7 +168,7 @@ def test_what_the_journal_has_no_more_is_told(kept, told):
     there = iter([None, *(entry(said, "logger") for said in kept), None])
     found = [
         entry_to_event(item)["message"]
-        for item in journal.entries_after_cursor("s=a", there)
+        for item in journal_recorder.entries_after_cursor("s=a", there)
         if item
     ]
     assert [said.removeprefix("logger: ").split(":")[0] for said in found] == told
@@ -178,12 +178,14 @@ def test_what_journald_has_moved_to_the_disk_is_not_missing():
     """It has another number there, in another file."""
     place = "b=5f;m=1a2b;t=5ff;x=9c1e"
     there = [entry("a", __CURSOR=f"s=77aa;i=2;{place}"), entry("b")]
-    assert [*journal.entries_after_cursor(f"s=9c1e;i=41;{place}", iter(there))] == there[1:]
+    assert [*journal_recorder.entries_after_cursor(f"s=9c1e;i=41;{place}", iter(there))] == there[
+        1:
+    ]
 
 
 def test_whoever_begins_reads_all():
     there = [None, entry("a")]
-    assert [*journal.entries_after_cursor("", iter(there))] == there
+    assert [*journal_recorder.entries_after_cursor("", iter(there))] == there
 
 
 def test_what_the_journal_dropped_is_counted():
@@ -227,7 +229,7 @@ def test_the_rules_hide_as_much_with_an_older_python(monkeypatch):
         return compile_(pattern, flags)
 
     rules, compile_ = load_redaction_rules(), re.compile
-    monkeypatch.setattr(journal.re, "compile", older)
+    monkeypatch.setattr(journal_recorder.re, "compile", older)
     for rule in rules:
         pattern = journal_entries.compile_redaction_rule(rule.pattern)
         for example in rule.hides:
@@ -275,7 +277,9 @@ def test_what_is_too_old_goes(tmp_path, monkeypatch):
     folder.mkdir()
     made = files(folder, 3)
     # Days that have records count, whatever the clock says meanwhile.
-    monkeypatch.setattr(journal.time, "time", lambda: log_file_start_time(made[2]) + 86_400 * 3650)
+    monkeypatch.setattr(
+        journal_recorder.time, "time", lambda: log_file_start_time(made[2]) + 86_400 * 3650
+    )
     assert kept(folder, made[2], days=2) == [f"{made[0]}.gz", f"{made[1]}.gz", made[2]]
     assert kept(folder, made[2], days=1) == [f"{made[1]}.gz", made[2]]
 
@@ -291,7 +295,7 @@ def test_half_a_line_waits_for_its_end(tmp_path):
 def test_prometheus_is_told_how_long_records_wait(tmp_path, monkeypatch):
     folder, now = tmp_path / "audit", log_file_start_time("audit-20300501T000000Z.jsonl")
     folder.mkdir()
-    monkeypatch.setattr(journal.time, "time", lambda: float(now))
+    monkeypatch.setattr(journal_recorder.time, "time", lambda: float(now))
     chain = HashChainWriter(str(folder), "kafka-1.test", 1)
     chain.append([{"time": (now - 1000) * 1000}, {"time": (now - 900) * 1000}], "")
     config = {

@@ -12,8 +12,8 @@ from click.testing import CliRunner
 
 from strongbox.cli.audit import audit
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.chain import verify_export_chains
-from strongbox.roles.audit.host.events import parse_event
+from strongbox.roles.audit.host.event_parser import parse_event
+from strongbox.roles.audit.host.hash_chain import verify_export_chains
 
 FILE = Path(__file__).parents[3] / "data/audit/audit-20261222T101500Z.jsonl"
 LINES = FILE.read_bytes().splitlines(keepends=True)

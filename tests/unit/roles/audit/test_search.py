@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from strongbox.cli.audit import audit
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.events import EventLoss
+from strongbox.roles.audit.host.event_parser import EventLoss
 from tests.unit.roles.audit.test_records import LINES
 
 TIMES = [json.loads(line)["time"] for line in LINES]

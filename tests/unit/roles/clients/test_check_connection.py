@@ -24,15 +24,15 @@ from strongbox.roles.clients.client_bundle import (
 )
 from strongbox.roles.clients.standalone.check_connection import ClientSetupError, load_client_config
 from strongbox.roles.kafka.layout import ListenerStores
-from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.pki.keys import KeyType, generate_private_key
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.keystores import (
     StoreType,
     build_store_paths,
     encode_pem_certificates,
     encode_pem_keystore,
 )
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki.private_keys import KeyType, generate_private_key
 from tests import signing_ca
 from tests.speed import HANGS_S
 from tests.unit.protocol.test_kafka_api import cluster_answer
@@ -328,7 +328,7 @@ def test_an_expired_certificate_is_told(cluster, tmp_path):
 def listening(cluster, folder, since=NOW, answers=None):
     """The CLIENT listener of a broker, whose certificate lasts a year."""
     authorities, keyring = cluster
-    spec = profiles.broker_client_listener(CLUSTER, "localhost")
+    spec = certificate_profiles.broker_client_listener(CLUSTER, "localhost")
     own = keyring.issue_certificate(
         spec, authorities.get_host_cert_issuer(CaName.CLIENTS, since), YEAR, since
     )

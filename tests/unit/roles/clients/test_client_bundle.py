@@ -29,10 +29,10 @@ from strongbox.roles.clients.client_bundle import (
     ScramLogin,
     create_bundle,
 )
-from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
-from strongbox.roles.tls.pki.authority import CaError
+from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, keystores
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import CaError
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.profiles import CaName
 from tests.unit.roles.tls.test_keystores import Files, handshake
 from tests.unit.tls_support import CLUSTER, YEAR, build, make_cluster
 
@@ -356,7 +356,7 @@ def test_who_has_an_identity_is_on_record_and_only_with_the_one_that_is_there(
     def recorded() -> list[x509.Certificate]:
         return [
             item.certificate
-            for item in issued_certificates.load_issued_cert_records(AUTHORITIES.folder)
+            for item in issued_client_certs.load_issued_cert_records(AUTHORITIES.folder)
         ]
 
     first = make(tmp_path).certificate
@@ -398,7 +398,7 @@ def test_expired_authority_makes_nothing(tmp_path: Path) -> None:
     assert not (tmp_path / "c").exists()
 
 
-def broker(tmp_path: Path, spec: profiles.LeafSpec) -> Files:
+def broker(tmp_path: Path, spec: certificate_profiles.LeafSpec) -> Files:
     """A broker's store signed by the authorities of this module."""
     files = Files(tmp_path / "broker", spec, StoreType.PEM)
     made = KEYRING.issue_certificate(
@@ -419,9 +419,11 @@ class BundleFiles(Files):
 
 @pytest.mark.parametrize("operator", [False, True])
 def test_bundle_connects_to_its_listener_and_to_no_other(tmp_path: Path, operator: bool) -> None:
-    internal = broker(tmp_path, profiles.broker_internal(CLUSTER, "kafka1"))
+    internal = broker(tmp_path, certificate_profiles.broker_internal(CLUSTER, "kafka1"))
     (tmp_path / "second").mkdir()
-    clients = broker(tmp_path / "second", profiles.broker_client_listener(CLUSTER, "kafka1"))
+    clients = broker(
+        tmp_path / "second", certificate_profiles.broker_client_listener(CLUSTER, "kafka1")
+    )
     mine, other = (internal, clients) if operator else (clients, internal)
     bundle = BundleFiles(make(tmp_path / "c", operator=operator))
     handshake(mine, bundle, "kafka1")

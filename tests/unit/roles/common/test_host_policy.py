@@ -5,14 +5,14 @@ import socket
 
 import pytest
 
-from strongbox.roles.common.host import policy
-from strongbox.roles.common.host.policy import (
+from strongbox.roles.common.host import os_restrictions
+from strongbox.roles.common.host.os_restrictions import (
     HostRestrictions,
     find_fapolicyd_denied_folders,
     find_firewalled_ports,
     probe_host_restrictions,
 )
-from strongbox.roles.common.host_policy import explain_restrictions
+from strongbox.roles.common.os_restriction_precheck import explain_restrictions
 
 # What firewalld 1.3 says of zones.
 ZONES = """\
@@ -58,7 +58,7 @@ def tool(tmp_path, monkeypatch):
 
 
 def test_ports_that_firewalld_lets_nobody_reach(tool, tmp_path, monkeypatch):
-    monkeypatch.setattr(policy, "_FIREWALLD", (tmp_path / "etc", tmp_path / "lib"))
+    monkeypatch.setattr(os_restrictions, "_FIREWALLD", (tmp_path / "etc", tmp_path / "lib"))
     for folder, name, port in (("lib", "cockpit", 9090), ("lib", "own", 1), ("etc", "own", 9096)):
         (tmp_path / folder / "services").mkdir(parents=True, exist_ok=True)
         (tmp_path / folder / f"services/{name}.xml").write_text(
@@ -80,9 +80,9 @@ def test_ports_that_firewalld_lets_nobody_reach(tool, tmp_path, monkeypatch):
 
 
 def test_what_a_service_does_already_is_not_refused(tool, tmp_path, monkeypatch):
-    monkeypatch.setattr(policy, "_FIREWALLD", (tmp_path, tmp_path))
-    monkeypatch.setattr(policy, "_FAPOLICYD", tmp_path)
-    monkeypatch.setattr(policy, "_FIPS", tmp_path / "fips")
+    monkeypatch.setattr(os_restrictions, "_FIREWALLD", (tmp_path, tmp_path))
+    monkeypatch.setattr(os_restrictions, "_FAPOLICYD", tmp_path)
+    monkeypatch.setattr(os_restrictions, "_FIPS", tmp_path / "fips")
     (tmp_path / "fips").write_text("1\n")
     tool("firewall-cmd", ZONES.format(space=" ", target="default"))
     tool("systemctl")
@@ -98,7 +98,7 @@ def test_what_a_service_does_already_is_not_refused(tool, tmp_path, monkeypatch)
 
 def test_folders_that_fapolicyd_lets_no_service_read(tool, tmp_path, monkeypatch):
     folders = ["/opt/strongbox", "/srv/strongbox"]
-    monkeypatch.setattr(policy, "_FAPOLICYD", tmp_path / "fapolicyd")
+    monkeypatch.setattr(os_restrictions, "_FAPOLICYD", tmp_path / "fapolicyd")
     tool("systemctl")
     assert find_fapolicyd_denied_folders(folders) == []
     (tmp_path / "fapolicyd").mkdir()
@@ -120,7 +120,7 @@ def test_folders_that_fapolicyd_lets_no_service_read(tool, tmp_path, monkeypatch
 def test_what_the_kernel_enforces(tool, tmp_path, monkeypatch):
     tool("systemctl", status=3)
     for name, path in (("_SELINUX", tmp_path), ("_FIPS", tmp_path / "fips")):
-        monkeypatch.setattr(policy, name, path)
+        monkeypatch.setattr(os_restrictions, name, path)
     assert probe_host_restrictions([], [], "kafka") == HostRestrictions()
     (tmp_path / "booleans").mkdir()
     (tmp_path / "fips").write_text("1\n")
@@ -152,8 +152,8 @@ def test_each_is_refused_with_its_remedy():
 
 def test_forbidden_user_namespaces(tool, tmp_path, monkeypatch):
     tool("systemctl", status=3)
-    monkeypatch.setattr(policy, "_USER_NAMESPACES", tmp_path / "most")
-    monkeypatch.setattr(policy, "_UNITS", tmp_path)
+    monkeypatch.setattr(os_restrictions, "_USER_NAMESPACES", tmp_path / "most")
+    monkeypatch.setattr(os_restrictions, "_UNITS", tmp_path)
     (tmp_path / "most").write_text("64\n")
     assert probe_host_restrictions([], [], "kafka") == HostRestrictions()
     (tmp_path / "most").write_text("0\n")

@@ -11,9 +11,9 @@ from typing import ClassVar
 import pytest
 
 from strongbox.engine import bundler
-from strongbox.roles.connect.host import ready, worker
-from strongbox.roles.tls.pki import keystores, profiles
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.connect.host import ready, worker_probes
+from strongbox.roles.tls.pki import certificate_profiles, keystores
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 
@@ -38,7 +38,9 @@ def asked(tmp_path):
     now = datetime.datetime.now(datetime.UTC)
     authorities, keyring = make_cluster(now)
     issuer = authorities.get_host_cert_issuer(CaName.CLUSTER, now)
-    made = keyring.issue_certificate(profiles.worker(CLUSTER, "localhost"), issuer, YEAR, now)
+    made = keyring.issue_certificate(
+        certificate_profiles.worker(CLUSTER, "localhost"), issuer, YEAR, now
+    )
     password = keystores.generate_store_password()
     for name, content in {
         "pem": keystores.encode_pem_keystore(made),
@@ -75,13 +77,15 @@ def asked(tmp_path):
 def test_a_worker_says_whether_it_is_healthy(asked, monkeypatch, status, body, said):
     server, identity = asked
     monkeypatch.setattr(Answers, "said", {"/health": (status, body)})
-    assert worker.get_worker_health_error(server, identity) == said
-    assert worker.find_unhealthy_workers([server], identity) == ({server: said} if said else {})
+    assert worker_probes.get_worker_health_error(server, identity) == said
+    assert worker_probes.find_unhealthy_workers([server], identity) == (
+        {server: said} if said else {}
+    )
 
 
 def test_one_that_cannot_be_reached_is_not_healthy(asked):
     _, identity = asked
-    assert "refused" in worker.get_worker_health_error("localhost:1", identity)
+    assert "refused" in worker_probes.get_worker_health_error("localhost:1", identity)
 
 
 def test_stores_are_opened_once_for_all_workers(asked, monkeypatch):
@@ -94,7 +98,7 @@ def test_stores_are_opened_once_for_all_workers(asked, monkeypatch):
         return real(command, **more)
 
     monkeypatch.setattr(subprocess, "run", run)
-    assert [*worker.find_unhealthy_workers([server, "localhost:1", server], identity)] == [
+    assert [*worker_probes.find_unhealthy_workers([server, "localhost:1", server], identity)] == [
         "localhost:1"
     ]
     assert opened == identity[:2]
@@ -102,7 +106,7 @@ def test_stores_are_opened_once_for_all_workers(asked, monkeypatch):
 
 def test_who_cannot_open_its_stores_knows_of_no_healthy_worker(asked):
     server, (keystore, *others) = asked
-    said = worker.find_unhealthy_workers([server], [f"{keystore}.gone", *others])
+    said = worker_probes.find_unhealthy_workers([server], [f"{keystore}.gone", *others])
     assert said == {
         server: f"openssl cannot read {keystore}.gone: the keystore is missing or damaged, or its "
         "password is wrong; run deploys/site.py"
@@ -113,14 +117,14 @@ def test_who_cannot_open_its_stores_knows_of_no_healthy_worker(asked):
 def test_a_strangers_answer_tells_whether_the_port_is_guarded(asked, monkeypatch, status, refused):
     server, identity = asked
     monkeypatch.setattr(Answers, "said", {"/connectors": (status, b"[]")})
-    assert worker.is_rejected_by_rest_api(server, identity) is refused
+    assert worker_probes.is_rejected_by_rest_api(server, identity) is refused
 
 
 def test_a_port_that_still_starts_does_not_tell_whom_it_lets_in(asked, monkeypatch):
     server, identity = asked
     monkeypatch.setattr(Answers, "said", {"/connectors": (404, b"")})
     with pytest.raises(OSError, match="HTTP status 404"):
-        worker.is_rejected_by_rest_api(server, identity)
+        worker_probes.is_rejected_by_rest_api(server, identity)
 
 
 def test_the_program_that_waits_for_a_worker_tells_by_its_end(asked, monkeypatch):

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from strongbox.roles.connectors.host import rest as workers
+from strongbox.roles.connectors.host import retrying_rest_client
 from strongbox.roles.connectors.host.reconcile import (
     diff_and_validate_connectors,
     find_connector_drift,
@@ -85,11 +85,13 @@ def test_a_run_that_was_killed_while_it_waited_is_finished():
 
 
 def test_another_worker_answers_for_one_that_is_down(monkeypatch):
-    monkeypatch.setattr(workers, "_PAUSE_S", 0)
+    monkeypatch.setattr(retrying_rest_client, "_PAUSE_S", 0)
 
-    class Half(workers.RetryingRestClient):
+    class Half(retrying_rest_client.RetryingRestClient):
         def __init__(self):
-            self.question = workers.WorkerConnection("w1:8083", ["w1:8083", "w2:8083"], "", "")
+            self.question = retrying_rest_client.WorkerConnection(
+                "w1:8083", ["w1:8083", "w2:8083"], "", ""
+            )
 
         def request_once(self, at, *_):
             if at == "w1:8083":
@@ -101,7 +103,9 @@ def test_another_worker_answers_for_one_that_is_down(monkeypatch):
 
 def test_a_secret_is_masked_however_json_writes_it():
     secret = f'{canary()}"\\ä'
-    said = workers.to_masked_json({"why": [f"no login with {secret}"], "kept": 1}, [secret, "kept"])
+    said = retrying_rest_client.to_masked_json(
+        {"why": [f"no login with {secret}"], "kept": 1}, [secret, "kept"]
+    )
     assert json.loads(said) == {"why": ["no login with ********"], "kept": 1}
 
 

@@ -13,8 +13,11 @@ import pytest
 
 from strongbox.engine.operations import _UNPACK
 from strongbox.roles import connectors
-from strongbox.roles.connectors.host.libs import find_classes_in_jars, probe_kafka_libs_folder
-from strongbox.roles.connectors.linkage import find_missing_kafka_classes
+from strongbox.roles.connectors.host.kafka_jar_probes import (
+    find_classes_in_jars,
+    probe_kafka_libs_folder,
+)
+from strongbox.roles.connectors.missing_kafka_classes import find_missing_kafka_classes
 from strongbox.roles.connectors.plugins import PluginArchive
 from tests.installed import PROJECT
 from tests.unit.host_files import written

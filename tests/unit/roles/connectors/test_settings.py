@@ -12,7 +12,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.files import WorkerContext, connector_acls
 from strongbox.roles.connectors.host import secret_files
-from strongbox.roles.connectors.host.rest import read_stored_secrets
+from strongbox.roles.connectors.host.retrying_rest_client import read_stored_secrets
 from strongbox.roles.connectors.settings import CLIENT_OVERRIDES, ConnectorsSettings
 from strongbox.wiring.connectors import load_connector_offsets
 from tests.unit.roles.access.test_settings import cluster

@@ -18,11 +18,11 @@ from strongbox.roles.controller.files import (
 from strongbox.roles.controller.settings import ControllerSettings, problems
 from strongbox.roles.kafka.files import render_broker_files, render_server_properties
 from strongbox.roles.kafka.releases import KAFKA_4
-from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
+from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from strongbox.services.java_service import UnitGuard
-from strongbox.services.kafka_node import QuorumAccess, ZookeeperAccess
-from strongbox.wiring.controller import _inherited_broker_settings
+from strongbox.wiring.controller_inputs import _inherited_broker_settings
 from tests.unit.host_files import LOG, written
 from tests.unit.host_files import properties as parsed
 from tests.unit.roles.kafka.test_files import PEM, PKCS12, shown
@@ -90,11 +90,16 @@ def test_a_certificate_gives_the_rights_of_its_unit_and_no_others():
                 return principal.replace("$1", found[1] if found.groups() else "")
         return ""
 
-    assert who(profiles.controller("payments", "c1.example.test")) == "controller@cluster"
-    assert who(profiles.broker_internal("payments", "kafka1.example.test")) == "broker@cluster"
-    assert who(profiles.operator("payments", "admin")) == "admin@operators"
-    assert who(profiles.client("payments", "billing")) == ""
-    assert who(profiles.controller("other", "c1.example.test")) == ""
+    assert (
+        who(certificate_profiles.controller("payments", "c1.example.test")) == "controller@cluster"
+    )
+    assert (
+        who(certificate_profiles.broker_internal("payments", "kafka1.example.test"))
+        == "broker@cluster"
+    )
+    assert who(certificate_profiles.operator("payments", "admin")) == "admin@operators"
+    assert who(certificate_profiles.client("payments", "billing")) == ""
+    assert who(certificate_profiles.controller("other", "c1.example.test")) == ""
 
 
 @pytest.mark.parametrize("kind", StoreType)

@@ -13,7 +13,7 @@ from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
 from strongbox.roles.controller import deploy, operations
 from strongbox.roles.controller.files import expected_start_digests
-from strongbox.roles.controller.host.controller import ObservedController
+from strongbox.roles.controller.host.controller_probes import ObservedController
 from strongbox.roles.controller.operations import CONTROLLER
 from strongbox.services import lifecycle
 from strongbox.services.lifecycle import (
@@ -52,8 +52,8 @@ def of(seen):
     """What the hosts answer, also to who asks for the controllers alone."""
     return {
         name: {
-            "controller.probe_controller": answer(item),
-            "controller.probe_quorum": answer(item.quorum),
+            "controller_probes.probe_controller": answer(item),
+            "controller_probes.probe_quorum": answer(item.quorum),
         }
         for name, item in seen.items()
     }

@@ -1,6 +1,6 @@
 import pytest
 
-from strongbox.roles.custody.backend import CustodyBackendSettings
+from strongbox.roles.custody.backend_base import CustodyBackendSettings
 from strongbox.roles.custody.settings import CUSTODIANS, CustodySettings
 
 RECIPIENT = "age1zxra6wa6x2nncsg6kl9drcfhyucw75uz8v9e2xwh5npqps9avu2qln0hjr"

@@ -11,14 +11,14 @@ import pytest
 from botocore.exceptions import ClientError, EndpointConnectionError, NoCredentialsError
 from botocore.stub import ANY, Stubber
 
-from strongbox.engine.session import RunOptions
+from strongbox.engine.connect_and_lock import RunOptions
 from strongbox.roles.ebs import aws_client, operations, reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.aws_resource_types import ReencryptionStage, VolumeRef
 from strongbox.roles.ebs.errors import AwsError, explain_aws_error, make_aws_error
 from strongbox.roles.ebs.host_config import EbsHost
-from strongbox.roles.ebs.model import ReencryptionStage, VolumeRef
+from strongbox.roles.ebs.kms_key_policy import build_ebs_key_policy
 from strongbox.roles.ebs.plan import EbsRefusedError, KmsKeyStep, find_free_device_name
-from strongbox.roles.ebs.policy import build_ebs_key_policy
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 from tests.aws import FakeAws
 

@@ -7,8 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.ebs.host_config import render_verified_volumes_file
-from strongbox.roles.ebs.model import (
+from strongbox.roles.ebs.aws_resource_types import (
     EbsDisk,
     Ec2Instance,
     KmsKeyState,
@@ -17,6 +16,8 @@ from strongbox.roles.ebs.model import (
     ebs_device_path,
     make_idempotency_token,
 )
+from strongbox.roles.ebs.host_config import render_verified_volumes_file
+from strongbox.roles.ebs.kms_key_policy import MANAGE, USE, build_ebs_key_policy, is_same_policy
 from strongbox.roles.ebs.plan import (
     EbsRefusedError,
     KmsKeyStep,
@@ -29,7 +30,6 @@ from strongbox.roles.ebs.plan import (
     plan_each_collecting_errors,
     plan_kms_key,
 )
-from strongbox.roles.ebs.policy import MANAGE, USE, build_ebs_key_policy, is_same_policy
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 from tests.examples import examples
 

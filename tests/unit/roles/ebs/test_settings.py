@@ -1,8 +1,8 @@
 import pytest
 
 from strongbox.roles.ebs import discover
+from strongbox.roles.ebs.aws_resource_types import Ec2Instance
 from strongbox.roles.ebs.errors import AwsError
-from strongbox.roles.ebs.model import Ec2Instance
 from strongbox.roles.ebs.settings import EbsSettings, problems
 from tests.unit.roles.ebs.test_plan import ARN, DISK, ROLE
 
@@ -102,7 +102,7 @@ def test_hosts_that_are_tagged_wrongly(instances, said):
 def test_which_volume_is_in_place():
     from dataclasses import replace
 
-    from strongbox.roles.ebs.model import ReencryptionStage
+    from strongbox.roles.ebs.aws_resource_types import ReencryptionStage
 
     old = replace(DISK, id="vol-00000001", stage=ReencryptionStage.REPLACED)
     new = replace(DISK, id="vol-00000002")

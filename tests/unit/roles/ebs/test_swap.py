@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.roles.ebs import operations
-from strongbox.roles.ebs.model import (
+from strongbox.roles.ebs.aws_resource_types import (
     EbsDisk,
     EbsSnapshot,
     Ec2Instance,

@@ -25,8 +25,8 @@ from strongbox.roles.evidence.model import (
     Listener,
 )
 from strongbox.roles.evidence.process_checks import check_known_cves
-from strongbox.services import advisories
-from strongbox.wiring import evidence
+from strongbox.services import cve_advisories
+from strongbox.wiring import verification_inputs
 
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)
 ARGUMENTS = [
@@ -286,14 +286,14 @@ def test_workers_have_faults_of_their_own():
     """Brokers close theirs by how they start, and workers start otherwise."""
     said = seen()
     said["process"]["arguments"].remove("strongbox.Start")
-    said["process"]["arguments"].append(advisories.NO_OAUTH_URLS)
+    said["process"]["arguments"].append(cve_advisories.NO_OAUTH_URLS)
     said["versions"] = {"kafka": "3.9.2"}
     broker, worker = (
         check_known_cves.judge(declared(unit=unit, identities={}), said)
         for unit in ("kafka", "kafka-connect")
     )
     assert broker.wrong
-    assert (worker.wrong, str(worker.seen)) == ([], f"connect 3.9.2; list of {advisories.DATE}")
+    assert (worker.wrong, str(worker.seen)) == ([], f"connect 3.9.2; list of {cve_advisories.DATE}")
 
 
 @pytest.mark.parametrize(
@@ -301,18 +301,18 @@ def test_workers_have_faults_of_their_own():
     [
         (
             "3.9.0",
-            [advisories.NO_OAUTH_URLS],
+            [cve_advisories.NO_OAUTH_URLS],
             {"CVE-2025-27817", "CVE-2025-27818", "CVE-2026-35554"},
         ),
-        ("3.9.1", [advisories.NO_OAUTH_URLS], {"CVE-2026-35554"}),
+        ("3.9.1", [cve_advisories.NO_OAUTH_URLS], {"CVE-2026-35554"}),
         # The override policy alone does not bind the clients that a connector creates.
         ("3.9.2", [], {"CVE-2025-27817"}),
-        ("3.9.2", [advisories.NO_OAUTH_URLS], set()),
+        ("3.9.2", [cve_advisories.NO_OAUTH_URLS], set()),
         ("4.4.0", [], set()),
     ],
 )
 def test_the_cves_of_a_worker(version, arguments, cves):
-    lines = advisories.list_unmitigated_cves("connect", version, arguments)
+    lines = cve_advisories.list_unmitigated_cves("connect", version, arguments)
     assert {re.search(r"CVE-[\d-]+", line)[0] for line in lines} == cves
 
 
@@ -405,7 +405,7 @@ def test_a_check_that_stumbles_says_so():
 
 
 def test_every_claim_is_one_and_cites_what_is_known():
-    claims = evidence.list_all_checks()
+    claims = verification_inputs.list_all_checks()
     assert len({item.id for item in claims}) == len(claims)
     for item in claims:
         assert item.serves, item.id

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from strongbox.engine.host.paths import read_path_state
+from strongbox.engine.host.path_probes import read_path_state
 from strongbox.engine.plan import PathKind, PathState
 from strongbox.roles.evidence.facts import EvidenceProbeFact
 from strongbox.roles.evidence.host import collect_state

@@ -16,7 +16,7 @@ from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.volumes.boot.files import MODULES
 from strongbox.services.log4j import RedactedLog4j2Config, RedactedLogConfig
-from strongbox.wiring import evidence
+from strongbox.wiring import verification_inputs
 
 UNIT = """\
 [Service]
@@ -30,7 +30,7 @@ SuccessExitStatus=143
 
 
 def test_a_process_has_the_arguments_of_its_unit():
-    assert evidence.parse_unit_java_command(UNIT, "/usr/bin/java") == [
+    assert verification_inputs.parse_unit_java_command(UNIT, "/usr/bin/java") == [
         "/usr/bin/java", "-Xmx1g", "-XX:ErrorFile=/x/hs_err_%p.log", "-cp", "/opt/libs/*",
         "kafka.Kafka", "/etc/server.properties",
     ]  # fmt: skip
@@ -86,9 +86,9 @@ def test_a_host_that_cannot_tell_when_it_joined_does_not_end_a_verification(
     monkeypatch, said, since
 ):
     of = Mock(get_fact=Mock(return_value=said))
-    monkeypatch.setattr(evidence, "inventory", Mock(get_host=Mock(return_value=of)))
+    monkeypatch.setattr(verification_inputs, "inventory", Mock(get_host=Mock(return_value=of)))
     here = Mock(broker=None, controller=Mock(quorum=Mock(plain="OLD", listeners={"OLD": 9093})))
-    (line,) = evidence._describe_takeover_risks("controller1", here)
+    (line,) = verification_inputs._describe_takeover_risks("controller1", here)
     assert f"port 9093 is open without TLS since {since}" in line
 
 
@@ -121,7 +121,7 @@ def test_hosts_that_open_their_volumes_at_boot_can_be_verified(tmp_path):
         )
         for number in (1, 2, 3)
     }
-    expected = evidence.build_expected_hosts(build_cluster(controllers | brokers))
+    expected = verification_inputs.build_expected_hosts(build_cluster(controllers | brokers))
     assert {item.path for item in expected["kafka1"].managed} >= {MODULES}
     assert expected["kafka1"].broker.properties["node.id"] == "1"
 
@@ -132,7 +132,7 @@ def test_a_weaker_choice_is_found_after_its_last_day():
         data = {"evidence_accepted": accepted, "evidence_allow_crashes": True}
         node = Mock(evidence=EvidenceSettings.load(data))
         choices = ["evidence_allow_crashes = True: lets `strongbox prove` crash"]
-        return evidence._check_risk_acceptance_expiry(node, choices).evaluate()
+        return verification_inputs._check_risk_acceptance_expiry(node, choices).evaluate()
 
     over = found(until="2020-12-31")
     assert "accepted only until 2020-12-31: staging" in over.wrong[0]

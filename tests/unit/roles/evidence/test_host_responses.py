@@ -8,8 +8,8 @@ import pytest
 from paramiko import SSHException
 
 from strongbox.compliance.crypto_assets import AssetListing
-from strongbox.roles.evidence import crash_test, deploy, evaluate
-from strongbox.roles.evidence.crash_test import CrashTestBroker
+from strongbox.roles.evidence import canary_crash_proof, deploy, evaluate
+from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
 from strongbox.roles.evidence.model import Check, CheckOutcome, HostInspection, RoleCheck
 from strongbox.roles.evidence.report import VerificationReport
 from tests.unit.roles.evidence.test_checks import NOW, declared, seen
@@ -92,10 +92,10 @@ def test_what_makes_no_sense_is_no_finding_of_the_port_that_it_is_about(monkeypa
 def test_a_host_that_is_lost_ends_neither_a_proof_nor_a_verification(monkeypatch):
     lost = Mock()
     lost.get_host().run_shell_command.side_effect = SSHException("SSH session not active")
-    for module in (crash_test, deploy):
+    for module in (canary_crash_proof, deploy):
         monkeypatch.setattr(module, "inventory", lost)
     broker = CrashTestBroker(gate=lambda: None, ready="true", timeout_s=1, forbidden=())
-    assert crash_test._crash_and_recover_broker("kafka1", broker) == (
+    assert canary_crash_proof._crash_and_recover_broker("kafka1", broker) == (
         "could not run the broker's out-of-memory test on kafka1: the host is no longer reachable: "
         "SSH session not active; see `journalctl -u kafka` there, then run again"
     )

@@ -9,17 +9,22 @@ from itertools import product
 
 import pytest
 
-from strongbox.compliance.checks import CheckResult, PassEvidence, RoleCheck
+from strongbox.compliance.check_types import CheckResult, PassEvidence, RoleCheck
 from strongbox.engine import fact_cache
 from strongbox.inventory.cluster import ROLES, RawInventoryHost, build_cluster
-from strongbox.roles.evidence import compliance_controls, crash_test, evaluate, switched_off_checks
+from strongbox.roles.evidence import (
+    canary_crash_proof,
+    compliance_controls,
+    evaluate,
+    switched_off_checks,
+)
 from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport
-from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import encode_pem_keystore
-from strongbox.services import advisories
-from strongbox.wiring import evidence
-from strongbox.wiring.hosts import HOST_ROLES
+from strongbox.services import cve_advisories
+from strongbox.wiring import verification_inputs
+from strongbox.wiring.host_context import HOST_ROLES
 from tests import signing_ca
 from tests.unit.roles.evidence.test_checks import seen
 from tests.unit.wiring.test_sidecar_certificates import issued
@@ -69,7 +74,7 @@ def hosts(folder, groups=("zookeepers", "brokers"), **settings):
         own = {"common_hostname": f"{group}{at}", "common_addresses": [f"192.0.2.{number}"]}
         own |= {IDS[group]: number} if group in IDS else {}
         declared[f"{group}{at}"] = RawInventoryHost([group], shared | STRICT | own | settings)
-    return evidence.build_expected_hosts(build_cluster(declared))
+    return verification_inputs.build_expected_hosts(build_cluster(declared))
 
 
 def hosts_with_every_check(folder):
@@ -77,7 +82,9 @@ def hosts_with_every_check(folder):
     identity = folder / "identity.pem"
     identity.touch(0o600)
     identity.write_bytes(
-        encode_pem_keystore(issued(profiles.audit_forwarder_cert_spec("payments", "siem")))
+        encode_pem_keystore(
+            issued(certificate_profiles.audit_forwarder_cert_spec("payments", "siem"))
+        )
     )
     external = {"audit_identity": str(identity), "tls_client_issuer": "external"}
     provider = {name: f"https://login.test/{name}" for name in ("issuer", "keys", "tokens")}
@@ -141,7 +148,8 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
         for declared in hosts_with_every_check(tmp_path)
         for name, item in declared.items()
         for claim in item.questions
-        if claim.check is not evidence.ACCEPTED  # about the declaration, not about a host
+        if claim.check
+        is not verification_inputs.ACCEPTED  # about the declaration, not about a host
         for answer in evaluate.evaluate_check(claim.check, name, claim.evaluate)
     ]
     assert {item.check for item in answers} == {
@@ -157,20 +165,26 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
           "journal": True, "disks": {}, "inside": 0}],
 )  # fmt: skip
 def test_no_proof_passes_on_empty_evidence(tmp_path, monkeypatch, said):
-    monkeypatch.setattr(crash_test, "_run_canary_search_on_host", lambda *_: said)
+    monkeypatch.setattr(canary_crash_proof, "_run_canary_search_on_host", lambda *_: said)
     monkeypatch.setattr(
-        crash_test, "run_crash_test_script", lambda *_: ["0"]
+        canary_crash_proof, "run_crash_test_script", lambda *_: ["0"]
     )  # the process id of a stopped unit
     answers = [
-        *crash_test._search_host_for_leaks(hosts(tmp_path)["brokers1"], "canary", 0, crashed=True),
-        *evaluate.evaluate_check(
-            crash_test.NETWORK, "a", lambda: crash_test._check_no_canary_in_capture(said)
+        *canary_crash_proof._search_host_for_leaks(
+            hosts(tmp_path)["brokers1"], "canary", 0, crashed=True
         ),
         *evaluate.evaluate_check(
-            crash_test.TRACE, "a", lambda: crash_test._check_ptrace_denied("a", "kafka")
+            canary_crash_proof.NETWORK,
+            "a",
+            lambda: canary_crash_proof._check_no_canary_in_capture(said),
+        ),
+        *evaluate.evaluate_check(
+            canary_crash_proof.TRACE,
+            "a",
+            lambda: canary_crash_proof._check_ptrace_denied("a", "kafka"),
         ),
     ]
-    assert {item.check for item in answers} == {*crash_test.CHECKS}
+    assert {item.check for item in answers} == {*canary_crash_proof.CHECKS}
     assert {item.outcome for item in answers} == {CheckOutcome.UNKNOWN}
 
 
@@ -223,7 +237,9 @@ def test_every_weaker_setting_says_which_checks_it_switches_off():
     assert switched_off_checks.SWITCHED_OFF.keys() >= WEAKER.keys()
     named = (*switched_off_checks.SWITCHED_OFF.values(), switched_off_checks.BY_PLAINTEXT_PORT,
              switched_off_checks.BY_PLAINTEXT_ZOOKEEPER)  # fmt: skip
-    assert {id for ids in named for id in ids} <= {check.id for check in evidence.list_all_checks()}
+    assert {id for ids in named for id in ids} <= {
+        check.id for check in verification_inputs.list_all_checks()
+    }
 
 
 def without(setting):
@@ -287,7 +303,7 @@ def test_a_finding_is_reported_beside_the_setting_that_weakens_its_check(tmp_pat
 
 def test_a_worker_as_declared_has_no_unmitigated_cve(tmp_path):
     worker = hosts(tmp_path, ("controllers", "brokers", "connect"))["connect1"]
-    assert advisories.list_unmitigated_cves("connect", "3.9.2", worker.command) == []
+    assert cve_advisories.list_unmitigated_cves("connect", "3.9.2", worker.command) == []
 
 
 def test_the_roots_of_an_external_ca_are_those_of_the_client_listeners(tmp_path):
@@ -368,8 +384,10 @@ def test_acls_are_not_reported_as_in_force_while_a_plaintext_port_bypasses_them(
     tmp_path, monkeypatch
 ):
     monkeypatch.setattr(
-        evidence, "_takeover_plaintext_ports", lambda here: {"OLD": 9092} if here.broker else {}
+        verification_inputs,
+        "_takeover_plaintext_ports",
+        lambda here: {"OLD": 9092} if here.broker else {},
     )
-    monkeypatch.setattr(evidence, "_fetch_takeover_join_date", lambda *_: None)
+    monkeypatch.setattr(verification_inputs, "_fetch_takeover_join_date", lambda *_: None)
     report = best_report(hosts(tmp_path), monkeypatch)
     assert not passed(report.answers) & {"kafka.acls", "access.declared", "access.revoked"}

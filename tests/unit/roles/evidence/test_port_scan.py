@@ -14,9 +14,9 @@ from cryptography import x509
 from strongbox.protocol.connection import make_tls_client_context
 from strongbox.roles.evidence.facts import validate_probe_response
 from strongbox.roles.evidence.host import collect_state, port_scan
-from strongbox.roles.tls.pki import profiles
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.keystores import encode_pem_certificates, encode_pem_keystore
-from strongbox.roles.tls.pki.profiles import CaName
 from tests import signing_ca
 from tests.speed import HANGS_S, nobody
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
@@ -29,9 +29,9 @@ def identities(tmp_path_factory):
     folder = tmp_path_factory.mktemp("identities")
     made = {}
     for name, spec in (
-        ("cluster", profiles.broker_internal(CLUSTER, "localhost")),
-        ("clients", profiles.client(CLUSTER, "app")),
-        ("zookeeper", profiles.zookeeper_client_cert_spec(CLUSTER)),
+        ("cluster", certificate_profiles.broker_internal(CLUSTER, "localhost")),
+        ("clients", certificate_profiles.client(CLUSTER, "app")),
+        ("zookeeper", certificate_profiles.zookeeper_client_cert_spec(CLUSTER)),
     ):
         issuer = authorities.get_host_cert_issuer(spec.authority, now)
         path = folder / f"{name}.pem"

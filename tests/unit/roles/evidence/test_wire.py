@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from strongbox.engine.listener import LOGIN, Listener
 from strongbox.roles.evidence import evaluate
 from strongbox.roles.evidence.model import CheckOutcome, HostInspection, KeyStore
-from strongbox.roles.tls.pki import profiles
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from tests.unit.roles.evidence.test_checks import declared
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
 
@@ -25,13 +25,13 @@ LISTENER = Listener(9093, "kafka", "cluster")
 
 def certificate(spec, now=NOW):
     issuer = AUTHORITIES.get_host_cert_issuer(spec.authority, NOW)
-    made = profiles.issue_leaf_certificate(
+    made = certificate_profiles.issue_leaf_certificate(
         spec, issuer.certificate, KEYRING.get_private_key(issuer), YEAR, now
     ).certificate
     return base64.b64encode(made.public_bytes(Encoding.DER)).decode()
 
 
-RIGHT = certificate(profiles.broker_internal(CLUSTER, "kafka1.test"))
+RIGHT = certificate(certificate_profiles.broker_internal(CLUSTER, "kafka1.test"))
 
 
 def answer():
@@ -80,16 +80,18 @@ def test_a_port_must_show_the_name_that_it_advertises():
     listener = replace(LISTENER, reached="kafka.bank.test:443")
     assert outcomes(answer(), listener=listener) == {"wire.name": {CheckOutcome.FINDING}}
     said = answer()
-    spec = profiles.broker_client_listener(CLUSTER, "kafka1.test", (), ("kafka.bank.test",))
+    spec = certificate_profiles.broker_client_listener(
+        CLUSTER, "kafka1.test", (), ("kafka.bank.test",)
+    )
     said["met"]["certificate"] = certificate(spec)
     assert outcomes(said, said, replace(listener, authority="clients")) == {}
 
 
 def test_a_port_with_a_server_name_must_show_that_name():
-    listener = replace(LISTENER, server_name=profiles.EXPORTER_NAME)
+    listener = replace(LISTENER, server_name=certificate_profiles.EXPORTER_NAME)
     said = answer()
     said["met"]["certificate"] = certificate(
-        profiles.node_exporter_cert_spec(CLUSTER, "kafka1.test")
+        certificate_profiles.node_exporter_cert_spec(CLUSTER, "kafka1.test")
     )
     assert outcomes(said, said, listener) == {}
     assert [*outcomes(said, said)] == [*outcomes(answer(), listener=listener)] == ["wire.name"]
@@ -149,17 +151,25 @@ def test_everything_holds_for_a_port_as_declared():
         (met(**ANSWERED), "wire.certificate"),
         (said_of(other={"authority": "zookeeper"} | ANSWERED), "wire.authority"),
         (
-            met(certificate=certificate(profiles.broker_internal(CLUSTER, "kafka2.test"))),
+            met(
+                certificate=certificate(
+                    certificate_profiles.broker_internal(CLUSTER, "kafka2.test")
+                )
+            ),
             "wire.name",
         ),
         (
-            met(certificate=certificate(profiles.broker_client_listener(CLUSTER, "kafka1.test"))),
+            met(
+                certificate=certificate(
+                    certificate_profiles.broker_client_listener(CLUSTER, "kafka1.test")
+                )
+            ),
             "wire.issuer",
         ),
         (
             met(
                 certificate=certificate(
-                    profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 2
+                    certificate_profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 2
                 )
             ),
             "wire.expiry",
@@ -167,7 +177,7 @@ def test_everything_holds_for_a_port_as_declared():
         (
             met(
                 certificate=certificate(
-                    profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 0.9
+                    certificate_profiles.broker_internal(CLUSTER, "kafka1.test"), NOW - YEAR * 0.9
                 )
             ),
             "wire.expiry",

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.compliance.checks import InspectionError
+from strongbox.compliance.check_types import InspectionError
 from strongbox.roles.hardening import evidence
 from strongbox.roles.hardening.files import NO_DUMPS
-from strongbox.roles.hardening.host import clock
-from strongbox.roles.hardening.host.clock import probe_time_source
-from strongbox.roles.hardening.host.kernel import KernelState, SwapArea, probe_systemd_config
+from strongbox.roles.hardening.host import ntp_source_probe
+from strongbox.roles.hardening.host.kernel_probe import KernelState, SwapArea, probe_systemd_config
+from strongbox.roles.hardening.host.ntp_source_probe import probe_time_source
 from strongbox.roles.hardening.plan import SLEEP_TARGETS, get_desired_sysctls
 from strongbox.roles.hardening.role import HardeningRole
 from strongbox.roles.hardening.settings import HardeningSettings
@@ -125,8 +125,8 @@ def test_a_server_that_is_configured_by_its_address_is_told_once(monkeypatch, tm
         (tmp_path / name).write_text(f"#!/bin/sh\necho '{text}'\n")
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(clock, "_SYNCHRONIZED", str(tmp_path / "systemctl"))
-    assert probe_time_source() == clock.TimeSource("systemd-timesyncd", ["192.0.2.1"])
+    monkeypatch.setattr(ntp_source_probe, "_SYNCHRONIZED", str(tmp_path / "systemctl"))
+    assert probe_time_source() == ntp_source_probe.TimeSource("systemd-timesyncd", ["192.0.2.1"])
 
 
 def test_a_clock_that_nobody_known_sets_is_not_taken_for_well(monkeypatch, tmp_path):

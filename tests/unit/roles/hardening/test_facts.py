@@ -9,10 +9,10 @@ import pytest
 
 from strongbox.roles.hardening import facts, operations
 from strongbox.roles.hardening.files import HardenedHost
-from strongbox.roles.hardening.host import kernel as host
-from strongbox.roles.hardening.host.heap import probe_heap_dump_state
-from strongbox.roles.hardening.host.kernel import SwapArea, probe_kernel_state
-from strongbox.roles.hardening.host.permissions import find_wrong_permission_files
+from strongbox.roles.hardening.host import kernel_probe
+from strongbox.roles.hardening.host.heap_dump_probe import probe_heap_dump_state
+from strongbox.roles.hardening.host.kernel_probe import SwapArea, probe_kernel_state
+from strongbox.roles.hardening.host.permissions_probe import find_wrong_permission_files
 from strongbox.roles.hardening.settings import HardeningSettings
 
 PROC = Path("/proc/sys")
@@ -34,8 +34,8 @@ def test_swap_in_a_line_that_is_indented(tmp_path, monkeypatch):
     fstab, crypttab = tmp_path / "fstab", tmp_path / "crypttab"
     fstab.write_text("# /dev/a none swap\n /dev/b none swap sw 0 0\n/dev/c / ext4\n")
     crypttab.write_text("\tb /dev/b /dev/urandom swap\n#c /dev/c /dev/urandom\nd /dev/d /key\n")
-    monkeypatch.setattr(host, "_FSTAB", fstab)
-    monkeypatch.setattr(host, "_CRYPTTAB", crypttab)
+    monkeypatch.setattr(kernel_probe, "_FSTAB", fstab)
+    monkeypatch.setattr(kernel_probe, "_CRYPTTAB", crypttab)
     seen = probe_kernel_state([], [])
     assert (seen.fstab, seen.random) == ((" /dev/b none swap sw 0 0",), {"b"})
     command = str(operations._build_fstab_swap_disabler()).replace("/etc/fstab", str(fstab))
@@ -45,7 +45,7 @@ def test_swap_in_a_line_that_is_indented(tmp_path, monkeypatch):
 
 
 def test_what_is_behind_a_swap(tmp_path, monkeypatch):
-    monkeypatch.setattr(host, "_BLOCK", tmp_path)
+    monkeypatch.setattr(kernel_probe, "_BLOCK", tmp_path)
     for path, text in {
         "dm-0/dm/name": "swap", "dm-0/dm/uuid": "CRYPT-PLAIN-swap", "zram0/backing_dev": "none",
         "zram1/backing_dev": "/dev/sdb",
@@ -54,7 +54,7 @@ def test_what_is_behind_a_swap(tmp_path, monkeypatch):
         (tmp_path / path).write_text(f"{text}\n")
     table = ("/dev/dm-0 partition 100 12 -2", "/swapfile file 100 0 -3",
              "/dev/zram0 partition 100 0 5", "/dev/zram1 partition 100 0 5")  # fmt: skip
-    assert [*map(host.parse_swap_line, table)] == [
+    assert [*map(kernel_probe.parse_swap_line, table)] == [
         SwapArea("/dev/dm-0", 12, "swap", "CRYPT-PLAIN-swap"), SwapArea("/swapfile", 0),
         SwapArea("/dev/zram0", 0, memory=True), SwapArea("/dev/zram1", 0),
     ]  # fmt: skip
@@ -63,9 +63,13 @@ def test_what_is_behind_a_swap(tmp_path, monkeypatch):
 def test_only_a_link_to_nothing_masks_a_unit(tmp_path):
     (tmp_path / "masked").symlink_to("/dev/null")
     (tmp_path / "other").symlink_to("/etc/passwd")
-    assert [host.is_unit_masked(tmp_path / name) for name in ("masked", "other", "none")] == [
-        True, False, False,
-    ]  # fmt: skip
+    assert [
+        kernel_probe.is_unit_masked(tmp_path / name) for name in ("masked", "other", "none")
+    ] == [
+        True,
+        False,
+        False,
+    ]
 
 
 def test_the_last_of_several_files_decides_what_is_in_force(tmp_path, monkeypatch):
@@ -77,7 +81,7 @@ def test_the_last_of_several_files_decides_what_is_in_force(tmp_path, monkeypatc
     )
     tool.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    found = host.probe_systemd_config("systemd/coredump.conf")
+    found = kernel_probe.probe_systemd_config("systemd/coredump.conf")
     assert found == {"Storage": "journal", "ProcessSizeMax": "0"}
 
 

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from strongbox.roles.kafka.facts import ClusterState
-from strongbox.roles.kafka.host import broker as on_host
+from strongbox.roles.kafka.host import broker_probe
 from strongbox.roles.tls.pki.keystores import StoreType
 from tests.unit.roles.kafka import test_partition_state
 from tests.unit.roles.kafka.test_files import file, host
@@ -37,14 +37,18 @@ class Machine:
 
     def observe(self):
         config, data = self.folder / "server.properties", self.folder / "data"
-        return on_host.probe_broker("kafka", [], str(config), [str(data)], ("kafka1", 9093, "", ""))
+        return broker_probe.probe_broker(
+            "kafka", [], str(config), [str(data)], ("kafka1", 9093, "", "")
+        )
 
 
 @pytest.fixture
 def machine(tmp_path, monkeypatch):
     made = Machine(tmp_path)
-    monkeypatch.setattr(on_host, "read_common_service_state", lambda *_: {"running": made.running})
-    monkeypatch.setattr(on_host, "is_broker_responding", lambda *_: made.answers)
+    monkeypatch.setattr(
+        broker_probe, "read_common_service_state", lambda *_: {"running": made.running}
+    )
+    monkeypatch.setattr(broker_probe, "is_broker_responding", lambda *_: made.answers)
     return made
 
 
@@ -121,9 +125,9 @@ def test_whom_a_broker_follows(machine, lines, has_quorum, joins):
 def test_a_broker_answers_whatever_certificate_it_has(stores):
     asked = stores.internal.keystore, stores.internal.password
     with test_partition_state.broker(stores, {}) as port:
-        assert on_host.is_broker_responding("127.0.0.1", port, *asked)
-    assert not on_host.is_broker_responding("127.0.0.1", port, *asked)
-    assert on_host.is_broker_responding("127.0.0.1", port, "/none", ""), (
+        assert broker_probe.is_broker_responding("127.0.0.1", port, *asked)
+    assert not broker_probe.is_broker_responding("127.0.0.1", port, *asked)
+    assert broker_probe.is_broker_responding("127.0.0.1", port, "/none", ""), (
         "there is nothing to ask with"
     )
 
@@ -131,8 +135,8 @@ def test_a_broker_answers_whatever_certificate_it_has(stores):
 def test_since_when_a_broker_is_in_its_cluster(machine):
     data = machine.data()
     said = subprocess.check_output(["stat", "-c", "%y", data / "meta.properties"], text=True)
-    assert on_host.read_cluster_join_date(str(data)) == said.split()[0]
-    assert on_host.read_cluster_join_date("/none") == ""
+    assert broker_probe.read_cluster_join_date(str(data)) == said.split()[0]
+    assert broker_probe.read_cluster_join_date("/none") == ""
 
 
 def test_a_host_that_was_not_reached_has_no_answer():

@@ -13,12 +13,12 @@ from hypothesis import strategies as st
 from strongbox.engine.settings import CommonSettings, SettingsError
 from strongbox.roles.kafka import files
 from strongbox.roles.kafka.cli_tools import TOOLS
-from strongbox.roles.kafka.commands import listeners_ready_command
 from strongbox.roles.kafka.files import expected_config_digests, render_broker_files
 from strongbox.roles.kafka.layout import CHROOT, BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.settings import KafkaSettings
+from strongbox.roles.kafka.shell_commands import listeners_ready_command
 from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
-from strongbox.services.kafka_node import QuorumAccess, ZookeeperAccess
+from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from tests import signing_ca
 from tests.unit import host_files
 from tests.unit.host_files import LOG, written

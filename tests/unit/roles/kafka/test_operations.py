@@ -118,7 +118,7 @@ def answers(seen: Mapping[str, ObservedBroker], partitions: str = "") -> dict[st
     return {
         name: {
             ASKED: f"{partitions or described()}\n\n--end--",
-            "broker.probe_broker": answer(item),
+            "broker_probe.probe_broker": answer(item),
         }
         for name, item in seen.items()
     }

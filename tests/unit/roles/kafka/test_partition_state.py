@@ -23,10 +23,11 @@ from hypothesis import strategies as st
 from strongbox.engine.settings import CommonSettings
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
-from strongbox.roles.kafka.commands import partition_state_command
 from strongbox.roles.kafka.host import partition_state
 from strongbox.roles.kafka.layout import ListenerStores
-from strongbox.roles.tls.pki import profiles
+from strongbox.roles.kafka.shell_commands import partition_state_command
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.keystores import (
     StoreType,
     build_store_paths,
@@ -35,8 +36,7 @@ from strongbox.roles.tls.pki.keystores import (
     encode_pkcs12_keystore,
     encode_pkcs12_truststore,
 )
-from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.services.kafka_node import QuorumAccess
+from strongbox.services.broker_controller_common import QuorumAccess
 from tests.examples import examples
 from tests.speed import HANGS_S, nobody
 from tests.unit.protocol.test_kafka_api import (
@@ -70,7 +70,7 @@ def stores(request, tmp_path_factory):
     authorities, keyring = make_cluster(now)
     issuer = authorities.get_host_cert_issuer(CaName.CLUSTER, now)
     own = keyring.issue_certificate(
-        profiles.broker_internal(CLUSTER, "localhost"), issuer, YEAR, now
+        certificate_profiles.broker_internal(CLUSTER, "localhost"), issuer, YEAR, now
     )
     trusted = authorities.trusted_certificates(CaName.CLUSTER, now)
     folder = tmp_path_factory.mktemp("stores")
@@ -230,7 +230,9 @@ def test_another_server_is_not_believed(stores, tmp_path, name, why):
     own = Path(stores.internal.keystore).parent
     authorities, keyring = AUTHORITIES[str(own)] if name == "kafka2" else make_cluster(now)
     issuer = authorities.get_host_cert_issuer(CaName.CLUSTER, now)
-    other = keyring.issue_certificate(profiles.broker_internal(CLUSTER, name), issuer, YEAR, now)
+    other = keyring.issue_certificate(
+        certificate_profiles.broker_internal(CLUSTER, name), issuer, YEAR, now
+    )
     (tmp_path / "server.pem").write_bytes(encode_pem_keystore(other))
     (tmp_path / "trusted.pem").write_bytes((own / "trusted.pem").read_bytes())
     there = build_store_paths(str(tmp_path / "internal"), StoreType.PEM)

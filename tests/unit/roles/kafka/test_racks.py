@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 from pyinfra import state
 
-from strongbox.compliance.checks import InspectionError
+from strongbox.compliance.check_types import InspectionError
 from strongbox.engine.facts import END
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.ebs import discover
-from strongbox.roles.ebs.model import Ec2Instance
+from strongbox.roles.ebs.aws_resource_types import Ec2Instance
 from strongbox.roles.kafka import operations
 from strongbox.roles.kafka.facts import ClusterReport, ClusterState
 from strongbox.roles.kafka.files import expected_config_digests, render_server_properties

@@ -8,7 +8,7 @@ from strongbox.roles.kafka.releases import (
     detect_kafka_release,
     find_open_kafka_cves,
 )
-from strongbox.services.advisories import ADVISORIES, list_unmitigated_cves
+from strongbox.services.cve_advisories import ADVISORIES, list_unmitigated_cves
 from strongbox.system.archive import Archive, ArchiveError
 
 URL = "https://mirror.example/kafka"

@@ -9,7 +9,7 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
 from strongbox.roles.kafka.host import resync_estimate
 from strongbox.roles.kafka.operations import KAFKA
-from strongbox.services.kafka_node import keystore_credential_paths
+from strongbox.services.broker_controller_common import keystore_credential_paths
 from strongbox.services.lifecycle import ensure_service_started
 from tests.answers import answer
 from tests.unit.protocol.test_kafka_api import cluster_answer, log_dirs_answer
@@ -49,7 +49,7 @@ def begin(told, **seen):
     nodes = brokers()
     state = answer(observed(nodes[NAMES[0]], **seen))
     with Run(
-        {NAMES[0]: {"fetch_leader_sizes": json.dumps(told), "broker.probe_broker": state}}
+        {NAMES[0]: {"fetch_leader_sizes": json.dumps(told), "broker_probe.probe_broker": state}}
     ) as run:
         return run.commands(NAMES[0], ensure_service_started, service=KAFKA, hosts=nodes)
 

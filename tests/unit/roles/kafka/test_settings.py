@@ -6,7 +6,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.roles.kafka import external_principals
 from strongbox.roles.kafka.settings import KafkaSettings, problems
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
-from strongbox.wiring import evidence
+from strongbox.wiring import verification_inputs
 
 MINIMAL = {"kafka_broker_id": 1, "kafka_archive": "kafka.tgz"}
 
@@ -109,7 +109,7 @@ def test_a_provider_s_tokens_are_refused_with_a_reason(changes, reason):
 
 def test_a_provider_is_reported_as_weaker():
     settings = load(kafka_listeners={"STAFF": staff()})
-    (line,) = evidence.list_weaker_settings(SimpleNamespace(kafka=settings))
+    (line,) = verification_inputs.list_weaker_settings(SimpleNamespace(kafka=settings))
     assert line.startswith(f"kafka_listeners: STAFF: provider: issuer = {LOGIN!r}: the listener")
 
 

@@ -10,7 +10,7 @@ from strongbox_messages.custody.protocol import Denied
 from strongbox_messages.custody.vault import Vault
 from strongbox_messages.head import Head
 
-from strongbox.roles.messages import policy
+from strongbox.roles.messages import kms_vault_policies
 from tests.examples import examples
 from tests.unit.custody_support import bao
 from tests.unit.roles.messages.test_bundles import INVENTORY, site
@@ -66,7 +66,7 @@ def test_writers_make_keys_and_readers_open_them_for_their_topic(site):
 @given(topics=TOPICS)
 def test_a_topic_is_open_to_those_alone_that_it_names(topics):
     """Also when a pattern would have it too."""
-    found = policy.build_message_kms_statements(
+    found = kms_vault_policies.build_message_kms_statements(
         load(topics), lambda arn, name: f"arn:aws:iam::111122223333:role/{name}"
     )
     declared = ByTopic(topics)

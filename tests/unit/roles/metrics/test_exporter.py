@@ -9,7 +9,7 @@ import time
 import pytest
 
 from strongbox.roles.metrics import files
-from strongbox.roles.metrics.host.exporter import ExporterState, probe_exporter
+from strongbox.roles.metrics.host.exporter_probe import ExporterState, probe_exporter
 from strongbox.roles.metrics.settings import MetricsSettings
 
 HOST = files.MetricsHost(9100, "kafka-connect", "/srv/connect", (), 0.3, MetricsSettings())

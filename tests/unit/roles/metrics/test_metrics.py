@@ -15,8 +15,8 @@ import yaml
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.metrics import files, monitoring_config, operations
 from strongbox.roles.metrics.role import MetricsRole
-from strongbox.roles.tls import store_state
-from strongbox.roles.tls.pki import issued_certificates, keystores, profiles
+from strongbox.roles.tls import keystore_planning
+from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, keystores
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.wiring import get_host_context, metrics_scrape_targets
 from strongbox.wiring.role_inputs import archive_problems
@@ -79,18 +79,18 @@ def test_prometheus_gets_what_it_needs(site):
     before = key.read_bytes()
     assert site.run("metrics", *INVENTORY).exit_code == 0 and key.read_bytes() == before
     assert site.run("metrics", *INVENTORY, "--renew").exit_code == 0 and key.read_bytes() != before
-    issued = issued_certificates.load_issued_cert_records(site.folder / "ca/payments")
+    issued = issued_client_certs.load_issued_cert_records(site.folder / "ca/payments")
     assert [(item.principal, item.command) for item in issued] == [
         ("prometheus@metrics", "strongbox metrics -i INVENTORY --renew")
     ]
     # An operator of that name is somebody else.
     site.client("prometheus", "--operator")
     assert site.run("client", *INVENTORY, "prometheus", "--operator", "--forget").exit_code == 0
-    assert len(issued_certificates.load_issued_cert_records(site.folder / "ca/payments")) == 1
+    assert len(issued_client_certs.load_issued_cert_records(site.folder / "ca/payments")) == 1
     # What is off the record is not used again.
     before = key.read_bytes()
     assert site.run("metrics", *INVENTORY, "--forget").exit_code == 0
-    assert not issued_certificates.load_issued_cert_records(site.folder / "ca/payments")
+    assert not issued_client_certs.load_issued_cert_records(site.folder / "ca/payments")
     assert site.run("metrics", *INVENTORY).exit_code == 0 and key.read_bytes() != before
 
 
@@ -189,7 +189,7 @@ def test_an_application_of_a_listener_called_metrics_is_one(site):
     site.settings["kafka_listeners"] = {"METRICS": {"port": 9099, "auth": "certificate+scram"}}
     site.write()
     site.client("billing", "--listener", "METRICS")
-    (issued,) = issued_certificates.load_issued_cert_records(site.folder / "ca/payments")
+    (issued,) = issued_client_certs.load_issued_cert_records(site.folder / "ca/payments")
     assert issued.principal == "billing" and "--listener METRICS" in issued.command
 
 
@@ -201,16 +201,16 @@ def test_the_exporter_s_store_says_nothing_of_the_service(monkeypatch):
         MagicMock(writes_truststore=True, is_usable=False),
     )
     found = MagicMock(decisions={"internal": there, "exporter": missing})
-    monkeypatch.setattr(store_state, "get_cached_keystore_plan", lambda *_: found)
-    assert store_state.has_usable_service_keystores(certificates)
-    assert not store_state.will_update_service_keystores(certificates)
+    monkeypatch.setattr(keystore_planning, "get_cached_keystore_plan", lambda *_: found)
+    assert keystore_planning.has_usable_service_keystores(certificates)
+    assert not keystore_planning.will_update_service_keystores(certificates)
 
 
 @pytest.mark.parametrize("kind", StoreType)
 def test_a_host_tells_how_long_its_certificates_last(tmp_path, kind):
     now = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
     authorities, keyring = make_cluster(now)
-    spec = profiles.node_exporter_cert_spec(CLUSTER, "kafka1")
+    spec = certificate_profiles.node_exporter_cert_spec(CLUSTER, "kafka1")
     issuer = authorities.get_host_cert_issuer(spec.authority, now)
     made = keyring.issue_certificate(spec, issuer, YEAR, now)
     tls, told = tmp_path / "tls", tmp_path / "certificates.prom"
@@ -222,7 +222,7 @@ def test_a_host_tells_how_long_its_certificates_last(tmp_path, kind):
         Path(paths.password).write_text("a password")
         Path(paths.keystore).write_bytes(keystores.encode_pkcs12_keystore(made, "a password"))
     Path(paths.truststore).write_bytes(b"is not looked at")
-    program = Path(files.__file__).parent / "host/certificates.py"
+    program = Path(files.__file__).parent / "host/cert_expiry_metrics.py"
     subprocess.run([sys.executable, "-I", program, "0.5", told, tls], check=True)
     begin, end = made.certificate.not_valid_before_utc, made.certificate.not_valid_after_utc
     times = {"not_after": end, "renewal": begin + (end - begin) / 2}

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.engine.host.text_files import probe_properties_file
+from strongbox.engine.host.text_file_probes import probe_properties_file
 from strongbox.roles.migration import deploy, plan
 from strongbox.roles.migration.plan import (
     PROPERTIES,

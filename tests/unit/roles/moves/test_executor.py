@@ -15,8 +15,8 @@ from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState, ProtocolError
 from strongbox.roles.moves import admin_client, executor, operations
 from strongbox.roles.moves.admin_client import BrokerRelay, LeftoverThrottles
-from strongbox.roles.moves.move_assessment import DesiredPlacement, MoveAssessment
 from strongbox.roles.moves.plan import TopicPartition
+from strongbox.roles.moves.reassignment_assessment import DesiredPlacement, MoveAssessment
 from tests.unit.protocol.test_kafka_api import (
     answered,
     cluster_answer,

@@ -9,7 +9,8 @@ import pytest
 
 from strongbox.protocol.kafka_api import LogDir
 from strongbox.roles.moves.admin_client import LeftoverThrottles, ObservedAssignment
-from strongbox.roles.moves.move_assessment import (
+from strongbox.roles.moves.plan import ReplicaSet, TopicPartition
+from strongbox.roles.moves.reassignment_assessment import (
     GIB,
     MIB,
     DesiredPlacement,
@@ -17,7 +18,6 @@ from strongbox.roles.moves.move_assessment import (
     find_reassignment_problems,
     format_reassignment_plan,
 )
-from strongbox.roles.moves.plan import ReplicaSet, TopicPartition
 
 NAMES = {1: "kafka1", 2: "kafka2", 3: "kafka3", 4: "kafka4"}
 ORDERS = TopicPartition("orders", 0)

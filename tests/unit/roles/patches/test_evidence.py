@@ -4,7 +4,7 @@ import datetime
 
 import pytest
 
-from strongbox.compliance.checks import InspectionError
+from strongbox.compliance.check_types import InspectionError
 from strongbox.roles.patches import plan
 from strongbox.roles.patches.evidence import OverdueUpdatesCheck
 from strongbox.roles.patches.facts import PendingUpdates

@@ -4,9 +4,9 @@ import datetime
 
 import pytest
 
-from strongbox.compliance.checks import PassEvidence
+from strongbox.compliance.check_types import PassEvidence
 from strongbox.roles.redaction import evidence
-from strongbox.roles.redaction.host.logs import probe_log_retention
+from strongbox.roles.redaction.host.log_retention_probe import probe_log_retention
 from strongbox.roles.redaction.settings import RedactionSettings
 
 

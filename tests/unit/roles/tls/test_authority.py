@@ -18,8 +18,16 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.tls.pki import authority, ca_lifecycle, keys
-from strongbox.roles.tls.pki.authority import (
+from strongbox.roles.tls.pki import ca_lifecycle, cluster_cas, private_keys
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase, PassphraseError
+from strongbox.roles.tls.pki.certificate_profiles import (
+    CaName,
+    CertificateIssueError,
+    broker_internal,
+    build_ca_subject,
+    client,
+)
+from strongbox.roles.tls.pki.cluster_cas import (
     CaError,
     CaExistsError,
     CaKeyring,
@@ -28,15 +36,7 @@ from strongbox.roles.tls.pki.authority import (
     RotationStage,
     WrongPassphraseError,
 )
-from strongbox.roles.tls.pki.keys import KeyType
-from strongbox.roles.tls.pki.passphrase import Passphrase, PassphraseError
-from strongbox.roles.tls.pki.profiles import (
-    CaName,
-    CertificateIssueError,
-    broker_internal,
-    build_ca_subject,
-    client,
-)
+from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, FastAge, canary, make_authority
 
 DAY = datetime.timedelta(days=1)
@@ -101,7 +101,7 @@ def test_files_are_there_private_and_armoured(real):
 
 def test_real_key_opens_and_issues(real):
     folder, passphrase = real
-    loaded = authority.load_cluster_cas(folder, CLUSTER)
+    loaded = cluster_cas.load_cluster_cas(folder, CLUSTER)
     current = loaded.get_host_cert_issuer(FIRST, NOW)
     leaf = CaKeyring(lambda: passphrase).issue_certificate(
         broker_internal(CLUSTER, "a"), current, YEAR, NOW
@@ -134,7 +134,7 @@ def test_a_busy_machine_is_not_a_damaged_key(made, passphrase, monkeypatch, refu
         return decrypt(data, word)
 
     monkeypatch.setattr(FastAge, "decrypt", measured)
-    monkeypatch.setattr(authority.time, "sleep", lambda _seconds: None)
+    monkeypatch.setattr(cluster_cas.time, "sleep", lambda _seconds: None)
     if refusals < 20:
         CaKeyring(lambda: passphrase).get_private_key(first(made))
         return
@@ -180,27 +180,27 @@ def test_extensions_of_an_authority():
 
 def test_rsa_authority(tmp_path, fast, monkeypatch):
     monkeypatch.setattr(
-        keys, "generate_private_key", cache(keys.generate_private_key)
+        private_keys, "generate_private_key", cache(private_keys.generate_private_key)
     )  # three take seconds
     made = ca_lifecycle.create_initial_cas(
         tmp_path, CLUSTER, Passphrase(canary()), NOW, key_type=KeyType.RSA_3072, days=30
     )
     certificate = made.get_host_cert_issuer(CaName.ZOOKEEPER, NOW).certificate
-    assert keys.detect_key_type(certificate.public_key()) is KeyType.RSA_3072
+    assert private_keys.detect_key_type(certificate.public_key()) is KeyType.RSA_3072
     assert certificate.not_valid_after_utc - NOW == 30 * DAY
 
 
 def test_three_distinct_authorities(real):
-    loaded = authority.load_cluster_cas(real[0], CLUSTER)
+    loaded = cluster_cas.load_cluster_cas(real[0], CLUSTER)
     current = [loaded.get_host_cert_issuer(name, NOW).certificate for name in CaName]
     assert len({item.subject for item in current}) == 3
-    assert len({keys.spki_sha256(item) for item in current}) == 3
+    assert len({private_keys.spki_sha256(item) for item in current}) == 3
 
 
 def test_a_cluster_without_zookeeper_has_no_authority_for_it(tmp_path, fast):
     passphrase, own = Passphrase(canary()), [CaName.CLUSTER, CaName.CLIENTS]
     ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW, names=own)
-    loaded = authority.load_cluster_cas(tmp_path, CLUSTER)
+    loaded = cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
     assert [*loaded.generations] == own
     for needed in (loaded.get_host_cert_issuer, loaded.trusted_certificates):
         with pytest.raises(CaMissingError, match=r"no zookeeper CA in .*: restore"):
@@ -244,7 +244,7 @@ def test_interrupted_init_is_finished(tmp_path, fast, monkeypatch, fails_at):
             ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, Passphrase(canary()), NOW)
         assert len(names(tmp_path)) == written
         with pytest.raises(CaMissingError):
-            authority.load_cluster_cas(tmp_path, CLUSTER)
+            cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
     made = ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
     assert names(tmp_path) == EVERYTHING
     assert all(path.read_bytes() == data for path, data in before.items())
@@ -275,7 +275,7 @@ def test_init_race_overwrites_nothing(tmp_path, fast, monkeypatch):
     monkeypatch.setattr(FastAge, "encrypt", staticmethod(encrypt))
     with pytest.raises(CaError, match="another command is creating CAs"):
         ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, Passphrase(canary()), NOW)
-    loaded = authority.load_cluster_cas(tmp_path, CLUSTER)
+    loaded = cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
     CaKeyring(lambda: other).get_private_key(loaded.get_host_cert_issuer(CaName.CLUSTER, NOW))
 
 
@@ -290,7 +290,7 @@ def test_lost_key_is_not_replaced(made, passphrase, tmp_path):
     with pytest.raises(CaMissingError, match="restore it from a backup"):
         ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
     with pytest.raises(CaMissingError, match="restore it from a backup"):
-        authority.load_cluster_cas(tmp_path, CLUSTER)
+        cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
 
 
 @pytest.mark.parametrize("made", [False, True])
@@ -298,7 +298,7 @@ def test_missing_authorities_name_the_remedy(tmp_path, made):
     if made:
         (tmp_path / CLUSTER).mkdir()
     with pytest.raises(CaMissingError, match=r"no CAs in .*: restore .* new cluster only, create"):
-        authority.load_cluster_cas(tmp_path, CLUSTER)
+        cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
 
 
 def test_files_are_read_however_they_were_saved(made, passphrase, tmp_path):
@@ -312,7 +312,7 @@ def test_files_are_read_however_they_were_saved(made, passphrase, tmp_path):
                 b"-----END AGE ENCRYPTED FILE-----",
             ])  # fmt: skip
         path.write_text(data.decode(), "utf-16")
-    found = authority.load_cluster_cas(tmp_path, CLUSTER)
+    found = cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
     assert found.all_certificates() == made.all_certificates()
     CaKeyring(lambda: passphrase).get_private_key(first(found))
 
@@ -320,7 +320,7 @@ def test_files_are_read_however_they_were_saved(made, passphrase, tmp_path):
 def without_authority(_):
     name, key = (
         build_ca_subject(CLUSTER, CaName.CLUSTER, 1),
-        keys.generate_private_key(KeyType.EC_P256),
+        private_keys.generate_private_key(KeyType.EC_P256),
     )
     builder = x509.CertificateBuilder(name, name, key.public_key(), 1, NOW, NOW + DAY)
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
@@ -354,7 +354,7 @@ def test_a_certificate_that_is_not_that_of_the_authority(made, tmp_path, change,
     path = made.folder / "cluster-g1.crt"
     path.write_bytes(change(path))
     with pytest.raises(CaError, match=reason):
-        authority.load_cluster_cas(tmp_path, CLUSTER)
+        cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
 
 
 def test_expired_and_not_yet_valid():
@@ -369,12 +369,12 @@ def test_expired_and_not_yet_valid():
 
 def succeed(folder, passphrase, days, stage):
     """A new generation of `cluster`, at that stage."""
-    loaded = authority.load_cluster_cas(folder, CLUSTER)
+    loaded = cluster_cas.load_cluster_cas(folder, CLUSTER)
     made = ca_lifecycle.create_next_ca_generation(
         loaded, CaName.CLUSTER, passphrase, NOW, days=days
     )
     ca_lifecycle.set_rotation_stage(made, stage)
-    return authority.load_cluster_cas(folder, CLUSTER)
+    return cluster_cas.load_cluster_cas(folder, CLUSTER)
 
 
 def test_a_successor_goes_through_its_stages(made, passphrase, tmp_path):
@@ -390,7 +390,7 @@ def test_a_successor_goes_through_its_stages(made, passphrase, tmp_path):
 
     assert seen(succeed(tmp_path, passphrase, 100, RotationStage.ANNOUNCED)) == (1, 1, ["g2", "g1"])
     again = ca_lifecycle.create_next_ca_generation(
-        authority.load_cluster_cas(tmp_path, CLUSTER), name, passphrase, NOW
+        cluster_cas.load_cluster_cas(tmp_path, CLUSTER), name, passphrase, NOW
     )
     assert again.generation == 2, "one successor at a time"
     assert seen(succeed(tmp_path, passphrase, 100, RotationStage.OFFERED)) == (1, 2, ["g2", "g1"])
@@ -398,7 +398,7 @@ def test_a_successor_goes_through_its_stages(made, passphrase, tmp_path):
     assert seen(loaded) == (2, 2, ["g2", "g1"])
     assert [item.generation for item in loaded.list_superseded_generations(name)] == [1]
     ca_lifecycle.set_rotation_stage(loaded.get_generation(name, 1), RotationStage.RETIRED)
-    loaded = authority.load_cluster_cas(tmp_path, CLUSTER)
+    loaded = cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
     assert seen(loaded) == (2, 2, ["g2"])
     assert not loaded.list_superseded_generations(name)
     assert len(loaded.all_certificates()) == 4, "what it issued is still recognised"
@@ -418,7 +418,11 @@ def test_a_superseded_key_may_be_gone(made, passphrase, tmp_path):
     succeed(tmp_path, passphrase, 100, RotationStage.ISSUING)
     (made.folder / "cluster-g1.key.age").unlink()
     assert (
-        len(authority.load_cluster_cas(tmp_path, CLUSTER).trusted_certificates(CaName.CLUSTER, NOW))
+        len(
+            cluster_cas.load_cluster_cas(tmp_path, CLUSTER).trusted_certificates(
+                CaName.CLUSTER, NOW
+            )
+        )
         == 2
     )
 
@@ -433,13 +437,13 @@ def test_one_generation_at_two_stages_is_refused(made, tmp_path):
     """As when a copy from before was put beside the present files."""
     shutil.copy(first(made).path, made.folder / "cluster-g1.retired.crt")
     with pytest.raises(CaError, match="are the same CA"):
-        authority.load_cluster_cas(tmp_path, CLUSTER)
+        cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
 
 
 def test_keyring_opens_each_key_once_for_many_threads(made, passphrase, monkeypatch):
-    opened, read, open_key = [], [], authority.decrypt_ca_key_with_label
+    opened, read, open_key = [], [], cluster_cas.decrypt_ca_key_with_label
     monkeypatch.setattr(
-        authority, "decrypt_ca_key_with_label", lambda *of: opened.append(of) or open_key(*of)
+        cluster_cas, "decrypt_ca_key_with_label", lambda *of: opened.append(of) or open_key(*of)
     )
     ring = CaKeyring(lambda: read.append(1) or passphrase)
     start = threading.Barrier(8)
@@ -459,7 +463,7 @@ def test_loading_reads_no_passphrase(real):
     def never():
         raise AssertionError("the passphrase was read")
 
-    loaded = authority.load_cluster_cas(real[0], CLUSTER)
+    loaded = cluster_cas.load_cluster_cas(real[0], CLUSTER)
     CaKeyring(never)
     loaded.trusted_certificates(CaName.CLUSTER, NOW)
     loaded.get_host_cert_issuer(CaName.CLUSTER, NOW)
@@ -480,7 +484,9 @@ def test_no_error_or_trace_shows_passphrase_or_key(made, passphrase, tmp_path):
     wrong, current = Passphrase(canary()), first(made)
     key = CaKeyring(lambda: passphrase).get_private_key(current)
     secret_lines = [
-        line for line in keys.private_key_to_pem(key).decode().splitlines() if len(line) > 40
+        line
+        for line in private_keys.private_key_to_pem(key).decode().splitlines()
+        if len(line) > 40
     ]
     texts = [repr(made), repr(current), repr(CaKeyring(lambda: passphrase)), repr(passphrase)]
 
@@ -503,7 +509,7 @@ def test_no_error_or_trace_shows_passphrase_or_key(made, passphrase, tmp_path):
     for data in (
         b"",
         whole[:50],
-        FastAge.encrypt(keys.private_key_to_pem(key)[:-30], passphrase.reveal()),
+        FastAge.encrypt(private_keys.private_key_to_pem(key)[:-30], passphrase.reveal()),
     ):
         current.key_path.write_bytes(data)
         fail(lambda: CaKeyring(lambda: passphrase).get_private_key(current))

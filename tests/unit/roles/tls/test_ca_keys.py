@@ -9,12 +9,18 @@ import pytest
 
 from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.tls.key_services import reference
-from strongbox.roles.tls.key_services.service import make_remote_signing_key
-from strongbox.roles.tls.pki import authority, ca_lifecycle, keys, manifest, profiles
-from strongbox.roles.tls.pki.authority import RotationStage
-from strongbox.roles.tls.pki.keys import KeyType
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.key_services import ca_key_reference
+from strongbox.roles.tls.key_services.key_service_base import make_remote_signing_key
+from strongbox.roles.tls.pki import (
+    ca_lifecycle,
+    certificate_profiles,
+    cluster_cas,
+    private_keys,
+    signed_ca_manifest,
+)
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import RotationStage
+from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.settings import TlsSettings
 from tests import softhsm, vault
 from tests.unit.ca_directory import NOW, load, plant, snapshot
@@ -70,7 +76,7 @@ def test_the_signature_of_another_key_is_refused(tmp_path, service):
     other = load(ca.folder).get_host_cert_issuer(CaName.CLIENTS, NOW).reference.name
     key = make_remote_signing_key(ca.service, other, ca.current.certificate.public_key())
     with refused("does not match the CA certificate"):
-        profiles.issue_leaf_certificate(SPEC, ca.current.certificate, key, YEAR, NOW)
+        certificate_profiles.issue_leaf_certificate(SPEC, ca.current.certificate, key, YEAR, NOW)
 
 
 @pytest.mark.parametrize(
@@ -146,11 +152,11 @@ def test_an_unreachable_service_changes_nothing(tmp_path, service, away, monkeyp
 def test_a_killed_command_is_finished(tmp_path, service, monkeypatch, caplog):
     ca = Ca(tmp_path, service)
     killed(monkeypatch, ca_lifecycle, "build_ca_certificate", ca.init)
-    left = reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER)
+    left = ca_key_reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER)
     assert ca.init().current.reference == left
     # A rotation takes no key that someone may have signed with beforehand.
     killed(monkeypatch, ca_lifecycle, "build_ca_certificate", ca.announce)
-    left = reference.read_key_reference(ca.folder / "cluster-g2.key.json", CLUSTER)
+    left = ca_key_reference.read_key_reference(ca.folder / "cluster-g2.key.json", CLUSTER)
     assert ca.announce().reference != left
     assert ca.service.destroy_command(left.name, unfinished=True) in caplog.text
 
@@ -169,7 +175,7 @@ def test_an_unsuitable_key_of_that_name_is_refused(
     killed(monkeypatch, ca.service, "create", ca.init)
     bao.call(
         "transit/keys/"
-        + reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER).name,
+        + ca_key_reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER).name,
         **key,
     )
     with refused(reason):
@@ -196,9 +202,11 @@ def test_a_deleted_key_is_replaced_only_when_declared_lost(tmp_path, transit, ba
         with refused("has no key"):
             ca.announce(**options)
     options = {"lost": [old.id], "anchors": [old.certificate]}
-    record_loss = manifest.record_lost_ca_keys
+    record_loss = signed_ca_manifest.record_lost_ca_keys
     with monkeypatch.context() as patch, pytest.raises(ZeroDivisionError):
-        patch.setattr(manifest, "record_lost_ca_keys", lambda *given: record_loss(*given) or 1 / 0)
+        patch.setattr(
+            signed_ca_manifest, "record_lost_ca_keys", lambda *given: record_loss(*given) or 1 / 0
+        )
         ca.announce(**options)
     new = ca.announce(**options)
     assert ca.announce(**options) == new
@@ -245,16 +253,18 @@ def test_a_loss_is_not_recorded_over_another_commands_signature(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     found, key = ca.manifest(), ca.keyring().get_private_key(ca.current)
     with atomic_write.lock_folder(ca.folder), refused("another command is signing"):
-        manifest.record_lost_ca_keys(found, [ca.current], {}, key)
-    manifest.add_manifest_entries(load(ca.folder), NAME, ca.keyring(), NOW, {"output a b": ""})
+        signed_ca_manifest.record_lost_ca_keys(found, [ca.current], {}, key)
+    signed_ca_manifest.add_manifest_entries(
+        load(ca.folder), NAME, ca.keyring(), NOW, {"output a b": ""}
+    )
     with refused("another command is signing"):
-        manifest.record_lost_ca_keys(found, [ca.current], {}, key)
+        signed_ca_manifest.record_lost_ca_keys(found, [ca.current], {}, key)
 
 
 def test_a_previous_manifest_hides_no_damage(tmp_path):
     ca = Ca(tmp_path, None).init()
-    path = manifest.manifest_path(ca.folder, NAME)
-    shutil.copy(path, manifest.backup_manifest_path(ca.folder, NAME))
+    path = signed_ca_manifest.manifest_path(ca.folder, NAME)
+    shutil.copy(path, signed_ca_manifest.backup_manifest_path(ca.folder, NAME))
     path.write_text("junk")
     with refused("is damaged"):
         ca.manifest()
@@ -266,11 +276,13 @@ def test_a_key_that_was_imported_into_the_hsm_proves_no_ca(tmp_path, hsm):
     key = plant(ca.folder, NAME, 2, RotationStage.ANNOUNCED)
     (ca.folder / "cluster-g2.key.age").unlink()
     path = ca.folder / "cluster-g2.key.json"
-    named = reference.generate_key_reference(path, CLUSTER, "pkcs11")
+    named = ca_key_reference.generate_key_reference(path, CLUSTER, "pkcs11")
     path.write_bytes(named.encode_json())
     softhsm.import_key(ca.service, named.name, key)
-    entries = manifest.make_ca_generation_entries(load(ca.folder).get_pending_successor(NAME))
-    manifest.record_lost_ca_keys(found, [old], entries, key)
+    entries = signed_ca_manifest.make_ca_generation_entries(
+        load(ca.folder).get_pending_successor(NAME)
+    )
+    signed_ca_manifest.record_lost_ca_keys(found, [old], entries, key)
     with refused("was imported, so it does not prove cluster-g2.announced.crt"):
         ca.manifest().authenticate(ca.keyring(), [old.certificate])
 
@@ -278,7 +290,7 @@ def test_a_key_that_was_imported_into_the_hsm_proves_no_ca(tmp_path, hsm):
 def test_two_keys_of_one_name_in_the_hsm_are_refused(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     softhsm.import_key(
-        ca.service, ca.current.reference.name, keys.generate_private_key(KeyType.EC_P256)
+        ca.service, ca.current.reference.name, private_keys.generate_private_key(KeyType.EC_P256)
     )
     with refused("has several keys named"):
         ca.issue()
@@ -302,8 +314,10 @@ def test_a_forged_loss_proves_no_successor(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     found, old = ca.manifest(), ca.current
     key = plant(ca.folder, NAME, 2, RotationStage.ANNOUNCED)
-    entries = manifest.make_ca_generation_entries(load(ca.folder).get_pending_successor(NAME))
-    manifest.record_lost_ca_keys(found, [old], entries, key)
+    entries = signed_ca_manifest.make_ca_generation_entries(
+        load(ca.folder).get_pending_successor(NAME)
+    )
+    signed_ca_manifest.record_lost_ca_keys(found, [old], entries, key)
     with refused("cluster-g2.key.age is a key file"):
         ca.manifest().authenticate(ca.keyring(), [old.certificate])
     ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
@@ -341,12 +355,14 @@ def test_the_vault_policies_as_printed(tmp_path, transit, bao):
 
 
 def test_the_stored_format_opens():
-    found = authority.load_cluster_cas(
+    found = cluster_cas.load_cluster_cas(
         Path(__file__).parents[3] / "data/format-5/ca-key-service", CLUSTER
     )
     old, new = found.generations[NAME]
     assert new.reference.name.startswith("strongbox_payments_cluster-g2_")
-    own = manifest.load_manifest_covering_ca_dir(found, NAME, new.certificate.not_valid_before_utc)
+    own = signed_ca_manifest.load_manifest_covering_ca_dir(
+        found, NAME, new.certificate.not_valid_before_utc
+    )
     assert (own.lost_key_generations, own.generations_that_must_sign) == ([old], [new])
     # What an earlier release looks for, and refuses the directory without.
     assert not list(found.folder.glob("*.key.age"))
@@ -388,7 +404,7 @@ def test_commands_need_no_passphrase(site, tmp_path, hsm, monkeypatch):
     site.settings |= {"tls_ca_key_service": hsm, "metrics_port": 9100}
     site.declare(orders=ORDERS)
     monkeypatch.setattr(
-        authority, "read_ca_passphrase", lambda _: pytest.fail("the passphrase was read")
+        cluster_cas, "read_ca_passphrase", lambda _: pytest.fail("the passphrase was read")
     )
     for command, said in {
         "ca init": "clients-g1: key strongbox_payments_clients-g1_",

@@ -14,8 +14,8 @@ from botocore.stub import Stubber
 
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.tls.key_services import aws_kms as backend
-from strongbox.roles.tls.key_services import reference
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.key_services import ca_key_reference
+from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.unit.ca_directory import snapshot
 from tests.unit.ca_key_services import Ca, aws, killed, new_process, refused  # noqa: F401
 from tests.unit.tls_support import CLUSTER
@@ -92,7 +92,7 @@ def test_a_new_key_is_waited_for_but_not_for_ever(ca, client, code):
 
 def test_a_key_without_its_alias_is_named_and_not_used(ca, client, monkeypatch, caplog):
     killed(monkeypatch, client, "create_alias", ca.init)
-    left = reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER)
+    left = ca_key_reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER)
     assert ca.init().current.reference != left
     assert f"--tag-filters Key={TAG},Values={left.name} " in caplog.text
     ca.issue()
@@ -119,7 +119,7 @@ def test_keys_that_cannot_sign_are_findings(ca, client):
 )
 def test_an_unsuitable_key_under_the_alias_is_refused(ca, client, monkeypatch, key, reason):
     killed(monkeypatch, ca.service, "create", ca.init)
-    name = reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER).name
+    name = ca_key_reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER).name
     made = client.create_key(**key)["KeyMetadata"]["KeyId"]
     client.create_alias(AliasName=f"alias/{name}", TargetKeyId=made)
     with refused(reason):

@@ -6,11 +6,11 @@ import pytest
 from strongbox.engine.listener import Listener
 from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.facts import PortHandshake
-from strongbox.roles.tls.pki.authority import ClusterCas, RotationStage
-from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
-from strongbox.roles.tls.pki.profiles import CaName, broker_internal, client
+from strongbox.roles.tls.keystore_diff import ObservedStore
+from strongbox.roles.tls.pki.certificate_profiles import CaName, broker_internal, client
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import ObservedStore
 from tests import signing_ca
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_authority, make_cluster
 

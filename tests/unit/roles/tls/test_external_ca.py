@@ -16,18 +16,24 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.roles.clients import client_bundle
-from strongbox.roles.tls import store_state
-from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
-from strongbox.roles.tls.pki import external_ca, issued_certificates, keys, keystores, profiles
+from strongbox.roles.tls import keystore_planning
+from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore, StoreChangeReason
+from strongbox.roles.tls.pki import (
+    certificate_profiles,
+    external_ca,
+    issued_client_certs,
+    keystores,
+    private_keys,
+)
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.external_ca import ExternalCaError, ExternalCaExchange
-from strongbox.roles.tls.pki.issued_certificates import ClientIdentity
-from strongbox.roles.tls.pki.keys import KeyType, PrivateKey
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
+from strongbox.roles.tls.pki.private_keys import KeyType, PrivateKey
 from strongbox.roles.tls.plan import decide_keystore_action
-from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
+from strongbox.roles.tls.rotation.hosts_and_clients import build_ca_rotation_states
 from strongbox.roles.tls.rotation.plan import RotationStep, simulate_ca_rotation
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore, StoreChangeReason
+from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from tests import signing_ca
 from tests.examples import examples
 from tests.signing_ca import DAY, pem
@@ -39,7 +45,9 @@ ISSUING = ROOT.subordinate("Bank issuing", LONG_AGO)
 OTHER_ROOT = signing_ca.root("Bank root 2", LONG_AGO)
 OWN, OWN_KEY = make_authority(CaName.CLIENTS)
 OWN_ONLY = (OWN.certificate,)
-SPEC = profiles.broker_client_listener(CLUSTER, "kafka1", ["10.0.0.1"], ["lb.bank.test"])
+SPEC = certificate_profiles.broker_client_listener(
+    CLUSTER, "kafka1", ["10.0.0.1"], ["lb.bank.test"]
+)
 FOLDER = Path("ca/payments/external")
 
 
@@ -60,15 +68,15 @@ def wanted(answer=b"", asked=b"", **changes):
 
 def store(key, chain, new=None):
     return ObservedStore(
-        True, keystores.parse_pem_certificates(chain), keys.spki_sha256(key), True,
+        True, keystores.parse_pem_certificates(chain), private_keys.spki_sha256(key), True,
         (OWN.certificate,),
-        new_spki_sha256=keys.spki_sha256(new) if new else "",
+        new_spki_sha256=private_keys.spki_sha256(new) if new else "",
     )  # fmt: skip
 
 
 KEY, NEW_KEY = (
-    keys.generate_private_key(KeyType.EC_P256),
-    keys.generate_private_key(KeyType.EC_P256),
+    private_keys.generate_private_key(KeyType.EC_P256),
+    private_keys.generate_private_key(KeyType.EC_P256),
 )
 ASKED = request(NEW_KEY)
 GOOD = ISSUING.sign(ASKED, NOW)
@@ -83,7 +91,7 @@ def test_a_new_host_asks_and_waits():
     assert decision.request and decision.writes_truststore and not decision.issue
     assert not decision.is_current_store_usable and not decision.refused
     assert "kafka1.csr waits for its signature" in decision.waits
-    asked = ObservedStore(new_spki_sha256=keys.spki_sha256(NEW_KEY))
+    asked = ObservedStore(new_spki_sha256=private_keys.spki_sha256(NEW_KEY))
     for saved in (ASKED, ASKED.decode().encode("utf-16")):
         again = decide_keystore_action(asked, wanted(asked=saved), NOW)
         assert again.waits == decision.waits
@@ -99,7 +107,10 @@ def test_a_new_host_asks_and_waits():
     ],
 )
 def test_what_was_signed_is_taken_in_the_right_order(answer):
-    for seen in (IN_USE, replace(ObservedStore(), new_spki_sha256=keys.spki_sha256(NEW_KEY))):
+    for seen in (
+        IN_USE,
+        replace(ObservedStore(), new_spki_sha256=private_keys.spki_sha256(NEW_KEY)),
+    ):
         decision = decide_keystore_action(seen, wanted(pem(*answer), ASKED), NOW)
         assert decision.issue and not decision.waits
         assert decision.signed == (GOOD, INTERMEDIATE)
@@ -107,7 +118,7 @@ def test_what_was_signed_is_taken_in_the_right_order(answer):
 
 
 def test_a_host_may_be_known_by_its_address():
-    spec = profiles.broker_client_listener(CLUSTER, "10.0.0.1")
+    spec = certificate_profiles.broker_client_listener(CLUSTER, "10.0.0.1")
     asked = request(NEW_KEY, spec)
     answer = pem(ISSUING.sign(asked, NOW), INTERMEDIATE)
     of_address = replace(wanted(answer, asked, hostname="10.0.0.1"), spec=spec)
@@ -165,7 +176,9 @@ FAULTS = {
     ),
     "damaged": (lambda asked: pem(GOOD).replace(b"M", b"*", 3), "holds a damaged certificate"),
     "another key": (
-        lambda asked: pem(ISSUING.sign(request(keys.generate_private_key(KeyType.EC_P256)), NOW)),
+        lambda asked: pem(
+            ISSUING.sign(request(private_keys.generate_private_key(KeyType.EC_P256)), NOW)
+        ),
         "it is for another key",
     ),
     "only the chain": (lambda asked: pem(INTERMEDIATE), "it is for another key"),
@@ -185,7 +198,7 @@ FAULTS = {
         signed(INTERMEDIATE, names=[x509.DNSName("kafka1")]),
         "+DNS:lb.bank.test",
     ),
-    "for clients": (signed(INTERMEDIATE, usages=[profiles.CLIENT_AUTH]), "+serverAuth"),
+    "for clients": (signed(INTERMEDIATE, usages=[certificate_profiles.CLIENT_AUTH]), "+serverAuth"),
     "not for signing": (signed(INTERMEDIATE, signs=False), "+digitalSignature"),
     "not valid yet": (
         signed(INTERMEDIATE, start=NOW + DAY),
@@ -255,7 +268,7 @@ def _plain(issuer, *more):
     """An authority without key usages, as `openssl req -x509` makes them."""
     name, key = (
         signing_ca._name("Plain" if issuer else "Plain root"),
-        keys.generate_private_key(KeyType.EC_P256),
+        private_keys.generate_private_key(KeyType.EC_P256),
     )
     builder = signing_ca._builder(name, key.public_key(), issuer, LONG_AGO, 900)
     for item in (x509.BasicConstraints(True, None), *more):
@@ -285,7 +298,7 @@ def test_authorities_are_judged_as_by_applications(organization, accepted, host)
     "purpose",
     [
         x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CODE_SIGNING]),
-        profiles.build_key_usage(KeyType.EC_P256),
+        certificate_profiles.build_key_usage(KeyType.EC_P256),
     ],
 )
 def test_an_issuer_for_other_purposes_is_refused(purpose):
@@ -349,7 +362,7 @@ def test_applications_trust_the_root_before_it_is_used():
     assert decide_keystore_action(from_own, wanted(answer, ASKED, identities=(aware,)), NOW).issue
     # They cope with the present certificate of that root, or cannot connect anyway.
     assert decide_keystore_action(IN_USE, wanted(answer, ASKED, identities=(known,)), NOW).issue
-    new = ObservedStore(new_spki_sha256=keys.spki_sha256(NEW_KEY))
+    new = ObservedStore(new_spki_sha256=private_keys.spki_sha256(NEW_KEY))
     assert decide_keystore_action(new, wanted(answer, ASKED, identities=(known,)), NOW).issue
 
 
@@ -399,7 +412,9 @@ def test_our_own_authority_takes_over_again(tmp_path, chain):
     authorities = replace(make_cluster()[0], folder=tmp_path)
     reissued = signing_ca.root("Bank root", LONG_AGO).root
     seen = {"client": replace(store(NEW_KEY, pem(*chain)), trusted=(reissued,))}
-    assert store_state.find_ca_directory_mismatches(host, seen, authorities, NOW) == {"client": ""}
+    assert keystore_planning.find_ca_directory_mismatches(host, seen, authorities, NOW) == {
+        "client": ""
+    }
 
 
 def test_only_roots_are_trusted(tmp_path):
@@ -434,7 +449,7 @@ class Site:
     forced: bool = False
 
     def plan(self):
-        new = keys.spki_sha256(self.new_key) if self.new_key else ""
+        new = private_keys.spki_sha256(self.new_key) if self.new_key else ""
         seen = ObservedStore(new_spki_sha256=new)
         if self.keystore:
             seen = store(*self.keystore, self.new_key)
@@ -449,7 +464,7 @@ class Site:
         if decision.request:
             fresh = not self.new_key or (self.keystore and self.keystore[0] is self.new_key)
             if fresh and commands > 0:
-                self.new_key = keys.generate_private_key(KeyType.EC_P256)
+                self.new_key = private_keys.generate_private_key(KeyType.EC_P256)
             if self.new_key and commands > 1:
                 self.files = {"csr": request(self.new_key)}
         elif decision.issue:
@@ -472,9 +487,11 @@ class Site:
         key, chain = self.keystore
         outside = wanted().external
         certificates = keystores.parse_pem_certificates(chain)
-        return outside.verify_chain(certificates, NOW)[-1] == ROOT.root and keys.spki_sha256(
-            certificates[0]
-        ) == keys.spki_sha256(key)
+        return outside.verify_chain(certificates, NOW)[
+            -1
+        ] == ROOT.root and private_keys.spki_sha256(certificates[0]) == private_keys.spki_sha256(
+            key
+        )
 
 
 events = st.lists(
@@ -521,7 +538,7 @@ def test_applications_are_told_of_the_root_and_operators_are_not(tmp_path):
         trusted = keystores.parse_pem_certificates((made.folder / "truststore.pem").read_bytes())
         assert (ROOT.root in trusted) is not operator
     on_record = {
-        item.name: item.trusts for item in issued_certificates.load_issued_cert_records(tmp_path)
+        item.name: item.trusts for item in issued_client_certs.load_issued_cert_records(tmp_path)
     }
     assert ROOT.root in on_record["aFalse"]
 
@@ -557,7 +574,11 @@ def trusted_by_a_listener(folder, content, now=NOW):
     authorities, _ = make_cluster()
     known = {CaName.CLIENTS: (OWN,)}
     authorities = replace(authorities, generations={**authorities.generations, **known})
-    return {*store_state._desired_trusted_cas(StoreSpec(SPEC, issuers=str(file)), authorities, now)}
+    return {
+        *keystore_planning._desired_trusted_cas(
+            StoreSpec(SPEC, issuers=str(file)), authorities, now
+        )
+    }
 
 
 COMPANY = [ROOT.root, ISSUING.certificate]

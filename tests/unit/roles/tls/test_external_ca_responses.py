@@ -14,11 +14,11 @@ from strongbox.roles.clients.standalone.check_connection import (
     ClientSetupError,
     load_configured_pem,
 )
-from strongbox.roles.custody import backend
+from strongbox.roles.custody import backend_base
+from strongbox.roles.tls.keystore_diff import StoreChangeReason
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.pki.external_ca import ExternalCaError, ExternalCaExchange
 from strongbox.roles.tls.plan import decide_keystore_action
-from strongbox.roles.tls.store_diff import StoreChangeReason
 from tests.signing_ca import DAY, pem
 from tests.unit.roles.tls.test_external_ca import (
     ASKED,
@@ -138,7 +138,7 @@ def test_encoded_pem_is_read_with_any_padding(blanks):
 @pytest.mark.parametrize("content", [lambda: GOOD.public_bytes(Encoding.DER), trustout])
 def test_the_ca_file_of_vault_or_kmip_is_read_in_each_form(tmp_path, content):
     (tmp_path / "ca").write_bytes(content())
-    found = backend.read_pem_certificates_file(str(tmp_path / "ca"), "custody_vault_ca_file")
+    found = backend_base.read_pem_certificates_file(str(tmp_path / "ca"), "custody_vault_ca_file")
     assert x509.load_pem_x509_certificates(found.encode()) == [GOOD]
 
 

@@ -14,10 +14,15 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.tls.pki import external_signer, keys, keystores, profiles
+from strongbox.roles.tls.pki import (
+    certificate_profiles,
+    external_csr_signer,
+    keystores,
+    private_keys,
+)
 from strongbox.roles.tls.pki.external_ca import ExternalCaExchange
-from strongbox.roles.tls.pki.external_signer import SignerError
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.external_csr_signer import SignerError
+from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.settings import TlsSettings
 from tests import signing_ca
 from tests.signing_ca import DAY, pem
@@ -25,14 +30,16 @@ from tests.unit.tls_support import NOW
 from tests.vault import as_printed, certificate, company_pki, running, server_side, serving
 
 EXAMPLES = Path(__file__).parents[4] / "docs" / "examples"
-SPEC = profiles.broker_client_listener("payments", "kafka1.bank.test", ["10.0.0.1", "8.8.8.8"])
+SPEC = certificate_profiles.broker_client_listener(
+    "payments", "kafka1.bank.test", ["10.0.0.1", "8.8.8.8"]
+)
 
 
 def request(spec):
     names = x509.SubjectAlternativeName(spec.subject_alt_names)
     asked = x509.CertificateSigningRequestBuilder().subject_name(spec.subject)
     asked = asked.add_extension(names, False).sign(
-        keys.generate_private_key(KeyType.EC_P256), hashes.SHA256()
+        private_keys.generate_private_key(KeyType.EC_P256), hashes.SHA256()
     )
     return asked.public_bytes(Encoding.PEM)
 
@@ -46,7 +53,7 @@ def bao(tmp_path_factory):
 
 def by_vault(bao, days=None, **settings):
     given = {"vault": "pki/sign/kafka", "address": bao.address, "ca_file": str(bao.ca), **settings}
-    return external_signer.make_external_signer(
+    return external_csr_signer.make_external_signer(
         TlsSettings.load({"tls_external_signer": given}).external_signer, days
     )
 
@@ -72,8 +79,10 @@ def test_vault_signs(bao, tmp_path):
     secret = bao.call("auth/approle/role/strongbox/secret-id")["data"]["secret_id"]
     login = {"role_id": role, "secret_id_file": secret_file(tmp_path, secret)}
     answer = keystores.parse_certificates_any_format(by_vault(bao, **login)(asked, {}))
-    assert keys.spki_sha256(answer[0]) == keys.spki_sha256(x509.load_pem_x509_csr(asked))
-    assert [profiles.get_common_name(item.subject) for item in answer[1:]] == [
+    assert private_keys.spki_sha256(answer[0]) == private_keys.spki_sha256(
+        x509.load_pem_x509_csr(asked)
+    )
+    assert [certificate_profiles.get_common_name(item.subject) for item in answer[1:]] == [
         "Bank servers",
         "Bank root",
     ]
@@ -107,7 +116,7 @@ def test_the_role_in_the_manual_signs(bao, tmp_path):
     commands = f"export VAULT_ADDR={bao.address}\n{commands}"
     as_printed(bao, commands.replace("kafka", "manual"), tmp_path)
     token = secret_file(tmp_path, bao.token("-policy=manual"))
-    asked = request(profiles.broker_client_listener("payments", "kafka1.example.com"))
+    asked = request(certificate_profiles.broker_client_listener("payments", "kafka1.example.com"))
     answer = by_vault(bao, vault="pki/sign/manual", token_file=token)(asked, {})
     made = keystores.parse_certificates_any_format(answer)[0]
     assert (made.not_valid_after_utc - made.not_valid_before_utc).days == 90
@@ -150,7 +159,7 @@ def test_a_lifetime_is_requested_only_if_it_is_set():
 def test_a_command_that_is_not_there():
     settings = TlsSettings.load({"tls_external_signer": {"command": "/absent its-token"}})
     with pytest.raises(SignerError) as refused:
-        external_signer.make_external_signer(settings.external_signer)(b"", {})
+        external_csr_signer.make_external_signer(settings.external_signer)(b"", {})
     assert str(refused.value) == (
         "'/absent': No such file or directory: set tls_external_signer.command to an executable "
         "on this machine"
@@ -168,15 +177,15 @@ def test_a_command_that_nobody_here_may_end_holds_nobody_up(monkeypatch):
     monkeypatch.setattr(os, "killpg", refuse)
     settings = TlsSettings.load({"tls_external_signer": {"command": "sleep 60", "timeout_s": 1}})
     with pytest.raises(SignerError, match="'sleep' timed out after 1 s"):
-        external_signer.make_external_signer(settings.external_signer)(b"", {})
+        external_csr_signer.make_external_signer(settings.external_signer)(b"", {})
     end(*left, signal.SIGKILL)  # it still runs
 
 
 def test_a_folder_for_temporary_files_that_is_full(monkeypatch):
-    monkeypatch.setattr(external_signer, "TemporaryFile", partial(open, "/dev/full", "r+b", 0))
+    monkeypatch.setattr(external_csr_signer, "TemporaryFile", partial(open, "/dev/full", "r+b", 0))
     settings = TlsSettings.load({"tls_external_signer": {"command": "true"}})
     with pytest.raises(SignerError, match="'true': No space left on device"):
-        external_signer.make_external_signer(settings.external_signer)(b"request", {})
+        external_csr_signer.make_external_signer(settings.external_signer)(b"request", {})
 
 
 def test_the_example_for_a_service_of_the_company(tmp_path):
@@ -202,12 +211,14 @@ def test_the_example_for_a_service_of_the_company(tmp_path):
         )
         script.chmod(0o755)
         settings = TlsSettings.load({"tls_external_signer": {"command": str(script)}})
-        sign = external_signer.make_external_signer(settings.external_signer)
+        sign = external_csr_signer.make_external_signer(settings.external_signer)
         asked = request(SPEC)
         signed = keystores.parse_certificates_any_format(
             sign(asked, {"STRONGBOX_HOST": "kafka1.bank.test"})
         )
-        assert keys.spki_sha256(signed[0]) == keys.spki_sha256(x509.load_pem_x509_csr(asked))
+        assert private_keys.spki_sha256(signed[0]) == private_keys.spki_sha256(
+            x509.load_pem_x509_csr(asked)
+        )
         secret_file(tmp_path, f'{known_by}other"')
         with pytest.raises(SignerError, match=r"exit code 22: curl: .*403"):
             sign(asked, {"STRONGBOX_HOST": "kafka1.bank.test"})

@@ -4,9 +4,9 @@ from click.testing import CliRunner
 from strongbox.cli import main
 from strongbox.cli.client import _find_client_to_renew, _remove_from_issued_list
 from strongbox.cli.common import CliError
-from strongbox.roles.tls.pki import issued_certificates
-from strongbox.roles.tls.pki.issued_certificates import ClientIdentity, IssuedRecordError
-from strongbox.roles.tls.pki.profiles import CaName, client
+from strongbox.roles.tls.pki import issued_client_certs
+from strongbox.roles.tls.pki.certificate_profiles import CaName, client
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, IssuedRecordError
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
 
 AUTHORITIES, KEYRING = make_cluster()
@@ -16,29 +16,29 @@ ISSUER = AUTHORITIES.generations[CaName.CLIENTS][0]
 def give(folder, name, operator=False):
     leaf = KEYRING.issue_certificate(client(CLUSTER, name), ISSUER, YEAR, NOW)
     identity = ClientIdentity(name, operator, leaf.certificate, (ISSUER.certificate,))
-    issued_certificates.save_issued_cert_record(folder, identity)
+    issued_client_certs.save_issued_cert_record(folder, identity)
     return identity
 
 
 def test_what_was_recorded_is_found(tmp_path):
     given = [give(tmp_path, "admin"), give(tmp_path, "admin", operator=True)]
-    found = issued_certificates.load_issued_cert_records(tmp_path)
+    found = issued_client_certs.load_issued_cert_records(tmp_path)
     assert list(found) == given
-    assert issued_certificates.get_client_by_principal(found, "admin") == given[0]
-    assert issued_certificates.get_client_by_principal(found, "admin@operators") == given[1]
+    assert issued_client_certs.get_client_by_principal(found, "admin") == given[0]
+    assert issued_client_certs.get_client_by_principal(found, "admin@operators") == given[1]
     with pytest.raises(
         IssuedRecordError,
         match="amdin is not in the list of issued certificates: did you mean admin",
     ):
-        issued_certificates.get_client_by_principal(found, "amdin")
+        issued_client_certs.get_client_by_principal(found, "amdin")
     with pytest.raises(IssuedRecordError, match="strongbox certs"):
-        issued_certificates.get_client_by_principal([], "admin")
+        issued_client_certs.get_client_by_principal([], "admin")
 
 
 def test_the_newest_of_a_name_counts(tmp_path):
     before, now = give(tmp_path, "orders"), give(tmp_path, "orders")
     assert before != now
-    assert list(issued_certificates.load_issued_cert_records(tmp_path)) == [now]
+    assert list(issued_client_certs.load_issued_cert_records(tmp_path)) == [now]
     assert not now.is_expired(NOW)
     assert now.is_expired(NOW + 2 * YEAR)
 
@@ -46,7 +46,7 @@ def test_the_newest_of_a_name_counts(tmp_path):
 def test_a_record_is_read_however_it_was_saved(tmp_path):
     given, path = give(tmp_path, "orders"), tmp_path / "issued/client-orders.pem"
     path.write_text(path.read_text(), "utf-16")
-    assert list(issued_certificates.load_issued_cert_records(tmp_path)) == [given]
+    assert list(issued_client_certs.load_issued_cert_records(tmp_path)) == [given]
 
 
 def test_a_damaged_record_is_told(tmp_path):
@@ -55,14 +55,14 @@ def test_a_damaged_record_is_told(tmp_path):
     with pytest.raises(
         IssuedRecordError, match=r"client-orders\.pem: holds no certificate: .*or remove it"
     ):
-        issued_certificates.load_issued_cert_records(tmp_path)
+        issued_client_certs.load_issued_cert_records(tmp_path)
 
 
 def test_forget_takes_one_off_the_record(tmp_path):
     give(tmp_path, "orders")
     kept = give(tmp_path, "orders", operator=True)
     _remove_from_issued_list(tmp_path, "orders", operator=False)
-    assert list(issued_certificates.load_issued_cert_records(tmp_path)) == [kept]
+    assert list(issued_client_certs.load_issued_cert_records(tmp_path)) == [kept]
     with pytest.raises(IssuedRecordError, match="did you mean orders@operators"):
         _remove_from_issued_list(tmp_path, "orders", operator=False)
 

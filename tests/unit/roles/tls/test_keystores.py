@@ -17,12 +17,12 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from strongbox.engine.facts import END
 from strongbox.engine.host.probe_dispatcher import to_json_value
 from strongbox.roles.tls.facts import ClockOffset, make_keystores_probe, parse_host_keystore_report
-from strongbox.roles.tls.host import stores as on_host
-from strongbox.roles.tls.pki import keys, keystores, profiles
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.host import keystore_probe
+from strongbox.roles.tls.keystore_diff import ObservedStore
+from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.keystores import StoreError, StoreType
-from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.store_diff import ObservedStore
+from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.examples import takes_long
 from tests.speed import JAVA
 from tests.unit.tls_support import CLUSTER, YEAR, build, canary, make_authority
@@ -41,17 +41,19 @@ needs_openssl = pytest.mark.skipif(not shutil.which("openssl"), reason="no opens
 def one_rsa_key():
     """Each takes a second."""
     made = {
-        KeyType.EC_P256: keys.generate_private_key,
-        KeyType.RSA_3072: cache(keys.generate_private_key),
+        KeyType.EC_P256: private_keys.generate_private_key,
+        KeyType.RSA_3072: cache(private_keys.generate_private_key),
     }
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(profiles, "generate_private_key", lambda key_type: made[key_type](key_type))
+        patch.setattr(
+            certificate_profiles, "generate_private_key", lambda key_type: made[key_type](key_type)
+        )
         yield
 
 
 def issue(spec):
     item, key = ISSUERS[spec.authority]
-    return profiles.issue_leaf_certificate(spec, item.certificate, key, YEAR, NOW)
+    return certificate_profiles.issue_leaf_certificate(spec, item.certificate, key, YEAR, NOW)
 
 
 class Files:
@@ -83,7 +85,7 @@ def test_paths():
 
 @pytest.mark.parametrize("key_type", KeyType)
 def test_keystores_read_back(key_type):
-    made = issue(replace(profiles.client(CLUSTER, "orders"), key_type=key_type))
+    made = issue(replace(certificate_profiles.client(CLUSTER, "orders"), key_type=key_type))
     data = keystores.encode_pem_keystore(made)
     assert data.startswith(b"-----BEGIN PRIVATE KEY-----"), "the key comes first"
     assert keystores.parse_pem_certificates(data) == (made.certificate,)
@@ -144,7 +146,10 @@ def test_unreadable_pkcs12_shows_no_password():
 @needs_openssl
 def test_a_host_gives_stores_the_password_that_it_has(tmp_path):
     """Their password is on the host only, so the host makes them of what comes without it."""
-    made, password = issue(profiles.broker_internal(CLUSTER, "kafka1")), tmp_path / "password"
+    made, password = (
+        issue(certificate_profiles.broker_internal(CLUSTER, "kafka1")),
+        tmp_path / "password",
+    )
     password.write_text(canary())
     trusted = (SECOND_CLUSTER.certificate, ISSUERS[CaName.CLUSTER][0].certificate)
     came = {
@@ -197,25 +202,27 @@ def asked(*bases, store_type):
 
 def observed(*bases, store_type):
     """What a host tells, read and as it travels."""
-    there = on_host.probe_stores(*asked(*bases, store_type=store_type))
+    there = keystore_probe.probe_stores(*asked(*bases, store_type=store_type))
     return parse_host_keystore_report(there), json.dumps(there, default=to_json_value)
 
 
 @needs_openssl
 @pytest.mark.parametrize("store_type", StoreType)
 def test_a_host_says_what_its_stores_hold_and_no_secret(tmp_path, store_type):
-    files = Files(tmp_path / "two words", profiles.zookeeper_server(CLUSTER, "zk1"), store_type)
+    files = Files(
+        tmp_path / "two words", certificate_profiles.zookeeper_server(CLUSTER, "zk1"), store_type
+    )
     base, absent = str(tmp_path / "two words/store"), str(tmp_path / "absent")
-    new = keys.generate_private_key(KeyType.EC_P256)
-    Path(keystores.key_awaiting_cert_path(base)).write_bytes(keys.private_key_to_pem(new))
+    new = private_keys.generate_private_key(KeyType.EC_P256)
+    Path(keystores.key_awaiting_cert_path(base)).write_bytes(private_keys.private_key_to_pem(new))
     seen, said = observed(base, absent, store_type=store_type)
     store = seen.stores[base]
     trusted = ISSUERS[CaName.ZOOKEEPER][0].certificate
     assert store.keystore and store.truststore
     assert store.chain == (files.leaf.certificate,)
     assert store.trusted == (trusted,)
-    assert store.key_spki_sha256 == keys.spki_sha256(files.leaf.key)
-    assert store.key_awaiting_cert_sha256 == keys.spki_sha256(new)
+    assert store.key_spki_sha256 == private_keys.spki_sha256(files.leaf.key)
+    assert store.key_awaiting_cert_sha256 == private_keys.spki_sha256(new)
     assert not store.left_over
     assert seen.stores[absent] == ObservedStore()
     assert set(seen.files) == set(files.paths.all_paths())
@@ -233,7 +240,7 @@ def test_a_host_says_what_its_stores_hold_and_no_secret(tmp_path, store_type):
 
 @needs_openssl
 def test_stores_behind_one_that_cannot_be_read_do_not_look_empty(tmp_path):
-    Files(tmp_path / "s", profiles.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM)
+    Files(tmp_path / "s", certificate_profiles.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM)
     # Reading that is an input/output error.
     (tmp_path / "broken-trust.pem").symlink_to("/proc/self/mem")
     with pytest.raises(OSError, match="Input/output error"):
@@ -242,14 +249,16 @@ def test_stores_behind_one_that_cannot_be_read_do_not_look_empty(tmp_path):
 
 @needs_openssl
 def test_no_key_is_printed_when_a_certificate_before_it_has_no_end(tmp_path):
-    files = Files(tmp_path / "s", profiles.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM)
+    files = Files(
+        tmp_path / "s", certificate_profiles.zookeeper_server(CLUSTER, "zk1"), StoreType.PEM
+    )
     certificate = keystores.encode_pem_certificates([files.leaf.certificate])
     half = certificate[: len(certificate) // 2] + b"\n"
     Path(files.paths.keystore).write_bytes(half + files.stores.keystore)
     Path(files.paths.truststore).write_bytes(half)
     seen, said = observed(str(tmp_path / "s/store"), store_type=StoreType.PEM)
     assert "PRIVATE KEY" not in said
-    assert keys.private_key_to_pem(files.leaf.key).decode().splitlines()[1] not in said
+    assert private_keys.private_key_to_pem(files.leaf.key).decode().splitlines()[1] not in said
     (store,) = seen.stores.values()
     assert store.keystore and store.truststore
     assert (store.chain, store.trusted) == ((), ())
@@ -298,8 +307,12 @@ def in_pem(tmp_path, **specs):
 def test_brokers_accept_each_other(tmp_path, key_type):
     files = in_pem(
         tmp_path,
-        one=replace(profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"]), key_type=key_type),
-        two=replace(profiles.broker_internal(CLUSTER, "kafka2", ["10.0.0.2"]), key_type=key_type),
+        one=replace(
+            certificate_profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"]), key_type=key_type
+        ),
+        two=replace(
+            certificate_profiles.broker_internal(CLUSTER, "kafka2", ["10.0.0.2"]), key_type=key_type
+        ),
     )
     server, client = handshake(files["one"], files["two"], "kafka1")
     assert server.version() == client.version() == "TLSv1.3"
@@ -309,10 +322,22 @@ def test_brokers_accept_each_other(tmp_path, key_type):
 @pytest.mark.parametrize(
     ("server", "client"),
     [
-        (profiles.broker_internal(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
-        (profiles.broker_client_listener(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
-        (profiles.zookeeper_server(CLUSTER, "host"), profiles.zookeeper_client_cert_spec(CLUSTER)),
-        (profiles.zookeeper_server(CLUSTER, "host"), profiles.zookeeper_server(CLUSTER, "other")),
+        (
+            certificate_profiles.broker_internal(CLUSTER, "host"),
+            certificate_profiles.operator(CLUSTER, "admin"),
+        ),
+        (
+            certificate_profiles.broker_client_listener(CLUSTER, "host"),
+            certificate_profiles.client(CLUSTER, "orders"),
+        ),
+        (
+            certificate_profiles.zookeeper_server(CLUSTER, "host"),
+            certificate_profiles.zookeeper_client_cert_spec(CLUSTER),
+        ),
+        (
+            certificate_profiles.zookeeper_server(CLUSTER, "host"),
+            certificate_profiles.zookeeper_server(CLUSTER, "other"),
+        ),
     ],
 )
 def test_who_may_connect_where(tmp_path, server, client):
@@ -323,12 +348,30 @@ def test_who_may_connect_where(tmp_path, server, client):
 @pytest.mark.parametrize(
     ("server", "client"),
     [
-        (profiles.broker_internal(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
-        (profiles.broker_internal(CLUSTER, "host"), profiles.zookeeper_client_cert_spec(CLUSTER)),
-        (profiles.broker_client_listener(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
-        (profiles.zookeeper_server(CLUSTER, "host"), profiles.client(CLUSTER, "orders")),
-        (profiles.zookeeper_server(CLUSTER, "host"), profiles.operator(CLUSTER, "admin")),
-        (profiles.zookeeper_server(CLUSTER, "host"), profiles.broker_internal(CLUSTER, "kafka1")),
+        (
+            certificate_profiles.broker_internal(CLUSTER, "host"),
+            certificate_profiles.client(CLUSTER, "orders"),
+        ),
+        (
+            certificate_profiles.broker_internal(CLUSTER, "host"),
+            certificate_profiles.zookeeper_client_cert_spec(CLUSTER),
+        ),
+        (
+            certificate_profiles.broker_client_listener(CLUSTER, "host"),
+            certificate_profiles.operator(CLUSTER, "admin"),
+        ),
+        (
+            certificate_profiles.zookeeper_server(CLUSTER, "host"),
+            certificate_profiles.client(CLUSTER, "orders"),
+        ),
+        (
+            certificate_profiles.zookeeper_server(CLUSTER, "host"),
+            certificate_profiles.operator(CLUSTER, "admin"),
+        ),
+        (
+            certificate_profiles.zookeeper_server(CLUSTER, "host"),
+            certificate_profiles.broker_internal(CLUSTER, "kafka1"),
+        ),
     ],
 )
 def test_a_certificate_of_another_authority_is_refused(tmp_path, server, client):
@@ -340,8 +383,8 @@ def test_a_certificate_of_another_authority_is_refused(tmp_path, server, client)
         handshake(files["server"], files["client"], "host")
 
 
-KAFKA1 = profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"])
-LISTENER = profiles.broker_client_listener(CLUSTER, "host")
+KAFKA1 = certificate_profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"])
+LISTENER = certificate_profiles.broker_client_listener(CLUSTER, "host")
 UNSUITABLE = "unsuitable certificate purpose"
 
 
@@ -349,13 +392,23 @@ UNSUITABLE = "unsuitable certificate purpose"
     ("server", "client", "name", "reason"),
     [
         (KAFKA1, None, "kafka1", "PEER_DID_NOT_RETURN_A_CERTIFICATE"),
-        (KAFKA1, profiles.operator(CLUSTER, "admin"), "kafka2", "mismatch"),
-        (KAFKA1, profiles.operator(CLUSTER, "admin"), "localhost", "mismatch"),
-        (KAFKA1, profiles.operator(CLUSTER, "admin"), "10.0.0.2", r"mismatch|not valid for"),
-        (profiles.client(CLUSTER, "host"), profiles.client(CLUSTER, "peer"), "host", UNSUITABLE),
+        (KAFKA1, certificate_profiles.operator(CLUSTER, "admin"), "kafka2", "mismatch"),
+        (KAFKA1, certificate_profiles.operator(CLUSTER, "admin"), "localhost", "mismatch"),
         (
-            profiles.zookeeper_client_cert_spec(CLUSTER),
-            profiles.zookeeper_server(CLUSTER, "peer"),
+            KAFKA1,
+            certificate_profiles.operator(CLUSTER, "admin"),
+            "10.0.0.2",
+            r"mismatch|not valid for",
+        ),
+        (
+            certificate_profiles.client(CLUSTER, "host"),
+            certificate_profiles.client(CLUSTER, "peer"),
+            "host",
+            UNSUITABLE,
+        ),
+        (
+            certificate_profiles.zookeeper_client_cert_spec(CLUSTER),
+            certificate_profiles.zookeeper_server(CLUSTER, "peer"),
             "host",
             UNSUITABLE,
         ),
@@ -382,9 +435,15 @@ def java_compiles():
 @pytest.mark.parametrize("accepted", [True, pytest.param(False, marks=takes_long)])
 def test_java_handshake_between_pkcs12_stores(tmp_path, accepted):
     # An RSA key; the others here are of elliptic curves.
-    spec = replace(profiles.broker_internal(CLUSTER, "localhost"), key_type=KeyType.RSA_3072)
+    spec = replace(
+        certificate_profiles.broker_internal(CLUSTER, "localhost"), key_type=KeyType.RSA_3072
+    )
     server = Files(tmp_path / "s", spec, StoreType.PKCS12)
-    spec = profiles.operator(CLUSTER, "admin") if accepted else profiles.client(CLUSTER, "admin")
+    spec = (
+        certificate_profiles.operator(CLUSTER, "admin")
+        if accepted
+        else certificate_profiles.client(CLUSTER, "admin")
+    )
     client = Files(tmp_path / "c", spec, StoreType.PKCS12)
     if not accepted:
         # Trusts the server, so that it is the server who refuses.

@@ -12,25 +12,25 @@ import pytest
 
 from strongbox.operator_io import atomic_write
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls import role, trust_anchors
-from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
+from strongbox.roles.tls import ca_directory_verification, role
+from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import (
-    authority,
     ca_lifecycle,
-    issued_certificates,
-    keys,
-    manifest,
-    profiles,
-    signed_statement,
+    ca_signed_statement,
+    certificate_profiles,
+    cluster_cas,
+    issued_client_certs,
+    private_keys,
+    signed_ca_manifest,
 )
-from strongbox.roles.tls.pki.authority import CaError, CaKeyring, RotationStage
-from strongbox.roles.tls.pki.keys import KeyType
-from strongbox.roles.tls.pki.manifest import ManifestError
-from strongbox.roles.tls.pki.passphrase import Passphrase
-from strongbox.roles.tls.pki.profiles import CaName
-from strongbox.roles.tls.pki.signed_statement import SignedStatement
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase
+from strongbox.roles.tls.pki.ca_signed_statement import SignedStatement
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import CaError, CaKeyring, RotationStage
+from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.roles.tls.pki.signed_ca_manifest import ManifestError
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import ObservedStore
+from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from tests.unit.ca_directory import (
     NOW,
     PASSPHRASE,
@@ -44,9 +44,9 @@ from tests.unit.tls_support import CLUSTER, YEAR, FastAge, make_authority, pem
 
 NAME = CaName.CLUSTER
 SPECS = {
-    CaName.CLUSTER: profiles.broker_internal(CLUSTER, "kafka1"),
-    CaName.CLIENTS: profiles.broker_client_listener(CLUSTER, "kafka1"),
-    CaName.ZOOKEEPER: profiles.zookeeper_client_cert_spec(CLUSTER),
+    CaName.CLUSTER: certificate_profiles.broker_internal(CLUSTER, "kafka1"),
+    CaName.CLIENTS: certificate_profiles.broker_client_listener(CLUSTER, "kafka1"),
+    CaName.ZOOKEEPER: certificate_profiles.zookeeper_client_cert_spec(CLUSTER),
 }
 LIVE = [RotationStage.ANNOUNCED, RotationStage.OFFERED, RotationStage.ISSUING]
 NO_PASSPHRASE = CaKeyring(lambda: pytest.fail("the passphrase was read"))
@@ -81,7 +81,7 @@ class Host:
         }
 
     def prove(self, keys=None):
-        trust_anchors.authenticate_host_cas(
+        ca_directory_verification.authenticate_host_cas(
             self.certificates, self.seen, load(self.folder), NOW, keys or keyring()
         )
 
@@ -96,18 +96,20 @@ class Host:
 
 def forge(folder, name, *signers):
     """Write a manifest that covers the directory, signed with these keys."""
-    found = manifest.CaManifest(load(folder), name, NOW, None)
+    found = signed_ca_manifest.CaManifest(load(folder), name, NOW, None)
     found.sign_and_write(found.required_entries, signers)
 
 
 def retire_first(folder):
     """Finish a rotation. Return the manifest from before g1 was retired."""
     rotate(folder, NAME, RotationStage.ISSUING)
-    before = manifest.manifest_path(folder, NAME).read_bytes()
+    before = signed_ca_manifest.manifest_path(folder, NAME).read_bytes()
     ca_lifecycle.set_rotation_stage(load(folder).get_generation(NAME, 1), RotationStage.RETIRED)
-    assert manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).still_trusts_retired_ca
-    manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
-    assert not manifest.load_manifest_covering_ca_dir(
+    assert signed_ca_manifest.load_manifest_covering_ca_dir(
+        load(folder), NAME, NOW
+    ).still_trusts_retired_ca
+    signed_ca_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
+    assert not signed_ca_manifest.load_manifest_covering_ca_dir(
         load(folder), NAME, NOW
     ).still_trusts_retired_ca
     return before
@@ -117,28 +119,31 @@ def retire_first(folder):
 def test_a_signature_covers_the_type_and_every_entry(key_type):
     item, key = make_authority(NAME, key_type=key_type)
     data = SignedStatement("a", frozenset({"b", "c"})).with_signatures_replaced([key]).encode()
-    assert signed_statement.parse_signed_statement(data.decode().encode("utf-16")).is_signed_by(
+    assert ca_signed_statement.parse_signed_statement(data.decode().encode("utf-16")).is_signed_by(
         item.certificate
     )
-    assert not signed_statement.parse_signed_statement(data).is_signed_by(
+    assert not ca_signed_statement.parse_signed_statement(data).is_signed_by(
         make_authority(NAME)[0].certificate
     )
     for change in ({"type": "b"}, {"entries": ["b"]}, {"entries": ["b", "c", "d"]}):
         changed = json.dumps(json.loads(data) | change).encode()
-        assert not signed_statement.parse_signed_statement(changed).is_signed_by(item.certificate)
+        assert not ca_signed_statement.parse_signed_statement(changed).is_signed_by(
+            item.certificate
+        )
 
 
 @pytest.mark.parametrize(
     "data", ["", "[]", "{}", '{"type": "", "entries": [1], "signatures": []}', "<<<<<<< HEAD"]
 )
 def test_a_damaged_manifest_is_refused(folder, data):
-    manifest.manifest_path(folder, NAME).write_text(data)
+    signed_ca_manifest.manifest_path(folder, NAME).write_text(data)
     Host(folder).refuses("is damaged: find out who changed")
 
 
 def test_the_manifest_of_another_ca_is_refused(folder):
     shutil.copy(
-        manifest.manifest_path(folder, CaName.CLIENTS), manifest.manifest_path(folder, NAME)
+        signed_ca_manifest.manifest_path(folder, CaName.CLIENTS),
+        signed_ca_manifest.manifest_path(folder, NAME),
     )
     Host(folder).refuses("not this CA's manifest")
 
@@ -200,7 +205,7 @@ def test_a_retired_generation_is_not_trusted_again(folder):
     (folder / "cluster-g1.retired.crt").rename(folder / "cluster-g1.crt")
     for each in (host, new):
         each.refuses("has no signature for cluster-g1.crt")
-    manifest.manifest_path(folder, NAME).write_bytes(before)
+    signed_ca_manifest.manifest_path(folder, NAME).write_bytes(before)
     host.refuses("the host has replaced it with the newer CA generation g2")
     (folder / "cluster-g2.crt").rename(folder / "cluster-g2.retired.crt")
     new.refuses("which no CA rotation produces")
@@ -223,7 +228,10 @@ def test_a_rotation_does_not_reuse_a_planted_copy_of_a_retired_key(folder):
     retire_first(folder)
     shutil.copy(folder / "cluster-g1.key.age", folder / "cluster-g3.key.age")
     rotate(folder, NAME, RotationStage.ANNOUNCED)
-    assert len({keys.spki_sha256(it.certificate) for it in load(folder).generations[NAME]}) == 3
+    assert (
+        len({private_keys.spki_sha256(it.certificate) for it in load(folder).generations[NAME]})
+        == 3
+    )
 
 
 def test_removed_manifests_are_detected_by_hosts_and_by_the_keys(folder):
@@ -244,7 +252,7 @@ def test_a_released_directory_in_the_middle_of_a_rotation_works(folder, stage):
     Host(folder).prove(NO_PASSPHRASE)
     assert Host(folder).verify() == []
     behind.prove()
-    manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
+    signed_ca_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
     behind.prove(keyring() if stage is RotationStage.ISSUING else NO_PASSPHRASE)
 
 
@@ -267,7 +275,7 @@ def test_an_expired_generation_signs_its_successor(folder, released):
     rotate(folder, NAME, RotationStage.ISSUING)
     ca_lifecycle.set_rotation_stage(load(folder).get_generation(NAME, 1), RotationStage.RETIRED)
     anchor = [expired.get_generation(NAME, 1).certificate]
-    manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).authenticate(
+    signed_ca_manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).authenticate(
         NO_PASSPHRASE, anchor
     )
 
@@ -302,7 +310,7 @@ def test_two_commands_do_not_sign_at_once(folder):
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         with pytest.raises(ManifestError, match="another command is signing"):
-            manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
+            signed_ca_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
     finally:
         os.close(descriptor)
 
@@ -310,10 +318,10 @@ def test_two_commands_do_not_sign_at_once(folder):
 def test_the_directory_of_data_format_5_opens():
     """The fixture is in the middle of a rotation, with an external root and a writer's key."""
     data = Path(__file__).parents[3] / "data/format-5"
-    found = authority.load_cluster_cas(data / "ca", CLUSTER)
+    found = cluster_cas.load_cluster_cas(data / "ca", CLUSTER)
     then = found.get_generation(CaName.CLIENTS, 2).certificate.not_valid_before_utc
     secret = CaKeyring(lambda: Passphrase((data / "ca-passphrase").read_text().strip()))
-    clients = manifest.load_manifest_covering_ca_dir(found, CaName.CLIENTS, then)
+    clients = signed_ca_manifest.load_manifest_covering_ca_dir(found, CaName.CLIENTS, then)
     assert clients.signed.entries == {
         *clients.required_entries,
         *clients.load_bundle_folder_entries(),
@@ -322,12 +330,18 @@ def test_the_directory_of_data_format_5_opens():
     assert kinds == ["generation", "generation", "output", "root", "trusted", "trusted", "writer"]
     clients.authenticate(NO_PASSPHRASE, [clients.generations[0].certificate])
     for name in found.generations:
-        assert manifest.load_manifest_covering_ca_dir(found, name, then).authenticate(secret).signed
+        assert (
+            signed_ca_manifest.load_manifest_covering_ca_dir(found, name, then)
+            .authenticate(secret)
+            .signed
+        )
     assert secret.get_key_binding_label(clients.generations[1]).endswith(": payments clients g2")
 
 
 def proven(folder):
-    return manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).authenticate(keyring())
+    return signed_ca_manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).authenticate(
+        keyring()
+    )
 
 
 def plant_expired(folder):
@@ -362,7 +376,7 @@ def test_an_expired_generation_is_not_adopted_as_trusted(folder):
     retire_first(folder)
     as_released(folder)
     renew = plant_expired(folder)
-    manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
+    signed_ca_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
     renew()
     with pytest.raises(ManifestError, match=r"has no signature for cluster-g1\.crt"):
         proven(folder)
@@ -389,7 +403,7 @@ def test_a_later_ca_gets_the_passphrase_of_the_rotated_ones(folder):
         rotate(folder, name, RotationStage.ISSUING)
     for path in folder.glob("zookeeper*"):
         path.unlink()
-    with pytest.raises(authority.WrongPassphraseError):
+    with pytest.raises(cluster_cas.WrongPassphraseError):
         ca_lifecycle.create_initial_cas(
             folder.parent, CLUSTER, Passphrase("a mistyped passphrase"), NOW
         )
@@ -400,20 +414,20 @@ def test_a_record_cannot_add_lines_to_a_bundle(folder, line):
     (folder / "issued").mkdir()
     certificate = pem(load(folder).get_generation(NAME, 1).certificate)
     (folder / "issued/client-app.pem").write_bytes(f"{line}\n".encode() + certificate * 2)
-    with pytest.raises(issued_certificates.IssuedRecordError, match="records an invalid 'out'"):
-        issued_certificates.load_issued_cert_records(folder)
+    with pytest.raises(issued_client_certs.IssuedRecordError, match="records an invalid 'out'"):
+        issued_client_certs.load_issued_cert_records(folder)
 
 
 def test_a_key_left_by_someone_with_the_passphrase_is_reported_and_not_used(folder):
-    key, path = keys.generate_private_key(KeyType.EC_P256), folder / "cluster-g2.key.age"
+    key, path = private_keys.generate_private_key(KeyType.EC_P256), folder / "cluster-g2.key.age"
     labelled = (
-        f"{authority.format_ca_key_binding_label(CLUSTER, NAME, 2)}\n".encode()
-        + keys.private_key_to_pem(key)
+        f"{cluster_cas.format_ca_key_binding_label(CLUSTER, NAME, 2)}\n".encode()
+        + private_keys.private_key_to_pem(key)
     )
     path.write_bytes(FastAge.encrypt(labelled, PASSPHRASE.reveal()))
     assert [f"{path} has no certificate" in line for line in Host(folder).verify()] == [True]
     made = rotate(folder, NAME, RotationStage.ANNOUNCED)
-    assert keys.spki_sha256(made.certificate) != keys.spki_sha256(key)
+    assert private_keys.spki_sha256(made.certificate) != private_keys.spki_sha256(key)
     assert Host(folder).verify() == []
 
 
@@ -428,7 +442,7 @@ def test_a_successor_cannot_have_the_key_that_it_replaces(folder):
 
 def test_a_rotation_drops_an_output_folder_that_no_record_names(folder):
     hidden = "output admin@operators /mnt/share"
-    manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW, [hidden])
+    signed_ca_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW, [hidden])
     assert hidden in proven(folder).signed.entries
     rotate(folder, NAME, RotationStage.ANNOUNCED)
     assert hidden not in proven(folder).signed.entries

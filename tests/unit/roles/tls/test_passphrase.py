@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.tls.pki import passphrase
-from strongbox.roles.tls.pki.authority import _decrypt_with_passphrase_variants
-from strongbox.roles.tls.pki.passphrase import (
+from strongbox.roles.tls.pki import ca_passphrase
+from strongbox.roles.tls.pki.ca_passphrase import (
     Passphrase,
     PassphraseError,
     PassphraseSource,
     pop_passphrase_from_environ,
     read_ca_passphrase,
 )
+from strongbox.roles.tls.pki.cluster_cas import _decrypt_with_passphrase_variants
 from tests.unit.tls_support import FastAge, canary
 
 
@@ -142,7 +142,7 @@ def test_variable_is_not_inherited_nor_shown_by_the_kernel():
     program = (
         "import os, subprocess, sys\n"
         "from pathlib import Path\n"
-        "from strongbox.roles.tls.pki.passphrase import read_ca_passphrase, PassphraseSource\n"
+        "from strongbox.roles.tls.pki.ca_passphrase import read_ca_passphrase, PassphraseSource\n"
         "before = Path('/proc/self/environ').read_bytes()\n"
         "os.environ['CA_WORD'] = os.environ['CA_WORD']\n"  # as an inventory may
         "value = read_ca_passphrase(PassphraseSource(variable='CA_WORD')).reveal()\n"
@@ -163,9 +163,9 @@ def test_variable_is_not_inherited_nor_shown_by_the_kernel():
 
 @pytest.mark.parametrize("value", ["", "eleven char"])
 def test_too_short_for_new_keys(value):
-    passphrase.require_strong_passphrase(Passphrase("twelve chars"))
+    ca_passphrase.require_strong_passphrase(Passphrase("twelve chars"))
     with pytest.raises(PassphraseError, match="shorter than 12") as error:
-        passphrase.require_strong_passphrase(Passphrase(value))
+        ca_passphrase.require_strong_passphrase(Passphrase(value))
     assert not value or value not in str(error.value)
 
 

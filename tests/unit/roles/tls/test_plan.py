@@ -9,12 +9,7 @@ from cryptography.hazmat.primitives import hashes
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls.pki import keys, keystores, profiles
-from strongbox.roles.tls.pki.keys import KeyType
-from strongbox.roles.tls.pki.keystores import StoreError, StoreType
-from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf
-from strongbox.roles.tls.plan import decide_keystore_action, describe_ca_directory_mismatch
-from strongbox.roles.tls.store_diff import (
+from strongbox.roles.tls.keystore_diff import (
     DesiredStore,
     ObservedStore,
     StoreChangeReason,
@@ -22,6 +17,11 @@ from strongbox.roles.tls.store_diff import (
     summarize_desired_certificate,
     summarize_truststore,
 )
+from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
+from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf
+from strongbox.roles.tls.pki.keystores import StoreError, StoreType
+from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.roles.tls.plan import decide_keystore_action, describe_ca_directory_mismatch
 from tests.examples import examples
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, build, make_authority
 
@@ -31,7 +31,7 @@ SECOND, SECOND_KEY = make_authority(CaName.CLUSTER, 2)
 # The same subject as the first, made a second time: only the signature tells.
 AGAIN, AGAIN_KEY = make_authority(CaName.CLUSTER, 1)
 ENDING, ENDING_KEY = make_authority(CaName.CLUSTER, 1, days=40)
-SPEC = profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"])
+SPEC = certificate_profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.1"])
 WANTED = DesiredStore(
     SPEC,
     FIRST.certificate,
@@ -43,12 +43,16 @@ WANTED = DesiredStore(
 
 
 def issue(spec=SPEC, issuer=FIRST.certificate, key=FIRST_KEY, now=NOW, lifetime=YEAR):
-    return profiles.issue_leaf_certificate(spec, issuer, key, lifetime, now)
+    return certificate_profiles.issue_leaf_certificate(spec, issuer, key, lifetime, now)
 
 
 def observe(made, *trusted):
     return ObservedStore(
-        True, (made.certificate,), keys.spki_sha256(made.key), True, trusted or (FIRST.certificate,)
+        True,
+        (made.certificate,),
+        private_keys.spki_sha256(made.key),
+        True,
+        trusted or (FIRST.certificate,),
     )
 
 
@@ -93,7 +97,7 @@ SECOND_ISSUES = {"issuer": SECOND.certificate, "known": (FIRST.certificate, SECO
         ),
         (replace(observe(GOOD), chain=()), {}, {StoreChangeReason.UNREADABLE}, ""),
         (
-            replace(observe(GOOD), key_spki_sha256=keys.spki_sha256(issue().key)),
+            replace(observe(GOOD), key_spki_sha256=private_keys.spki_sha256(issue().key)),
             {},
             {StoreChangeReason.KEY_MISMATCH},
             "",
@@ -128,8 +132,18 @@ SECOND_ISSUES = {"issuer": SECOND.certificate, "known": (FIRST.certificate, SECO
         (issued(addresses=("10.0.0.1", "10.0.0.2")), {}, {StoreChangeReason.NAMES_CHANGED}, ""),
         (issued(dns_names=("kafka1", "lb")), {}, {StoreChangeReason.NAMES_CHANGED}, ""),
         (issued(dns_names=(), addresses=()), {}, {StoreChangeReason.NAMES_CHANGED}, ""),
-        (issued(usages=(profiles.SERVER_AUTH,)), {}, {StoreChangeReason.USAGE_CHANGED}, ""),
-        (issued(usages=(profiles.CLIENT_AUTH,)), {}, {StoreChangeReason.USAGE_CHANGED}, ""),
+        (
+            issued(usages=(certificate_profiles.SERVER_AUTH,)),
+            {},
+            {StoreChangeReason.USAGE_CHANGED},
+            "",
+        ),
+        (
+            issued(usages=(certificate_profiles.CLIENT_AUTH,)),
+            {},
+            {StoreChangeReason.USAGE_CHANGED},
+            "",
+        ),
         (issued(key_type=KeyType.RSA_3072), {}, {StoreChangeReason.KEY_TYPE_CHANGED}, ""),
     ],
 )
@@ -351,9 +365,9 @@ class HostStore:
         if not path.endswith(".pem"):
             # These tests change PKCS#12 stores only as a whole.
             chain = self.certificates(path)
-            return keys.spki_sha256(chain[0]) if chain else ""
+            return private_keys.spki_sha256(chain[0]) if chain else ""
         try:
-            return keys.spki_sha256(keys.private_key_from_pem(data))
+            return private_keys.spki_sha256(private_keys.private_key_from_pem(data))
         except ValueError:
             return ""
 
@@ -379,7 +393,7 @@ class HostStore:
     def apply(self, decision, wanted, now):
         key = {item.certificate: secret for item, secret in AUTHORITIES}[wanted.issuer]
         if decision.issue:
-            made = profiles.issue_leaf_certificate(
+            made = certificate_profiles.issue_leaf_certificate(
                 wanted.spec, wanted.issuer, key, wanted.lifetime, now
             )
             self.write(build(self.wanted, made, wanted.trusted))
@@ -403,13 +417,13 @@ AUTHORITIES = [
     (ENDING, ENDING_KEY),
 ]
 specs = st.builds(
-    profiles.broker_client_listener,
+    certificate_profiles.broker_client_listener,
     st.just(CLUSTER),
     st.sampled_from(["kafka1", "kafka2"]),
     st.sets(st.sampled_from(["10.0.0.1", "10.0.0.2", "fd00::1"])),
     st.sets(st.sampled_from(["lb", "other"])),
 ).map(lambda spec: replace(spec, authority=CaName.CLUSTER)) | st.sampled_from(
-    [SPEC, profiles.operator(CLUSTER, "admin")]
+    [SPEC, certificate_profiles.operator(CLUSTER, "admin")]
 )
 chosen = st.sampled_from(AUTHORITIES)
 certificates = st.lists(chosen, min_size=1, max_size=3, unique_by=id).map(
@@ -434,7 +448,7 @@ def hosts(draw):
     host = HostStore(draw(kinds))
     for store_type in draw(st.lists(st.sampled_from(StoreType), max_size=2)):
         authority, key = draw(chosen)
-        made = profiles.issue_leaf_certificate(
+        made = certificate_profiles.issue_leaf_certificate(
             draw(specs),
             authority.certificate,
             key,
@@ -452,7 +466,9 @@ def hosts(draw):
         elif fault == "cut":
             host.files[path] = host.files[path][: draw(st.integers(0, 300))]
         elif fault == "key" and path == "s.pem":
-            other = keys.private_key_to_pem(keys.generate_private_key(KeyType.EC_P256))
+            other = private_keys.private_key_to_pem(
+                private_keys.generate_private_key(KeyType.EC_P256)
+            )
             host.files[path] = other + host.files[path][len(other) :]
     return host
 

@@ -13,10 +13,10 @@ from cryptography.x509.oid import NameOID
 
 from strongbox.engine.listener import Listener
 from strongbox.roles.tls.facts import PortHandshakes, describe_served_cert_mismatch
-from strongbox.roles.tls.pki import keys, keystores, profiles
+from strongbox.roles.tls.keystore_diff import ObservedStore
+from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
+from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.profiles import CaName, IssuedLeaf
-from strongbox.roles.tls.store_diff import ObservedStore
 from tests import signing_ca
 from tests.unit.tls_support import CLUSTER, YEAR, make_authority, pem
 
@@ -38,8 +38,8 @@ pytestmark = pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl"
 
 
 def issue():
-    spec = profiles.broker_internal(CLUSTER, "localhost")
-    return profiles.issue_leaf_certificate(spec, FIRST.certificate, KEY, YEAR, NOW)
+    spec = certificate_profiles.broker_internal(CLUSTER, "localhost")
+    return certificate_profiles.issue_leaf_certificate(spec, FIRST.certificate, KEY, YEAR, NOW)
 
 
 @dataclass
@@ -54,7 +54,7 @@ class Server:
         return ObservedStore(
             True,
             (self.made.certificate,),
-            keys.spki_sha256(self.made.key),
+            private_keys.spki_sha256(self.made.key),
             True,
             TRUSTED,
         )

@@ -7,9 +7,14 @@ from cryptography import x509
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls.pki import keys, profiles
-from strongbox.roles.tls.pki.keys import KeyType
-from strongbox.roles.tls.pki.profiles import CLIENT_AUTH, SERVER_AUTH, CaName, CertificateIssueError
+from strongbox.roles.tls.pki import certificate_profiles, private_keys
+from strongbox.roles.tls.pki.certificate_profiles import (
+    CLIENT_AUTH,
+    SERVER_AUTH,
+    CaName,
+    CertificateIssueError,
+)
+from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.examples import examples
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_authority
 
@@ -19,43 +24,45 @@ MINUTE = datetime.timedelta(minutes=1)
 
 def issue(spec, now=NOW, lifetime=YEAR):
     item, key = ISSUERS[spec.authority]
-    return profiles.issue_leaf_certificate(spec, item.certificate, key, lifetime, now)
+    return certificate_profiles.issue_leaf_certificate(spec, item.certificate, key, lifetime, now)
 
 
 # The contract with ZooKeeper, Kafka and their principals: who issues, subject, usages, names.
 SPECS = [
     (
-        profiles.zookeeper_server(CLUSTER, "zk1", ["10.0.0.1", "fd00::1"]),
+        certificate_profiles.zookeeper_server(CLUSTER, "zk1", ["10.0.0.1", "fd00::1"]),
         ("zookeeper", "CN=zk1,OU=zookeepers,O=payments"),
         {SERVER_AUTH, CLIENT_AUTH},
         (["zk1"], ["10.0.0.1", "fd00::1"]),
     ),
     (
-        profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.2"]),
+        certificate_profiles.broker_internal(CLUSTER, "kafka1", ["10.0.0.2"]),
         ("cluster", "CN=kafka1,OU=brokers,O=payments"),
         {SERVER_AUTH, CLIENT_AUTH},
         (["kafka1"], ["10.0.0.2"]),
     ),
     (
-        profiles.broker_client_listener(CLUSTER, "kafka1", ["10.0.0.2"], ["lb.example", "kafka1"]),
+        certificate_profiles.broker_client_listener(
+            CLUSTER, "kafka1", ["10.0.0.2"], ["lb.example", "kafka1"]
+        ),
         ("clients", "CN=kafka1,OU=brokers,O=payments"),
         {SERVER_AUTH},
         (["kafka1", "lb.example"], ["10.0.0.2"]),
     ),
     (
-        profiles.zookeeper_client_cert_spec(CLUSTER),
+        certificate_profiles.zookeeper_client_cert_spec(CLUSTER),
         ("zookeeper", "CN=brokers,OU=brokers,O=payments"),
         {CLIENT_AUTH},
         ([], []),
     ),
     (
-        profiles.operator(CLUSTER, "admin"),
+        certificate_profiles.operator(CLUSTER, "admin"),
         ("cluster", "CN=admin,OU=operators,O=payments"),
         {CLIENT_AUTH},
         ([], []),
     ),
     (
-        profiles.client(CLUSTER, "orders"),
+        certificate_profiles.client(CLUSTER, "orders"),
         ("clients", "CN=orders,OU=clients,O=payments"),
         {CLIENT_AUTH},
         ([], []),
@@ -84,10 +91,12 @@ def test_each_certificate_says_exactly_what_was_agreed(spec, identity, usages, n
 
 @pytest.mark.parametrize("key_type", KeyType)
 def test_extensions(key_type):
-    made = issue(replace(profiles.broker_internal(CLUSTER, "kafka1"), key_type=key_type))
+    made = issue(
+        replace(certificate_profiles.broker_internal(CLUSTER, "kafka1"), key_type=key_type)
+    )
     certificate = made.certificate
-    assert keys.detect_key_type(certificate.public_key()) is key_type
-    assert keys.spki_sha256(made.key) == keys.spki_sha256(certificate)
+    assert private_keys.detect_key_type(certificate.public_key()) is key_type
+    assert private_keys.spki_sha256(made.key) == private_keys.spki_sha256(certificate)
     extensions = certificate.extensions
     basic = extensions.get_extension_for_class(x509.BasicConstraints)
     assert basic.critical and not basic.value.ca
@@ -105,17 +114,19 @@ def test_extensions(key_type):
 
 
 def test_key_pem_is_plain_pkcs8():
-    made = issue(profiles.client(CLUSTER, "orders"))
-    key = keys.private_key_to_pem(made.key)
+    made = issue(certificate_profiles.client(CLUSTER, "orders"))
+    key = private_keys.private_key_to_pem(made.key)
     assert key.startswith(b"-----BEGIN PRIVATE KEY-----\n")
-    assert keys.spki_sha256(keys.private_key_from_pem(key)) == keys.spki_sha256(made.certificate)
+    assert private_keys.spki_sha256(
+        private_keys.private_key_from_pem(key)
+    ) == private_keys.spki_sha256(made.certificate)
 
 
 def test_two_certificates_share_neither_key_nor_serial():
-    spec = profiles.client(CLUSTER, "orders")
+    spec = certificate_profiles.client(CLUSTER, "orders")
     first, second = issue(spec).certificate, issue(spec).certificate
     assert first.serial_number != second.serial_number
-    assert keys.spki_sha256(first) != keys.spki_sha256(second)
+    assert private_keys.spki_sha256(first) != private_keys.spki_sha256(second)
 
 
 @examples(60)
@@ -127,7 +138,7 @@ def test_a_leaf_lies_within_its_authority(age, days):
     now = NOW + age * MINUTE
     issuer = ISSUERS[CaName.CLIENTS][0].certificate
     lifetime = datetime.timedelta(days=days)
-    made = issue(profiles.client(CLUSTER, "orders"), now, lifetime).certificate
+    made = issue(certificate_profiles.client(CLUSTER, "orders"), now, lifetime).certificate
     assert issuer.not_valid_before_utc <= made.not_valid_before_utc <= now
     assert now - made.not_valid_before_utc <= 60 * MINUTE
     assert made.not_valid_after_utc == min(now + lifetime, issuer.not_valid_after_utc)
@@ -136,7 +147,7 @@ def test_a_leaf_lies_within_its_authority(age, days):
 
 def test_an_authority_about_to_end_issues_nothing():
     end = ISSUERS[CaName.CLIENTS][0].certificate.not_valid_after_utc
-    spec = profiles.client(CLUSTER, "orders")
+    spec = certificate_profiles.client(CLUSTER, "orders")
     issue(spec, end - datetime.timedelta(hours=25))
     with pytest.raises(
         CertificateIssueError, match=r"CN=payments clients CA g1.*rotate the CA first"
@@ -145,17 +156,19 @@ def test_an_authority_about_to_end_issues_nothing():
 
 
 def test_a_name_longer_than_a_subject_holds():
-    issue(profiles.broker_internal(CLUSTER, "a" * 64))
+    issue(certificate_profiles.broker_internal(CLUSTER, "a" * 64))
     with pytest.raises(CertificateIssueError, match="longer than 64"):
-        issue(profiles.broker_internal(CLUSTER, "a" * 65))
+        issue(certificate_profiles.broker_internal(CLUSTER, "a" * 65))
 
 
 def test_names_keep_their_order_without_repetition():
-    spec = profiles.broker_client_listener(CLUSTER, "k1", ["10.0.0.1", "10.0.0.1"], ["b", "a", "b"])
+    spec = certificate_profiles.broker_client_listener(
+        CLUSTER, "k1", ["10.0.0.1", "10.0.0.1"], ["b", "a", "b"]
+    )
     address = x509.IPAddress(ipaddress.ip_address("10.0.0.1"))
     assert spec.subject_alt_names == [*map(x509.DNSName, ("k1", "b", "a")), address]
 
 
 def test_repr_shows_no_key():
-    made = issue(profiles.client(CLUSTER, "orders"))
+    made = issue(certificate_profiles.client(CLUSTER, "orders"))
     assert "key" not in repr(made).lower().replace("keytype", "")

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls.pki.authority import RotationStage
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.rotation.plan import (
     CaRotationState,
     RotationParticipant,

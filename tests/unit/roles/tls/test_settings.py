@@ -1,8 +1,8 @@
 import pytest
 
-from strongbox.roles.tls.pki.keys import KeyType
+from strongbox.roles.tls.pki.ca_passphrase import PassphraseSource
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.passphrase import PassphraseSource
+from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.settings import TlsSettings, problems
 
 

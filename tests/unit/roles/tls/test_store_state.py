@@ -6,18 +6,22 @@ from types import SimpleNamespace
 import pytest
 from pyinfra import logger
 
-from strongbox.engine.session import RunOptions
-from strongbox.roles.tls import deploy, operations, store_state
-from strongbox.roles.tls.certificates import HostCertificates, StoreSpec
+from strongbox.engine.connect_and_lock import RunOptions
+from strongbox.roles.tls import deploy, keystore_planning, operations
 from strongbox.roles.tls.facts import CLOCK, ObservedHostStores
-from strongbox.roles.tls.host.stores import HostStoresReport
-from strongbox.roles.tls.pki import authority, keystores, profiles
-from strongbox.roles.tls.pki.keys import spki_sha256
-from strongbox.roles.tls.pki.profiles import CaName
+from strongbox.roles.tls.host.keystore_probe import HostStoresReport
+from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
+from strongbox.roles.tls.keystore_planning import (
+    CertificateError,
+    HostStorePlan,
+    jitter_renew_fraction,
+)
+from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, keystores
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.private_keys import spki_sha256
 from strongbox.roles.tls.plan import decide_keystore_action
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.roles.tls.store_diff import DesiredStore, ObservedStore
-from strongbox.roles.tls.store_state import CertificateError, HostStorePlan, jitter_renew_fraction
+from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 from tests.unit.tls_support import NOW, YEAR, make_authority, make_cluster
 
@@ -28,7 +32,7 @@ def clock_is(monkeypatch, ahead_s):
     """Of a host without stores."""
     nothing = HostStoresReport({}, {}, [])
     monkeypatch.setattr(
-        store_state,
+        keystore_planning,
         "get_cached_or_query",
         lambda asked, _name: ahead_s if asked == CLOCK else nothing,
     )
@@ -47,7 +51,7 @@ def test_a_clock_that_is_a_little_off_is_told(monkeypatch, ahead_s, said):
     warnings = []
     monkeypatch.setattr(logger, "warning", warnings.append)
     clock_is(monkeypatch, ahead_s)
-    assert store_state._read_stores_and_check_clock(HOST) == ObservedHostStores({}, {}, [])
+    assert keystore_planning._read_stores_and_check_clock(HOST) == ObservedHostStores({}, {}, [])
     assert [line.partition(":")[0] for line in warnings] == (["kafka1"] if said else [])
     assert said in "".join(warnings)
 
@@ -56,22 +60,27 @@ def test_a_clock_that_is_a_little_off_is_told(monkeypatch, ahead_s, said):
 def test_a_clock_for_which_new_certificates_would_be_invalid_is_refused(monkeypatch, ahead_s):
     clock_is(monkeypatch, ahead_s)
     with pytest.raises(CertificateError, match=r"kafka1: its clock is 2:00:00 .*timedatectl"):
-        store_state._read_stores_and_check_clock(HOST)
+        keystore_planning._read_stores_and_check_clock(HOST)
 
 
 def test_stores_are_due_of_their_own(monkeypatch):
     writes = {"/tls/internal": False, "/tls/client": True}
     decisions = {base: SimpleNamespace(writes_truststore=due) for base, due in writes.items()}
     monkeypatch.setattr(
-        store_state, "get_cached_keystore_plan", lambda *_: SimpleNamespace(decisions=decisions)
+        keystore_planning,
+        "get_cached_keystore_plan",
+        lambda *_: SimpleNamespace(decisions=decisions),
     )
-    assert store_state.will_update_service_keystores(HOST)
+    assert keystore_planning.will_update_service_keystores(HOST)
 
 
 @pytest.mark.parametrize(("age", "written"), [(0, ["-trust.pem"]), (2, ["-trust.pem", ".pem"])])
 def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age, written):
     """:param age: of a certificate for a day, in days."""
-    (authorities, keyring), spec = make_cluster(), profiles.broker_internal("payments", "kafka1")
+    (authorities, keyring), spec = (
+        make_cluster(),
+        certificate_profiles.broker_internal("payments", "kafka1"),
+    )
     issuer, base, day = (
         authorities.get_host_cert_issuer(spec.authority, NOW),
         "/tls/internal",
@@ -81,7 +90,7 @@ def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age,
     successor, key = make_authority(spec.authority, 2)
     keyring._keys[successor.key_path] = key
     generations = {
-        spec.authority: (issuer, replace(successor, stage=authority.RotationStage.ANNOUNCED))
+        spec.authority: (issuer, replace(successor, stage=cluster_cas.RotationStage.ANNOUNCED))
     }
     authorities = replace(authorities, generations=generations)
     own, other = issuer.certificate, successor.certificate
@@ -96,7 +105,7 @@ def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age,
         ("get_run_keyring", lambda _settings: keyring),
     ):
         monkeypatch.setattr(operations, name, value)
-    monkeypatch.setattr(authority, "load_cluster_cas", lambda *_: authorities)
+    monkeypatch.setattr(cluster_cas, "load_cluster_cas", lambda *_: authorities)
     with Run({}) as run:
         commands = run.commands(
             NAMES[0], operations.write_key_and_trust_stores, read=lambda: found,
@@ -122,7 +131,7 @@ def test_keys_are_opened_for_a_host_as_for_its_settings(monkeypatch, given):
         deploy, "get_shared_ca_keyring", lambda settings: settings == HOST.settings and keys
     )
     of_folder = {(HOST.settings.authority_dir, "payments"): authorities}
-    monkeypatch.setattr(authority, "load_cluster_cas", lambda *of: of_folder[of])
+    monkeypatch.setattr(cluster_cas, "load_cluster_cas", lambda *of: of_folder[of])
     deploy.preload_ca_private_keys(*given, [CaName.CLIENTS])
     assert opened == [CaName.CLIENTS]
 
@@ -136,7 +145,10 @@ def test_an_answer_that_cannot_be_used_is_refused_by_the_name_of_its_host(of):
 
 def test_files_of_another_kind_are_removed_and_stores_that_nobody_uses():
     host = replace(
-        HOST, stores={"/tls/client": StoreSpec(profiles.broker_internal("payments", "kafka1"))}
+        HOST,
+        stores={
+            "/tls/client": StoreSpec(certificate_profiles.broker_internal("payments", "kafka1"))
+        },
     )
     left = SimpleNamespace(has_other_type_files=True)
     before = HostStorePlan(ObservedHostStores({}, {}, ["/tls/old"]), {"/tls/client": left})

@@ -19,7 +19,7 @@ from strongbox.engine.plan import ManagedFile, PathKind, PathState
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.custody.aws_regions import REGION, regional_kms_endpoint
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.volumes.boot import files, key_service, operations
+from strongbox.roles.volumes.boot import files, operations, unlock_key_server
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.settings import VolumesSettings
 from tests.aws import KEY, OTHER_KEY
@@ -51,18 +51,18 @@ def file(path: str, of: BootUnlockConfig = SERVICE) -> ManagedFile:
     return found
 
 
-def load(of: BootUnlockConfig, folder: Path) -> key_service.KeyServiceConfig:
+def load(of: BootUnlockConfig, folder: Path) -> unlock_key_server.KeyServiceConfig:
     path = folder / "key-service.json"
     path.write_bytes(file(files.CONFIG, of).content)
     path.chmod(int(file(files.CONFIG, of).mode, 8))
-    return key_service.load_config(str(path))
+    return unlock_key_server.load_config(str(path))
 
 
 def test_the_program_takes_the_configuration(tmp_path: Path) -> None:
     config = load(SERVICE, tmp_path)
     assert (config.cluster, config.host) == ("payments", SERVICE.host)
     assert config.volumes == {
-        f"strongbox-{name}": key_service.BootVolume(name, device)
+        f"strongbox-{name}": unlock_key_server.BootVolume(name, device)
         for name, device in DEVICES.items()
     }
     assert config.custody["settings"] == {

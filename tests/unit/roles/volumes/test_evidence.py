@@ -7,7 +7,7 @@ import pytest
 from pyinfra.api import Config, Inventory, State
 from pyinfra.context import ctx_config, ctx_inventory, ctx_state
 
-from strongbox.roles.custody import drill_log
+from strongbox.roles.custody import recovery_drill_log
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes import evidence
 from strongbox.roles.volumes.keys import plan
@@ -71,5 +71,5 @@ def test_a_key_test_in_the_future_does_not_count(tmp_path, ahead, is_wrong):
     volume.name = "kafka1/main"
     host = Mock(records_dir=tmp_path, volumes=[volume], custody=lambda: Mock(holders=lambda: ["a"]))
     day = datetime.datetime.now(datetime.UTC).date() + datetime.timedelta(ahead)
-    drill_log.record_drill_date(tmp_path, ["a"], volume.name, day)
+    recovery_drill_log.record_drill_date(tmp_path, ["a"], volume.name, day)
     assert ["in the future" in line for line in find_overdue_drills(host, 30)] == [True] * is_wrong

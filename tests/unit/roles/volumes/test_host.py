@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 
 from strongbox.roles.volumes import scripts
-from strongbox.roles.volumes.host import disk, volumes
-from strongbox.roles.volumes.host.disk import (
+from strongbox.roles.volumes.host import block_device, format_and_mount
+from strongbox.roles.volumes.host.block_device import (
     BLOCK_DELIMITERS,
     WRONG_KEY,
     Disk,
@@ -16,7 +16,7 @@ from strongbox.roles.volumes.host.disk import (
     OpenMapping,
     inspect_mount_point,
 )
-from strongbox.roles.volumes.host.keys import check_key_opens_keyslot
+from strongbox.roles.volumes.host.luks_keyslots import check_key_opens_keyslot
 from strongbox.roles.volumes.pin import pin_of
 from tests.unit.volumes_support import METADATA
 
@@ -46,8 +46,8 @@ def test_a_mount_point(tmp_path):
 
 def test_tables_name_a_disk_and_a_mount_point(tmp_path, monkeypatch):
     fstab, crypttab = tmp_path / "fstab", tmp_path / "crypttab"
-    monkeypatch.setattr(disk, "FSTAB", str(fstab))
-    monkeypatch.setattr(disk, "CRYPTTAB", str(crypttab))
+    monkeypatch.setattr(block_device, "FSTAB", str(fstab))
+    monkeypatch.setattr(block_device, "CRYPTTAB", str(crypttab))
     named = Disk("/dev/null")
     ours = (
         f"{BLOCK_DELIMITERS[0]}\n/dev/null /srv/a xfs\nopen /dev/null none\n{BLOCK_DELIMITERS[1]}\n"
@@ -105,9 +105,11 @@ def test_a_key_is_wrong_only_when_cryptsetup_says_so(failing, capsys, says, ends
 def test_systemd_opens_the_volume_at_the_same_time(failing, monkeypatch):
     there = failing(5)
     found = iter([None, *[OpenMapping("dm-0", "CRYPT-LUKS2-0a-x")] * 2])
-    monkeypatch.setattr(volumes, "read_key_from_stdin", lambda: b"k" * 64)
-    monkeypatch.setattr(volumes, "flock_disk_with_luks_uuid", lambda *_: there)
-    monkeypatch.setattr(volumes, "find_open_dm_mapping", lambda _: next(found))
+    monkeypatch.setattr(format_and_mount, "read_key_from_stdin", lambda: b"k" * 64)
+    monkeypatch.setattr(format_and_mount, "flock_disk_with_luks_uuid", lambda *_: there)
+    monkeypatch.setattr(format_and_mount, "find_open_dm_mapping", lambda _: next(found))
     monkeypatch.setattr(Disk, "dump_luks_metadata", lambda _: METADATA)
-    monkeypatch.setattr(volumes, "read_header_pins", lambda: {"0-a": pin_of(METADATA).to_json()})
-    volumes.open_volume("disk", "0-a", "x")
+    monkeypatch.setattr(
+        format_and_mount, "read_header_pins", lambda: {"0-a": pin_of(METADATA).to_json()}
+    )
+    format_and_mount.open_volume("disk", "0-a", "x")

@@ -30,12 +30,12 @@ from hypothesis import strategies as st
 
 from strongbox.engine.plan import ManagedFile, PathKind, PathState
 from strongbox.roles.custody import https, kms_host
-from strongbox.roles.custody.backend import BootUnwrapConfig
+from strongbox.roles.custody.backend_base import BootUnwrapConfig
 from strongbox.roles.custody.protocol import KEY_BYTES, CustodyAway, KeyContext, WrappedKey
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.custody.vault import policy
 from strongbox.roles.volumes import names
-from strongbox.roles.volumes.boot import files, key_service, operations
+from strongbox.roles.volumes.boot import files, operations, unlock_key_server
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.pin import pin_of
 from strongbox.roles.volumes.token import Token
@@ -49,7 +49,7 @@ from tests.vault import ROOT, OpenBao, running
 
 __all__ = ["bao"]
 
-PROGRAM = Path(key_service.__file__)
+PROGRAM = Path(unlock_key_server.__file__)
 CLUSTER, HOST, VOLUME = "payments", "kafka1.example.test", "main"
 UUID = names.luks_uuid(CLUSTER, HOST, VOLUME)
 CONTEXT = KeyContext(CLUSTER, HOST, VOLUME, "volume")
@@ -749,7 +749,7 @@ def test_configurations_of_earlier_releases(host: Host, endpoint: str) -> None:
     config = json.loads(host.config.read_text())
     del config["custody"]
     host.config.write_text(json.dumps(config | {"kms_keys": [KEY], "kms_endpoint": endpoint}))
-    custody = key_service.load_config(str(host.config)).custody
+    custody = unlock_key_server.load_config(str(host.config)).custody
     asked = importlib.import_module(custody["module"]).at_boot(custody["settings"], "")
     assert asked._endpoints == {KEY: [endpoint or f"https://kms.{REGION}.amazonaws.com"]}
 

@@ -10,10 +10,10 @@ import pytest
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import VolumesHost
-from strongbox.roles.volumes.host.disk import ObservedDisk
-from strongbox.roles.volumes.keys.executor import fetch_luks_header
+from strongbox.roles.volumes.host.block_device import ObservedDisk
 from strongbox.roles.volumes.keys.operations import plan_volume_keys
-from strongbox.roles.volumes.luks2 import LuksHeader
+from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
+from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.settings import VolumesSettings

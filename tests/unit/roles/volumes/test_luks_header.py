@@ -11,10 +11,13 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.volumes.keys import erase, plan, reencrypt, restore
-from strongbox.roles.volumes.keys.executor import check_header_ready_for_changes, fetch_luks_header
-from strongbox.roles.volumes.keys.restore import HeaderRemedy
-from strongbox.roles.volumes.luks2 import LuksHeader, parse_header_backup, parse_header_copy
+from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan, reencrypt
+from strongbox.roles.volumes.keys.header_restore import HeaderRemedy
+from strongbox.roles.volumes.keys.step_executor import (
+    check_header_ready_for_changes,
+    fetch_luks_header,
+)
+from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup, parse_header_copy
 from strongbox.roles.volumes.scripts import ScriptResult
 from tests.examples import examples
 from tests.unit.roles.volumes.test_keys_executor import in_memory
@@ -75,7 +78,7 @@ def test_backup_without_key_material_is_none(volume: SimulatedVolume) -> None:
 
 
 def test_what_a_damaged_header_needs(volume: SimulatedVolume, header: LuksHeader) -> None:
-    decide = restore.choose_header_remedy
+    decide = header_restore.choose_header_remedy
     assert decide(volume.keys, replace(header, first=None), volume.records) is HeaderRemedy.REPAIR
     assert decide(volume.keys, replace(header, second=None), volume.records) is HeaderRemedy.REPAIR
     lost = replace(header, first=None, second=None, claimed=frozenset(), signature="")
@@ -95,7 +98,7 @@ def test_what_a_damaged_header_needs(volume: SimulatedVolume, header: LuksHeader
 
 def test_intact_header_is_not_restored(volume: SimulatedVolume) -> None:
     with pytest.raises(OperatorError, match="is intact"):
-        restore.recover_luks_header(volume.life())
+        header_restore.recover_luks_header(volume.life())
     assert "keys-restore" not in volume.scripts
 
 
@@ -103,16 +106,16 @@ def test_one_disk_is_named_to_be_erased(volume: SimulatedVolume, header: LuksHea
     other = replace(volume.keys, host="zk2")
     theirs = replace(header, serial="sim2", claimed=frozenset({other.uuid}))
     found = {volume.keys: header, other: theirs}
-    assert erase.find_volume_to_erase("sim", found) == volume.keys
-    assert erase.find_volume_to_erase("sim2", found) == other
-    assert erase.find_volume_to_erase(other.uuid, found) == other
+    assert crypto_erase.find_volume_to_erase("sim", found) == volume.keys
+    assert crypto_erase.find_volume_to_erase("sim2", found) == other
+    assert crypto_erase.find_volume_to_erase(other.uuid, found) == other
     for confirm, said in (
         ("", "nothing is erased"),
         ("x", "not the disk of"),
         ("main", "not the disk of"),
     ):
         with pytest.raises(OperatorError, match=said):
-            erase.find_volume_to_erase(confirm, found)
+            crypto_erase.find_volume_to_erase(confirm, found)
     # What is declared to be on the disk is not, or not for sure.
     for doubtful in (
         replace(theirs, claimed=frozenset()),
@@ -121,10 +124,10 @@ def test_one_disk_is_named_to_be_erased(volume: SimulatedVolume, header: LuksHea
         replace(theirs, second=None),
     ):
         with pytest.raises(OperatorError, match="erased disk by its serial"):
-            erase.find_volume_to_erase(other.uuid, {other: doubtful})
-        assert erase.find_volume_to_erase("sim2", {other: doubtful}) == other
+            crypto_erase.find_volume_to_erase(other.uuid, {other: doubtful})
+        assert crypto_erase.find_volume_to_erase("sim2", {other: doubtful}) == other
     with pytest.raises(OperatorError, match="several disks"):
-        erase.find_volume_to_erase("sim", {volume.keys: header, other: header})
+        crypto_erase.find_volume_to_erase("sim", {volume.keys: header, other: header})
 
 
 def test_disk_in_use_or_of_another_is_not_erased(
@@ -136,9 +139,9 @@ def test_disk_in_use_or_of_another_is_not_erased(
         (replace(header, claimed=frozenset({"0000"})), "it is another disk"),
     ):
         with pytest.raises(OperatorError, match=said):
-            erase.check_safe_to_erase(volume.keys, bad)
-    erase.check_safe_to_erase(volume.keys, header)
-    assert not erase.is_volume_erased(volume.keys, header, volume.records)
+            crypto_erase.check_safe_to_erase(volume.keys, bad)
+    crypto_erase.check_safe_to_erase(volume.keys, header)
+    assert not crypto_erase.is_volume_erased(volume.keys, header, volume.records)
 
 
 def test_closed_volume_is_not_reencrypted(volume: SimulatedVolume, header: LuksHeader) -> None:

@@ -25,8 +25,8 @@ from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.roles.custody.protocol import CustodyAway, KeyContext, WrappedKey
 from strongbox.roles.volumes import files
 from strongbox.roles.volumes.files import VolumesHost, describe_volumes_by_uuid
-from strongbox.roles.volumes.host.disk import CRYPTTAB, FSTAB, ObservedDisk, ObservedVolumes
-from strongbox.roles.volumes.luks2 import AREA, HEADER, parse_luks_summary
+from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedDisk, ObservedVolumes
+from strongbox.roles.volumes.luks2_header import AREA, HEADER, parse_luks_summary
 from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.operations import (
     check_all_volumes_unlocked,
@@ -106,7 +106,7 @@ class Run:
         self.executing = executing
 
     def __enter__(self) -> Run:
-        answers = {"status.probe_volumes": answer(self.seen)}
+        answers = {"volume_status_probe.probe_volumes": answer(self.seen)}
         data = {"fake_delay": 0.0, "fake_delay_jitter": 0.0, "fake_responses": answers}
         inventory = Inventory(([(NAME, data)], {}))
         state = State(inventory, Config())

@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.roles.custody.protocol import WrappedKey
-from strongbox.roles.volumes.host.disk import MountPoint, ObservedDisk
-from strongbox.roles.volumes.luks2 import LuksSummary
+from strongbox.roles.volumes.host.block_device import MountPoint, ObservedDisk
+from strongbox.roles.volumes.luks2_header import LuksSummary
 from strongbox.roles.volumes.plan import (
     CONFIRMABLE,
     MOUNT_OPTIONS,

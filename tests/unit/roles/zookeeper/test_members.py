@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.zookeeper import membership
+from strongbox.roles.zookeeper import unsafe_changes
 from strongbox.roles.zookeeper.facts import EnsemblePeer, ObservedZookeeper
-from strongbox.roles.zookeeper.host import member as on_host
+from strongbox.roles.zookeeper.host import server_probe
 from strongbox.roles.zookeeper.plan import DOWN, ServerMode, ServerState
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from tests.speed import HANGS_S
@@ -57,14 +57,14 @@ def ensemble(**settings):
 
 def problems(of, states):
     settings, seen = ({name: pair[at] for name, pair in of.items()} for at in (0, 1))
-    return membership.find_unsafe_ensemble_changes(seen, settings, states)
+    return unsafe_changes.find_unsafe_ensemble_changes(seen, settings, states)
 
 
 @pytest.fixture
 def unit(monkeypatch):
     """What is told of the service; it runs and has the stores."""
     told = {"running": True, "enabled": True}
-    monkeypatch.setattr(on_host, "read_common_service_state", lambda *_: told)
+    monkeypatch.setattr(server_probe, "read_common_service_state", lambda *_: told)
     return told
 
 
@@ -77,16 +77,16 @@ def test_a_member_is_told_with_its_files(tmp_path, monkeypatch, unit):
     (tmp_path / "version-2").mkdir()
     (tmp_path / "version-2/log.1").touch()
     monkeypatch.setattr(
-        on_host, "query_zookeeper_status", lambda *asked: f"Mode: follower, {' '.join(asked)}"
+        server_probe, "query_zookeeper_status", lambda *asked: f"Mode: follower, {' '.join(asked)}"
     )
     config, asked = str(tmp_path / "zoo.cfg"), ("zk3", "2182", "")
-    seen = on_host.probe_zookeeper("zookeeper", ["key", "trust"], config, str(tmp_path), asked)
+    seen = server_probe.probe_zookeeper("zookeeper", ["key", "trust"], config, str(tmp_path), asked)
     assert (seen.id, seen.client_port) == (3, 2182)
     assert seen.peers == {1: PEERS[1], 12: EnsemblePeer("[fd00::1]", 2889, 3889)}
     assert (seen.running, seen.has_data, seen.silent) == (True, True, False)
     assert seen.answer == "Mode: follower, zk3 2182  key trust"
     unit["running"] = False
-    fresh = on_host.probe_zookeeper("zookeeper", ["key", "trust"], "/none", "/none", asked)
+    fresh = server_probe.probe_zookeeper("zookeeper", ["key", "trust"], "/none", "/none", asked)
     assert (fresh.id, fresh.client_port, fresh.peers) == (None, None, {})
     assert (fresh.has_data, fresh.silent, fresh.answer) == (False, False, "")
 
@@ -122,10 +122,10 @@ def test_only_the_server_of_that_name_is_believed(stores):
     files = store.password, store.keystore, store.truststore
     with server(stores, heard) as port:
         both = "Mode: srvr\nzk_peer_state\tleading\nMode: mntr\nzk_peer_state\tleading"
-        assert on_host.query_zookeeper_status("localhost", port, *files) == both
-        assert on_host.query_zookeeper_status("127.0.0.1", port, *files) == ""
+        assert server_probe.query_zookeeper_status("localhost", port, *files) == both
+        assert server_probe.query_zookeeper_status("127.0.0.1", port, *files) == ""
     assert heard == [b"srvr\n", b"mntr\n"]
-    assert on_host.query_zookeeper_status("localhost", port, *files) == ""
+    assert server_probe.query_zookeeper_status("localhost", port, *files) == ""
 
 
 def test_settings_that_any_member_may_change():

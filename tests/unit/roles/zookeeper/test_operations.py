@@ -9,7 +9,7 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.roles.zookeeper import deploy
 from strongbox.roles.zookeeper.files import expected_startup_config_digests
-from strongbox.roles.zookeeper.host.member import ObservedZookeeper
+from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.services import lifecycle
 from strongbox.services.lifecycle import ensure_keystores_loaded
@@ -46,7 +46,7 @@ def said(name, **other):
 
 
 def of(seen):
-    return {name: {"member.probe_zookeeper": answer(item)} for name, item in seen.items()}
+    return {name: {"server_probe.probe_zookeeper": answer(item)} for name, item in seen.items()}
 
 
 def taken_over(*differences):
@@ -122,7 +122,7 @@ def test_what_no_member_can_spare_is_refused_while_the_run_is_planned(monkeypatc
 
     def come_into_step(_seconds):
         answers = inventory.get_host(NAMES[1]).connector.data["fake_responses"]
-        answers["member.probe_zookeeper"] = answer(member)
+        answers["server_probe.probe_zookeeper"] = answer(member)
 
     monkeypatch.setattr(lifecycle.gevent, "sleep", come_into_step)
     refused({**outdated, NAMES[1]: lagging})

@@ -1,0 +1,329 @@
+"""Begins a run: tunes the SSH connections, tests sudo, and locks the hosts against a second run."""
+
+from __future__ import annotations
+
+import getpass
+import os
+import socket
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import gevent
+from paramiko import SSHException
+from pyinfra import logger, state
+from pyinfra.api.exceptions import PyinfraError
+from pyinfra.api.state import BaseStateCallback
+
+from strongbox import version
+from strongbox.engine.operations import once_per_run
+from strongbox.protocol.operator_attribution import RUN_VARIABLE, current_operator_deploy_tag
+from strongbox.system.distros import explain_unsupported_hosts, find_distro
+
+KEEPALIVE_S = 30
+# A host whose kernel has acknowledged nothing for this long is lost. Otherwise the run would wait
+# for TCP's own timeout, a quarter of an hour. A host that is only busy still acknowledges.
+UNANSWERED_S = 60
+LOCK = "/run/strongbox.lock"
+# On each host: the version of strongbox that last changed it.
+VERSION_FILE = "/etc/strongbox/version"
+# Shell that prints the host's distribution, and that version.
+_PRINT_HOST_INFO = (
+    '{ (. /etc/os-release; echo "$ID:$VERSION_ID") 2>/dev/null || echo :; }; '
+    f"cat {VERSION_FILE} 2>/dev/null"
+)
+_CONFLICT = 75
+_BEAT_S = 10
+# The lock is held by a process that reads this channel until it closes, so however the run ends,
+# even by SIGKILL, the lock ends with the connection. After each read timeout it prints a heartbeat,
+# which makes the host's kernel notice a peer that has silently vanished. The peer's kernel
+# acknowledges heartbeats, so an operator who waits at a prompt keeps the lock. A line on the
+# channel is the version of a run that has changed the host.
+HOLD_LOCK_COMMAND = (
+    f"sudo -n bash -c 'umask 077; exec 9>>{LOCK}; chmod 600 {LOCK}; "
+    f"flock --nonblock 9 || {{ cat {LOCK}.by; "
+    f'exit {_CONFLICT}; }}; IFS= read -r who; printf "%s\\n" "$who, held here by process $$" '
+    f">{LOCK}.by; echo held $$ $({_PRINT_HOST_INFO}); "
+    f"while IFS= read -r -t {_BEAT_S} version || [ $? -gt 128 ]; do "
+    f'[ -z "$version" ] || (umask 022; mkdir -p {Path(VERSION_FILE).parent}; '
+    f'echo "$version" >{VERSION_FILE}); '
+    f"echo; done'"
+)
+
+
+class SessionError(PyinfraError):
+    """A run cannot work on a host; the message names the host and the fix."""
+
+
+@dataclass(frozen=True)
+class RunOptions:
+    """The run's command-line options, set by `strongbox.runtime.preflight` before connecting.
+
+    ``absent`` are the hosts that are down and left out.
+    """
+
+    dry: bool = False
+    absent: frozenset[str] = frozenset()
+    json: bool = False
+
+
+def tune_ssh_connection(host: Any) -> None:
+    """Set TCP_NODELAY, keepalive and a timeout for unacknowledged data on a host's SSH connection.
+
+    paramiko leaves Nagle's algorithm on, which costs about 40 ms for each command. Without
+    keepalive, firewalls would drop hosts that wait at a barrier.
+    """
+    transport = _get_ssh_transport(host)
+    if transport is None:
+        return
+    transport.set_keepalive(KEEPALIVE_S)
+    transport.open_channel = partial(_open_ssh_channel, transport.open_channel)
+    # a connection through a jump host has none
+    setsockopt = getattr(transport.sock, "setsockopt", None)
+    if setsockopt is not None:
+        setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if user_timeout := getattr(socket, "TCP_USER_TIMEOUT", None):  # Linux
+            setsockopt(socket.IPPROTO_TCP, user_timeout, UNANSWERED_S * 1000)
+
+
+def _open_ssh_channel(channel: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+    """Open an SSH channel, turning EOFError into SSHException.
+
+    pyinfra names the host for the latter, but treats the former as an internal error.
+    """
+    try:
+        return channel(*arguments, **options)
+    except EOFError:
+        raise SSHException("the SSH connection was closed by the host or the network") from None
+
+
+def get_run_options() -> RunOptions:
+    """Return the run's command-line options.
+
+    :raises SessionError: if the hooks of `strongbox.runtime.preflight` are not installed.
+    """
+    run_options = getattr(state, "strongbox_options", None)
+    if not isinstance(run_options, RunOptions):
+        raise SessionError(
+            "the cluster folder's config.py was not read: run pyinfra from the cluster folder, or "
+            "with --chdir"
+        )
+    return run_options
+
+
+def connect_and_lock_hosts(exclusive: bool = True) -> None:
+    """Connect to all hosts, test sudo and take their locks. This is the first line of every deploy.
+
+    Each host calls it, and the work is done once for all.
+
+    :param exclusive: hold each host's lock for as long as this run is connected; a read-only deploy
+        passes False. A dry run never locks, as that would be a side effect.
+    :raises SessionError: if sudo does not work, or another run holds a lock.
+    """
+    once_per_run("session", lambda: _connect_and_lock_all(exclusive))
+
+
+def begin_read_only_run() -> dict[str, str]:
+    """Begin a deploy that only reports on hosts, and tolerates those that cannot be inspected.
+
+    :return: the reason for each host of the run that cannot be inspected, by name.
+    :raises SessionError: if the hooks of `strongbox.runtime.preflight` are not installed.
+    """
+    return once_per_run("session", _find_unusable_hosts)
+
+
+def _find_unusable_hosts() -> dict[str, str]:
+    get_run_options()
+    problems: dict[str, str] = {}
+
+    def check_host(host: Any) -> None:
+        try:
+            _call_translating_ssh_errors(_check_host_is_usable, host)
+        except SessionError as error:
+            problems[host.name] = str(error).removeprefix(f"{host.name}: ")
+
+    targets = [host for host in state.inventory if state.is_host_in_limit(host)]
+    _run_on_all_hosts(check_host, targets)
+    _warn_if_downgraded(targets)
+    return problems
+
+
+def _connect_and_lock_all(exclusive: bool) -> None:
+    dry = get_run_options().dry
+    acquire = _check_sudo if dry or not exclusive else _acquire_host_lock
+    # Even with --limit, as what may be done to one host depends on all the others.
+    present = [item for item in state.inventory if item.name not in get_run_options().absent]
+    everyone = sorted(present, key=lambda item: item.name)
+    _run_on_all_hosts(_connect, everyone)
+    # Every run locks the same host first, so of two simultaneous runs one gets all the locks.
+    _run_on_all_hosts(acquire, everyone[:1])
+    _run_on_all_hosts(acquire, everyone[1:])
+    _warn_if_downgraded(everyone)
+    state.add_callback_handler(_VersionRecorder())  # type: ignore[no-untyped-call]
+
+
+def _warn_if_downgraded(hosts: Sequence[Any]) -> None:
+    """Warn, before any change, if a newer strongbox last changed a host. A downgrade is allowed."""
+    ours = version.get_running_version()
+    changed = {host.name: getattr(host.connector, "strongbox_version", "") for host in hosts}
+    last = max(changed.values(), key=version.version_sort_key, default="")
+    if () < version.version_sort_key(ours) < version.version_sort_key(last):
+        names = " ".join(sorted(name for name, by in changed.items() if by == last))
+        logger.warning(
+            f"this is strongbox {ours}, older than {last}, which last changed {names}: install "
+            "that version or a later one, unless you mean to roll back (`strongbox help upgrades`)"
+        )
+
+
+def hosts_changed_by_operation(of: Any, operation: str) -> list[Any]:
+    """Return the hosts that an operation has changed."""
+    return [
+        host
+        for host, ops in of.ops.items()
+        if operation in ops
+        and ops[operation].operation_meta.is_complete()
+        and ops[operation].operation_meta.did_change()
+    ]
+
+
+class _VersionRecorder(BaseStateCallback):
+    """Records the strongbox version on each changed host, through the process that holds
+    its lock.
+    """
+
+    @staticmethod
+    def operation_end(of: Any, operation: str) -> None:
+        ours = version.get_running_version()
+        for host in hosts_changed_by_operation(of, operation):
+            lock = getattr(host.connector, "strongbox_lock", None)
+            if lock and host.connector.strongbox_version != ours:
+                host.connector.strongbox_version = ours
+                with suppress(OSError):  # the next barrier reports the lost lock
+                    lock.sendall(f"{ours}\n".encode())
+
+
+def _run_on_all_hosts(act: Callable[[Any], None], hosts: Sequence[Any]) -> None:
+    """Call *act* for all hosts in parallel, wait for them all, and raise the first error."""
+    greenlets = [gevent.spawn(_call_translating_ssh_errors, act, host) for host in hosts]
+    gevent.joinall(greenlets)
+    for greenlet in greenlets:
+        greenlet.get()
+
+
+def _call_translating_ssh_errors(act: Callable[[Any], None], host: Any) -> None:
+    try:
+        act(host)
+    except (SSHException, EOFError, OSError) as error:
+        why = str(error) or "closed by the host or the network"
+        raise SessionError(
+            f"{host.name}: its SSH connection was lost ({why}); nothing was changed: run again"
+        ) from None
+
+
+def _check_host_is_usable(host: Any) -> None:
+    if not host.connected:
+        raise SessionError("it cannot be reached over SSH")
+    tune_ssh_connection(host)
+    _check_sudo(host)
+    os_release = getattr(host.connector, "strongbox_system", "")
+    if os_release and not find_distro(os_release):
+        # Nothing is known about what such a host should have, and the other hosts are still
+        # checked.
+        del host.connector.strongbox_system
+        raise SessionError(
+            f"{explain_unsupported_hosts({host.name: os_release})[0]}, which is not supported: see "
+            "`strongbox help systems`"
+        )
+
+
+def _connect(host: Any) -> None:
+    if not host.connected:
+        host.connect(reason="the rest of the cluster is read and locked", raise_exceptions=True)
+    tune_ssh_connection(host)
+
+
+def relock_after_reboot(host: Any) -> None:
+    """Tune the new connection to a rebooted host, and take its lock again.
+
+    :raises SessionError: if another run has taken the lock meanwhile.
+    """
+    tune_ssh_connection(host)
+    _acquire_host_lock(host)
+
+
+def _get_ssh_transport(host: Any) -> Any:
+    """Return a host's paramiko transport, or None for the connectors @local and @fake."""
+    client = getattr(host.connector, "client", None)
+    return client.get_transport() if client is not None else None
+
+
+def _make_sudo_error(host: Any, channel: Any, printed: str = "") -> SessionError:
+    stderr = channel.makefile_stderr("rb").read().decode(errors="replace").strip()
+    user = channel.get_transport().get_username()
+    detail = f" ({stderr.splitlines()[0] if stderr else printed})" if stderr or printed else ""
+    install = "install the package sudo there, and " if "not found" in stderr else ""
+    without, line = "a password", f"{user} ALL=(ALL) NOPASSWD: ALL"
+    if "must have a tty" in stderr:
+        without, line = "a terminal", f"Defaults:{user} !requiretty"
+    return SessionError(
+        f"{host.name}: sudo does not work for {user} without {without}{detail}: {install}allow it "
+        f"with '{line}' in /etc/sudoers.d; nothing was changed"
+    )
+
+
+def _tag_sudo_with_operator_and_deploy(command: str) -> str:
+    """Put the operator and deploy into a session's first sudo command. The host's audit log
+    attributes the session's later commands to them."""
+    if not current_operator_deploy_tag():
+        return command
+    return command.replace(
+        "sudo -n ", f"sudo -n env {RUN_VARIABLE}={current_operator_deploy_tag()} ", 1
+    )
+
+
+def _check_sudo(host: Any) -> None:
+    transport = _get_ssh_transport(host)
+    if transport is None:
+        return
+    channel = transport.open_session()
+    channel.exec_command(
+        _tag_sudo_with_operator_and_deploy(f"sudo -n sh -c '{_PRINT_HOST_INFO} || true'")
+    )
+    if channel.recv_exit_status() != 0:
+        raise _make_sudo_error(host, channel)
+    _store_os_and_strongbox_version(host, channel.makefile("rb").read().decode(errors="replace"))
+
+
+def _store_os_and_strongbox_version(host: Any, told: str) -> None:
+    system, *last = told.split() or [":"]
+    host.connector.strongbox_system = system.replace(":", " ")
+    host.connector.strongbox_version = " ".join(last)
+
+
+def _acquire_host_lock(host: Any) -> None:
+    transport = _get_ssh_transport(host)
+    if transport is None:
+        return
+    channel = transport.open_session()
+    channel.exec_command(_tag_sudo_with_operator_and_deploy(HOLD_LOCK_COMMAND))
+    holder = f"{getpass.getuser()}@{socket.gethostname()}, process {os.getpid()}"
+    channel.sendall(f"{holder}\n".encode())
+    first = channel.makefile("rb").readline().decode(errors="replace").strip()
+    if first.startswith("held "):
+        host.connector.strongbox_lock = channel  # keep a reference, or paramiko closes it
+        _, host.connector.strongbox_holder, host_info = first.split(maxsplit=2)
+        _store_os_and_strongbox_version(host, host_info)
+        return
+    if channel.recv_exit_status() == _CONFLICT:
+        with suppress(OSError):
+            channel.close()
+        raise SessionError(
+            f"{host.name}: another run holds the lock on this host ({first or 'unknown holder'}): "
+            "wait until it ends. The lock is released when its SSH connection closes; if the "
+            "machine that started it is lost, end the process that holds the lock on "
+            f"{host.name}. Nothing was changed"
+        )
+    raise _make_sudo_error(host, channel, first)

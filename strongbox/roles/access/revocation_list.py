@@ -1,0 +1,128 @@
+"""The revocation list: revoked principals, in ``revoked.txt`` beside the cluster's CAs.
+
+A revocation is stored twice, here and as DENY ACLs in Kafka, and each copy restores the other. The
+list needs no signature: it only ever adds DENY ACLs, so writing to it grants no access.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import decode_text
+from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
+from strongbox.protocol.kafka_api import Acl
+from strongbox.roles.access.plan import find_revocation_acls, revocation_acls
+from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
+
+FILE = "revoked.txt"
+_HEADER = (
+    "# Revoked principals. Commit this file. Deleting a line does not lift a revocation:\n"
+    "# use `strongbox revoke --lift`.\n"
+)
+# An application, SCRAM user, operator or e-mail address; never `*`, which would deny everybody.
+_PRINCIPAL = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._+'-]{0,63}(@[A-Za-z0-9.-]{1,253})?")
+
+
+class RevocationListError(OperatorError):
+    """The revocation list cannot be read or written."""
+
+
+@dataclass(frozen=True)
+class RevocationList:
+    """The parsed contents of ``revoked.txt``.
+
+    :param principals: without ``User:``.
+    :param invalid: numbers of the lines that name no principal that can be revoked.
+    """
+
+    path: Path
+    principals: frozenset[str] = frozenset()
+    invalid: tuple[int, ...] = ()
+
+    @property
+    def deny_acls(self) -> frozenset[Acl]:
+        """The DENY ACLs that block the listed principals."""
+        return frozenset(acl for name in self.principals for acl in revocation_acls(f"User:{name}"))
+
+    def find_principals_lacking_deny_acls(self, acls: Collection[Acl]) -> list[str]:
+        """Return the listed principals that lack any of their DENY ACLs in *acls*."""
+        return sorted(self.principals - revoked_principals(acls))
+
+    def find_unlisted_revoked_principals(
+        self, acls: Iterable[Acl], declared: Collection[Acl]
+    ) -> list[str]:
+        """Return the principals that are revoked in *acls* and missing from the list.
+
+        A principal that ``access_acls`` denies everything is recorded there instead.
+        """
+        return sorted(
+            revoked_principals({*acls, *declared}) - revoked_principals(declared) - self.principals
+        )
+
+
+def is_revocable(principal: str) -> bool:
+    """Whether the list may hold the principal: the cluster's own servers are never denied."""
+    own = (BROKER_PRINCIPAL, CONTROLLER_PRINCIPAL)
+    return bool(_PRINCIPAL.fullmatch(principal)) and principal not in own
+
+
+def revoked_principals(acls: Iterable[Acl]) -> set[str]:
+    """Return the revocable principals that have all DENY ACLs of a revocation."""
+    users = {
+        acl.principal for acl in find_revocation_acls(acls) if acl.principal.startswith("User:")
+    }
+    return set(filter(is_revocable, (name.removeprefix("User:") for name in users)))
+
+
+def load(folder: Path) -> RevocationList:
+    """Read the revocation list in a cluster's CA folder. A missing file is an empty list."""
+    path = folder / FILE
+    # Git stores links, and one to a secret would have it printed and committed as a principal.
+    if path.is_symlink():
+        raise RevocationListError(
+            f"{path} is a symbolic link: find out who made it, and restore the file from Git"
+        )
+    try:
+        content = path.read_bytes()
+    except FileNotFoundError:
+        return RevocationList(path)
+    except OSError as error:
+        raise RevocationListError(
+            f"{path}: {error.strerror}: make it a readable file (it is the list of revoked "
+            "principals)"
+        ) from None
+    try:
+        text = decode_text(content, "replace")
+    except ValueError:  # binary lines are invalid like any others
+        text = content.decode(errors="replace")
+    lines = enumerate((line.partition("#")[0].strip() for line in text.splitlines()), 1)
+    entries = {number: line for number, line in lines if line}
+    return RevocationList(
+        path,
+        frozenset(filter(is_revocable, entries.values())),
+        tuple(number for number, line in entries.items() if not is_revocable(line)),
+    )
+
+
+def update(folder: Path, add: Iterable[str] = (), remove: Iterable[str] = ()) -> None:
+    """Add and remove principals in the revocation list, and drop invalid lines. Writes only on a
+    change.
+    """
+    before = load(folder)
+    principals = before.principals.union(filter(is_revocable, add)).difference(remove)
+    if principals == before.principals and not before.invalid:
+        return
+    text = _HEADER + "".join(f"{name}\n" for name in sorted(principals))
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        atomic_write.write_atomically(before.path, text.encode(), 0o644)
+    except OSError as error:
+        raise RevocationListError(
+            f"{before.path} cannot be written ({error.strerror}): make its folder writable, then "
+            "run again"
+        ) from None

@@ -1,0 +1,59 @@
+"""Probe that reports whether a service's Java heap can be dumped to a file."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from strongbox.engine.host.probe_helpers import command_stdout, read_file_lines
+
+
+@dataclass(frozen=True)
+class HeapDumpState:
+    """The state of a service's process and volume that decides whether a heap dump is possible.
+
+    :param pid: the service's process id, 0 if it is not running.
+    :param ptrace_scope: kernel.yama.ptrace_scope; -1 if the kernel lacks it.
+    :param dump: whether the heap dump directory already exists.
+    :param process_kib: the process's virtual size, which its core image needs on disk.
+    :param exposed: why the directory counts as unencrypted; empty if it is encrypted.
+    """
+
+    pid: int
+    ptrace_scope: int
+    dump: bool
+    free_kib: int
+    process_kib: int
+    exposed: str
+
+
+def probe_heap_dump_state(unit: str, root: str, folder: str, guard: str) -> HeapDumpState:
+    """Return the service's process id and size, the free space, and whether the dump would be
+    encrypted.
+
+    :param guard: shell command that fails, and prints the reason, if the directory is not
+        encrypted.
+    """
+    pid = int(command_stdout("systemctl", "show", "-P", "MainPID", unit))
+    scope = read_file_lines("/proc/sys/kernel/yama/ptrace_scope")
+    size = re.search(
+        r"^VmSize:\s+(\d+)", "\n".join(read_file_lines(f"/proc/{pid}/status")), re.MULTILINE
+    )
+    filesystem = os.statvfs(root) if Path(root).exists() else None
+    guard_result = subprocess.run(
+        ["sh", "-c", guard], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+        check=False, timeout=60,
+    )  # fmt: skip
+    return HeapDumpState(
+        pid=pid,
+        ptrace_scope=int(scope[0]) if scope else -1,
+        dump=Path(folder).exists(),
+        free_kib=filesystem.f_bavail * filesystem.f_frsize // 1024 if filesystem else 0,
+        process_kib=int(size[1]) if size else 0,
+        exposed=" ".join(guard_result.stdout.split()) or "the start guard failed"
+        if guard_result.returncode
+        else "",
+    )

@@ -1,0 +1,139 @@
+"""Probes a broker's process, configuration and log directories. Runs on the host."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from datetime import date
+from pathlib import Path
+
+from strongbox.engine.host.probe_helpers import read_file_lines
+from strongbox.protocol.connection import make_tls_client_context, open_transport
+from strongbox.services.host.service_state import (
+    ServiceState,
+    read_common_service_state,
+    read_unit_properties,
+)
+
+_BROKER_RESPONSE_S = 5.0
+
+
+@dataclass(frozen=True)
+class ObservedBroker(ServiceState):
+    """The observed state of a broker's systemd unit, configuration and log directories.
+
+    :param broker_id: the ID in meta.properties; None if there is none.
+    :param internal_port: the configured port; None without a configuration.
+    :param log_dirs: the configured log directories; empty without a configuration.
+    :param with_partitions: the log directories that hold a partition.
+    :param has_quorum: whether the broker is configured to use KRaft controllers.
+    :param joins: whether it is configured as a member of an adopted cluster.
+
+    ``silent`` refers to the INTERNAL listener. ``has_data`` requires meta.properties in every log
+    directory: one empty directory counts as the loss of all data, as its partitions are unknown.
+    """
+
+    broker_id: int | None = None
+    internal_port: int | None = None
+    log_dirs: tuple[str, ...] = ()
+    with_partitions: tuple[str, ...] = ()
+    has_quorum: bool = False
+    joins: bool = False
+
+
+def probe_broker(
+    unit: str,
+    stores: list[str],
+    configuration: str,
+    declared_dirs: list[str],
+    asked: tuple[str, int, str, str],
+) -> ObservedBroker:
+    """Return the state of this host's broker.
+
+    :param stores: the keystore and truststore files, sorted by name.
+    :param configuration: the path of server.properties.
+    :param asked: the arguments for `is_broker_responding`.
+    """
+    config_lines = read_file_lines(configuration)
+    text = "\n".join(config_lines)
+    configured = re.findall(r"^log[.]dirs=(.*)$", text, re.MULTILINE)
+    log_dirs = [path for item in configured for path in item.split(",") if path]
+    meta_files = [Path(path, "meta.properties") for path in log_dirs or declared_dirs]
+    ids = re.findall(
+        r"^(?:broker|node)[.]id=(\d+)$",
+        "\n".join(map(read_text_or_empty, meta_files)),
+        re.MULTILINE,
+    )
+    port = re.search(r"^listeners=INTERNAL://:(\d+)", text, re.MULTILINE)
+    unit_fields = read_common_service_state(unit, declared_dirs, stores)
+    names = {line.partition("=")[0] for line in config_lines}
+    has_plaintext_zookeeper = (
+        "zookeeper.connect" in names and "zookeeper.ssl.client.enable" not in names
+    )
+    return ObservedBroker(
+        **unit_fields,
+        has_data=all(path.exists() for path in meta_files),
+        silent=unit_fields["running"] and not is_broker_responding(*asked),
+        broker_id=int(ids[0]) if ids else None,
+        internal_port=int(port[1]) if port else None,
+        log_dirs=tuple(log_dirs),
+        with_partitions=tuple(path for path in log_dirs if has_partitions(Path(path))),
+        has_quorum=any(name.startswith("controller.quorum") for name in names),
+        joins=has_plaintext_zookeeper
+        or bool(re.search(r"^listener.security.*:PLAINTEXT", text, re.MULTILINE)),
+    )
+
+
+def read_cluster_join_date(folder: str) -> str:
+    """Return the date of a log directory's meta.properties, which is written once; empty
+    if none.
+    """
+    meta_file = Path(folder, "meta.properties")
+    if not meta_file.exists():
+        return ""
+    return str(date.fromtimestamp(meta_file.stat().st_mtime))
+
+
+def read_text_or_empty(path: Path) -> str:
+    return "\n".join(read_file_lines(path))
+
+
+def has_partitions(folder: Path) -> bool:
+    """Return whether a log directory holds a partition other than ``__cluster_metadata-0``."""
+    found = (path for path in folder.glob("*-[0-9]*") if path.name != "__cluster_metadata-0")
+    return any(path.is_dir() for path in found)
+
+
+def is_broker_responding(name: str, port: int, keystore: str, password: str) -> bool:
+    """Return whether the INTERNAL listener accepts a TLS connection; True without a keystore.
+
+    The broker's own certificate is presented, as an incomplete handshake would be logged. The
+    server is not verified: the process may use another certificate than the one on disk.
+    """
+    if not read_file_lines(keystore):
+        return True
+    try:
+        with open_transport(
+            name, port, make_tls_client_context(keystore, password), _BROKER_RESPONSE_S
+        ):
+            return True
+    except OSError:
+        return False
+
+
+def is_running_kafka_3(unit: str) -> bool:
+    """Return whether the unit's process has Kafka 3 on its class path, whatever is
+    configured now.
+    """
+    return has_kafka_3_classpath(
+        Path("/proc", read_unit_properties(unit, "MainPID")["MainPID"], "cmdline")
+    )
+
+
+def has_kafka_3_classpath(command_line: Path) -> bool:
+    """Return whether the class path in a ``/proc/PID/cmdline`` file has a ZooKeeper jar.
+
+    Kafka 4 has none, so this identifies Kafka 3 however a vendor numbers its releases.
+    """
+    folders = re.findall(r"(/[^\0:]*)/\*", read_text_or_empty(command_line))
+    return any(any(Path(folder).glob("zookeeper-*.jar")) for folder in folders)

@@ -1,0 +1,419 @@
+"""Compares the observed contents of a keystore and its truststore with the desired ones. Pure.
+
+A private key appears here only as the SHA-256 digest of its public key.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import TypeVar
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from strongbox.roles.tls.pki import keystores, private_keys
+from strongbox.roles.tls.pki.certificate_profiles import (
+    CLOCK_SKEW,
+    LeafSpec,
+    build_key_usage,
+    compute_leaf_expiry,
+)
+from strongbox.roles.tls.pki.external_ca import (
+    SERVER_PROFILE,
+    Chain,
+    ExternalCaError,
+    ExternalCaExchange,
+    describe_cert_signing_extensions,
+)
+from strongbox.roles.tls.pki.keystores import certificate_fingerprints
+
+E = TypeVar("E", bound=x509.ExtensionType)
+
+
+class StoreChangeReason(Enum):
+    """A reason to rewrite a keystore or truststore."""
+
+    MISSING = "there is no keystore"
+    UNREADABLE = "the keystore cannot be read"
+    KEY_MISMATCH = "the private key does not match the certificate"
+    WRONG_ISSUER = "another CA or generation issued it"
+    FOREIGN = "no CA in the CA directory issued it"
+    CHAIN_CHANGED = "the certificate chain differs"
+    SUBJECT_CHANGED = "the subject changes"
+    NAMES_CHANGED = "the SANs change"
+    USAGE_CHANGED = "the key usages change"
+    KEY_TYPE_CHANGED = "the key type changes"
+    EXPIRED = "it has expired"
+    NOT_YET_VALID = "it is not valid yet"
+    DUE = "its renewal is due"
+    FORCED = "renewal was requested"
+    UNTRUSTED = "applications would refuse it"
+    IS_CA = "it is a CA certificate"
+    SIGNED = "its signed certificate has arrived"
+    TRUST_MISSING = "there is no readable truststore"
+    TRUST_CHANGED = "the trusted CAs change"
+    LEFT_OVER = "files of the other store type remain"
+
+
+# Reasons to renew early. They do not disqualify a certificate that an external CA has just signed.
+EARLY_RENEWAL_REASONS = {StoreChangeReason.DUE, StoreChangeReason.FORCED}
+
+
+@dataclass(frozen=True)
+class StoreDifference:
+    """One difference between the observed and the desired contents of a store."""
+
+    reason: StoreChangeReason
+    detail: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.reason.value} ({self.detail})" if self.detail else self.reason.value
+
+
+@dataclass(frozen=True)
+class ObservedStore:
+    """The observed contents of one keystore and its truststore on a host.
+
+    :param keystore: whether a keystore of the declared type exists.
+    :param chain: the keystore's certificates; empty if it cannot be read.
+    :param key_spki_sha256: digest of the private key's public key; empty if the key cannot be read.
+    :param truststore: whether a truststore of the declared type exists.
+    :param trusted: the truststore's certificates; empty if it is missing or cannot be read.
+    :param left_over: whether files of the other store type exist.
+    :param new_spki_sha256: digest of the key generated for a CSR to an external CA; empty if none.
+    :param ca_signed: whether the host has recorded that the CA directory is signed.
+    """
+
+    keystore: bool = False
+    chain: Chain = ()
+    key_spki_sha256: str = ""
+    truststore: bool = False
+    trusted: Chain = ()
+    left_over: bool = False
+    new_spki_sha256: str = ""
+    ca_signed: bool = False
+
+    @property
+    def key_awaiting_cert_sha256(self) -> str:
+        """The digest of the key that awaits an external CA's certificate; empty if none, or already
+        in the keystore.
+        """
+        return "" if self.new_spki_sha256 == self.key_spki_sha256 else self.new_spki_sha256
+
+    @property
+    def leaf_certificate(self) -> x509.Certificate | None:
+        """The keystore's own certificate, or None if there is no readable one."""
+        return next(iter(self.chain), None)
+
+
+@dataclass(frozen=True)
+class DesiredStore:
+    """The desired contents of one keystore and its truststore.
+
+    :param issuer: the certificate of the CA's issuing generation.
+    :param known: the certificates of all generations of all the cluster's CAs.
+    :param trusted: the desired contents of the truststore.
+    :param successors: newer generations of the CA. A certificate from one of them is kept, even if
+        the operator's CA directory is behind.
+    :param renew_before: certificates issued before this time are renewed even if they are in order.
+    :param external: set if an external CA issues the certificate, instead of ``issuer``.
+    """
+
+    spec: LeafSpec
+    issuer: x509.Certificate
+    known: tuple[x509.Certificate, ...]
+    trusted: tuple[x509.Certificate, ...]
+    lifetime: datetime.timedelta
+    renew_fraction: float
+    successors: tuple[x509.Certificate, ...] = ()
+    renew_before: datetime.datetime | None = None
+    external: ExternalCaExchange | None = None
+
+    @property
+    def trusts_external_cas(self) -> bool:
+        """Whether the truststore holds external CAs instead of the cluster's own CA."""
+        return self.issuer not in self.trusted
+
+
+def compare_keystore(
+    seen: ObservedStore, wanted: DesiredStore, now: datetime.datetime
+) -> list[StoreDifference]:
+    """Return the differences between a keystore's key and certificate and the desired ones."""
+    if not seen.keystore:
+        return [StoreDifference(StoreChangeReason.MISSING)]
+    try:
+        leaf, *chain = seen.chain
+        findings = list(_compare_certificate(leaf, chain, wanted, now))
+    # Extensions are parsed lazily, so a malformed certificate can fail during the comparison.
+    except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension):
+        return [StoreDifference(StoreChangeReason.UNREADABLE)]
+    if seen.key_spki_sha256 != private_keys.spki_sha256(leaf):
+        detail = "" if seen.key_spki_sha256 else "the key cannot be read"
+        findings.insert(0, StoreDifference(StoreChangeReason.KEY_MISMATCH, detail))
+    return findings
+
+
+def _compare_certificate(
+    leaf: x509.Certificate,
+    chain: Sequence[x509.Certificate],
+    wanted: DesiredStore,
+    now: datetime.datetime,
+) -> Iterator[StoreDifference]:
+    if wanted.external:
+        yield from _compare_external_certificate(leaf, chain, wanted, wanted.external, now)
+        return
+    spec, issuer = wanted.spec, wanted.issuer
+    if not any(is_issued_by(leaf, item) for item in (issuer, *wanted.successors)):
+        # Only an externally signed certificate comes with a chain of CAs that are not in the CA
+        # directory.
+        if any(is_issued_by(leaf, item) for item in (*wanted.known, *chain)):
+            yield StoreDifference(
+                StoreChangeReason.WRONG_ISSUER, _format_dn_change(leaf.issuer, issuer.subject)
+            )
+        else:
+            yield StoreDifference(StoreChangeReason.FOREIGN, leaf.issuer.rfc4514_string())
+    if chain:
+        yield StoreDifference(StoreChangeReason.CHAIN_CHANGED, f"{len(chain)} more than expected")
+    if leaf.subject != spec.subject:
+        yield StoreDifference(
+            StoreChangeReason.SUBJECT_CHANGED, _format_dn_change(leaf.subject, spec.subject)
+        )
+    have, want = _formatted_sans(leaf), {format_san(item) for item in spec.subject_alt_names}
+    if have != want:
+        yield StoreDifference(StoreChangeReason.NAMES_CHANGED, _format_set_change(have, want))
+    if _extended_key_usages(leaf) != set(spec.usages) or not _has_leaf_constraints(leaf, spec):
+        yield StoreDifference(
+            StoreChangeReason.USAGE_CHANGED,
+            f"{_format_key_usages(_extended_key_usages(leaf))} -> "
+            f"{_format_key_usages(set(spec.usages))}",
+        )
+    key_type = private_keys.detect_key_type(leaf.public_key())
+    if key_type is not spec.key_type:
+        yield StoreDifference(
+            StoreChangeReason.KEY_TYPE_CHANGED, f"{key_type or 'another'} -> {spec.key_type}"
+        )
+    yield from _check_validity_and_renewal(leaf, wanted, now)
+
+
+def _compare_external_certificate(
+    leaf: x509.Certificate,
+    chain: Sequence[x509.Certificate],
+    wanted: DesiredStore,
+    external: ExternalCaExchange,
+    now: datetime.datetime,
+) -> Iterator[StoreDifference]:
+    """Yield the problems of a certificate that an external CA is to issue.
+
+    The subject and any additional SANs are ignored: external CAs set them freely, and nothing
+    relies on them.
+    """
+    problems = list(_check_validity_and_renewal(leaf, wanted, now))
+    if any(is_issued_by(leaf, item) for item in wanted.known):
+        problems.append(
+            StoreDifference(
+                StoreChangeReason.WRONG_ISSUER, f"{leaf.issuer.rfc4514_string()} -> external CA"
+            )
+        )
+    if missing := {
+        format_san(item) for item in external.required_sans(wanted.spec)
+    } - _formatted_sans(leaf):
+        problems.append(
+            StoreDifference(StoreChangeReason.NAMES_CHANGED, _format_set_change(set(), missing))
+        )
+    if missing_usages := set(wanted.spec.usages) - _extended_key_usages(leaf):
+        problems.append(
+            StoreDifference(
+                StoreChangeReason.USAGE_CHANGED, f"+{_format_key_usages(missing_usages)}"
+            )
+        )
+    elif not _allows_digital_signature(leaf):
+        problems.append(StoreDifference(StoreChangeReason.USAGE_CHANGED, "+digitalSignature"))
+    if capabilities := describe_cert_signing_extensions(leaf):
+        problems.append(
+            StoreDifference(StoreChangeReason.IS_CA, f"{capabilities}; {SERVER_PROFILE}")
+        )
+    yield from problems
+    if {item.reason for item in problems} <= EARLY_RENEWAL_REASONS:
+        try:
+            external.verify_chain((leaf, *chain), now)
+        except ExternalCaError as error:
+            yield StoreDifference(StoreChangeReason.UNTRUSTED, str(error))
+
+
+def _check_validity_and_renewal(
+    leaf: x509.Certificate, wanted: DesiredStore, now: datetime.datetime
+) -> Iterator[StoreDifference]:
+    start, end = leaf.not_valid_before_utc, leaf.not_valid_after_utc
+    if now < start:
+        yield StoreDifference(
+            StoreChangeReason.NOT_YET_VALID, f"from {format_certificate_time(start)} on"
+        )
+    if now > end:
+        yield StoreDifference(StoreChangeReason.EXPIRED, format_certificate_time(end))
+        return
+    due = now > renewal_due_time(leaf, wanted.renew_fraction)
+    # Shortly before the CA expires, a new certificate would expire no later than this one.
+    if due and (wanted.external or compute_leaf_expiry(wanted.issuer, wanted.lifetime, now) > end):
+        yield StoreDifference(
+            StoreChangeReason.DUE,
+            f"{(end - now).days} days left, until {format_certificate_time(end)}",
+        )
+    elif wanted.renew_before:
+        # Each external CA backdates by another amount, so its certificates count from their start.
+        issued = start if wanted.external else certificate_issue_time(leaf)
+        if issued < wanted.renew_before:
+            yield StoreDifference(StoreChangeReason.FORCED)
+
+
+def compare_truststore(seen: ObservedStore, wanted: DesiredStore) -> Iterator[StoreDifference]:
+    have = seen.trusted
+    if not have:
+        yield StoreDifference(StoreChangeReason.TRUST_MISSING)
+        return
+    # By fingerprint: PKCS#12 files differ in their salt each time they are written.
+    if certificate_fingerprints(have) != certificate_fingerprints(wanted.trusted):
+        before = {certificate.subject.rfc4514_string() for certificate in have}
+        after = {certificate.subject.rfc4514_string() for certificate in wanted.trusted}
+        detail = (
+            _format_set_change(before, after)
+            if before != after
+            else "same subjects, different keys"
+        )
+        yield StoreDifference(StoreChangeReason.TRUST_CHANGED, detail)
+
+
+def certificate_issue_time(leaf: x509.Certificate) -> datetime.datetime:
+    """Return when a host certificate was issued: its notBefore plus the backdating for
+    clock skew.
+    """
+    return leaf.not_valid_before_utc + CLOCK_SKEW
+
+
+def renewal_due_time(certificate: x509.Certificate, fraction: float) -> datetime.datetime:
+    """Return the time from which less than *fraction* of the certificate's lifetime remains."""
+    end = certificate.not_valid_after_utc
+    return end - (end - certificate.not_valid_before_utc) * fraction
+
+
+def is_issued_by(leaf: x509.Certificate, issuer: x509.Certificate) -> bool:
+    try:
+        leaf.verify_directly_issued_by(issuer)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True
+
+
+def _find_extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
+    try:
+        return certificate.extensions.get_extension_for_class(kind).value
+    except x509.ExtensionNotFound:
+        return None
+
+
+def _has_leaf_constraints(leaf: x509.Certificate, spec: LeafSpec) -> bool:
+    """Return whether the certificate is CA:FALSE and has exactly the key usage that strongbox
+    issues.
+    """
+    basic = _find_extension(leaf, x509.BasicConstraints)
+    # A wrong key type is reported separately, so compare with the usage for the actual key type.
+    own_type = private_keys.detect_key_type(leaf.public_key()) or spec.key_type
+    plain = basic is not None and not basic.ca
+    return plain and _find_extension(leaf, x509.KeyUsage) == build_key_usage(own_type)
+
+
+def _allows_digital_signature(leaf: x509.Certificate) -> bool:
+    """Return whether the key usage allows signatures, as TLS 1.3 requires. No extension allows
+    everything.
+    """
+    usage = _find_extension(leaf, x509.KeyUsage)
+    return usage is None or usage.digital_signature
+
+
+def _extended_key_usages(certificate: x509.Certificate) -> set[x509.ObjectIdentifier]:
+    return set(_find_extension(certificate, x509.ExtendedKeyUsage) or ())
+
+
+def _formatted_sans(certificate: x509.Certificate) -> set[str]:
+    return {
+        format_san(item) for item in _find_extension(certificate, x509.SubjectAlternativeName) or ()
+    }
+
+
+_KINDS: dict[type[x509.GeneralName], str] = {x509.DNSName: "DNS", x509.IPAddress: "IP"}
+
+
+def format_san(item: x509.GeneralName) -> str:
+    return f"{_KINDS.get(type(item), type(item).__name__)}:{item.value}"
+
+
+_USAGE_NAMES = {
+    ExtendedKeyUsageOID.SERVER_AUTH: "serverAuth",
+    ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth",
+}
+
+
+def _format_key_usages(usages: set[x509.ObjectIdentifier]) -> str:
+    names = (_USAGE_NAMES.get(usage, usage.dotted_string) for usage in usages)
+    return "+".join(sorted(names, reverse=True)) or "none"
+
+
+def _format_dn_change(before: x509.Name, after: x509.Name) -> str:
+    return f"{before.rfc4514_string()} -> {after.rfc4514_string()}"
+
+
+def _format_set_change(before: set[str], after: set[str]) -> str:
+    signs = [f"+{item}" for item in sorted(after - before)]
+    signs += [f"-{item}" for item in sorted(before - after)]
+    return " ".join(signs)
+
+
+def format_certificate_time(moment: datetime.datetime) -> str:
+    return f"{moment:%Y-%m-%d %H:%M} UTC"
+
+
+def summarize_certificate(certificate: x509.Certificate) -> list[str]:
+    """Return a certificate's subject, issuer, SANs, usages, key type, expiry, serial and
+    fingerprint as lines for a diff.
+    """
+    return [
+        f"subject {certificate.subject.rfc4514_string()}",
+        f"issuer {certificate.issuer.rfc4514_string()}",
+        f"SANs {' '.join(sorted(_formatted_sans(certificate))) or 'none'}",
+        f"usages {_format_key_usages(_extended_key_usages(certificate))}",
+        f"key {private_keys.detect_key_type(certificate.public_key()) or 'another type'}",
+        f"expires {format_certificate_time(certificate.not_valid_after_utc)}",
+        f"serial {certificate.serial_number:040x}",
+        f"sha256 {keystores.certificate_fingerprint(certificate)}",
+    ]
+
+
+def summarize_desired_certificate(wanted: DesiredStore, now: datetime.datetime) -> list[str]:
+    """Return diff lines for the certificate that would be issued now, which has no serial or
+    fingerprint yet.
+    """
+    spec = wanted.spec
+    return [
+        f"subject {spec.subject.rfc4514_string()}",
+        f"issuer {wanted.issuer.subject.rfc4514_string()}",
+        f"SANs {' '.join(sorted(format_san(item) for item in spec.subject_alt_names)) or 'none'}",
+        f"usages {_format_key_usages(set(spec.usages))}",
+        f"key {spec.key_type}",
+        "expires "
+        f"{format_certificate_time(compute_leaf_expiry(wanted.issuer, wanted.lifetime, now))}",
+        "serial (new)",
+        "sha256 (new)",
+    ]
+
+
+def summarize_truststore(certificates: Sequence[x509.Certificate]) -> list[str]:
+    """Return one diff line for each trusted CA, sorted."""
+    return sorted(
+        f"trusts {item.subject.rfc4514_string()} until "
+        f"{format_certificate_time(item.not_valid_after_utc)} sha256 "
+        f"{keystores.certificate_fingerprint(item)}"
+        for item in certificates
+    )

@@ -1,0 +1,265 @@
+"""Gathers the observed and desired state of a host's stores, and decides the action for each."""
+
+from __future__ import annotations
+
+import datetime
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+from cryptography import x509
+from pyinfra import logger
+
+from strongbox.compat.arguments import accepts_former_args
+from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.operations import once_per_run, require_fact
+from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.tls.facts import (
+    CLOCK,
+    ObservedHostStores,
+    make_keystores_probe,
+    parse_host_keystore_report,
+)
+from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore, is_issued_by
+from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
+from strongbox.roles.tls.pki import external_ca as pki_external_ca
+from strongbox.roles.tls.pki.certificate_profiles import CLOCK_SKEW, CaName
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas
+from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError
+from strongbox.roles.tls.plan import (
+    StoreDecision,
+    decide_keystore_action,
+    describe_ca_directory_mismatch,
+)
+from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
+
+ZERO = datetime.timedelta()
+# Smaller clock offsets get no warning: a busy host responds seconds late.
+_CLOCK_WARNING_OFFSET = datetime.timedelta(seconds=30)
+
+
+class CertificateError(OperatorError):
+    """A host's certificates cannot be deployed or rotated. The message includes the fix."""
+
+
+@dataclass(frozen=True)
+class HostStorePlan:
+    """The observed state of a host's stores, and the decision for each, by base path."""
+
+    seen: ObservedHostStores
+    decisions: Mapping[str, StoreDecision]
+
+
+@accepts_former_args("name", "certificates")
+def get_cached_keystore_plan(certificates: HostCertificates) -> HostStorePlan:
+    """Return the state of the host's stores before this run changed any, with the decision for
+    each.
+
+    It is computed once per run, as nothing else may write the stores.
+    """
+    name = f"stores of {certificates.name}"
+    return once_per_run(
+        name,
+        lambda: plan_host_keystore_actions(certificates, get_keystores_at_run_start(certificates)),
+    )
+
+
+@accepts_former_args("name", "certificates")
+def get_keystores_at_run_start(certificates: HostCertificates) -> ObservedHostStores:
+    """Return the host's keystores and truststores as they were before this run changed any.
+
+    :raises CertificateError: if the host's clock is too far off for new certificates.
+    """
+    return once_per_run(
+        f"found on {certificates.name}", lambda: _read_stores_and_check_clock(certificates)
+    )
+
+
+def _read_stores_and_check_clock(certificates: HostCertificates) -> ObservedHostStores:
+    name = certificates.name
+    report = require_fact(
+        get_cached_or_query(make_keystores_probe(certificates), name), f"the keystores on {name}"
+    )
+    observed = parse_host_keystore_report(report)
+    ahead = datetime.timedelta(
+        seconds=round(require_fact(get_cached_or_query(CLOCK, name), f"the clock of {name}"))
+    )
+    if abs(ahead) < _CLOCK_WARNING_OFFSET:
+        return observed
+    text = (
+        f"{name}: its clock is {abs(ahead)} {'ahead of' if ahead > ZERO else 'behind'} this "
+        "machine's"
+    )
+    if abs(ahead) > CLOCK_SKEW:
+        raise CertificateError(
+            f"{text}: certificates would become valid or expire at the wrong time there. Set both "
+            "clocks (timedatectl), then run again; nothing was changed on any host"
+        )
+    logger.warning(f"{text}: keep both clocks synchronized (timedatectl)")
+    return observed
+
+
+def plan_host_keystore_actions(
+    certificates: HostCertificates,
+    seen: ObservedHostStores,
+    renew_before: Mapping[CaName, datetime.datetime] | None = None,
+) -> HostStorePlan:
+    """Decide the action for each of a host's stores, given their observed state.
+
+    :param renew_before: see `build_desired_stores`.
+    """
+    desired = build_desired_stores(certificates, get_renewal_reference_time(), renew_before).items()
+    return HostStorePlan(
+        seen,
+        {
+            base: decide_keystore_action(
+                seen.stores[base],
+                desired_store,
+                _validity_check_time(seen.stores[base].leaf_certificate),
+            )
+            for base, desired_store in desired
+        },
+    )
+
+
+def _validity_check_time(leaf: x509.Certificate | None) -> datetime.datetime:
+    """Return the time at which to check a certificate's validity.
+
+    This is the run's `get_renewal_reference_time`, unless the certificate became valid since: some
+    external signers do not backdate.
+    """
+    if leaf is None:
+        return get_renewal_reference_time()
+    return max(
+        get_renewal_reference_time(),
+        min(leaf.not_valid_before_utc, datetime.datetime.now(datetime.UTC)),
+    )
+
+
+def build_desired_stores(
+    certificates: HostCertificates,
+    now: datetime.datetime,
+    renew_before: Mapping[CaName, datetime.datetime] | None = None,
+) -> dict[str, DesiredStore]:
+    """Return the desired state of each of a host's stores, based on the CA directory. Needs no
+    passphrase.
+
+    :param renew_before: by CA, a time; certificates issued before it are renewed even if they are
+        not due.
+    """
+    settings = certificates.settings
+    authorities = cluster_cas.load_cluster_cas(settings.authority_dir, certificates.cluster)
+    folder, external_ca = authorities.folder, None
+    if settings.client_issuer == "external":
+        issued = issued_client_certs.load_issued_cert_records(folder)
+        has_signer = settings.external_signer is not None
+        external_ca = pki_external_ca.load_external_ca_csr_exchange(
+            folder, certificates.hostname, issued, now, has_signer
+        )
+    # Externally signed certificates must still be recognised after a switch back to the cluster's
+    # own CA.
+    issuers = (
+        *authorities.all_certificates(),
+        *(() if external_ca else pki_external_ca.read_external_roots(folder, now)),
+    )
+    desired = {}
+    for base, store in certificates.stores.items():
+        spec, exchange = replace(store.spec, key_type=settings.key_type), None
+        if external_ca and certificates.is_externally_signed(base):
+            exchange = external_ca.load_csr_and_response(base.rpartition("/")[2])
+            spec = exchange.make_csr_spec(spec)
+        desired[base] = DesiredStore(
+            spec=spec,
+            issuer=authorities.get_host_cert_issuer(store.spec.authority, now).certificate,
+            known=issuers,
+            trusted=_desired_trusted_cas(store, authorities, now),
+            lifetime=datetime.timedelta(days=settings.leaf_days),
+            renew_fraction=jitter_renew_fraction(settings.renew_fraction, certificates.hostname),
+            successors=authorities.get_successor_certificates(store.spec.authority),
+            renew_before=(renew_before or {}).get(store.spec.authority),
+            external=exchange,
+        )
+    return desired
+
+
+def _desired_trusted_cas(
+    store: StoreSpec, authorities: ClusterCas, now: datetime.datetime
+) -> Chain:
+    """Return the CA certificates that a store's truststore should hold.
+
+    :raises ExternalError: if a file of external CAs is unusable, or lists one of the cluster's own
+        CAs.
+    """
+    if not store.issuers:
+        roots = (
+            pki_external_ca.read_external_roots(authorities.folder, now)
+            if store.kafka_client
+            else ()
+        )
+        return (*authorities.trusted_certificates(store.spec.authority, now), *roots)
+    external_cas = pki_external_ca.read_external_client_cas(store.issuers)
+    if own := [ca for ca in external_cas if ca in authorities.all_certificates()]:
+        raise ExternalCaError(
+            f"{store.issuers}: {own[0].subject.rfc4514_string()} is this cluster's own CA, whose "
+            "certificates other listeners accept: remove its certificate from that file"
+        )
+    # If all have expired, keep them: a late replacement must not block every other renewal.
+    return tuple(ca for ca in external_cas if now <= ca.not_valid_after_utc) or external_cas
+
+
+def jitter_renew_fraction(fraction: float, hostname: str) -> float:
+    """Reduce the renewal fraction by up to a tenth, depending on the host name.
+
+    Certificates that were issued on the same day are then renewed on different days.
+    """
+    share = int.from_bytes(hashlib.sha256(hostname.encode()).digest()[:4]) / 2**32
+    return fraction * (1 - share / 10)
+
+
+def get_renewal_reference_time() -> datetime.datetime:
+    """Return the time by which renewals are decided, which is fixed for all hosts of a run."""
+    return once_per_run("now", lambda: datetime.datetime.now(datetime.UTC))
+
+
+@accepts_former_args("name", "certificates", "among")
+def will_update_service_keystores(certificates: HostCertificates) -> bool:
+    """Return whether this run writes any store of the host's Java service."""
+    return any(item.writes_truststore for item in _java_keystore_decisions(certificates))
+
+
+@accepts_former_args("name", "certificates")
+def has_usable_service_keystores(certificates: HostCertificates) -> bool:
+    """Return whether all stores of the host's Java service work for connections before this run."""
+    return all(item.is_current_store_usable for item in _java_keystore_decisions(certificates))
+
+
+def _java_keystore_decisions(certificates: HostCertificates) -> list[StoreDecision]:
+    """Return the decisions for the stores of the host's Java service, leaving out other
+    processes.
+    """
+    decisions = get_cached_keystore_plan(certificates).decisions.items()
+    return [item for base, item in decisions if base not in certificates.pem]
+
+
+def find_ca_directory_mismatches(
+    certificates: HostCertificates,
+    seen: Mapping[str, ObservedStore],
+    authorities: ClusterCas,
+    now: datetime.datetime,
+) -> dict[str, str]:
+    """Return, for each store, any sign that the CA directory is another cluster's or outdated: see
+    `describe_ca_directory_mismatch`.
+    """
+    # An external root may have signed a host's certificate directly, before a switch back to the
+    # cluster's own CA.
+    roots = pki_external_ca.read_external_roots(authorities.folder, now)
+    return {
+        base: describe_ca_directory_mismatch(
+            seen[base],
+            authorities.all_certificates(),
+            authorities.trusted_certificates(store.spec.authority, now),
+            certificates.is_externally_signed(base)
+            or any(is_issued_by(leaf, root) for leaf in seen[base].chain[:1] for root in roots),
+        )
+        for base, store in certificates.stores.items()
+    }

@@ -1,0 +1,184 @@
+"""Has an external CA sign a CSR during a run, through a command or Vault's PKI engine.
+
+`plan.validate_signed_response` validates the response before it is saved.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from tempfile import TemporaryFile
+from typing import IO
+
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.mask_secrets import mask_config_secrets
+from strongbox.roles.custody import backend_base
+from strongbox.roles.custody.protocol import CustodyError
+from strongbox.roles.custody.vault import client as vault
+from strongbox.roles.custody.vault.settings import read_vault_token
+from strongbox.roles.tls.settings import ExternalSigner
+
+Sign = Callable[[bytes, Mapping[str, str]], bytes]
+"""Given a request, and whose it is as variables for a command, returns the answer."""
+
+_SETTING = "tls_external_signer"
+_LONGEST = 1024 * 1024  # bytes; more than any chain
+_MAX_REASON_LENGTH = 300  # characters of a reason
+_KILLED_S = 5  # time for a killed command to exit
+
+
+class SignerError(OperatorError):
+    """The external signer did not sign a CSR. The message is one line with the reason."""
+
+
+class SignerUnavailableError(SignerError):
+    """The external signer is unavailable, so other CSRs would fail too."""
+
+
+def make_external_signer(settings: ExternalSigner, days: int | None = None) -> Sign:
+    """Return a function that has the external CA sign a CSR.
+
+    :param days: the lifetime to request from Vault, in place of its role's default.
+    :raises SignerError: if the file with Vault's CA certificates cannot be read.
+    """
+    if settings.command:
+        return partial(_sign_with_command, settings.command, settings.timeout_s)
+    try:
+        certificates = backend_base.read_pem_certificates_file(
+            settings.ca_file, f"{_SETTING}.ca_file"
+        )
+    except CustodyError as error:
+        raise SignerError(str(error)) from None
+    server = vault.VaultClient(
+        settings.address.rstrip("/"),
+        partial(_read_vault_credentials, settings),
+        certificates,
+        f"{_SETTING}.",
+    )
+    return partial(_sign_with_vault, server, settings.vault, days)
+
+
+def _sign_with_command(
+    command: tuple[str, ...], timeout_s: int, request: bytes, whose: Mapping[str, str]
+) -> bytes:
+    # Messages name only the program, as arguments may be secret. Temporary files are used because a
+    # pipe can fill up, or be held open by a process that the command leaves behind.
+    program = f"{command[0]!r}"
+    try:
+        with TemporaryFile() as csr_file, TemporaryFile() as output, TemporaryFile() as errors:
+            csr_file.write(request)
+            csr_file.seek(0)
+            # In its own session the command has no terminal to prompt on, and can be killed as a
+            # group.
+            process = subprocess.Popen(
+                command, stdin=csr_file, stdout=output, stderr=errors, env={**os.environ, **whose},
+                start_new_session=True,
+            )  # fmt: skip
+            try:
+                code = process.wait(timeout_s)
+            except subprocess.TimeoutExpired:
+                raise SignerError(
+                    f"the signer command {program} timed out after {timeout_s} s: check that it "
+                    f"reaches the CA and does not prompt for input, or raise {_SETTING}.timeout_s"
+                ) from None
+            finally:
+                if process.returncode is None:
+                    _kill_process_group(process)
+            if code:
+                raise SignerError(
+                    f"the signer command {program} failed with exit code {code}: "
+                    f"{_last_error_line(errors)} (to see its full output, run {_SETTING}.command "
+                    "by hand with a CSR on standard input)"
+                )
+            return _read_output_up_to_limit(output)
+    except (OSError, ValueError) as error:
+        reason = getattr(error, "strerror", None) or "cannot be run"
+        raise SignerError(
+            f"{program}: {reason}: set {_SETTING}.command to an executable on this machine"
+        ) from None
+
+
+def _kill_process_group(process: subprocess.Popen[bytes]) -> None:
+    """Kill the signer command's process group.
+
+    Processes of another user, as with sudo, may survive, and are not waited for.
+    """
+    with suppress(OSError, subprocess.TimeoutExpired):
+        os.killpg(process.pid, signal.SIGKILL)
+        process.wait(_KILLED_S)
+
+
+def _read_output_up_to_limit(file: IO[bytes]) -> bytes:
+    file.seek(0)
+    return file.read(_LONGEST)
+
+
+def _last_error_line(errors: IO[bytes]) -> str:
+    """Return the last non-empty line of a command's standard error, shortened and with secrets
+    masked.
+    """
+    lines = (
+        mask_config_secrets(_read_output_up_to_limit(errors)).decode(errors="replace").split("\n")
+    )
+    last_line = next(filter(None, map(str.strip, reversed(lines))), "it gave no reason")
+    return last_line[:_MAX_REASON_LENGTH]
+
+
+def _read_vault_credentials(settings: ExternalSigner) -> str | vault.AppRoleCredentials:
+    if not settings.role_id:
+        return read_vault_token(settings.token_file, f"set {_SETTING}.role_id and .secret_id_file")
+    file = settings.secret_id_file
+    secret_id = vault.check_approle_secret_id(
+        backend_base.read_secret_from_file_or_command("Vault secret id", file), file
+    )
+    return vault.AppRoleCredentials(settings.approle, settings.role_id, secret_id)
+
+
+def _sign_with_vault(
+    server: vault.VaultClient, path: str, days: int | None, request: bytes, whose: Mapping[str, str]
+) -> bytes:
+    body = {"csr": request.decode(), "format": "pem"} | ({"ttl": f"{days * 24}h"} if days else {})
+    try:
+        response = server.send_request(path, body)
+    except vault.VaultError as refusal:
+        if days and "beyond the expiration of the CA" in refusal.text:
+            return _sign_with_vault(server, path, None, request, whose)
+        raise SignerError(
+            f"Vault does not sign at {path}: {_explain_vault_refusal(refusal)} (see `strongbox "
+            "help external-ca` for the PKI role and policy)"
+        ) from None
+    except vault.VaultInternalError as error:
+        if not error.text:
+            raise SignerUnavailableError(str(error)) from None
+        remedy = "check Vault's log, then run again"
+        if "issuer" in error.text:
+            remedy = "give the PKI mount a default issuer, or correct the role's issuer_ref"
+        raise SignerUnavailableError(
+            f"Vault fails to sign at {path} (HTTP 500): {_format_vault_error(error.text)}: {remedy}"
+        ) from None
+    except CustodyError as error:
+        raise SignerUnavailableError(str(error)) from None
+    ca_chain = response.get("ca_chain") or [response.get("issuing_ca", "")]
+    return "\n".join(map(str, [response.get("certificate", ""), *ca_chain])).encode()
+
+
+def _explain_vault_refusal(refusal: vault.VaultError) -> str:
+    if refusal.status == 403:
+        return "permission denied: the token needs a policy with `update` on that path"
+    reason = _format_vault_error(refusal.text)
+    if "role requires" in reason and "key" in reason:
+        return f"{reason}: set key_type=any on the PKI role, or change tls_key_type"
+    return reason
+
+
+def _format_vault_error(text: str) -> str:
+    """Return Vault's error text on one line. It is safe to show, as it concerns the CSR, which has
+    no secret.
+    """
+    line = re.sub(r"(?:\\[nt]|\s)+", " ", text.strip("[]'\""))
+    return mask_config_secrets(line.strip().encode()).decode()[:_MAX_REASON_LENGTH]

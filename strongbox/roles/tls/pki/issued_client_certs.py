@@ -1,0 +1,248 @@
+"""Records the certificates issued to applications and operators, for which a CA rotation waits.
+
+``<CA directory>/issued/<client|operator>-<name>.pem`` holds a client's newest certificate, followed
+by the CA certificates that its bundle trusts. The files hold no secret, and are committed with the
+rest. For a listener other than CLIENT, the file name has ``@`` and the listener's name.
+
+A client that uses a password or an external CA's certificate has no certificate from the cluster,
+so its record has the CA's own certificate in that position. Lines ahead of the certificates give
+the options with which the bundle was created.
+"""
+
+from __future__ import annotations
+
+import datetime
+import difflib
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.x509.oid import NameOID
+
+from strongbox.engine.settings import CLIENT_NAME
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import decode_text
+from strongbox.roles.tls.pki import keystores
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.keystores import StoreError
+
+FOLDER = "issued"
+# The pseudo listener name of the certificate that Prometheus presents to hosts.
+METRICS = "METRICS"
+_FILE = re.compile(rf"(client|operator)-({CLIENT_NAME.pattern})(?:@([A-Z0-9]+))?\.pem")
+_CODEC = re.compile(r"[a-z0-9]*")
+_OPTION_LINE = re.compile(r"^(out|location|days|compression): *(.+?) *$", re.MULTILINE)
+
+
+class IssuedRecordError(OperatorError):
+    """A record of an issued certificate is missing or unusable. The message is one line with the
+    fix.
+    """
+
+
+@dataclass(frozen=True)
+class RecordedBundleOptions:
+    """The options with which a client bundle was created, recorded for its renewal.
+
+    :param out: the folder that holds the bundle; empty if it was not recorded.
+    :param location: the path at which the bundle is used, if that differs.
+    :param days: the certificate's lifetime, if it differs from the declared one.
+    :param compression: the producer's compression codec; empty in records of earlier releases.
+    """
+
+    out: str = ""
+    location: str = ""
+    days: int | None = None
+    compression: str = ""
+
+
+@dataclass(frozen=True)
+class ClientIdentity:
+    """The recorded certificate and trusted CAs of an application, an operator or Prometheus."""
+
+    name: str
+    operator: bool
+    certificate: x509.Certificate
+    trusts: tuple[x509.Certificate, ...]
+    listener: str = ""
+    told: RecordedBundleOptions = RecordedBundleOptions()
+
+    def is_expired(self, now: datetime.datetime) -> bool:
+        return now > self.certificate.not_valid_after_utc
+
+    @property
+    def has_certificate(self) -> bool:
+        """Whether the client has a certificate from a cluster CA, rather than a placeholder in its
+        record.
+        """
+        return self.certificate.subject != self.certificate.issuer
+
+    @property
+    def is_mtls_application(self) -> bool:
+        """Whether the client is an application that authenticates with its certificate alone."""
+        units = self.certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)
+        return [unit.value for unit in units] == ["clients"]
+
+    @property
+    def is_prometheus(self) -> bool:
+        # Unambiguous, as a real operator's record never names a listener.
+        return self.operator and self.listener == METRICS
+
+    @property
+    def ca_name(self) -> CaName:
+        return CaName.CLUSTER if self.operator else CaName.CLIENTS
+
+    @property
+    def principal(self) -> str:
+        """The client's Kafka principal without ``User:``. Prometheus has none, and gets
+        ``NAME@metrics``.
+        """
+        if self.is_prometheus:
+            return f"{self.name}@metrics"
+        return format_client_principal(self.name, self.operator)
+
+    @property
+    def command(self) -> str:
+        """The strongbox command that renews the client's bundle."""
+        if self.is_prometheus:
+            return "strongbox metrics -i INVENTORY --renew"
+        operator = "--operator " if self.operator else ""
+        listener = f"--listener {self.listener} " if self.listener else ""
+        return f"strongbox client -i INVENTORY --renew {operator}{listener}{self.name}"
+
+
+def format_client_principal(name: str, operator: bool) -> str:
+    """Return the Kafka principal of an application or operator, without ``User:``."""
+    return f"{name}@operators" if operator else name
+
+
+def _issued_cert_record_path(folder: Path, name: str, operator: bool, listener: str = "") -> Path:
+    kind, suffix = "operator" if operator else "client", f"@{listener}" if listener else ""
+    return folder / FOLDER / f"{kind}-{name}{suffix}.pem"
+
+
+def save_issued_cert_record(folder: Path, identity: ClientIdentity) -> None:
+    """Write the record of a client's newest certificate, replacing the previous one."""
+    path = _issued_cert_record_path(folder, identity.name, identity.operator, identity.listener)
+    path.parent.mkdir(mode=0o755, exist_ok=True)
+    options = "".join(f"{name}: {value}\n" for name, value in vars(identity.told).items() if value)
+    certificates = keystores.encode_pem_certificates((identity.certificate, *identity.trusts))
+    atomic_write.write_atomically(path, options.encode() + certificates, 0o644)
+
+
+def _find_issued_cert_files(
+    folder: Path, name: str, operator: bool, listener: str | None
+) -> list[Path]:
+    own = _issued_cert_record_path(folder, name, operator, listener or "")
+    # For an operator, the pattern would match Prometheus's record, which is a different client.
+    more = own.parent.glob(f"{own.stem}@*.pem") if listener is None and not operator else ()
+    return [path for path in (own, *more) if path.exists()]
+
+
+def has_issued_cert_record(
+    folder: Path, name: str, operator: bool, listener: str | None = ""
+) -> bool:
+    """Return whether the list of issued certificates has a record for the client.
+
+    :param listener: None for any listener.
+    """
+    return bool(_find_issued_cert_files(folder, name, operator, listener))
+
+
+def delete_issued_cert_records(
+    folder: Path, name: str, operator: bool, listener: str | None = None
+) -> None:
+    """Remove a client that is no longer used from the list of issued certificates.
+
+    :param listener: None for all listeners.
+    """
+    for path in _find_issued_cert_files(folder, name, operator, listener):
+        path.unlink(missing_ok=True)
+
+
+def load_issued_cert_records(folder: Path) -> Sequence[ClientIdentity]:
+    paths = sorted((folder / FOLDER).glob("*.pem"))
+    return [
+        _read_issued_cert_record(path, match)
+        for path in paths
+        if (match := _FILE.fullmatch(path.name))
+    ]
+
+
+def _read_issued_cert_record(path: Path, name: re.Match[str]) -> ClientIdentity:
+    try:
+        data = path.read_bytes()
+        certificate, *trusts = keystores.parse_pem_certificates(data)
+    except (OSError, StoreError) as error:
+        reason = getattr(error, "strerror", None) or error
+        raise IssuedRecordError(
+            f"{path}: {reason}: make this record of an issued certificate readable, restore it "
+            "from a backup, or remove it and issue the client's bundle again"
+        ) from None
+    opts = dict(_OPTION_LINE.findall(decode_text(data, "replace")))
+    # The record is not signed, and its values go into a bundle's configuration files.
+    if not "".join(opts.values()).isprintable() or not _CODEC.fullmatch(
+        opts.get("compression", "")
+    ):
+        raise IssuedRecordError(
+            f"{path} records an invalid 'out', 'location' or 'compression': find out who changed "
+            "the file, and restore it from Git"
+        )
+    days = int(opts["days"]) if opts.get("days", "").isdecimal() else None
+    return ClientIdentity(
+        name[2],
+        name[1] == "operator",
+        certificate,
+        tuple(trusts),
+        name[3] or "",
+        RecordedBundleOptions(
+            opts.get("out", ""), opts.get("location", ""), days, opts.get("compression", "")
+        ),
+    )
+
+
+def find_issued_cert_record(
+    folder: Path, name: str, operator: bool, listener: str = ""
+) -> ClientIdentity | None:
+    """Return the record of the certificate last issued to the client, or None if there is none."""
+    path = _issued_cert_record_path(folder, name, operator, listener)
+    match = _FILE.fullmatch(path.name)
+    return _read_issued_cert_record(path, match) if match and path.exists() else None
+
+
+def get_client_by_principal(issued: Sequence[ClientIdentity], principal: str) -> ClientIdentity:
+    """Return the client with the given principal, or raise `IssuedRecordError` suggesting a similar
+    name.
+
+    :param principal: in the form of `ClientIdentity.principal`.
+    """
+    names = {identity.principal: identity for identity in issued}
+    if principal not in names:
+        close = difflib.get_close_matches(principal, names, n=1, cutoff=0.5)
+        hint = f"did you mean {close[0]}?" if close else "`strongbox certs INVENTORY` lists all"
+        raise IssuedRecordError(f"{principal} is not in the list of issued certificates: {hint}")
+    return names[principal]
+
+
+def load_certs_issued_to_principal(
+    folder: Path, principal: str, listener: str | None
+) -> list[ClientIdentity]:
+    """Return a principal's records of issued certificates for a listener. Raise `IssuedRecordError`
+    if it has none.
+
+    :param listener: None for all listeners.
+    """
+    issued = load_issued_cert_records(folder)
+    get_client_by_principal(issued, principal)
+    records = [identity for identity in issued if identity.principal == principal]
+    matching = [identity for identity in records if listener in (None, identity.listener)]
+    if not matching:
+        commands = " and ".join(f"`{identity.command}`" for identity in records)
+        raise IssuedRecordError(
+            f"{principal} has no bundle for {listener or 'CLIENT'}: to renew its bundles for "
+            f"other listeners, run {commands}"
+        )
+    return matching

@@ -1,0 +1,133 @@
+"""Recovers a cluster whose host certificates or CAs have expired.
+
+The nodes already reject each other, so there is no availability to preserve: every host gets valid
+stores, then all services restart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+import click
+from pyinfra import host
+
+from strongbox.engine.operations import barrier, once_per_run
+from strongbox.roles.tls.ca_directory_signing import sign_ca_directory_if_unsigned
+from strongbox.roles.tls.deploy import preload_ca_private_keys, require_ca_dir_matches_host
+from strongbox.roles.tls.facts import fetch_keystores_uncached, fetch_port_handshakes
+from strongbox.roles.tls.keystore_planning import (
+    CertificateError,
+    get_keystores_at_run_start,
+    get_renewal_reference_time,
+    plan_host_keystore_actions,
+)
+from strongbox.roles.tls.operations import write_key_and_trust_stores
+from strongbox.roles.tls.rotation.deploy import recover_expired_cas, run_once_on_operator_machine
+from strongbox.roles.tls.rotation.hosts_and_clients import RotationHosts, load_cas_and_clients
+
+
+def plan_expiry_recovery(fleet: RotationHosts, serves: Callable[[], bool]) -> None:
+    """Check that a recovery is needed, and print once what has expired and what will be done.
+
+    :param serves: returns whether the cluster is still available; called only if no CA has expired.
+    :raises CertificateError: if nothing has expired, the cluster is available, or the CA directory
+        does not match the hosts. Nothing has been changed then.
+    """
+    # All hosts read their own stores in parallel; then one of them combines the results.
+    _get_cached_expired_cert_lines(host.name, fleet)
+    once_per_run("recovery", lambda: _check_and_print_recovery_plan(fleet, serves))
+
+
+def _check_and_print_recovery_plan(fleet: RotationHosts, serves: Callable[[], bool]) -> None:
+    authorities, issued = load_cas_and_clients(fleet)
+    for item in fleet.hosts.values():
+        require_ca_dir_matches_host(item, get_keystores_at_run_start(item).stores)
+    ca_names = authorities.generations.keys()
+    expired = frozenset(
+        name
+        for name in ca_names
+        if authorities.is_issuer_expired(name, get_renewal_reference_time())
+    )
+    expired_lines = [
+        line for name in fleet.hosts for line in _get_cached_expired_cert_lines(name, fleet)
+    ]
+    if not expired and not expired_lines:
+        raise CertificateError(
+            "no host certificate has expired, so there is nothing to recover: run without "
+            "rotate=recover to renew what is due, with no restart"
+        )
+    if not expired and serves():
+        raise CertificateError(
+            "\n    ".join(
+                [
+                    "the cluster is available, and rotate=recover would restart all of it at "
+                    "once. Run pyinfra INVENTORY deploys/rotate_certs.py without it, which gives "
+                    "new certificates to only these:",
+                    *expired_lines,
+                    "Nothing was changed on any host",
+                ]
+            )
+        )
+    lines = [
+        *(f"CA {name} has expired and is replaced" for name in sorted(expired)),
+        *expired_lines,
+        "every host gets valid certificates, then all services restart",
+    ]
+    lines += [
+        f"expired too: {item.command}"
+        for item in issued
+        if item.is_expired(get_renewal_reference_time())
+    ]
+    click.echo("\n".join(["", *lines]), err=True)
+    preload_ca_private_keys(fleet.first, ca_names - expired)
+
+
+def _get_cached_expired_cert_lines(name: str, fleet: RotationHosts) -> list[str]:
+    return once_per_run(f"ended on {name}", lambda: list(_describe_expired_certs(name, fleet)))
+
+
+def _describe_expired_certs(name: str, fleet: RotationHosts) -> Iterator[str]:
+    """Yield a line for each missing or expired certificate in a host's keystores or on its ports.
+
+    A port can still present an expired one if a killed run did not restart the service.
+    """
+    certificates = fleet.hosts[name]
+    for base, store in get_keystores_at_run_start(certificates).stores.items():
+        if certificates.stores[base].pem:
+            continue  # the cluster's availability does not depend on non-Java processes
+        if store.leaf_certificate is None:
+            yield f"{name}: {base}: there is no certificate"
+        elif get_renewal_reference_time() > store.leaf_certificate.not_valid_after_utc:
+            expiry = store.leaf_certificate.not_valid_after_utc
+            yield f"{name}: {base}: expired on {expiry:%Y-%m-%d %H:%M} UTC"
+    for port, handshake in fetch_port_handshakes(certificates).items():
+        if handshake.leaf and get_renewal_reference_time() > handshake.leaf.not_valid_after_utc:
+            yield f"{name}: port {port} presents an expired certificate"
+
+
+def replace_expired_cas_and_stores(fleet: RotationHosts) -> None:
+    """Replace expired CAs, then write this host's missing or invalid stores, and wait for all
+    hosts.
+    """
+    certificates = fleet.hosts[host.name]
+    sign_ca_directory_if_unsigned(certificates)
+    run_once_on_operator_machine(fleet, "TLS: replace expired CAs", recover_expired_cas)
+    barrier(name="wait for all hosts: CAs are valid", label="CAs are valid")
+    # Skip non-Java stores that deploys/site.py has not created yet: their folders do not exist.
+    existing = get_keystores_at_run_start(certificates).stores
+    stores = {
+        base: store
+        for base, store in certificates.stores.items()
+        if not store.pem or existing[base].keystore
+    }
+    certificates = replace(certificates, stores=stores)
+    write_key_and_trust_stores(
+        name="TLS: keys, certificates and truststores",
+        certificates=certificates,
+        read=lambda: plan_host_keystore_actions(
+            certificates, fetch_keystores_uncached(certificates)
+        ),
+        foreseen=True,
+    )
+    barrier(name="wait for all hosts: certificates are in place", label="certificates are in place")

@@ -1,0 +1,168 @@
+"""Determines a rotation's hosts and clients, and which CA generations each uses and trusts."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from cryptography import x509
+
+from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by
+from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
+from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
+from strongbox.roles.tls.pki.certificate_profiles import CaName, audit_forwarder_cert_spec
+from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
+from strongbox.roles.tls.rotation.plan import (
+    EXTERNAL_GENERATION,
+    SIEM,
+    CaRotationState,
+    RotationParticipant,
+    StoreRef,
+)
+from strongbox.roles.tls.rotation.settings import CertRotationMode, RotateSettings
+from strongbox.roles.tls.store_specs import HostCertificates
+from strongbox.services.systemd import ServiceState
+
+
+@dataclass(frozen=True)
+class RotationHosts:
+    """The hosts of a rotation with their declared stores, the skipped hosts, and the rotation's
+    settings.
+
+    ``service`` returns the state of a host's service, including whether it has loaded its stores.
+    ``former`` returns whether an older release or other settings started that service, so that it
+    would need a restart to load new stores.
+    """
+
+    hosts: Mapping[str, HostCertificates]
+    absent: Mapping[str, HostCertificates]
+    settings: RotateSettings
+    service: Callable[[str], ServiceState]
+    former: Callable[[str], bool]
+
+    @property
+    def first(self) -> HostCertificates:
+        """The first host's declared stores, which also give the cluster-wide TLS settings."""
+        return next(iter(self.hosts.values()))
+
+    @property
+    def hosts_in_reissue_order(self) -> list[str]:
+        """The host names in the order in which they get new certificates: as given, ZooKeeper
+        first.
+        """
+        return list(self.hosts)
+
+    @property
+    def is_expiry_recovery(self) -> bool:
+        return self.settings.rotate is CertRotationMode.RECOVER
+
+    def renew_if_issued_before_by_ca(self) -> dict[CaName, datetime.datetime]:
+        """Return, by CA, the time before which certificates were issued that ``rotate=leaf``
+        renews.
+        """
+        if self.settings.rotate is not CertRotationMode.LEAF:
+            return {}
+        return dict.fromkeys(
+            self.settings.authority, get_renewal_reference_time() - self.settings.min_rotation_age
+        )
+
+
+def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
+    """Read the current CAs and client records from the CA directory, without the clients in
+    ``rotate_cut_off``.
+    """
+    certificates = fleet.first
+    authorities = cluster_cas.load_cluster_cas(
+        certificates.settings.authority_dir, certificates.cluster
+    )
+    issued = issued_client_certs.load_issued_cert_records(authorities.folder)
+    cut_off = {
+        issued_client_certs.get_client_by_principal(issued, name).principal
+        for name in fleet.settings.cut_off
+    }
+    return authorities, [item for item in issued if item.principal not in cut_off]
+
+
+def build_ca_rotation_states(
+    authorities: ClusterCas,
+    hosts: Mapping[str, HostCertificates],
+    seen: Mapping[str, Mapping[str, ObservedStore]],
+    identities: Sequence[ClientIdentity],
+    now: datetime.datetime,
+    siem_trusts: str = "",
+) -> dict[CaName, CaRotationState]:
+    """Return each CA's rotation state: its generations, and the stores and clients that rely on
+    them.
+
+    :param siem_trusts: the value of ``rotate_siem_trusts``.
+    """
+    stores: dict[CaName, dict[StoreRef, RotationParticipant]] = {name: {} for name in CaName}
+    for host, certificates in hosts.items():
+        for base, store in certificates.stores.items():
+            name, observed = store.spec.authority, seen[host][base]
+            member = _find_used_ca_generations(
+                observed.leaf_certificate, observed.trusted, authorities.generations[name]
+            )
+            if not member.issued_by and certificates.is_externally_signed(base):
+                member = replace(member, issued_by=EXTERNAL_GENERATION)
+            stores[name][host, base] = replace(member, elsewhere=bool(store.issuers))
+    return {
+        name: CaRotationState(
+            stages={ca.generation: ca.stage for ca in generations},
+            expired=frozenset(
+                ca.generation for ca in generations if now > ca.certificate.not_valid_after_utc
+            ),
+            stores=stores[name],
+            identities={
+                identity.command: _find_used_ca_generations(
+                    identity.certificate, identity.trusts, generations
+                )
+                for identity in identities
+                if identity.ca_name is name and not identity.is_expired(now)
+            }
+            | _find_siem_ca_generations(hosts, name, generations, siem_trusts),
+        )
+        for name, generations in authorities.generations.items()
+    }
+
+
+def forwards_to_siem(hosts: Mapping[str, HostCertificates]) -> bool:
+    """Whether a host presents a certificate from the cluster CA to a SIEM."""
+    return any(
+        store.spec == audit_forwarder_cert_spec(item.cluster, item.hostname)
+        for item in hosts.values()
+        for store in item.stores.values()
+    )
+
+
+def _find_siem_ca_generations(
+    hosts: Mapping[str, HostCertificates],
+    name: CaName,
+    generations: Sequence[CertificateAuthority],
+    confirmed: str,
+) -> dict[str, RotationParticipant]:
+    """Return the SIEM as a participant in this CA's rotation; empty if it does not rely on the CA.
+
+    Its truststore cannot be read, so it is assumed to trust the issuing generations, and the one
+    that the operator confirms.
+    """
+    if name is not CaName.CLUSTER or not forwards_to_siem(hosts):
+        return {}
+    trusts = {
+        item.generation
+        for item in generations
+        if item.stage is RotationStage.ISSUING or confirmed == f"{name}-g{item.generation}"
+    }
+    return {SIEM: RotationParticipant(EXTERNAL_GENERATION, frozenset(trusts))}
+
+
+def _find_used_ca_generations(
+    leaf: x509.Certificate | None,
+    trusted: Sequence[x509.Certificate],
+    generations: Sequence[CertificateAuthority],
+) -> RotationParticipant:
+    issuers = [ca.generation for ca in generations if leaf and is_issued_by(leaf, ca.certificate)]
+    accepted = {ca.generation for ca in generations if ca.certificate in trusted}
+    return RotationParticipant(issuers[0] if issuers else 0, frozenset(accepted))

@@ -1,0 +1,659 @@
+"""Inspects a block device's content and users, and provides the helpers for steps that change one.
+
+Runs on hosts, see `engine.bundler`. Inspection writes to no device, and raises an error for
+anything that it cannot read.
+"""
+
+from __future__ import annotations
+
+import base64
+import errno
+import hashlib
+import json
+import os
+import re
+import subprocess
+import sys
+import syslog
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any, NoReturn
+
+from strongbox.engine.host.probe_helpers import command_stdout, read_file_lines
+from strongbox.roles.volumes.host.trusted_header_digests import read_header_pins
+from strongbox.roles.volumes.luks2_header import (
+    AREA,
+    AREAS,
+    LuksHeader,
+    LuksSummary,
+    list_header_backup_byte_ranges,
+    parse_header_copies,
+    parse_luks_summary,
+)
+from strongbox.roles.volumes.pin import DECLARED
+
+MIB = 1 << 20
+#: Bytes before a LUKS2 volume's data. The marker of an unfinished format is written at this offset.
+LUKS_DATA_OFFSET = 16 * MIB
+FORMAT_MARKER = "strongbox formatting "
+FSTAB, CRYPTTAB = "/etc/fstab", "/etc/crypttab"
+BLOCK_DELIMITERS = ["# strongbox volumes: begin", "# strongbox volumes: end"]
+#: Kinds of devices that can become a volume.
+KINDS = frozenset({"disk", "part", "lvm", "multipath", "loop"})
+#: Exit statuses of the host programs, besides 0 and 1.
+WRONG_KEY, CHANGED, BUSY = 2, 3, 4
+#: blkid's exit statuses for no signature and for several conflicting ones.
+BLKID_NOTHING, BLKID_AMBIVALENT = 2, 8
+#: Without this, cryptsetup tries other programs' tokens first, and can succeed with a wrong key.
+ONLY_THIS_KEY = ("--token-type", "strongbox-none")
+#: Prefix for a cryptsetup command that reads a file. SELinux would otherwise move it to a domain
+#: that may not.
+WITH_FILES = ("setpriv", "--no-new-privs")
+_PIECE = 1 << 16
+_DEVICES = Path("/sys/class/block")
+_MADE_BY = {"LVM": "lvm", "mpath": "multipath"}
+
+
+@dataclass(frozen=True)
+class OpenMapping:
+    """An open device-mapper device with a volume's mapping name. Devices are given by their kernel
+    names.
+    """
+
+    kernel: str
+    uuid: str
+    on: tuple[str, ...] = ()
+    holders: tuple[str, ...] = ()
+    mounted: tuple[str, ...] = ()
+    filesystem: str = ""
+
+    def has_luks_uuid(self, luks_uuid: str) -> bool:
+        return self.uuid.startswith(f"CRYPT-LUKS2-{luks_uuid.replace('-', '')}-")
+
+
+@dataclass(frozen=True)
+class MountPoint:
+    """The observed state of a volume's mount point.
+
+    :param state: absent, empty, full, mounted, link or file.
+    :param source: kernel name of the mounted device.
+    :param conflict: the files (fstab, crypttab) that name the mount point or mapping outside
+        strongbox's block.
+    """
+
+    state: str = "absent"
+    source: str = ""
+    options: frozenset[str] = frozenset()
+    conflict: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class ObservedDisk:
+    """The observed state of one declared block device.
+
+    :param kernel: its kernel name; empty if the device does not exist.
+    :param children: its partitions. Their holders and mounts count as the device's.
+    :param listed: the files that refer to it (fstab, crypttab, mdstat).
+    :param exclusive: whether it could be opened exclusively, so that nothing else uses it.
+    :param blkid: blkid's exit status; see `Disk.run_blkid`.
+    :param head_zero: whether the first 16 MiB are zero. Like ``tail_zero`` (samples of the rest),
+        it is None if not read because the device is already known not to be empty.
+    :param mark: the UUID of a volume whose formatting began on this device.
+    :param unknown: the errors that prevented the inspection.
+    """
+
+    kernel: str = ""
+    kind: str = ""
+    size: int = 0
+    read_only: bool = False
+    rotational: bool = True
+    serial: str = ""
+    children: tuple[str, ...] = ()
+    holders: tuple[str, ...] = ()
+    mounted: tuple[str, ...] = ()
+    swap: bool = False
+    listed: tuple[str, ...] = ()
+    exclusive: bool = False
+    blkid: int | None = None
+    type: str = ""
+    partition_table: str = ""
+    uuid: str = ""
+    signatures: tuple[str, ...] = ()
+    head_zero: bool | None = None
+    tail_zero: bool | None = None
+    mark: str = ""
+    luks: LuksSummary | None = None
+    header: LuksHeader = field(default_factory=LuksHeader)
+    mapping: OpenMapping | None = None
+    mount_point: MountPoint = MountPoint()
+    unknown: tuple[str, ...] = ()
+
+    def is_blank(self, but_for: str = "") -> bool:
+        """Return whether the device has no signature, and only zeros in the sampled blocks.
+
+        :param but_for: require the marker of this volume UUID instead, left by a format that was
+            interrupted before it wrote a header. The header area need not be zero then.
+        """
+        has_no_signature = self.blkid == BLKID_NOTHING and not self.children and not self.signatures
+        is_begun = bool(but_for or self.head_zero) and self.mark == but_for
+        return has_no_signature and is_begun and self.tail_zero is True
+
+    def is_unfinished_volume(self, uuid: str, label: str) -> bool:
+        """Return whether the device has an intact LUKS header with this UUID and the label of an
+        unfinished volume.
+        """
+        luks = self.luks or LuksSummary("")
+        is_whole = not self.children and not luks.damaged and luks.torn != "first"
+        is_first = (self.blkid, self.type) == (0, "crypto_LUKS")
+        first = self.header.first or luks
+        names = {(luks.uuid, luks.label), (first.uuid, first.label)}
+        return is_whole and is_first and names == {(uuid, label)}
+
+
+@dataclass(frozen=True)
+class ObservedVolumes:
+    """The observed state of all declared volumes of a host.
+
+    :param verified_ebs: ids of the EBS volumes that the host records as verified to be encrypted.
+    :param blocks: strongbox's own lines in fstab and crypttab, by file path.
+    :param blind: the host is new, and cannot be probed until it has Python.
+    """
+
+    volumes: Mapping[str, ObservedDisk]
+    verified_ebs: frozenset[str] = frozenset()
+    blocks: Mapping[str, list[str]] = field(default_factory=dict)
+    blind: bool = False
+
+    def get_disk(self, volume: str) -> ObservedDisk:
+        """Return the observed state of a volume's disk, marked as unknown if it was not
+        inspected.
+        """
+        return self.volumes.get(volume, ObservedDisk(unknown=("it was not inspected",)))
+
+
+class Disk:
+    """A block device on this host, with methods to inspect, read and change it.
+
+    :param name: the device's path, as it appears in error messages.
+    """
+
+    def __init__(self, name: str) -> None:
+        self.name, self.path = name, str(Path(name).resolve())
+        self.kernel = self.path.removeprefix("/dev/").replace("/", "!")
+        self.at = _DEVICES / self.kernel
+
+    @property
+    def exists(self) -> bool:
+        return Path(self.path).is_block_device()
+
+    def inspect(self, samples: int) -> ObservedDisk:
+        """Return the device's observed state, without that of its mapping and mount point.
+
+        :param samples: how many blocks to read beyond the header area of a device that seems empty.
+        """
+        if not self.exists:
+            return ObservedDisk()
+        children = tuple(sorted(item.parent.name for item in self.at.glob("*/partition")))
+        with_partitions = [self, *(Disk(f"/dev/{name}") for name in children)]
+        swaps = [str(Path(line.split()[0]).resolve()) for line in read_file_lines("/proc/swaps")]
+        holders = tuple(
+            name for disk in with_partitions for name in disk.list_sysfs_directory("holders")
+        )
+        read_only = bool(int((self.at / "ro").read_text()))
+        status, tags = self.run_blkid()
+        observed = ObservedDisk(
+            kernel=self.kernel,
+            kind=self._detect_device_kind(),
+            size=int((self.at / "size").read_text()) * 512,  # sysfs always counts 512-byte sectors
+            read_only=read_only,
+            rotational=(
+                self.read_sysfs_value("queue/rotational")
+                or self.read_sysfs_value("../queue/rotational")
+            )
+            != "0",
+            serial=self.serial_number,
+            children=children,
+            holders=holders,
+            mounted=tuple(path for disk in with_partitions for path in disk.list_mount_points()),
+            swap=any(disk.path in swaps for disk in with_partitions),
+            listed=tuple(
+                table
+                for disk in with_partitions
+                for table in disk.find_fstab_crypttab_md_references()
+            ),
+            exclusive=not read_only and not holders and self.can_open_exclusively(),
+            blkid=status,
+            type=tags.get("TYPE", ""),
+            partition_table=tags.get("PTTYPE", ""),
+            uuid=tags.get("UUID", ""),
+            signatures=self.list_wipefs_signatures(),
+            header=self.read_luks_header((status, tags)),
+        )
+        if "crypto_LUKS" in " ".join((observed.type, *observed.signatures)):
+            luks = parse_luks_summary(self.read(0, 2 * AREA))
+            return replace(
+                observed,
+                luks=parse_luks_summary(self.read(0, 2 * AREAS[-1])) if luks.damaged else luks,
+            )
+        if (
+            status == BLKID_NOTHING
+            and not observed.signatures
+            and observed.size >= 2 * LUKS_DATA_OFFSET
+        ):
+            return self._sample_for_zeros(observed, samples)
+        return observed
+
+    def read_luks_header(self, probed: tuple[int, dict[str, str]] | None = None) -> LuksHeader:
+        """Return the device's LUKS2 header together with the host's pins, without running
+        cryptsetup.
+
+        :param probed: a fresh result of `run_blkid`, to avoid running blkid again.
+        """
+        if not self.exists:
+            return LuksHeader()
+        head = self.read(0, 2 * AREA)
+        areas = head[:AREA], head[AREA:]
+        claimed = [area[168:208] for area in areas if area[:4] in (b"LUKS", b"SKUL")]
+        status, tags = probed or self.run_blkid()
+        several = "a partition table" if "PTTYPE" in tags else "signatures of several kinds"
+        return replace(
+            parse_header_copies(head),
+            there=True,
+            claimed=frozenset(uuid.rstrip(b"\0").decode("ascii", "replace") for uuid in claimed),
+            digest=hashlib.sha256(head).hexdigest(),
+            image=self._compute_backup_digest() if head[:4] == b"LUKS" else "",
+            signature=several
+            if status == BLKID_AMBIVALENT or "PTTYPE" in tags
+            else tags.get("TYPE", ""),
+            holders=self.list_sysfs_directory("holders"),
+            serial=self.serial_number,
+            pins=read_header_pins(),
+            declared=tuple(read_file_lines(DECLARED)),
+        )
+
+    def dump_luks_metadata(self) -> Any:
+        """Return the LUKS2 metadata as cryptsetup reads it. As a side effect, cryptsetup repairs a
+        damaged header copy.
+        """
+        return json.loads(
+            command_stdout("cryptsetup", "luksDump", "--dump-json-metadata", "--", self.path)
+        )
+
+    def compute_header_digest(self) -> str:
+        """Return the SHA-256 of both copies of the LUKS2 header."""
+        return hashlib.sha256(self.read(0, 2 * AREA)).hexdigest()
+
+    def _compute_backup_digest(self) -> str:
+        hasher = hashlib.sha256()
+        for piece in self.stream_header_backup():
+            hasher.update(piece)
+        return hasher.hexdigest()
+
+    def stream_header_backup(self) -> Iterator[bytes]:
+        """Yield a backup image of the LUKS2 header in chunks.
+
+        luksFormat fills the unused keyslot area with 16 MiB of incompressible random bytes. The
+        image therefore keeps only the areas of existing keyslots, and has zeros elsewhere.
+        """
+        end = 0
+        for at, size in list_header_backup_byte_ranges(
+            parse_header_copies(self.read(0, 2 * AREA)).metadata
+        ):
+            # A damaged header can contain any offsets and sizes.
+            if at < end or size < 0 or at + size > 64 * MIB:
+                return
+            yield from (bytes(min(at - begin, _PIECE)) for begin in range(end, at, _PIECE))
+            piece = self.read(at, size)
+            yield piece
+            end = at + len(piece)
+
+    def _sample_for_zeros(self, seen: ObservedDisk, samples: int) -> ObservedDisk:
+        """Return *seen* with the format marker and the results of testing the disk for zeros.
+
+        Reads the header area, the marker after it, evenly spaced blocks and the last 4 MiB.
+        """
+
+        def is_zero(begin: int, end: int, step: int, size: int) -> bool:
+            return not any(
+                self.read_exactly(at, min(size, seen.size - at)).strip(b"\0")
+                for at in range(begin, end, step)
+            )
+
+        text = (
+            self.read_exactly(LUKS_DATA_OFFSET, 4096).replace(b"\0", b"").decode(errors="replace")
+        )
+        mark = text.removeprefix(FORMAT_MARKER) if text.startswith(FORMAT_MARKER) else ""
+        first, size = LUKS_DATA_OFFSET + 4096, seen.size
+        step = max(1, (size - first) // samples // 4096) * 4096
+        return replace(
+            seen,
+            head_zero=is_zero(0, LUKS_DATA_OFFSET, MIB, MIB),
+            tail_zero=bool(mark or not text)
+            and is_zero(first, size, step, 4096)
+            and is_zero(size - 4 * MIB, size, MIB, MIB),
+            mark=mark,
+        )
+
+    def read_sysfs_value(self, name: str) -> str:
+        """Return the first line of one of the device's sysfs files, or an empty string if it is
+        missing.
+        """
+        return "".join(read_file_lines(self.at / name)[:1]).strip()
+
+    def list_sysfs_directory(self, name: str) -> tuple[str, ...]:
+        return tuple(sorted(item.name for item in (self.at / name).glob("*")))
+
+    def _detect_device_kind(self) -> str:
+        if (self.at / "dm").exists():
+            return _MADE_BY.get(self.read_sysfs_value("dm/uuid").partition("-")[0], "device-mapper")
+        kinds = {"partition": "part", "loop": "loop", "md": "md", "device": "disk"}
+        return next((kind for name, kind in kinds.items() if (self.at / name).exists()), "other")
+
+    @property
+    def serial_number(self) -> str:
+        """The disk's serial number. A partition has its disk's, with ``-partN`` appended to make it
+        unique.
+        """
+        number = self.read_sysfs_value("partition")
+        up = "../" if number else ""
+        files = ("serial", "device/serial", "dm/uuid", "loop/backing_file")
+        udev = dict(
+            line.partition("=")[::2]
+            for line in read_file_lines(f"/run/udev/data/b{self.read_sysfs_value(f'{up}dev')}")
+        )
+        candidates = [self.read_sysfs_value(f"{up}{file}") for file in files]
+        candidates += [udev.get(f"E:{name}", "") for name in ("ID_SERIAL_SHORT", "ID_SERIAL")]
+        serial = next((item for item in candidates if item not in ("", "(null)")), "")
+        return f"{serial}-part{number}" if serial and number else serial
+
+    def list_mount_points(self) -> tuple[str, ...]:
+        identifiers = {self.read_sysfs_value("dev"), f"/dev/{self.kernel}"}
+        return tuple(
+            path for number, name, path, _ in read_mountinfo() if {number, name} & identifiers
+        )
+
+    def find_fstab_crypttab_md_references(self) -> Iterator[str]:
+        """Yield those of mdstat, fstab and crypttab that refer to the device outside strongbox's
+        block.
+        """
+        name = re.compile(rf"(^| ){re.escape(self.kernel)}([^a-z0-9]|$)")
+        if any(map(name.search, read_file_lines("/proc/mdstat"))):
+            yield "/proc/mdstat"
+        for table, number in ((FSTAB, 0), (CRYPTTAB, 1)):
+            if any(map(self._matches_fstab_source, read_unmanaged_fstab_column(table, number))):
+                yield table
+
+    def _matches_fstab_source(self, entry: str) -> bool:
+        """Return whether an fstab or crypttab source (a path, ``UUID=…``, ``LABEL=…``) resolves to
+        this device.
+        """
+        tag, is_tag, value = entry.partition("=")
+        if is_tag and not entry.startswith("/"):
+            by = tag.lower() if tag.endswith(("UUID", "LABEL")) else "id"
+            entry = f"/dev/disk/by-{by}/" + value.strip('"')
+        return entry.startswith("/") and str(Path(entry).resolve()) == self.path
+
+    def run_blkid(self) -> tuple[int, dict[str, str]]:
+        """Return blkid's exit status and the tags that it finds on the device, such as ``TYPE``.
+
+        For a partition, the tags describe only its content, not its partition table entry.
+        """
+        result = self._run_inspection_command("blkid", "-p", "--no-part-details", "-o", "export")
+        status = result.returncode
+        # blkid also exits with 2 on a read error, but then it writes to stderr.
+        if status != BLKID_AMBIVALENT and (status not in (0, BLKID_NOTHING) or result.stderr):
+            raise self._make_read_error(
+                f"blkid exited with status {status}: {result.stderr.strip()}"
+            )
+        # blkid 2.41 also exits silently with 2 when it finds several signatures.
+        if (
+            status == BLKID_NOTHING
+            and len({line.split()[1] for line in self.list_wipefs_signatures()}) > 1
+        ):
+            status = BLKID_AMBIVALENT
+        return status, dict(line.partition("=")[::2] for line in result.stdout.splitlines())
+
+    def list_wipefs_signatures(self) -> tuple[str, ...]:
+        """Return the offset and type of each signature that wipefs finds on the device."""
+        result = self._run_inspection_command(
+            "wipefs", "--no-act", "--noheadings", "--output", "OFFSET,TYPE"
+        )
+        if result.returncode or result.stderr:
+            raise self._make_read_error(f"wipefs failed: {result.stderr.strip()}")
+        return tuple(" ".join(line.split()) for line in result.stdout.splitlines())
+
+    def _run_inspection_command(self, *command: str) -> subprocess.CompletedProcess[str]:
+        argv = (*command, "--", self.path)
+        return subprocess.run(argv, capture_output=True, text=True, errors="replace", check=False)
+
+    def can_open_exclusively(self) -> bool:
+        """Return whether the device can be opened with O_EXCL, so that nothing else has
+        claimed it.
+        """
+        try:
+            os.close(os.open(self.path, os.O_RDWR | os.O_EXCL))
+        except OSError as error:
+            if error.errno != errno.EBUSY:
+                raise
+            return False
+        return True
+
+    @cached_property
+    def read_only_fd(self) -> int:
+        return os.open(self.path, os.O_RDONLY)
+
+    def close(self) -> None:
+        if "file" in vars(self):
+            os.close(vars(self).pop("file"))
+
+    def read(self, at: int, size: int) -> bytes:
+        """Return *size* bytes from offset *at*, or fewer at the end of the disk."""
+        data = b""
+        try:
+            while chunk := os.pread(self.read_only_fd, size - len(data), at + len(data)):
+                data += chunk
+        except OSError as error:
+            raise self._make_read_error(str(error)) from None
+        return data
+
+    def read_exactly(self, at: int, size: int) -> bytes:
+        """Return exactly *size* bytes from offset *at*, or raise OSError.
+
+        A disk that has vanished reports no error, only an immediate end of file.
+        """
+        data = self.read(at, size)
+        if len(data) < size:
+            raise self._make_read_error("unexpected end of device")
+        return data
+
+    def _make_read_error(self, why: str) -> OSError:
+        return OSError(f"{self.name} cannot be read: {why}; is the disk failing or gone? See dmesg")
+
+    def run_command(self, *command: str, given: bytes = b"") -> int:
+        """Run a command on the disk, with *given* on stdin, and return its exit status.
+
+        Its stderr is passed through. It inherits this program's locks, so they last until it ends,
+        even if this program is killed.
+        """
+        out = subprocess.DEVNULL
+        result = subprocess.run(command, input=given, stdout=out, close_fds=False, check=False)
+        return result.returncode
+
+    def run_or_exit(self, doing: str, *command: str, given: bytes = b"") -> None:
+        """Run a command that changes the disk, and exit with an error message if it fails.
+
+        :param doing: describes the action in that message, such as ``formatting it``.
+        """
+        if self.run_command(*command, given=given):
+            self.exit_with_failure(doing)
+
+    def write_or_exit(self, doing: str, content: bytes, at: int = 0) -> None:
+        try:
+            write_and_sync(self.path, content, at)
+        except OSError:
+            self.exit_with_failure(doing)
+
+    def exit_with_failure(self, doing: str) -> NoReturn:
+        """Exit with a message that the action *doing* failed, or that the disk disappeared during
+        it.
+        """
+        why = (
+            f"{doing} failed; see above for the command's error, correct the cause, then run again"
+        )
+        try:
+            Disk(self.name).read_exactly(0, 4096)
+        except OSError:
+            why = f"the disk disappeared while {doing} (see dmesg): reattach it, then run again"
+        self.exit_with_refusal(why)
+
+    def exit_with_refusal(self, why: str, status: int = 1) -> NoReturn:
+        exit_with_hostname_and_error(f"{self.name}: {why}", status)
+
+
+def lock_disk(device: str) -> Disk:
+    """Return the disk, exclusively locked (flock) until this program ends.
+
+    Waits up to 60 s for the lock, because udev opens a disk briefly after each change.
+    """
+    disk = Disk(device)
+    if not disk.exists:
+        disk.exit_with_refusal(
+            "the disk is gone (see dmesg); nothing was changed: reattach it, then run again", BUSY
+        )
+    os.set_inheritable(disk.read_only_fd, True)
+    if disk.run_command("flock", "-x", "-w", "60", str(disk.read_only_fd)):
+        why = "another process holds its lock, such as a re-encryption from an interrupted run"
+        disk.exit_with_refusal(
+            f"{why}: run again when that process has ended; nothing was changed", BUSY
+        )
+    return disk
+
+
+def read_stdin_line() -> bytes:
+    """Return the next line of stdin. Exit if it lacks its newline, as the connection was
+    then cut.
+    """
+    line = sys.stdin.readline()
+    if not line.endswith("\n"):
+        exit_with_hostname_and_error(
+            "the input of this step was truncated in transit; nothing was changed: run again"
+        )
+    return line.encode()
+
+
+def read_key_from_stdin() -> bytes:
+    """Read the next line of stdin as a base64 key, and exit if it is truncated."""
+    try:
+        key = base64.b64decode(read_stdin_line().strip(), validate=True)
+    except ValueError:
+        key = b""
+    if len(key) < 32:
+        exit_with_hostname_and_error(
+            "the key was truncated in transit; nothing was changed: run again"
+        )
+    return key
+
+
+def exit_with_hostname_and_error(why: str, status: int = 1) -> NoReturn:
+    print(f"{os.uname().nodename}: {why}", file=sys.stderr)
+    sys.exit(status)
+
+
+def write_and_sync(path: Path | str, content: bytes, at: int = 0) -> None:
+    """Write *content* at offset *at* of an existing disk or file, and wait for fsync."""
+    with Path(path).open("r+b") as file:
+        file.seek(at)
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def read_mountinfo() -> list[tuple[str, str, str, str]]:
+    """Return the device number, source, mount point and options of each mount. Later mounts hide
+    earlier ones.
+    """
+    rows = [line.split(" ") for line in read_file_lines("/proc/self/mountinfo")]
+    return [(fields[2], fields[fields.index("-", 6) + 2], fields[4], fields[5]) for fields in rows]
+
+
+def split_fstab_managed_block(table: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Split the lines of fstab or crypttab into those inside strongbox's block and all others."""
+    managed: list[str] = []
+    others: list[str] = []
+    target = others
+    for line in table:
+        if line in BLOCK_DELIMITERS:
+            target = managed if line == BLOCK_DELIMITERS[0] else others
+        else:
+            target.append(line)
+    return managed, others
+
+
+def read_unmanaged_fstab_column(table: str, number: int) -> list[str]:
+    """Return one column of the fstab or crypttab entries outside strongbox's block, without
+    trailing slashes.
+    """
+    rows = map(str.split, split_fstab_managed_block(read_file_lines(table))[1])
+    return [
+        fields[number].rstrip("/")
+        for fields in rows
+        if len(fields) > number and fields[0][0] != "#"
+    ]
+
+
+def find_open_dm_mapping(mapping: str) -> OpenMapping | None:
+    disks = (Disk(f"/dev/{at.name}") for at in _DEVICES.glob("dm-*"))
+    return next(
+        (inspect_dm_mapping(disk) for disk in disks if disk.read_sysfs_value("dm/name") == mapping),
+        None,
+    )
+
+
+def inspect_dm_mapping(disk: Disk) -> OpenMapping:
+    return OpenMapping(
+        kernel=disk.kernel,
+        uuid=disk.read_sysfs_value("dm/uuid"),
+        on=disk.list_sysfs_directory("slaves"),
+        holders=disk.list_sysfs_directory("holders"),
+        mounted=disk.list_mount_points(),
+        filesystem=disk.run_blkid()[1].get("TYPE", ""),
+    )
+
+
+def inspect_mount_point(path: str, mapping: str = "") -> MountPoint:
+    directory = Path(path)
+    lookups = ((CRYPTTAB, 0, mapping), (FSTAB, 1, path))
+    conflict = tuple(
+        table
+        for table, number, name in lookups
+        if name in read_unmanaged_fstab_column(table, number)
+    )
+    mounts_here = [
+        (number, options) for number, _, mounted, options in read_mountinfo() if mounted == path
+    ]
+    if str(directory.resolve()) != path:
+        state = "link"
+    elif not directory.exists():
+        state = "absent"
+    elif not directory.is_dir():
+        state = "file"
+    elif mounts_here:
+        source = Path("/sys/dev/block", mounts_here[-1][0]).resolve().name
+        return MountPoint("mounted", source, frozenset(mounts_here[-1][1].split(",")), conflict)
+    else:
+        state = "full" if any(directory.iterdir()) else "empty"
+    return MountPoint(state, conflict=conflict)
+
+
+def main(steps: Mapping[str, Callable[..., None]]) -> None:
+    """Run the step that the first command-line argument names, and log its success to syslog."""
+    os.environ["LC_ALL"] = "C"
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
+    try:
+        steps[sys.argv[1]](*sys.argv[2:])
+    except (OSError, ValueError, subprocess.SubprocessError) as error:
+        exit_with_hostname_and_error(f"{sys.argv[1]}: {error}")
+    syslog.openlog("strongbox-volumes", facility=syslog.LOG_AUTHPRIV)
+    syslog.syslog(syslog.LOG_NOTICE, " ".join(sys.argv[1:]))

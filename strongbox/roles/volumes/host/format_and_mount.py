@@ -1,0 +1,388 @@
+"""Host program that formats, opens and mounts a host's declared volumes.
+
+Runs on hosts, as root: ``python3 -I -c THIS STEP ARGUMENTS``, see `engine.bundler`. Keys
+arrive on stdin. Each step locks the disk that it changes and inspects it again, rather than
+trusting the plan.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+from strongbox.engine.host.probe_helpers import read_file_lines
+from strongbox.roles.volumes.host.block_device import (
+    BLKID_NOTHING,
+    BLOCK_DELIMITERS,
+    FORMAT_MARKER,
+    KINDS,
+    LUKS_DATA_OFFSET,
+    MIB,
+    ONLY_THIS_KEY,
+    WRONG_KEY,
+    Disk,
+    ObservedDisk,
+    exit_with_hostname_and_error,
+    find_open_dm_mapping,
+    inspect_mount_point,
+    lock_disk,
+    main,
+    read_key_from_stdin,
+    read_stdin_line,
+    split_fstab_managed_block,
+    write_and_sync,
+)
+from strongbox.roles.volumes.host.trusted_header_digests import read_header_pins, write_header_pin
+from strongbox.roles.volumes.pin import CIPHER, HeaderMismatchError, Pin, check_header, pin_of
+
+OPTIONS = "noatime,nodev,nosuid,noexec"
+KEY = ("--key-file", "-", "--keyfile-size", "64")
+FORMAT = (
+    "cryptsetup", "luksFormat", "--batch-mode", "--type", "luks2", "--cipher", CIPHER,
+    "--key-size", "512", "--hash", "sha256", "--pbkdf", "pbkdf2",
+    "--pbkdf-force-iterations", "1000", "--key-slot", "0", *KEY,
+)  # fmt: skip
+STORE_TOKEN = ("cryptsetup", "token", "import", "--batch-mode", "--token-id", "0")
+
+
+def inspect_and_require_unused_disk(disk: Disk) -> ObservedDisk:
+    """Return the disk's observed state. Exit if it is in use, read-only, or listed in fstab,
+    crypttab or mdstat.
+    """
+    observed = disk.inspect(4096)
+    for applies, problem in (
+        (observed.mounted, f"it is mounted on {', '.join(observed.mounted)}"),
+        (observed.listed, f"it is listed in {', '.join(observed.listed)}"),
+        (observed.read_only, "it is read-only"),
+        (observed.swap or observed.holders or not observed.exclusive, "it is in use"),
+    ):
+        if applies:
+            disk.exit_with_refusal(
+                f"{problem}; not formatted: inspect the disk with lsblk, then run again"
+            )
+    return observed
+
+
+def format_disk(
+    why: str, device: str, uuid: str, label: str, mapping: str, serial: str, low: str, high: str
+) -> None:
+    """Format the disk as LUKS2 and pin its header. Stdin has the machine key in base64, then its
+    token as JSON.
+
+    :param why: ``empty``, ``interrupted`` (the header or marker shows an unfinished format) or
+        ``wipe`` (the operator confirmed *serial*).
+    :param low: with *high*, the allowed size in bytes.
+    """
+    key, token = read_key_from_stdin(), read_stdin_line()
+    disk = lock_disk(device)
+    observed = inspect_and_require_unused_disk(disk)
+    is_begun = observed.is_blank(but_for=uuid) or observed.is_unfinished_volume(uuid, label)
+    for applies, problem in (
+        (
+            why not in ("empty", "interrupted", "wipe"),
+            f"{why!r} is not a valid reason for formatting",
+        ),
+        (len(key) != 64, "its key is not 64 bytes long"),
+        (observed.serial != serial, "its serial number changed after this step was planned"),
+        (observed.kind not in KINDS, "it is not a disk, partition or LVM volume"),
+        (
+            not int(low) <= observed.size <= int(high),
+            f"it has {observed.size} bytes, outside min_gib and max_gib",
+        ),
+        (find_open_dm_mapping(mapping), f"/dev/mapper/{mapping} is open"),
+        (why == "empty" and not observed.is_blank(), "it is not empty"),
+        (why == "interrupted" and not is_begun, "it has no marker of an interrupted format"),
+        (why == "wipe" and not serial, "no serial number was confirmed"),
+        (why == "wipe" and observed.uuid == uuid, "it already holds this volume"),
+    ):
+        if applies:
+            disk.exit_with_refusal(
+                f"{problem}; not formatted: inspect the disk with lsblk, then run again"
+            )
+    write_header_pin(uuid, Pin())  # the disk that this one replaces is no longer the volume
+    if why == "wipe":
+        for path in (*(f"/dev/{name}" for name in observed.children), disk.path):
+            disk.run_or_exit("wiping it", "wipefs", "--all", "--quiet", "--", path)
+        if shutil.which("udevadm"):
+            subprocess.run(["udevadm", "settle", "--timeout", "30"], check=False)
+        after_wipe = inspect_and_require_unused_disk(disk)
+        if after_wipe.blkid != BLKID_NOTHING or after_wipe.children or after_wipe.signatures:
+            disk.exit_with_refusal(
+                "could not be wiped; not formatted: see what is left on it with wipefs and lsblk, "
+                "then run again"
+            )
+    # Until there is a file system, this marker shows that strongbox may format the disk again.
+    disk.write_or_exit(
+        "marking it", f"{FORMAT_MARKER}{uuid}".encode().ljust(4096, b"\0"), at=LUKS_DATA_OFFSET
+    )
+    # a partition's size need not be a multiple of 4096
+    sector = 512 if observed.size % 4096 else 4096
+    options = ("--sector-size", str(sector), "--label", label, "--uuid", uuid)
+    disk.run_or_exit("formatting it", *FORMAT, *options, "--", disk.path, given=key)
+    disk.run_or_exit("storing its token", *STORE_TOKEN, "--", disk.path, given=token)
+    test_command = (
+        "cryptsetup",
+        "open",
+        "--test-passphrase",
+        "--type",
+        "luks2",
+        "--key-slot",
+        "0",
+        *KEY,
+    )
+    disk.run_or_exit("testing its key", *test_command, "--", disk.path, given=key)
+    pin = pin_of(disk.dump_luks_metadata())
+    write_header_pin(
+        uuid,
+        pin.with_keys_dated_today(pin.volume_key, *(item.stable_key_id for item in pin.entries)),
+    )
+
+
+def flock_disk_with_luks_uuid(device: str, uuid: str, label: str = "") -> Disk:
+    """Lock and return the disk. Exit unless it has the LUKS header with this UUID.
+
+    :param label: the label that it must also have, for a volume that is being set up.
+    """
+    disk = lock_disk(device)
+    _, tags = disk.run_blkid()
+    if (tags.get("TYPE"), tags.get("UUID")) != ("crypto_LUKS", uuid):
+        disk.exit_with_refusal(
+            "it does not have the LUKS header of this volume: check which disk is attached and its "
+            "device in volumes_layout, then run again"
+        )
+    if label and tags.get("LABEL") != label:
+        disk.exit_with_refusal(
+            "it is not a volume that is being set up (its LUKS label changed during the run): "
+            "check that no other run is active, then run again"
+        )
+    return disk
+
+
+def get_decrypted_device(disk: Disk, uuid: str, mapping: str) -> Disk:
+    """Return the device-mapper device of the open volume. Exit if it is closed, or maps another
+    volume or disk.
+    """
+    open_mapping = find_open_dm_mapping(mapping)
+    if not open_mapping:
+        disk.exit_with_refusal(f"/dev/mapper/{mapping} is not open: run again, which opens it")
+    if not open_mapping.has_luks_uuid(uuid):
+        disk.exit_with_refusal(
+            f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
+            f"{mapping}`, and close it if nothing needs it"
+        )
+    if open_mapping.on != (disk.kernel,):
+        disk.exit_with_refusal(
+            f"/dev/mapper/{mapping} is open on another disk: inspect it with `cryptsetup status "
+            f"{mapping}`, and close it if nothing needs it"
+        )
+    return Disk(f"/dev/{open_mapping.kernel}")
+
+
+def repair_luks_header_copy(device: str, uuid: str) -> None:
+    """Repair a damaged copy of the LUKS header. cryptsetup does that whenever it reads the intact
+    copy.
+    """
+    disk = flock_disk_with_luks_uuid(device, uuid)
+    disk.run_or_exit("repairing its header", "cryptsetup", "luksDump", "--", disk.path)
+
+
+def close_half_provisioned_volume(device: str, uuid: str, label: str, mapping: str) -> None:
+    """Close a volume that an interrupted run left open. Its label must show that it was never
+    mounted.
+    """
+    disk, open_mapping = (
+        flock_disk_with_luks_uuid(device, uuid, label),
+        find_open_dm_mapping(mapping),
+    )
+    if open_mapping and open_mapping.mounted:
+        disk.exit_with_refusal(
+            f"/dev/mapper/{mapping} is mounted; not closed: unmount it, then run again"
+        )
+    if open_mapping:
+        disk.run_or_exit("closing it", "cryptsetup", "close", "--", mapping)
+
+
+def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
+    """Authenticate the LUKS header against its pin, and open the volume with the base64 key on
+    stdin.
+    """
+    key, disk = read_key_from_stdin(), flock_disk_with_luks_uuid(device, uuid)
+    if not find_open_dm_mapping(mapping):
+        try:
+            check_header(disk.dump_luks_metadata(), Pin.from_json(read_header_pins().get(uuid, "")))
+        except HeaderMismatchError as error:
+            disk.exit_with_refusal(
+                f"its LUKS header is not authentic: {error}; it stays closed (strongbox help "
+                "volume-keys)"
+            )
+        argv = (
+            "cryptsetup",
+            "open",
+            "--type",
+            "luks2",
+            *ONLY_THIS_KEY,
+            *KEY,
+            *flags,
+            "--",
+            disk.path,
+            mapping,
+        )
+        status = disk.run_command(*argv, given=key)
+        if status == WRONG_KEY:
+            disk.exit_with_refusal(
+                "the machine key in its LUKS token does not open it; restore the header or use the "
+                "recovery key (strongbox help volume-keys)"
+            )
+        if status and not find_open_dm_mapping(mapping):  # systemd may open it at the same time
+            disk.exit_with_failure("opening it")
+    open_mapping = find_open_dm_mapping(mapping)
+    if not open_mapping or not open_mapping.has_luks_uuid(uuid):
+        disk.exit_with_refusal(
+            f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
+            f"{mapping}`, and close it if nothing needs it"
+        )
+
+
+def make_filesystem(
+    device: str, uuid: str, label: str, mapping: str, kind: str, own_uuid: str
+) -> None:
+    """Create the file system on a newly formatted LUKS volume or on an empty EBS volume.
+
+    For EBS, *mapping* and *label* are ``-``, and the file system gets the UUID *own_uuid*. For
+    LUKS, *own_uuid* is ``-``, and mkfs chooses the UUID.
+    """
+    if mapping == "-":
+        disk = lock_disk(device)
+        is_empty = inspect_and_require_unused_disk(disk).is_blank()
+    else:
+        disk = get_decrypted_device(flock_disk_with_luks_uuid(device, uuid, label), uuid, mapping)
+        if not disk.can_open_exclusively():
+            disk.exit_with_refusal(
+                "it is in use; no file system was created: stop whatever uses it, then run again"
+            )
+        # Unwritten blocks decrypt to random bytes, in which blkid occasionally detects a file
+        # system.
+        disk.write_or_exit("creating its file system", bytes(MIB))
+        # Without a terminal, mkfs.ext4 overwrites anything, so check for content here.
+        is_empty = (
+            disk.run_blkid()[0] == BLKID_NOTHING
+            and not disk.list_wipefs_signatures()
+            and disk.can_open_exclusively()
+        )
+    if not is_empty:
+        disk.exit_with_refusal(
+            "it is not empty; no file system was created: inspect it with wipefs and lsblk, then "
+            "run again"
+        )
+    uuid_options = {"xfs": ("-m", f"uuid={own_uuid}"), "ext4": ("-U", own_uuid)}[kind]
+    options = uuid_options if own_uuid != "-" else ()
+    disk.run_or_exit("creating its file system", f"mkfs.{kind}", "-q", *options, disk.path)
+    disk.run_or_exit("writing its file system", "sync", disk.path)
+
+
+def label_volume_as_provisioned(
+    device: str, uuid: str, label: str, mapping: str, kind: str
+) -> None:
+    """Set the final LUKS label, which marks that the volume has a file system and must never be
+    formatted again.
+
+    This happens before the first mount, so every volume that may hold data has this label.
+    """
+    disk = flock_disk_with_luks_uuid(device, uuid)
+    inner = get_decrypted_device(disk, uuid, mapping)
+    if inner.run_blkid()[1].get("TYPE") != kind:
+        disk.exit_with_refusal(
+            f"/dev/mapper/{mapping} holds no {kind} file system: inspect it with blkid, then run "
+            "again"
+        )
+    disk.run_or_exit("writing its file system", "sync", inner.path)
+    disk.run_or_exit("labelling it", "cryptsetup", "config", "--label", label, "--", disk.path)
+
+
+def mount_volume(name: str, source: str, path: str, kind: str) -> None:
+    """Mount a volume, or remount it with the required options if it is mounted already."""
+    disk, point = Disk(source), inspect_mount_point(path)
+    if point.state == "mounted" and point.source == disk.kernel:
+        disk.run_or_exit("changing its mount options", "mount", "-o", f"remount,{OPTIONS}", path)
+        return
+    if point.state not in ("absent", "empty") or point.conflict:
+        details = ", ".join((point.state, *point.conflict))
+        exit_with_hostname_and_error(
+            f"volume {name}: not mounted, because the mount point {path} is unusable: {details}; "
+            "make it an empty folder that no other mount or fstab entry uses, then run again"
+        )
+    if disk.run_blkid()[1].get("TYPE") != kind:
+        exit_with_hostname_and_error(
+            f"volume {name}: it holds no {kind} file system; not mounted: compare `blkid {source}` "
+            "with filesystem in volumes_layout"
+        )
+    os.umask(0o022)  # services must be able to traverse the parent directories
+    Path(path).mkdir(parents=True, exist_ok=True)
+    below = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    # systemd may mount it at any time. If it has not, `below` is the directory under the mount.
+    if inspect_mount_point(path).state != "mounted":
+        make_unmounted_dir_unwritable(below)
+        # Newer versions of mount would mount it a second time, over itself.
+        os.environ["LIBMOUNT_FORCE_MOUNT2"] = "always"
+        disk.run_command("mount", "-t", kind, "-o", OPTIONS, "--", disk.path, path)
+    if inspect_mount_point(path).source != disk.kernel:
+        disk.exit_with_failure("mounting it")
+
+
+def make_unmounted_dir_unwritable(folder: int) -> None:
+    """Make the directory under a mount unwritable, so that nothing is written unencrypted to the
+    root disk.
+
+    It gets mode 000 and, where the file system supports it, the immutable flag, which also stops
+    root.
+    """
+    if os.fstat(folder).st_mode & 0o7777:
+        os.fchmod(folder, 0)
+    if shutil.which("chattr"):
+        argv = ["chattr", "+i", f"/proc/self/fd/{folder}/."]
+        subprocess.run(argv, stderr=subprocess.DEVNULL, pass_fds=(folder,), check=False)
+
+
+def write_fstab_or_crypttab_block(table: str, count: str) -> None:
+    """Replace strongbox's block in fstab or crypttab with *count* lines from stdin.
+
+    With no lines, the block is removed. All other lines are kept.
+    """
+    managed = [read_stdin_line().decode().rstrip("\n") for _ in range(int(count))]
+    file, new = Path(table), Path(f"{table}.strongbox-new")
+    old = read_file_lines(file, "surrogateescape")
+    if file.is_symlink():
+        exit_with_hostname_and_error(
+            f"{table} is a symbolic link: not changed; replace it with a regular file, then run "
+            "again"
+        )
+    if [line for line in old if line in BLOCK_DELIMITERS] not in ([], BLOCK_DELIMITERS):
+        pair = " and ".join(map(repr, BLOCK_DELIMITERS))
+        exit_with_hostname_and_error(
+            f"{table}: the lines {pair} must each appear once, in this order: correct the file by "
+            "hand"
+        )
+    text = [
+        *split_fstab_managed_block(old)[1],
+        *([BLOCK_DELIMITERS[0], *managed, BLOCK_DELIMITERS[1]] if managed else ()),
+    ]
+    new.unlink(missing_ok=True)
+    new.touch(mode=0o600)
+    write_and_sync(new, "".join(f"{line}\n" for line in text).encode(errors="surrogateescape"))
+    if file.exists():
+        shutil.chown(new, file.stat().st_uid, file.stat().st_gid)
+    new.chmod(file.stat().st_mode & 0o7777 if file.exists() else 0o644)
+    new.replace(file)
+    subprocess.run(["systemctl", "daemon-reload"], check=True)
+
+
+if __name__ == "__main__":
+    main({
+        "format": format_disk, "repair": repair_luks_header_copy,
+        "close": close_half_provisioned_volume,
+        "open": open_volume,
+        "mkfs": make_filesystem, "finish": label_volume_as_provisioned, "mount": mount_volume,
+        "block": write_fstab_or_crypttab_block,
+    })  # fmt: skip

@@ -1,0 +1,54 @@
+"""Probe that reports the current state of a host's declared volumes. It writes to no device."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from strongbox.engine.host.probe_helpers import read_file_lines
+from strongbox.roles.volumes.host.block_device import (
+    CRYPTTAB,
+    FSTAB,
+    Disk,
+    ObservedDisk,
+    ObservedVolumes,
+    find_open_dm_mapping,
+    inspect_mount_point,
+    split_fstab_managed_block,
+)
+
+EBS_VERIFIED_FILE = Path("/etc/strongbox/ebs-verified")
+
+
+def probe_volumes(asked: list[tuple[str, str, str, str]]) -> ObservedVolumes:
+    """Return the state of each volume's device, its content and use, its open mapping and its mount
+    point.
+
+    :param asked: the name, device, mapping name and mount point of each volume.
+    """
+    disks = {}
+    for name, device, mapping, mount in asked:
+        try:
+            point = inspect_mount_point(mount, mapping)
+            disk = Disk(device)
+            try:
+                observed = disk.inspect(1024)
+            finally:
+                disk.close()
+            disks[name] = replace(
+                observed, mapping=find_open_dm_mapping(mapping), mount_point=point
+            )
+        except (OSError, ValueError, RuntimeError) as error:  # RuntimeError: a symlink loop
+            disks[name] = ObservedDisk(unknown=(str(error),))
+    is_root_owned = EBS_VERIFIED_FILE.exists() and not (
+        EBS_VERIFIED_FILE.stat().st_uid or EBS_VERIFIED_FILE.stat().st_mode & 0o133
+    )
+    verified = [
+        line.split()[0]
+        for line in read_file_lines(EBS_VERIFIED_FILE)
+        if line.startswith("vol-") and is_root_owned
+    ]
+    blocks = {
+        table: split_fstab_managed_block(read_file_lines(table))[0] for table in (FSTAB, CRYPTTAB)
+    }
+    return ObservedVolumes(disks, frozenset(verified), blocks)

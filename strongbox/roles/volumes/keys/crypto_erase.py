@@ -1,0 +1,107 @@
+"""Crypto-erases a LUKS volume: without its keyslots, no key can decrypt the data again."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.volumes.files import LuksVolume
+from strongbox.roles.volumes.keys.header_authentication import parse_stored_header_pin
+from strongbox.roles.volumes.keys.step_executor import (
+    KeyExecutor,
+    check_device_has_volume_uuid,
+    fetch_luks_header,
+)
+from strongbox.roles.volumes.luks2_header import LuksHeader
+from strongbox.roles.volumes.pin import HeaderMismatchError, Pin, pin_of
+
+
+def find_volume_to_erase(confirm: str, found: Mapping[LuksVolume, LuksHeader]) -> LuksVolume:
+    """Return the one volume whose disk has *confirm* as its serial number or LUKS UUID.
+
+    :raises OperatorError: if no volume matches, or several do.
+    """
+    if not confirm:
+        raise OperatorError(
+            "nothing is erased without --data volumes_erase_confirm=DISK, where DISK is the serial "
+            "number or the LUKS UUID of the one disk to erase"
+        )
+    matches = []
+    for volume, header in found.items():
+        # The declaration does not prove that the volume is on this disk: the header must have the
+        # UUID.
+        is_named = header.is_intact and {confirm} == header.claimed == {volume.uuid}
+        if header.there and (is_named or confirm == header.serial):
+            matches.append(volume)
+    if len(matches) == 1:
+        return matches[0]
+    problem = (
+        "not the disk of a declared volume (give a damaged or erased disk by its serial number)"
+    )
+    if matches:
+        problem = (
+            f"the serial number of several disks ({', '.join(volume.name for volume in matches)})"
+        )
+    raise OperatorError(
+        f"volumes_erase_confirm: {confirm!r} is {problem}; nothing was erased: give the serial "
+        "number or LUKS UUID of exactly one disk (`lsblk -o NAME,SERIAL,UUID` on the host)"
+    )
+
+
+def check_safe_to_erase(volume: LuksVolume, found: LuksHeader) -> None:
+    """Raise `OperatorError` if the disk is missing, is another volume's, holds other data than
+    LUKS, or is open.
+    """
+    check_device_has_volume_uuid(volume, found)
+    if found.signature not in ("", "crypto_LUKS"):
+        raise OperatorError(
+            f"{volume.device} ({volume.name}) holds {found.signature}, which erasing LUKS keys "
+            "would not destroy, so nothing was erased: check that volumes_erase_confirm names the "
+            "right disk; if it does, sanitize the disk with another tool"
+        )
+    if found.holders:
+        raise OperatorError(
+            f"{volume.name} is open ({', '.join(found.holders)}), so nothing was erased: stop the "
+            "service that uses it, unmount it, run `cryptsetup close NAME` "
+            f"(`lsblk {volume.device}` shows the name), then run again"
+        )
+
+
+def is_volume_erased(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> bool:
+    """Return whether the volume's header and key backups are gone, and its pin is empty."""
+    context = volume.make_encryption_context("header")
+    remaining_backups = records.list_header_backups(context) or records.list_recovery_keys(context)
+    # A header without its signature still has its keyslots. Only an erase empties the pin.
+    is_gone = found.signature == "" and found.newest_intact_copy is None and not found.claimed
+    return is_gone and not remaining_backups and parse_stored_header_pin(volume, found) == Pin()
+
+
+def crypto_erase_volume(life: KeyExecutor) -> str:
+    """Erase the LUKS header with all keyslots, delete the key backups, and return a message for the
+    operator.
+
+    If the disk was replaced, the key backups and the pin are its successor's, and are kept.
+    """
+    header = fetch_luks_header(life.runner, life.volume)
+    check_safe_to_erase(life.volume, header)
+    if _is_disk_replaced(life.volume, header):
+        life.run_host_script("keys-erase", header, header.serial)
+        return "erased; the key backups and the pin are kept, as they are another disk's"
+    life.run_host_script("keys-erase", header, header.serial, life.volume.uuid)
+    life.records.delete_volume_backups(life.volume.make_encryption_context("header"))
+    return "erased; no key opens it, and its key backups are deleted"
+
+
+def _is_disk_replaced(volume: LuksVolume, found: LuksHeader) -> bool:
+    """Return whether the pin belongs to a replacement of this disk.
+
+    Both have the same UUID; only the volume key tells them apart.
+    """
+    pin = parse_stored_header_pin(volume, found)
+    if pin is None or not pin.volume_key:
+        return False
+    try:
+        return pin_of(found.metadata).volume_key not in (pin.volume_key, pin.next_volume_key)
+    except HeaderMismatchError:
+        return False

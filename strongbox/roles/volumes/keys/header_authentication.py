@@ -1,0 +1,344 @@
+"""Decides whether a volume's LUKS header and key backups are authentic. Contacts no host or key
+service.
+
+If the host has a pin (see `roles.volumes.pin`), both must match it. A volume without one is
+adopted: an earlier release set it up, or its disk was moved to this host. Adoption pins only keys
+that already open a keyslot, so it never gives anyone a key.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.custody.key_backup_file import KeyBackupError, KeyBackupMetadata
+from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.volumes import names
+from strongbox.roles.volumes.files import LuksVolume
+from strongbox.roles.volumes.luks2_header import LuksHeader
+from strongbox.roles.volumes.pin import (
+    BACKUP,
+    DECLARED,
+    PIN_DIR,
+    HeaderMismatchError,
+    Pin,
+    PinEntry,
+    check_header,
+    must_be_pinned,
+    pin_of,
+)
+from strongbox.roles.volumes.plan import make_unfinished_volume_label
+from strongbox.roles.volumes.token import Purpose, Token
+
+_HIGHEST_EPOCH = 1_000_000
+
+
+class NotAuthenticError(OperatorError):
+    """A LUKS header or key backup failed authentication. The message is one line with the finding
+    and the fix.
+    """
+
+
+@dataclass(frozen=True)
+class PinAdoptionPlan:
+    """The checks and cleanup that are required before a volume gets its first pin.
+
+    :param backup: the header backup to compare the header with; None if they are identical, if
+        there is none, or if the operator has confirmed the header.
+    :param tokens: staged tokens whose keys have no keyslot; they are removed.
+    :param records: key backups that do not belong to the header; they are set aside.
+    :param prove: whether each key must first be tested against its keyslot.
+    """
+
+    backup: KeyBackupMetadata | None
+    tokens: tuple[Token, ...]
+    records: tuple[KeyBackupMetadata, ...]
+    prove: bool
+
+
+@dataclass(frozen=True)
+class HeaderAssessment:
+    """The result of authenticating a volume's LUKS header and key backups.
+
+    :param pin: the pin that the host should now have.
+    :param adoption: the preparatory work, if the volume needs its first pin.
+    :param changed: pinned recovery keys whose file differs, as after a rewrap. Each is checked
+        before it is used.
+    """
+
+    pin: Pin
+    adoption: PinAdoptionPlan | None = None
+    changed: tuple[KeyBackupMetadata, ...] = ()
+
+
+def parse_stored_header_pin(volume: LuksVolume, found: LuksHeader) -> Pin | None:
+    """Return the pin that the host stores for the volume, or None if it has none."""
+    text = found.pins.get(volume.uuid)
+    return None if text is None else Pin.from_json(text)
+
+
+def list_recovery_key_backups(
+    volume: LuksVolume, records: KeyBackupStore
+) -> list[KeyBackupMetadata]:
+    """Return the volume's escrowed recovery keys, newest first."""
+    return _check_backup_uuids(
+        volume, records.list_recovery_keys(volume.make_encryption_context(BACKUP))
+    )
+
+
+def list_header_backups(volume: LuksVolume, records: KeyBackupStore) -> list[KeyBackupMetadata]:
+    """Return the volume's header backups, newest first."""
+    return _check_backup_uuids(
+        volume, records.list_header_backups(volume.make_encryption_context(BACKUP))
+    )
+
+
+def _check_backup_uuids(
+    volume: LuksVolume, heads: list[KeyBackupMetadata]
+) -> list[KeyBackupMetadata]:
+    """Return the key backups unchanged. Raise `KeyBackupError` if one has another volume's
+    LUKS UUID.
+    """
+    for head in heads:
+        if head.uuid != volume.uuid:
+            raise _make_forged_backup_error(head, f"it has another LUKS UUID than {volume.name}")
+    return heads
+
+
+def _make_forged_backup_error(head: KeyBackupMetadata, why: str) -> KeyBackupError:
+    return KeyBackupError(
+        f"key backup {head.path} is not authentic: {why}. Find out who added it, then remove it"
+    )
+
+
+def _check_epochs_plausible(heads: list[KeyBackupMetadata], pin: Pin) -> None:
+    """Raise `KeyBackupError` for a key backup with an implausibly high epoch.
+
+    The next epoch follows the highest one found, so a forged backup could otherwise exhaust them.
+    """
+    for head in heads:
+        if head.epoch > max(_HIGHEST_EPOCH, pin.get_newest_epoch(head.context.purpose)):
+            raise _make_forged_backup_error(
+                head, "no volume reaches that epoch (the key generation number in the file's name)"
+            )
+
+
+def assess_header_trust(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> HeaderAssessment:
+    """Authenticate a volume's LUKS header and key backups, and return the pin that the host should
+    have.
+
+    :raises NotAuthenticError, RecordError: if the header or a key backup is not authentic.
+    """
+    try:
+        return _authenticate_header_by_pin(volume, found, records) or _plan_first_header_pin(
+            volume, found, records
+        )
+    except NotAuthenticError:
+        if not volume.confirmed:
+            raise
+    return _plan_first_header_pin(volume, found, records, confirmed=True)
+
+
+def needs_first_header_pin(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> bool:
+    """Authenticate a volume's header before it is opened, and return whether it has to be adopted
+    (pinned) first.
+
+    Unlike `assess_header_trust`, this ignores a damaged key backup of a pinned volume, which must
+    not keep it closed.
+
+    :raises NotAuthenticError, RecordError: if authentication fails.
+    """
+    try:
+        return assess_header_trust(volume, found, records).adoption is not None
+    except KeyBackupError:
+        # With a pin, the header was checked before any key backup was read.
+        if parse_stored_header_pin(volume, found) is None:
+            raise
+        return False
+
+
+def check_volume_never_used(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> None:
+    """Raise `NotAuthenticError` if a volume that is labelled as unfinished may hold data.
+
+    Anyone with access to the disk can set that label, which makes a run format the volume again.
+    """
+    pin = parse_stored_header_pin(volume, found)
+    had_recovery_key = (
+        pin.list_entries(Purpose.RECOVERY) if pin else list_recovery_key_backups(volume, records)
+    )
+    if had_recovery_key or found.keyslots_and_tokens.list_tokens(Purpose.RECOVERY):
+        raise NotAuthenticError(
+            f"the LUKS header of {volume.device} is not authentic: it has the label of an "
+            f"unfinished volume, but {volume.name} was in use. It may hold data, so strongbox "
+            f"refuses to format it. Restore the header: {_format_restore_command(volume)}"
+        )
+
+
+def make_replaced_backup_error(path: Path) -> NotAuthenticError:
+    return NotAuthenticError(
+        f"{path} is not authentic: it holds another key than the volume's recovery key of that "
+        "epoch, or the header has changed too. Find out who changed the file, then restore it from "
+        "version control, or remove it and run deploys/rotate_volume_keys.py --data "
+        "volumes_rotate=recovery"
+    )
+
+
+def make_header_mismatch_error(
+    volume: LuksVolume, error: HeaderMismatchError, fix: str = ""
+) -> NotAuthenticError:
+    """Return the operator's error for a LUKS header that does not match its pin.
+
+    :param fix: appended to the suggested restore command.
+    """
+    return NotAuthenticError(
+        f"the LUKS header of {volume.device} is not authentic: {error}. Find out who wrote to the "
+        f"disk, then restore the header: {_format_restore_command(volume)}{fix}. For other causes, "
+        "see `strongbox help volume-keys`"
+    )
+
+
+def format_header_confirm_option(volume: LuksVolume) -> str:
+    return f"--data volumes_header_confirm={volume.name}"
+
+
+def _format_restore_command(volume: LuksVolume) -> str:
+    return f"pyinfra INVENTORY deploys/restore_header.py --data volumes_restore={volume.name}"
+
+
+def validate_header_and_compute_pin(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> Pin:
+    """Return a pin computed from the header itself, after the checks that no operator confirmation
+    can override.
+    """
+    try:
+        pin = pin_of(found.metadata)
+    except HeaderMismatchError as error:
+        raise make_header_mismatch_error(volume, error) from None
+    if found.newest_intact_copy and found.newest_intact_copy.label == make_unfinished_volume_label(
+        volume.volume
+    ):
+        check_volume_never_used(volume, found, records)
+    return pin
+
+
+def _authenticate_header_by_pin(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> HeaderAssessment | None:
+    """Authenticate the header and key backups against the host's pin. Return None if the volume has
+    no pin.
+    """
+    stored = parse_stored_header_pin(volume, found)
+    if stored is None:
+        return None
+    validate_header_and_compute_pin(volume, found, records)
+    try:
+        pin = check_header(found.metadata, stored)
+    except HeaderMismatchError as error:
+        raise make_header_mismatch_error(volume, error) from None
+    recoveries, backups = (
+        list_recovery_key_backups(volume, records),
+        list_header_backups(volume, records),
+    )
+    # Until the first key backup is pinned, those of the volume's previous disk may still be
+    # present.
+    for head in (*recoveries, *(item for item in backups if item.sha256 != found.image)):
+        if 0 < pin.get_newest_epoch(head.context.purpose) < head.epoch:
+            raise NotAuthenticError(
+                f"key backup {head.path} is not authentic: no run for {volume.name} wrote it, "
+                "according to the host. Find out who added the file, then remove it. If the host "
+                "was restored from a snapshot, it has retired keys; restore the newest header "
+                "instead: "
+                f"{_format_restore_command(volume)} {format_header_confirm_option(volume)}"
+            )
+    _check_epochs_plausible([*recoveries, *backups], pin)
+    if backups and records.backup_sha256(backups[0]) in {
+        item.digest for item in pin.list_entries(BACKUP)
+    }:
+        pin = pin.without_entries(
+            item for item in pin.list_entries(BACKUP) if item.epoch < backups[0].epoch
+        )
+    changed = [
+        head
+        for head in recoveries
+        if (entry := pin.find_entry(Purpose.RECOVERY, head.epoch))
+        and entry.digest != records.backup_sha256(head)
+    ]
+    return HeaderAssessment(pin, changed=tuple(changed))
+
+
+def _plan_first_header_pin(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore, confirmed: bool = False
+) -> HeaderAssessment:
+    """Return the first pin for a volume, and the work that is needed before it is stored."""
+    pin, keys = validate_header_and_compute_pin(volume, found, records), found.keyslots_and_tokens
+    backups, recoveries = (
+        list_header_backups(volume, records),
+        list_recovery_key_backups(volume, records),
+    )
+    backup = backups[0] if backups else None
+    is_backed_up = backup is not None and backup.sha256 == found.image
+    tokens = [token for token in keys.tokens if token.staged and token.slot not in keys.keyslots]
+    retained_keys = {(token.purpose, token.epoch) for token in keys.tokens if token not in tokens}
+    pin = pin.without_entries(
+        item for item in pin.entries if (item.purpose, item.epoch) not in retained_keys
+    )
+    # set key backups aside instead of deleting them, in case the confirmation was a mistake
+    if confirmed:
+        unused = [head for head in recoveries if not pin.find_entry(Purpose.RECOVERY, head.epoch)]
+        unused += [] if is_backed_up else backups
+    else:
+        _check_epochs_plausible([*recoveries, *backups], Pin())
+        unused = [
+            head for head in recoveries if 0 < pin.get_newest_epoch(Purpose.RECOVERY) < head.epoch
+        ]
+        _check_unpinned_header_trustable(volume, found, backup is not None, bool(tokens or unused))
+    for head in recoveries:
+        if pin.find_entry(Purpose.RECOVERY, head.epoch):
+            pin = pin.with_entries(
+                PinEntry(str(Purpose.RECOVERY), head.epoch, records.backup_sha256(head))
+            )
+    if backup:
+        digests = (records.backup_sha256(backup), backup.sha256) if is_backed_up else ()
+        pin = pin.with_entries(PinEntry(BACKUP, backup.epoch, *digests))
+    compared = None if is_backed_up or confirmed else backup
+    prove = not is_backed_up or any(token.staged for token in keys.tokens)
+    return HeaderAssessment(pin, PinAdoptionPlan(compared, tuple(tokens), tuple(unused), prove))
+
+
+def was_volume_set_up_on_this_host(volume: LuksVolume, found: LuksHeader) -> bool:
+    """Return whether the volume list on the host's root disk has this volume. If not, the disk was
+    moved or planted.
+    """
+    return any(
+        line.split()[::2] == ["luks", names.mapping(volume.volume)] for line in found.declared
+    )
+
+
+def _check_unpinned_header_trustable(
+    volume: LuksVolume, found: LuksHeader, has_backup: bool, has_unused_keys: bool
+) -> None:
+    was_here = was_volume_set_up_on_this_host(volume, found)
+    if must_be_pinned(found.declared, names.mapping(volume.volume)):
+        problem = (
+            f"its pin {PIN_DIR}/{volume.uuid}.json was removed, though {DECLARED} lists it (the "
+            "pin is the host's record of the header's digests)"
+        )
+    elif not was_here and not has_backup:
+        problem = "it was not set up on this host, and custody_records_dir has no backup of it"
+    elif not was_here and has_unused_keys:
+        problem = (
+            "it was not set up on this host, and a key is announced that no keyslot has (a LUKS2 "
+            "token or a key backup names a key that the header lacks)"
+        )
+    else:
+        return
+    raise NotAuthenticError(
+        f"the LUKS header of {volume.device} cannot be authenticated: {problem}. Get the newest "
+        "key backups from version control. If you know where the disk comes from, repeat this run "
+        f"once with {format_header_confirm_option(volume)}, which trusts the header as it is (see "
+        "`strongbox help volume-keys`)"
+    )

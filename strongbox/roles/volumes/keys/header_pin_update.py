@@ -1,0 +1,218 @@
+"""Updates the pin of a LUKS header, the host's file of that header's trusted digests.
+
+It gives a volume without a pin its first one, and verifies key backups that were rewrapped.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
+from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.volumes.files import LuksVolume
+from strongbox.roles.volumes.keys import header_authentication
+from strongbox.roles.volumes.keys.header_authentication import NotAuthenticError, PinAdoptionPlan
+from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
+from strongbox.roles.volumes.pin import (
+    ANY_KEY,
+    PIN_DIR,
+    HeaderMismatchError,
+    Pin,
+    PinEntry,
+    check_header,
+    check_no_swap_or_rollback,
+    compute_key_fingerprint,
+    make_pin_entry_for_token,
+    pin_of,
+)
+from strongbox.roles.volumes.token import Purpose, Token
+
+if TYPE_CHECKING:
+    from strongbox.roles.volumes.keys.step_executor import KeyExecutor
+
+
+def describe_header_pin_update(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> list[str]:
+    """Return one line for each change that `update_header_pin` would make to the volume's pin,
+    tokens or key backups.
+
+    :raises NotAuthenticError, RecordError: if the header or a key backup is not authentic.
+    """
+    assessed = header_authentication.assess_header_trust(volume, found, records)
+    if assessed.adoption:
+        return [
+            *(
+                f"remove token {token.id}: its key has no keyslot"
+                for token in assessed.adoption.tokens
+            ),
+            *(
+                f"set {head.path} aside: it does not belong to this header"
+                for head in assessed.adoption.records
+            ),
+            "pin the LUKS header on this host",
+        ]
+    steps = [f"check {head.path}, which has changed, and pin it" for head in assessed.changed]
+    is_behind = assessed.pin != header_authentication.parse_stored_header_pin(volume, found)
+    return steps or ["update the pin after an interrupted run"] * is_behind
+
+
+def update_header_pin(life: KeyExecutor, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
+    """Authenticate the LUKS header and store its updated pin. Return the header with that pin, and
+    messages for the operator.
+
+    :raises OperatorError, CustodyError: on failure, which leaves the pin unchanged.
+    """
+    assessed = header_authentication.assess_header_trust(life.volume, found, life.records)
+    if assessed.adoption:
+        return _create_first_header_pin(life, found, assessed.pin, assessed.adoption)
+    entries = [
+        _verify_changed_key_backup(life, found, assessed.pin, head) for head in assessed.changed
+    ]
+    found = life.write_header_pin_to_host(found, assessed.pin.with_entries(*entries))
+    checked = zip(assessed.changed, entries, strict=True)
+    return found, [
+        f"done: {head.path} holds the pinned key" for head, entry in checked if entry.fingerprint
+    ]
+
+
+def make_pin_entry_with_fingerprint(life: KeyExecutor, pin: Pin, token: Token) -> PinEntry:
+    """Return the pin entry, with the key's fingerprint, for a key that has just opened
+    its keyslot.
+    """
+    entry = pin.find_entry(token.purpose, token.epoch) or make_pin_entry_for_token(token)
+    if entry.fingerprint:
+        return entry
+    key = life.unwrap_token_key(token)
+    return replace(
+        entry,
+        fingerprint=compute_key_fingerprint(key, life.volume.uuid, token.purpose, token.epoch),
+    )
+
+
+def _verify_changed_key_backup(
+    life: KeyExecutor, found: LuksHeader, pin: Pin, head: KeyBackupMetadata
+) -> PinEntry:
+    """Verify that a changed key backup still holds the volume's recovery key, and return its
+    updated pin entry.
+    """
+    entry = pin.find_entry(Purpose.RECOVERY, head.epoch)
+    assert entry is not None
+    bound = [
+        token
+        for token in found.keyslots_and_tokens.bound(Purpose.RECOVERY)
+        if token.epoch == head.epoch
+    ]
+    if entry.fingerprint:
+        life.unwrap_verified_key(found, Token(None, head.epoch, purpose=Purpose.RECOVERY))
+    elif not bound or found.mandatory_requirements:
+        return entry  # it cannot be verified, and a new recovery key will replace it
+    # Anyone who once had a key can replace a keyslot, so only a known header proves anything.
+    elif found.image in {
+        pin.adopted,
+        *pin.get_backed_up_header_digests(),
+    } and life.can_key_open_keyslot(found, bound[0]):
+        entry = make_pin_entry_with_fingerprint(life, pin, bound[0])
+    else:
+        raise header_authentication.make_replaced_backup_error(head.path)
+    return replace(entry, digest=life.records.backup_sha256(head))
+
+
+def _create_first_header_pin(
+    life: KeyExecutor, found: LuksHeader, pin: Pin, adoption: PinAdoptionPlan
+) -> tuple[LuksHeader, list[str]]:
+    """Verify a header that has no trusted pin, discard keys that cannot be authenticated, and store
+    a pin for it.
+
+    Return the header with its pin, and messages for the operator.
+    """
+    volume, messages = life.volume, []
+    unpinned = replace(found, pins={})  # a confirmation overrides the former pin
+    try:
+        if adoption.backup:
+            _check_header_against_backup(life, found, adoption.backup)
+        if adoption.prove:
+            pin = pin.with_entries(*_test_token_keys_on_keyslots(life, unpinned, pin))
+    except HeaderMismatchError as error:
+        raise header_authentication.make_header_mismatch_error(
+            volume, error, f" {header_authentication.format_header_confirm_option(volume)}"
+        ) from None
+    for token in adoption.tokens:
+        found = life.remove_luks_token(found, token.id)
+        messages.append(
+            f"removed token {token.id}: its {token.purpose.display_name} cannot be authenticated"
+        )
+    for head in adoption.records:
+        path = life.records.hide_unused_backup(head)
+        messages.append(
+            f"{head.path} cannot be authenticated and is not used: renamed to {path.name}"
+        )
+    pin = pin.with_key_creation_dates_from(life.get_stored_header_pin(found))
+    found = life.write_header_pin_to_host(found, replace(pin, adopted=found.image))
+    keys = filter(None, map(found.keyslots_and_tokens.get_current_token, Purpose))
+    taken = ", ".join(f"{token.purpose.display_name} of epoch {token.epoch}" for token in keys)
+    messages.append(
+        f"pinned the LUKS header in {PIN_DIR}; taken on trust as found: volume key, {taken}. If "
+        "others could write to this disk or to the key backups before, see `strongbox help "
+        "volume-keys`"
+    )
+    return found, messages
+
+
+def _check_header_against_backup(
+    life: KeyExecutor, found: LuksHeader, head: KeyBackupMetadata
+) -> None:
+    """Raise `HeaderMismatchError` unless legitimate key changes can have led from the backup to the
+    current header.
+    """
+    backup = parse_header_backup(life.records.decrypt_header(head.context, head.path))
+    if backup is None:
+        raise NotAuthenticError(
+            f"the header backup {head.path} is not a LUKS header: restore it from version control"
+        )
+    backup_pin = pin_of(backup.metadata)
+    backup_pin = replace(backup_pin, next_volume_key=backup_pin.next_volume_key or ANY_KEY)
+    current_pin = pin_of(found.metadata)
+    check_no_swap_or_rollback(current_pin, backup_pin)
+    if header_authentication.was_volume_set_up_on_this_host(
+        life.volume, found
+    ):  # an interrupted rotation has added keys
+        newer = [
+            entry
+            for entry in current_pin.entries
+            if entry.epoch > backup_pin.epochs.get(entry.purpose, 0)
+        ]
+        backup_pin = backup_pin.with_entries(*newer)
+    check_header(found.metadata, backup_pin)
+
+
+def _test_token_keys_on_keyslots(life: KeyExecutor, found: LuksHeader, pin: Pin) -> list[PinEntry]:
+    """Test each available key against its keyslot, and return the keys' fingerprinted pin entries.
+
+    :raises HeaderMismatchError: if a token's key does not open its keyslot.
+    """
+    escrowed = {
+        head.epoch
+        for head in header_authentication.list_recovery_key_backups(life.volume, life.records)
+    }
+    if (
+        found.mandatory_requirements
+    ):  # during a re-encryption, only the machine key opens the volume
+        escrowed = set()
+    entries = []
+    for token in found.keyslots_and_tokens.tokens:
+        if token.slot not in found.keyslots_and_tokens.keyslots or not (
+            token.wrapped or token.epoch in escrowed
+        ):
+            continue
+        # During a re-encryption the key needs both of its keyslots, so none is named.
+        if not life.can_key_open_keyslot(
+            found, replace(token, slot=None) if found.mandatory_requirements else token
+        ):
+            raise HeaderMismatchError(
+                f"the {token.purpose.display_name} of token {token.id} does not open keyslot "
+                f"{token.slot}"
+            )
+        entries.append(make_pin_entry_with_fingerprint(life, pin, token))
+    return entries

@@ -1,0 +1,245 @@
+"""Repairs a damaged or tampered LUKS header, or restores it from the newest backup."""
+
+from __future__ import annotations
+
+import base64
+import gzip
+from dataclasses import replace
+from enum import Enum
+from typing import Any
+
+from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
+from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.volumes.files import LuksVolume
+from strongbox.roles.volumes.keys import header_authentication
+from strongbox.roles.volumes.keys.step_executor import (
+    KeyExecutor,
+    check_device_has_volume_uuid,
+    fetch_luks_header,
+)
+from strongbox.roles.volumes.luks2_header import (
+    HeaderCopy,
+    LuksHeader,
+    get_mandatory_requirements,
+    parse_header_backup,
+)
+from strongbox.roles.volumes.pin import (
+    BACKUP,
+    HeaderMismatchError,
+    Pin,
+    PinEntry,
+    check_no_swap_or_rollback,
+    pin_of,
+)
+from strongbox.roles.volumes.scripts import ScriptError
+from strongbox.roles.volumes.token import Purpose
+
+_LINE = 65536  # characters
+
+
+class HeaderRemedy(Enum):
+    """The ways to fix a damaged LUKS header. Each value is the description that the
+    operator sees.
+    """
+
+    REPAIR = "repair the damaged copy of the header from the intact copy"
+    RESTORE = "restore the header from the newest backup, unless the present one is intact"
+
+
+def choose_header_remedy(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> HeaderRemedy:
+    """Return whether the LUKS header is to be repaired from its intact copy or restored from a
+    backup.
+
+    :raises OperatorError: if there is no usable backup, or restoring would do harm.
+    """
+    check_device_has_volume_uuid(volume, found)
+    if found.signature not in ("", "crypto_LUKS"):
+        raise OperatorError(
+            f"{volume.device} holds {found.signature} now, so no header is restored over it: "
+            "if it is the wrong disk (see lsblk -f on the host), attach the right one or correct "
+            "the device in volumes_layout. If it is the right disk and nothing on it is needed, "
+            "remove its signature with wipefs, which makes that data inaccessible, and run again"
+        )
+    is_authentic = _has_authentic_header_copy(volume, found, records)
+    if found.mandatory_requirements and is_authentic:
+        raise OperatorError(
+            f"{volume.name}: a re-encryption is unfinished: finish it with "
+            f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={volume.name}"
+        )
+    if not found.is_intact and is_authentic:
+        return HeaderRemedy.REPAIR
+    if not records.list_header_backups(volume.make_encryption_context("header")):
+        raise OperatorError(
+            f"there is no header backup of {volume.name} on this machine: get the key backups from "
+            "the machine that has them"
+        )
+    _get_pinned_header_backup(volume, found, records)
+    return HeaderRemedy.RESTORE
+
+
+def _has_authentic_header_copy(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> bool:
+    """Return whether the LUKS header has an intact copy that passes authentication."""
+    if found.newest_intact_copy is None:
+        return False
+    try:
+        if header_authentication.parse_stored_header_pin(volume, found) is None:
+            # Without a pin, either header or backup may be older, so the operator must confirm the
+            # backup.
+            header_authentication.validate_header_and_compute_pin(volume, found, records)
+            return not volume.confirmed
+        header_authentication.assess_header_trust(replace(volume, confirmed=False), found, records)
+    except header_authentication.NotAuthenticError:
+        return False
+    return True
+
+
+def _get_pinned_header_backup(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> KeyBackupMetadata:
+    """Return the newest header backup. Raise an error if the host has pinned another one, unless
+    the operator confirmed it.
+    """
+    newest, pin = (
+        header_authentication.list_header_backups(volume, records)[0],
+        header_authentication.parse_stored_header_pin(volume, found),
+    )
+    if pin and not volume.confirmed and newest.sha256 not in pin.get_backed_up_header_digests():
+        raise header_authentication.NotAuthenticError(
+            f"{newest.path} is not the header backup that the host has pinned (recorded as "
+            "current), and restoring it would bring back removed keys or add unknown ones: get the "
+            "key backups from the machine that changed the keys last. If the host was restored "
+            f"from a snapshot, add {header_authentication.format_header_confirm_option(volume)}"
+        )
+    return newest
+
+
+def recover_luks_header(life: KeyExecutor) -> tuple[HeaderRemedy, str]:
+    """Repair or restore the LUKS header and test the machine key. Return the remedy and the test
+    result as text.
+
+    :raises OperatorError: if the header is intact or newer than the backup, or the machine key does
+        not open it afterwards.
+    """
+    volume = life.volume
+    header = fetch_luks_header(life.runner, volume)
+    action = choose_header_remedy(volume, header, life.records)
+    if action is HeaderRemedy.REPAIR:
+        life.run_host_script("keys-restore", header, volume.uuid, "repair")
+    else:
+        is_authentic = _has_authentic_header_copy(volume, header, life.records)
+        if is_authentic and (slot := _find_keyslot_if_header_usable(life, header)) is not None:
+            raise OperatorError(
+                f"the header of {volume.device} is intact: the machine key opens keyslot {slot}, "
+                "so there is nothing to restore. To open the volume, run deploys/unlock.py"
+            )
+        _restore_from_backup(life, header, is_authentic)
+    header = fetch_luks_header(life.runner, volume)
+    slot = _find_slot_machine_key_opens(life, header) if header.is_intact else None
+    if slot is None:
+        raise OperatorError(
+            f"the LUKS header of {volume.device} was "
+            f"{'repaired' if action is HeaderRemedy.REPAIR else 'restored'}, but no machine key "
+            "opens it"
+            + (
+                "; run again to restore it from the backup"
+                if action is HeaderRemedy.REPAIR
+                else "; open the volume with its recovery key (see `strongbox help volume-keys`)"
+            )
+        )
+    return action, f"the machine key opens keyslot {slot}"
+
+
+def _restore_from_backup(life: KeyExecutor, found: LuksHeader, is_authentic: bool) -> None:
+    volume = life.volume
+    newest = _get_pinned_header_backup(volume, found, life.records)
+    image = life.records.decrypt_header(volume.make_encryption_context(BACKUP), newest.path)
+    backup = _check_backup_restorable(volume, found if is_authentic else LuksHeader(), image)
+    pin = _build_pin_for_restored_header(life, found, backup, newest)
+    packed = base64.b64encode(gzip.compress(image, mtime=0)).decode()
+    lines = tuple(packed[at : at + _LINE] for at in range(0, len(packed), _LINE))
+    life.run_host_script("keys-restore", found, volume.uuid, "restore", newest.sha256, text=lines)
+    if (
+        life.get_stored_header_pin(found).volume_key or volume.confirmed
+    ):  # otherwise the next run adopts the volume
+        life.write_header_pin_to_host(fetch_luks_header(life.runner, volume), pin)
+
+
+def _build_pin_for_restored_header(
+    life: KeyExecutor, found: LuksHeader, backup: HeaderCopy, head: KeyBackupMetadata
+) -> Pin:
+    """Return the pin for a restored header, which may date from before an interrupted rotation."""
+    former = life.get_stored_header_pin(found)
+    try:
+        pin = pin_of(backup.metadata)
+        # A confirmed backup is one that the pin does not know, so it must be a successor.
+        if former.volume_key and head.sha256 not in former.get_backed_up_header_digests():
+            check_no_swap_or_rollback(pin, former)
+    except HeaderMismatchError as error:
+        raise header_authentication.NotAuthenticError(
+            f"refusing to restore the header backup {head.path}, as {error}: get the right backup "
+            "from version control"
+        ) from None
+    retained_entries = (*former.list_entries(Purpose.RECOVERY), *former.list_entries(BACKUP))
+    return pin.with_entries(
+        PinEntry(BACKUP, head.epoch, "", head.sha256), *retained_entries
+    ).with_key_creation_dates_from(former)
+
+
+def _check_backup_restorable(volume: LuksVolume, found: LuksHeader, image: bytes) -> HeaderCopy:
+    """Parse a header backup and return it. Raise `OperatorError` if restoring it would do harm."""
+    backup = parse_header_backup(image)
+    if backup is None or backup.uuid != volume.uuid:
+        raise OperatorError(
+            f"the newest header backup of {volume.name} is damaged or belongs to another volume: "
+            "restore the key backups from version control"
+        )
+    if get_mandatory_requirements(backup.metadata):
+        raise OperatorError(
+            f"the header of {volume.device} was lost in the middle of a re-encryption, so its "
+            "progress is unknown: recreate the volume and let Kafka refill it from the other "
+            'replicas (see "Replace a failed disk" in `strongbox help volumes`)'
+        )
+    if found.newest_intact_copy is not None and _extract_key_metadata(
+        found.metadata
+    ) != _extract_key_metadata(backup.metadata):
+        raise OperatorError(
+            f"the header of {volume.device} is intact and its keyslots differ from the newest "
+            "backup, which would bring back removed keys: get the key backups from the machine "
+            "that changed its keys last"
+        )
+    return backup
+
+
+def _extract_key_metadata(metadata: Any) -> Any:
+    return [metadata.get(part) for part in ("keyslots", "digests", "segments")]
+
+
+def _find_slot_machine_key_opens(life: KeyExecutor, found: LuksHeader) -> int | None:
+    """Return the keyslot that the machine key opens, or None if the key fails or has no token."""
+    token = found.keyslots_and_tokens.machine_key_token
+    return token.slot if token is not None and life.can_key_open_keyslot(found, token) else None
+
+
+def _find_keyslot_if_header_usable(life: KeyExecutor, found: LuksHeader) -> int | None:
+    """Return the machine key's keyslot if the header is fully usable, otherwise None.
+
+    It is unusable if the machine key or an escrowed recovery key fails, or if cryptsetup rejects it
+    despite correct checksums.
+    """
+    token = found.keyslots_and_tokens.get_current_token(Purpose.RECOVERY)
+    escrowed = {
+        item.epoch
+        for item in header_authentication.list_recovery_key_backups(life.volume, life.records)
+    }
+    try:
+        slot = _find_slot_machine_key_opens(life, found)
+        if slot is not None and token and token.epoch in escrowed:
+            life.check_key_opens_keyslot(found, token)
+    except ScriptError:
+        return None
+    return slot

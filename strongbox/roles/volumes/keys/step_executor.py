@@ -1,0 +1,521 @@
+"""Executes the key management steps of `plan` on one LUKS volume, through any script runner."""
+
+from __future__ import annotations
+
+import base64
+import gzip
+import hashlib
+import hmac
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from pydantic import TypeAdapter, ValidationError
+
+from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.custody import recovery_key
+from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
+from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError
+from strongbox.roles.volumes.files import LuksVolume
+from strongbox.roles.volumes.keys import header_authentication, header_pin_update, plan
+from strongbox.roles.volumes.keys.plan import KeyChange, KeyGoal, KeyStep
+from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
+from strongbox.roles.volumes.pin import (
+    BACKUP,
+    Pin,
+    PinEntry,
+    compute_key_fingerprint,
+    make_pin_entry_for_token,
+)
+from strongbox.roles.volumes.scripts import (
+    WRONG_KEY,
+    HostScript,
+    Runner,
+    ScriptError,
+    encode_key_for_stdin,
+    run_script_checked,
+)
+from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token
+
+KEY_STEP_ERRORS = (CustodyError, OperatorError)
+_HEADERS = TypeAdapter(dict[str, LuksHeader])
+
+
+def fetch_luks_header(runner: Runner, volume: LuksVolume) -> LuksHeader:
+    return _parse_header_output(
+        volume, run_script_checked(runner, HostScript("keys-look", (volume.device,)))
+    )
+
+
+def _parse_header_output(volume: LuksVolume, said: Sequence[str]) -> LuksHeader:
+    try:
+        return _HEADERS.validate_json("".join(said))[volume.device]
+    except ValidationError:
+        raise OperatorError(
+            f"the host's report on the LUKS header of {volume.device} cannot be parsed: run again; "
+            "if it happens again, this is a bug in strongbox: report it"
+        ) from None
+
+
+def assess_volume_keys(
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+) -> ObservedVolumeKeys:
+    """Authenticate the header, and return the volume's keys according to it and the key backups.
+    Unwraps no key.
+
+    :raises OperatorError: if the device is not this volume, or its header is damaged or not
+        authentic.
+    """
+    check_header_ready_for_changes(volume, found)
+    assessed = header_authentication.assess_header_trust(volume, found, records)
+    observed = _add_key_backup_state(found.keyslots_and_tokens, volume, records, assessed.pin)
+    if adoption := assessed.adoption:
+        tokens = tuple(token for token in observed.tokens if token not in adoption.tokens)
+        set_aside = {(head.context.purpose, head.epoch) for head in adoption.records}
+        escrowed = frozenset(
+            epoch for epoch in observed.escrowed if (Purpose.RECOVERY, epoch) not in set_aside
+        )
+        backups = frozenset(epoch for epoch in observed.backups if (BACKUP, epoch) not in set_aside)
+        image = f"{observed.image}~" if adoption.tokens else observed.image
+        return replace(observed, tokens=tokens, escrowed=escrowed, backups=backups, image=image)
+    return observed
+
+
+def predict_keys_after_format(volume: LuksVolume, records: KeyBackupStore) -> ObservedVolumeKeys:
+    """Return the key state that formatting will leave, including any key backups of the volume's
+    previous disk.
+    """
+    seen = ObservedVolumeKeys(frozenset({0}), (Token(0, 1),), image="formatted")
+    return _add_key_backup_state(seen, volume, records, Pin())
+
+
+def _add_key_backup_state(
+    seen: ObservedVolumeKeys, volume: LuksVolume, records: KeyBackupStore, pin: Pin
+) -> ObservedVolumeKeys:
+    """Return *seen* with the epochs and digests from the volume's key backups and pin."""
+    backups = header_authentication.list_header_backups(volume, records)
+    escrowed = frozenset(
+        item.epoch for item in header_authentication.list_recovery_key_backups(volume, records)
+    )
+    # A backup that is not pinned, such as a rewrapped one, is replaced.
+    is_pinned = backups and records.backup_sha256(backups[0]) in {
+        item.digest for item in pin.list_entries(BACKUP)
+    }
+    return replace(
+        seen,
+        escrowed=escrowed,
+        backups=frozenset(item.epoch for item in backups),
+        backup=backups[0].sha256 if is_pinned else "",
+        pinned=pin.epochs,
+        announced={str(purpose): pin.get_newest_epoch(purpose) for purpose in (*Purpose, BACKUP)},
+        unproven=escrowed
+        - {item.epoch for item in pin.list_entries(Purpose.RECOVERY) if item.fingerprint},
+    )
+
+
+def check_header_ready_for_changes(volume: LuksVolume, found: LuksHeader) -> None:
+    """Raise `OperatorError` unless the header is this volume's, is intact, and shows no unfinished
+    re-encryption.
+    """
+    check_device_has_volume_uuid(volume, found)
+    plan.check_intact_and_not_reencrypting(
+        found.mandatory_requirements, found.is_intact, volume.name
+    )
+
+
+def check_device_has_volume_uuid(volume: LuksVolume, found: LuksHeader) -> None:
+    """Raise `OperatorError` if the device does not exist or has another volume's LUKS UUID."""
+    if not found.there:
+        raise OperatorError(
+            f"{volume.device} does not exist: attach the disk of {volume.name}, or correct its "
+            "device in volumes_layout"
+        )
+    if found.claimed - {volume.uuid}:
+        uuids = " and ".join(sorted(found.claimed))
+        raise OperatorError(
+            f"{volume.device} has the LUKS UUID {uuids}, but {volume.name} has {volume.uuid}: it "
+            "is another disk. Attach the right disk, or correct the device in volumes_layout"
+        )
+
+
+@dataclass(frozen=True)
+class KeyExecutor:
+    """Carries out key changes on one LUKS volume, and updates its pin and key backups.
+
+    :param warn: called with a message when a step has to skip a test.
+    """
+
+    volume: LuksVolume
+    runner: Runner
+    custody: Custody
+    records: KeyBackupStore
+    warn: Callable[[str], None] = lambda _: None
+
+    def fetch_header_and_keys(self) -> tuple[LuksHeader, ObservedVolumeKeys]:
+        header = fetch_luks_header(self.runner, self.volume)
+        return header, assess_volume_keys(self.volume, header, self.records)
+
+    def run_key_steps_until_done(self, goal: KeyGoal | None = None) -> Iterator[KeyStep]:
+        """Execute key management steps until the goal is reached, and yield each one when it is
+        done.
+
+        After a failure at any point, the volume still has a recoverable key, and the same call
+        resumes the work.
+
+        :param goal: by default, add only what the volume lacks.
+        :raises OperatorError, CustodyError: if a step fails.
+        """
+        header = fetch_luks_header(self.runner, self.volume)
+        check_header_ready_for_changes(self.volume, header)
+        header = self.authenticate_and_pin_header(header)
+        observed = assess_volume_keys(self.volume, header, self.records)
+        goal = goal or plan.compute_target_key_epochs(observed)
+        while (step := plan.plan_next_key_step(observed, goal)) is not None:
+            expected = plan.simulate_key_step(observed, step)
+            header = self._execute_step(step, header, observed)
+            check_header_ready_for_changes(self.volume, header)
+            header = self.authenticate_and_pin_header(header)
+            observed = assess_volume_keys(self.volume, header, self.records)
+            if _strip_unpredictable_fields(observed) != _strip_unpredictable_fields(expected):
+                raise OperatorError(
+                    f"after the step {str(step)!r} the header of {self.volume.device} is not as "
+                    "expected; another program may be changing it: make sure that no other deploy "
+                    "or cryptsetup command is working on that disk, then run again"
+                )
+            yield step
+
+    def fetch_and_pin_header(self) -> list[str]:
+        """Read and authenticate the LUKS header, update its pin, and return messages for the
+        operator.
+        """
+        header = fetch_luks_header(self.runner, self.volume)
+        check_device_has_volume_uuid(self.volume, header)
+        return header_pin_update.update_header_pin(self, header)[1]
+
+    def authenticate_and_pin_header(self, found: LuksHeader) -> LuksHeader:
+        """Authenticate a header that was just read, update its pin, and return the header with the
+        new pin.
+        """
+        return header_pin_update.update_header_pin(self, found)[0]
+
+    def get_stored_header_pin(self, found: LuksHeader) -> Pin:
+        return header_authentication.parse_stored_header_pin(self.volume, found) or Pin()
+
+    def write_header_pin_to_host(self, found: LuksHeader, pin: Pin) -> LuksHeader:
+        """Write the pin to the host if it has changed, and return the header with that pin."""
+        if pin == header_authentication.parse_stored_header_pin(self.volume, found):
+            return found
+        self.run_host_script("keys-pin", found, self.volume.uuid, text=(pin.to_json(),))
+        return replace(found, pins={**found.pins, self.volume.uuid: pin.to_json()})
+
+    def unwrap_token_key(self, token: Token) -> bytes:
+        """Unwrap and return the key of a LUKS token. A recovery key comes from the key backups."""
+        wrapped = token.wrapped or self._find_recovery_key_backup(token).wrapped
+        return self.custody.unwrap(wrapped, self.volume.make_encryption_context(token.purpose))
+
+    def unwrap_verified_key(self, found: LuksHeader, token: Token) -> bytes:
+        """Unwrap the key of a LUKS token, and reject a backed-up recovery key that does not match
+        its pinned fingerprint.
+        """
+        key, entry = (
+            self.unwrap_token_key(token),
+            self.get_stored_header_pin(found).find_entry(token.purpose, token.epoch),
+        )
+        # The pin has the digest of a token's wrapped key, but a key backup may have been rewrapped.
+        if token.wrapped is None and entry and entry.fingerprint:
+            fingerprint = compute_key_fingerprint(key, self.volume.uuid, token.purpose, token.epoch)
+            if not hmac.compare_digest(fingerprint, entry.fingerprint):
+                raise header_authentication.make_replaced_backup_error(
+                    self._find_recovery_key_backup(token).path
+                )
+        return key
+
+    def _find_recovery_key_backup(self, token: Token) -> KeyBackupMetadata:
+        for record in header_authentication.list_recovery_key_backups(self.volume, self.records):
+            if record.epoch == token.epoch:
+                return record
+        raise OperatorError(
+            f"the recovery key of epoch {token.epoch} is not in the key backups on this machine: "
+            "get the latest key backups from version control"
+        )
+
+    def check_key_opens_keyslot(self, found: LuksHeader, token: Token) -> None:
+        """Raise `ScriptError` unless the token's key opens its keyslot (any keyslot, if the token
+        names none).
+        """
+        self.run_host_script(
+            "keys-prove", found, "" if token.slot is None else str(token.slot), keys=(token,)
+        )
+
+    def can_key_open_keyslot(self, found: LuksHeader, token: Token) -> bool:
+        """Return whether the token's key opens its keyslot. Errors other than a wrong key are
+        raised.
+        """
+        try:
+            self.check_key_opens_keyslot(found, token)
+        except ScriptError as error:
+            if error.status == WRONG_KEY:
+                return False
+            raise
+        return True
+
+    def fetch_header_backup(self, found: LuksHeader) -> bytes:
+        lines = self.run_host_script("keys-header", found)
+        try:
+            image = gzip.decompress(base64.b64decode("".join(lines), validate=True))
+        except (ValueError, OSError, EOFError) as error:
+            raise OperatorError(
+                f"the header backup of {self.volume.device} is damaged: it was corrupted on its "
+                "way from the host and was not saved; run again"
+            ) from error
+        if hashlib.sha256(image).hexdigest() != found.image or parse_header_backup(image) is None:
+            raise OperatorError(
+                f"the header backup of {self.volume.device} is incomplete: it does not match the "
+                "header on the host and was not saved; run again"
+            )
+        return image
+
+    def test_keys_before_header_backup(self, found: LuksHeader) -> Pin:
+        """Test both keys against their keyslots, and return the pin with the recovery key's
+        fingerprint added.
+
+        A header that these keys do not open must not replace a good backup.
+        """
+        pin = self.get_stored_header_pin(found)
+        for token in filter(None, map(found.keyslots_and_tokens.get_current_token, Purpose)):
+            if not self.can_key_open_keyslot(found, token):
+                raise OperatorError(
+                    f"the {token.purpose.display_name} of {self.volume.name} does not open keyslot "
+                    f"{token.slot}, so the header is not backed up: restore it with "
+                    f"deploys/restore_header.py --data volumes_restore={self.volume.name}"
+                )
+            if token.purpose is Purpose.RECOVERY:
+                pin = pin.with_entries(
+                    header_pin_update.make_pin_entry_with_fingerprint(self, pin, token)
+                )
+        return pin
+
+    def store_header_backup(self, found: LuksHeader, pin: Pin, epoch: int) -> LuksHeader:
+        """Pin and store a backup of the LUKS header, and return the header with its new pin."""
+
+        def pin_backup(head: KeyBackupMetadata, digest: str) -> None:
+            nonlocal found
+            found = self.write_header_pin_to_host(
+                found, pin.with_entries(PinEntry(BACKUP, epoch, digest, head.sha256))
+            )
+
+        context = self.volume.make_encryption_context(BACKUP)
+        self.records.save_header_backup(
+            context, self.volume.uuid, epoch, self.fetch_header_backup(found), pin_backup
+        )
+        return self.authenticate_and_pin_header(found)
+
+    def remove_luks_token(self, found: LuksHeader, number: int) -> LuksHeader:
+        return self._run_header_changing_script("keys-token", found, "remove", str(number))
+
+    def _execute_step(
+        self, step: KeyStep, found: LuksHeader, seen: ObservedVolumeKeys
+    ) -> LuksHeader:
+        """Execute one key management step, and return the resulting header with its pin."""
+        token = step.token
+        match step.change:
+            case KeyChange.ESCROW:
+                return self._escrow_new_recovery_key(found, token.epoch)
+            case KeyChange.STAGE:
+                return self._write_staged_token(found, token, plan.select_unlocking_token(seen))
+            case KeyChange.ADD:
+                return self._add_staged_key_to_keyslot(
+                    found, token, plan.select_unlocking_token(seen)
+                )
+            case KeyChange.BIND:
+                text = (replace(token, staged=False).to_json(),)
+                slots = str(token.id), str(token.slot)
+                return self._run_header_changing_script(
+                    "keys-token", found, "write", *slots, text=text, keys=(token,)
+                )
+            case KeyChange.KILL:
+                slots = str(step.number), str(token.slot)
+                return self._run_header_changing_script("keys-kill", found, *slots, keys=(token,))
+            case KeyChange.REMOVE_TOKEN:
+                self._check_old_key_revoked(found, seen, step.number)
+                return self.remove_luks_token(found, step.number)
+            case KeyChange.BACKUP:
+                pin = self.get_stored_header_pin(found)
+                if found.image not in pin.get_backed_up_header_digests():
+                    pin = self.test_keys_before_header_backup(found)
+                return self.store_header_backup(found, pin, plan.compute_next_backup_epoch(seen))
+            case KeyChange.FORGET:
+                newest = seen.get_current_token(Purpose.RECOVERY)
+                context = self.volume.make_encryption_context(BACKUP)
+                self.records.delete_before_epoch(context, max(seen.backups, default=0), BACKUP)
+                if newest:
+                    self.records.delete_before_epoch(context, newest.epoch, Purpose.RECOVERY)
+                return found
+
+    def _escrow_new_recovery_key(self, found: LuksHeader, epoch: int) -> LuksHeader:
+        key, purpose = recovery_key.generate_recovery_key().passphrase, Purpose.RECOVERY
+        fingerprint = compute_key_fingerprint(key, self.volume.uuid, purpose, epoch)
+
+        def pin_recovery_key(_: KeyBackupMetadata, digest: str) -> None:
+            nonlocal found
+            entry = PinEntry(str(purpose), epoch, digest, fingerprint)
+            found = self.write_header_pin_to_host(
+                found,
+                self.get_stored_header_pin(found)
+                .with_entries(entry)
+                .with_keys_dated_today(entry.stable_key_id),
+            )
+
+        self.records.save_recovery_key(
+            self.volume.make_encryption_context(purpose),
+            self.volume.uuid,
+            epoch,
+            key,
+            pin_recovery_key,
+        )
+        return found
+
+    def _write_staged_token(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
+        """Announce the next key in a LUKS token. A machine key is generated, wrapped and pinned
+        here.
+
+        :param by: the token of an existing key, which authorizes the change.
+        """
+        if token.purpose is Purpose.VOLUME:
+            # Fail first if this operator cannot unwrap, so that not even the pin changes.
+            self.unwrap_token_key(by)
+            # The plaintext key is discarded here: the next step unwraps it from the token.
+            key, wrapped = self.custody.new_key(self.volume.make_encryption_context(token.purpose))
+            token = replace(token, wrapped=wrapped)
+            fingerprint = compute_key_fingerprint(key, self.volume.uuid, token.purpose, token.epoch)
+            entry = replace(make_pin_entry_for_token(token), fingerprint=fingerprint)
+            found = self.write_header_pin_to_host(
+                found,
+                self.get_stored_header_pin(found)
+                .with_entries(entry)
+                .with_keys_dated_today(entry.stable_key_id),
+            )
+        slots, text = (str(token.id), str(by.slot)), (token.to_json(),)
+        return self._run_header_changing_script(
+            "keys-token", found, "stage", *slots, text=text, keys=(by,)
+        )
+
+    def _add_staged_key_to_keyslot(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
+        entry = self.get_stored_header_pin(found).find_entry(token.purpose, token.epoch)
+        if entry is None or not entry.fingerprint:
+            raise header_authentication.NotAuthenticError(
+                f"LUKS token {token.id} of {self.volume.device} names a new "
+                f"{token.purpose.display_name} that cannot be authenticated, as the host has no "
+                "record that strongbox created it. The key is not in use yet: remove the token on "
+                "the host with cryptsetup token "
+                f"remove --token-id {token.id} {self.volume.device}, and run again"
+            )
+        kdf = "pbkdf2" if token.purpose is Purpose.VOLUME else "argon2id"
+        return self._run_header_changing_script(
+            "keys-add", found, str(by.slot), str(token.slot), kdf, keys=(by, token)
+        )
+
+    def _check_old_key_revoked(
+        self, found: LuksHeader, seen: ObservedVolumeKeys, number: int
+    ) -> None:
+        """Raise `OperatorError` if a replaced key still opens a keyslot. Called before its token is
+        removed.
+        """
+        old = next((token for token in seen.tokens if token.id == number), None)
+        current = old and seen.get_current_token(old.purpose)
+        if not old or not current or old.epoch >= current.epoch:
+            return
+        try:
+            key = self.unwrap_token_key(old)
+        except CustodyAway:
+            raise
+        except KEY_STEP_ERRORS as error:
+            # A lost key is a reason to rotate. Its own keyslot is gone, and any other is reported.
+            self.warn(
+                f"the old {old.purpose.display_name} was not tested against the keyslots: {error}"
+            )
+            return
+        slots = map(str, sorted(seen.keyslots))
+        script = HostScript(
+            "keys-opened", (self.volume.device, found.digest, *slots), (encode_key_for_stdin(key),)
+        )
+        if opened := "".join(run_script_checked(self.runner, script)).split():
+            raise OperatorError(
+                f"the old {old.purpose.display_name} of {self.volume.name} still opens keyslot "
+                f"{opened[0]}, so the rotation is not complete: run deploys/rotate_volume_keys.py "
+                f"--data volumes_keyslot_confirm={self.volume.name}/{opened[0]}"
+            )
+
+    def _run_header_changing_script(
+        self,
+        name: str,
+        found: LuksHeader,
+        *rest: str,
+        text: tuple[str, ...] = (),
+        keys: tuple[Token, ...] = (),
+    ) -> LuksHeader:
+        """Run a host script that changes the LUKS header, and return the new header."""
+        return _parse_header_output(
+            self.volume, self.run_host_script(name, found, *rest, text=text, keys=keys)
+        )
+
+    def run_host_script(
+        self,
+        name: str,
+        found: LuksHeader,
+        *rest: str,
+        text: tuple[str, ...] = (),
+        keys: tuple[Token, ...] = (),
+    ) -> Sequence[str]:
+        """Run a key script on the host, and return its output lines. It refuses any header other
+        than *found*.
+
+        :param text: lines for its stdin.
+        :param keys: tokens whose unwrapped keys follow on stdin. The error names them if a key is
+            wrong.
+        """
+        stdin = (
+            *text,
+            *(encode_key_for_stdin(self.unwrap_verified_key(found, token)) for token in keys),
+        )
+        script = HostScript(name, (self.volume.device, found.digest, *rest), stdin)
+        try:
+            return run_script_checked(self.runner, script)
+        except ScriptError as error:
+            # During a re-encryption no other key opens the volume, so do not advise removing the
+            # token.
+            if (
+                error.status != WRONG_KEY
+                or not keys
+                or found.mandatory_requirements
+                or "go-on" in rest
+            ):
+                raise
+            named = " or ".join(
+                f"LUKS token {token.id} ({token.purpose.display_name}, epoch {token.epoch})"
+                for token in keys
+            )
+            other_key = (
+                "have the recovery key"
+                if keys[-1].purpose is Purpose.VOLUME
+                else "the machine key still opens the volume"
+            )
+            raise ScriptError(
+                f"{error}: {named} does not match that keyslot; nothing was changed. Restore the "
+                "header: pyinfra INVENTORY deploys/restore_header.py --data "
+                f"volumes_restore={self.volume.name}. Only if you changed that keyslot yourself "
+                f"and {other_key}, remove the token on the host instead (cryptsetup token remove "
+                f"--token-id {keys[-1].id} {self.volume.device}), and run again",
+                WRONG_KEY,
+            ) from None
+
+
+def _strip_unpredictable_fields(seen: ObservedVolumeKeys) -> ObservedVolumeKeys:
+    """Return the key state without the digests, wrapped keys and pin data that the plan cannot
+    predict.
+    """
+    tokens = tuple(replace(token, wrapped=None) for token in seen.tokens)
+    backup = "" if seen.backup != seen.image else "current"
+    return replace(
+        seen, tokens=tokens, image="", backup=backup, pinned={}, announced={}, unproven=frozenset()
+    )

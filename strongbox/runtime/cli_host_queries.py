@@ -1,0 +1,145 @@
+"""Queries hosts from a CLI command, outside a deploy.
+
+It connects as pyinfra does, but locks no host, and an unreachable host does not stop the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, TypeVar
+
+# Import first: it monkey-patches the standard library for gevent, which must precede any module
+# that opens connections.
+import pyinfra_cli.util as pyinfra_cli
+from paramiko import SSHException
+from pyinfra.api.config import Config
+from pyinfra.api.exceptions import PyinfraError
+from pyinfra.api.state import State
+from pyinfra.context import ctx_config, ctx_state
+
+from strongbox.engine.connect_and_lock import tune_ssh_connection
+from strongbox.engine.operations import NoResponseError as NoResponseError
+from strongbox.engine.operations import make_properties_probe
+from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import Cluster, with_takeover_phase
+from strongbox.inventory.loader import WRONG_FOLDER_HINT, read_cluster_and_inventory
+from strongbox.roles.adoption.plan import PROPERTIES
+from strongbox.runtime import output_format
+from strongbox.runtime.preflight import find_lax_host_key_checking
+from strongbox.runtime.process_security import remove_passphrase_from_env
+from strongbox.wiring.migration_status import server_properties_path
+from strongbox.wiring.takeover_status import infer_adoption_phase
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class HostConnections:
+    """SSH connections to the hosts of an inventory, each opened on first use."""
+
+    cluster: Cluster
+    state: Any
+
+    def query(self, name: str, question: Callable[[Any], T]) -> T:
+        """Connect to the host `name` if necessary, and return the result of calling `question` on
+        it.
+
+        :param question: receives pyinfra's host object.
+        :raises Unanswered: if the connection or the query fails.
+        """
+        host = self.state.inventory.get_host(name)
+        try:
+            if not host.connected:
+                host.connect(show_errors=False, raise_exceptions=True)
+                tune_ssh_connection(host)
+            return question(host)
+        except PyinfraError as error:
+            raise NoResponseError(str(error)) from None
+        except (SSHException, EOFError, OSError) as error:
+            reason = str(error) or "closed by the host or the network"
+            raise NoResponseError(f"{output_format.CONNECTION_LOST} ({reason})") from None
+
+    def query_first_available(
+        self, names: Iterable[str], question: Callable[[Any], T]
+    ) -> tuple[str, T]:
+        """Query the hosts `names` in order, and return the name and result of the first that
+        responds.
+
+        :raises Unanswered: if none responds, with one line for each host.
+        """
+        reasons = []
+        for name in names:
+            try:
+                return name, self.query(name, question)
+            except NoResponseError as reason:
+                reasons.append(f"{name}: {reason}")
+        raise NoResponseError("\n".join(reasons))
+
+    def query_all(
+        self, names: Iterable[str], question: Callable[[Any], T]
+    ) -> dict[str, T | NoResponseError]:
+        """Query the hosts `names` concurrently, and return each host's result or error by name."""
+        greenlets = {
+            name: self.state.pool.spawn(self._query_or_return_error, name, question)
+            for name in names
+        }
+        return {name: greenlet.get() for name, greenlet in greenlets.items()}
+
+    def _query_or_return_error(
+        self, name: str, question: Callable[[Any], T]
+    ) -> T | NoResponseError:
+        try:
+            return self.query(name, question)
+        except NoResponseError as reason:
+            return reason
+
+
+def _with_detected_takeover_phase(hosts: HostConnections) -> HostConnections:
+    """Return `hosts` with the cluster's takeover phase read from the servers, if it joins an
+    existing one.
+    """
+    cluster = hosts.cluster
+    if not cluster.joins:
+        return hosts
+    files = {
+        name: server_properties_path(cluster, name)
+        for name in (*cluster.brokers, *cluster.controllers)
+    }
+    responses = hosts.query_all(
+        files, lambda host: make_properties_probe(files[host.name], PROPERTIES).run_on(host)
+    )
+    properties = {name: item for name, item in responses.items() if isinstance(item, dict)}
+    try:
+        return replace(
+            hosts, cluster=with_takeover_phase(cluster, infer_adoption_phase(cluster, properties))
+        )
+    except PyinfraError as error:
+        raise SettingsError(str(error)) from None
+
+
+@contextmanager
+def open_inventory_connections(path: str) -> Iterator[HostConnections]:
+    """Yield connections to the hosts of an inventory file, with the SSH settings of the folder's
+    config.py.
+
+    :raises SettingsError: if the inventory is refused.
+    """
+    if not Path("config.py").is_file():
+        raise SettingsError(WRONG_FOLDER_HINT)
+    state, config = State(), Config()  # type: ignore[no-untyped-call]
+    with ctx_state.use(state), ctx_config.use(config):
+        pyinfra_cli.exec_file("config.py")
+        cluster, inventory = read_cluster_and_inventory(path, config)
+        remove_passphrase_from_env(cluster)
+        state.init(inventory, config)
+        if problems := find_lax_host_key_checking(inventory):
+            raise SettingsError("\n".join(problems))
+        try:
+            yield _with_detected_takeover_phase(HostConnections(cluster, state))
+        finally:
+            for host in inventory:
+                if host.connected:
+                    host.disconnect()

@@ -1,0 +1,384 @@
+"""Replaces pyinfra's output with a short report of what changed, what failed, and what to do.
+
+pyinfra's own output stays with ``-v``, and if its release lacks the internals that are patched
+here.
+"""
+
+from __future__ import annotations
+
+import atexit
+import logging
+import os
+import shlex
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from traceback import walk_stack, walk_tb
+from typing import Any
+
+import click
+import pyinfra_cli.cli as pyinfra_cli
+from pyinfra import state
+from pyinfra.api import command
+from pyinfra.api import output as api
+from pyinfra.api.exceptions import ConnectError
+from pyinfra.api.state import BaseStateCallback
+from pyinfra.context import ctx_host
+from pyinfra_cli import prints
+
+from strongbox import version
+from strongbox.engine import pyinfra_patches
+from strongbox.engine.connect_and_lock import hosts_changed_by_operation
+from strongbox.runtime import confirmation_prompt, deploy_detection, output_format, wait_reporter
+from strongbox.runtime.terminal import (
+    discard_unwritable_stderr,
+    erase_previous_line,
+    get_terminal_width,
+    is_progress_enabled,
+    print_message,
+    print_wrapped_step,
+    show_progress,
+)
+
+# Each of these options selects pyinfra's own output.
+_VERBOSE = ("verbosity", "debug", "debug_all", "debug_facts", "debug_operations")
+# Log records from these directories are pyinfra's routine messages, except those of `Host.log`,
+# which deploys use.
+_PYINFRA_DIRS = tuple(
+    str(Path(str(module.__file__)).parent) + os.sep for module in (api, pyinfra_cli)
+)
+_TICK_S = 1.0
+LinesByOperation = defaultdict[str, dict[str, list[str]]]
+
+
+def install_run_output() -> RunReporter | None:
+    """Replace pyinfra's output for a deploy and return the new handler, or None if pyinfra's is
+    kept.
+    """
+    context = click.get_current_context(silent=True)
+    options = context.params if context else {}
+    if not deploy_detection.is_deploy_invocation(options.get("operations") or ()):
+        return None
+    if not pyinfra_patches.can_replace_console_output():
+        return None
+    atexit.register(discard_unwritable_stderr)
+    handler = RunReporter(options)
+    if not options.get("debug"):
+        pyinfra_patches.wrap_error_display(lambda show: _wrap_error_display(show, handler))
+    if any(options.get(name) for name in _VERBOSE):
+        return None
+    pyinfra_patches.replace_console_output(
+        handler, handler.print_final_summary, handler.show_progress_until_stopped
+    )
+    handler.waits.instrument_pyinfra_host_calls()
+    erase_previous_line()  # "Loading config", which pyinfra prints before config.py installs this
+    return handler
+
+
+def _wrap_error_display(original: Any, output: RunReporter) -> Any:
+    """Return a replacement for pyinfra's ``WrappedError.show`` that reports errors through
+    `output`.
+    """
+
+    def show(error: Any, file: Any = None) -> None:
+        # These exceptions mean a bug in a deploy: let pyinfra show where it is.
+        if isinstance(error.exception, TypeError | ValueError | LookupError):
+            original(error, file)
+        else:
+            output.print_abort_message(error.exception, error.message)
+
+    return show
+
+
+class RunReporter(BaseStateCallback, logging.Handler):
+    """A log handler and pyinfra callback that prints a run's plan, changes, warnings and
+    failures.
+    """
+
+    def __init__(self, options: Mapping[str, Any]) -> None:
+        super().__init__()
+        self.options = options
+        self.inventory = shlex.quote(options.get("inventory") or "INVENTORY")
+        self.began = self.step_began = time.monotonic()
+        self.running = ""
+        self.position = self.changes = 0
+        # By operation and host.
+        self.reasons: LinesByOperation = defaultdict(dict)
+        self.details: LinesByOperation = defaultdict(dict)
+        self.errors: LinesByOperation = defaultdict(dict)
+        self.foreseen: LinesByOperation = defaultdict(dict)
+        self.announced: set[tuple[str, str]] = set()
+        # Each host's error lines, for the run's final message.
+        self.causes: dict[str, list[str]] = {}
+        self.unreachable: set[str] = set()
+        # Warnings logged while applying changes. Those that a later step's output followed move to
+        # `passed`, and are repeated at the end.
+        self.warnings: list[str] = []
+        self.passed: list[str] = []
+        self.waits = wait_reporter.WaitTracker()
+
+    def start_reporting(self) -> None:
+        """Start tracking waits and print the run's heading. Call it once all hosts are
+        connected.
+        """
+        state.add_callback_handler(self.waits)  # type: ignore[no-untyped-call]
+        if self.options["json_output"]:
+            return
+        deploys = ", ".join(self.options["operations"])
+        hosts = output_format.format_count(len(self._list_host_names()), "host")
+        print_message(f"{deploys} on {hosts}, by strongbox {version.get_running_version()}")
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            self._route_log_record(record)
+        except Exception:
+            self.handleError(record)
+
+    def _route_log_record(self, record: logging.LogRecord) -> None:
+        """Print a log record at once, store it for its step's summary, or drop it if it
+        is routine.
+        """
+        name, text = self._split_host_prefix(record.getMessage())
+        # The host in whose context the record was logged, if any.
+        host = ctx_host.get() if ctx_host.isset() else None  # type: ignore[no-untyped-call]
+        operation = (host.current_op_hash or host.executing_op_hash or "") if host else ""
+        if record.levelno >= logging.WARNING:
+            text = self._replace_inventory_placeholder(text)
+        if record.levelno >= logging.ERROR and host:
+            name = name or host.name  # pyinfra does not name the host of a failed upload
+            error_stores = [self.causes]
+            if operation and state.is_executing:
+                error_stores.append(self.errors[operation])  # printed when the operation ends
+            # This message only counts commands or names a fact, and follows the real cause, if any.
+            is_follow_up = record.funcName == "log_error_or_warning"
+            for error_lines in (store.setdefault(name, []) for store in error_stores):
+                if not (is_follow_up and error_lines):
+                    error_lines.append(output_format.shorten_error(text))
+            if _is_connection_lost(state.inventory.get_host(name)):
+                self.causes[name].append(output_format.CONNECTION_LOST)
+            if len(error_stores) > 1:
+                return
+        if record.levelno >= logging.WARNING:
+            text = output_format.shorten_error(text)
+            message = f"{name}: {text}" if name and not text.startswith(f"{name}:") else text
+            print_message(message, "red" if record.levelno >= logging.ERROR else "yellow")
+            if state.is_executing:
+                self.warnings.append(message)
+        elif record.funcName != "log" and record.pathname.startswith(_PYINFRA_DIRS):
+            return
+        elif operation and name and not _is_inside_pyinfra_callback():
+            # With --diff, each reason is printed next to its diff.
+            is_reason = record.funcName == "log" and not state.config.DIFF
+            store = self.reasons if is_reason else self.details
+            store[operation].setdefault(name, []).append(text)
+            self.announced.add((name, text))
+        # A function command can take hours, so print its messages at once, unless they were
+        # announced.
+        elif (name, output_format.strip_done_marker(text)) not in self.announced:
+            print_message(f"{name}: {text}" if name else text.removeprefix("--> "))
+
+    def _split_host_prefix(self, message: str) -> tuple[str, str]:
+        """Split a log message into the host name that pyinfra prefixed, if any, and the remaining
+        text.
+        """
+        for host in state.inventory if state.initialised else ():
+            if message.startswith(f"[{host.name}]"):
+                return host.name, message.removeprefix(host.print_prefix)
+        return "", message
+
+    def show_plan_and_confirm(self, can_diff: bool) -> bool:
+        """Print the planned changes, and ask for confirmation unless ``-y``, ``--dry`` or
+        ``--json`` is given.
+
+        :return: whether pyinfra should also show its own plan.
+        """
+        dry, as_json = self.options["dry"], self.options["json_output"]
+        if self.options["yes"]:
+            if dry:
+                print_message(
+                    "-y skips change detection: use --dry without -y to see what would change",
+                    "yellow",
+                )
+            return can_diff
+        planned = prints.build_plan_json(state)
+        for operation in planned:
+            hosts = operation["hosts_with_change"] + operation["hosts_with_conditional_change"]
+            self._print_step(operation["op_hash"], hosts)
+        if as_json:
+            return can_diff
+        if dry or self.changes:
+            self._print_summary("would change")
+        if not dry:
+            if not self.changes:  # the steps still run, as some only check the cluster
+                confirmation_prompt.confirm_at_first_change(
+                    lambda: prints.pretty_op_name(state.op_meta[self.running])
+                )
+            elif refusal := confirmation_prompt.prompt_for_confirmation():
+                print_message(refusal)
+                sys.exit(1 if state.failed_hosts else 0)
+            self.began, self.changes = time.monotonic(), 0
+            self.foreseen, self.reasons = self.reasons, defaultdict(dict)
+        return False
+
+    def _print_step(self, operation: str, changed: Sequence[str]) -> None:
+        """Print a step with its hosts, reasons and details, if it changes something or has logged
+        messages.
+        """
+        name = prints.pretty_op_name(state.op_meta[operation])
+        details = self.details.pop(operation, {})
+        reasons = self.reasons[operation]
+        if not output_format.is_non_barrier_step(name) or not (changed or details or reasons):
+            return
+        self.changes += bool(changed)
+        self.passed += self.warnings
+        self.warnings.clear()
+        print_wrapped_step(
+            output_format.format_step(name, {*changed, *details}, reasons, self._list_host_names()),
+            name,
+        )
+        for line in output_format.format_grouped_output(details, self._list_host_names()):
+            print_message(line, {"+": "green", "-": "red", "@": "cyan"}.get(line[:1]))
+
+    def _list_host_names(self) -> list[str]:
+        return [host.name for host in state.activated_hosts]
+
+    def _list_step_names(self) -> list[str]:
+        names = map(prints.pretty_op_name, state.op_meta.values())
+        return [name for name in names if output_format.is_non_barrier_step(name)]
+
+    def _print_summary(self, verb: str, seconds: float | None = None) -> None:
+        hosts = len(self._list_host_names())
+        print_message(
+            output_format.format_run_summary(
+                self.changes, len(self._list_step_names()), hosts, verb, seconds
+            ),
+            "green",
+        )
+
+    def operation_start(self, _state: Any, operation: str) -> None:  # type: ignore[override]
+        self.running, self.step_began = operation, time.monotonic()
+        self.position += output_format.is_non_barrier_step(
+            prints.pretty_op_name(state.op_meta[operation])
+        )
+
+    def operation_end(self, _state: Any, operation: str) -> None:  # type: ignore[override]
+        """Print the finished step and its failures. Also called for a step that aborted the run."""
+        self.running = ""
+        changed = [host.name for host in hosts_changed_by_operation(state, operation)]
+        for name in changed:
+            if reasons := self.foreseen[operation].get(name):
+                self.reasons[operation].setdefault(name, reasons)
+        self._print_step(operation, changed)
+        self.print_failures()
+
+    def host_connect_error(self, _state: Any, host: Any, error: Any) -> None:  # type: ignore[override]
+        self.unreachable.add(host.name)
+        self.causes[host.name] = [str(error)]
+
+    def operation_host_error(  # type: ignore[override]
+        self, _state: Any, host: Any, operation: str, *_: int
+    ) -> None:
+        # Record the failure even if the host logged no error.
+        self.errors[operation].setdefault(host.name, [])
+
+    def print_final_summary(self, _state: Any) -> None:
+        self._repeat_warnings()
+        self._print_summary("changed", time.monotonic() - self.began)
+
+    def _repeat_warnings(self) -> None:
+        for warning in dict.fromkeys(self.passed):
+            print_message(warning, "yellow")
+
+    def print_failures(self) -> None:
+        """Print the host failures that have occurred since the last call."""
+        for operation, errors_by_host in self.errors.items():
+            for line in output_format.format_step_failures(
+                prints.pretty_op_name(state.op_meta[operation]), errors_by_host
+            ):
+                print_message(line, "red")
+        self.errors.clear()
+
+    def wrap_failure_prompt(self, asks: Callable[[Any], bool]) -> Callable[[Any], bool]:
+        """Wrap pyinfra's prompt to continue without failed hosts, so that the failures are printed
+        first.
+        """
+
+        def print_then_prompt(of: Any) -> bool:
+            self.print_failures()
+            return asks(of)
+
+        return print_then_prompt
+
+    def print_abort_message(self, error: BaseException, message: str) -> None:
+        """Print the final message of a refused or failed run: which hosts, why, and what to do."""
+        if self.running:
+            self.operation_end(state, self.running)
+        self.print_failures()
+        self._repeat_warnings()
+        # pyinfra's own message gives a percentage, or a connection error without its host.
+        if isinstance(error, ConnectError):
+            message = self._format_abort_message(self.unreachable, "cannot be reached")
+        elif _was_raised_in_function(error, "fail_hosts"):
+            message = self._format_abort_message(
+                [host.name for host in state.failed_hosts], "failed"
+            )
+        print_message(f"stopped: {self._replace_inventory_placeholder(message)}", "red")
+
+    def _replace_inventory_placeholder(self, text: str) -> str:
+        """Replace the placeholder ``INVENTORY`` in a message with this run's inventory."""
+        return text.replace("INVENTORY", self.inventory)
+
+    def _format_abort_message(self, hosts: Iterable[str], what: str) -> str:
+        """Return a message that says which `hosts` ended the run, why, and how to continue."""
+        causes = {name: self.causes.get(name, ()) for name in hosts}
+        return output_format.format_abort_message(causes, what, state.is_executing)
+
+    def show_progress_until_stopped(self, stop: Any, _queue: Any) -> None:
+        """Show the run's progress and waits every second until `stop` is set, in place of pyinfra's
+        spinner.
+        """
+        while not stop.is_set():
+            if get_terminal_width() and is_progress_enabled():
+                show_progress(self._format_progress_line())
+            else:
+                due = wait_reporter.format_waits(
+                    self.waits.take_waits_to_report(with_work=is_progress_enabled())
+                )
+                if due and self.running and len(self.waits.left) > 1:
+                    print_message(self._format_step_progress())
+                for line in due:
+                    print_message(line)
+            stop.wait(timeout=_TICK_S)
+
+    def _format_step_progress(self) -> str:
+        return output_format.format_step_progress(
+            self.position, len(self._list_step_names()), len(self.waits.left)
+        )
+
+    def _format_progress_line(self) -> str:
+        since = output_format.format_duration(time.monotonic() - self.step_began)
+        waiting = "; ".join(wait_reporter.format_waits(self.waits.list_current_waits()))
+        if not self.running:
+            return waiting or f"inspecting hosts, {since}"
+        step = self._format_step_progress()
+        name = prints.pretty_op_name(state.op_meta[self.running])
+        return f"{step}: {waiting}" if waiting else f"{step}, {since}: {name}"
+
+
+def _is_inside_pyinfra_callback() -> bool:
+    """Return whether the caller is inside a Python function that pyinfra runs as a command."""
+    return any(frame.f_code.co_filename == command.__file__ for frame, _ in walk_stack(None))
+
+
+def _is_connection_lost(host: Any) -> bool:
+    """Return whether a connected host's SSH transport has closed."""
+    client = getattr(host.connector, "client", None) if host.connected else None
+    transport = client.get_transport() if client else None
+    return transport is not None and not transport.is_active()
+
+
+def _was_raised_in_function(error: BaseException, function: str) -> bool:
+    frames = [frame.f_code.co_name for frame, _ in walk_tb(error.__traceback__)]
+    return function in frames[-1:]

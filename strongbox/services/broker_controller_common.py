@@ -1,0 +1,196 @@
+"""Configuration and commands that brokers and controllers share. Pure.
+
+This covers password references, principal mapping, and access to ZooKeeper and the KRaft quorum.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from strongbox.engine import bundler
+from strongbox.protocol.any_server_query import BROKER_PRINCIPAL as BROKER_PRINCIPAL
+from strongbox.services.java_service import (
+    JavaServiceHost,
+    StoreFilePaths,
+    fail_as_unmounted_command,
+)
+
+PROVIDER = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
+TLS13 = ("TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256")
+CONTROLLER = "CONTROLLER"  # the default name of the controllers' listener
+CONTROLLER_PRINCIPAL = "controller@cluster"
+ADMIN_PRINCIPAL = "admin@operators"
+# A common name as Java prints it (RFC 2253), matched as a whole. No special character is let
+# through, so no name can hold a second RDN or the '@' of a super user.
+_NAME = "[A-Za-z0-9._-]+"
+
+_ASK, _ASK_ZOOKEEPER = (
+    Path(__file__).parent / f"host/{of}_admin.py" for of in ("quorum", "zookeeper")
+)
+_ASK_S, _FORMAT_S = 120, 300
+
+
+def password_reference(store: StoreFilePaths) -> str:
+    """Return the config provider reference to a store's password, for a properties file."""
+    path = PurePosixPath(store.password)
+    return f"${{dir:{path.parent}:{path.name}}}"
+
+
+def keystore_credential_paths(store: StoreFilePaths | None) -> dict[str, str]:
+    """Return the keystore, truststore and password paths with which a host's programs connect to
+    servers.
+
+    See `protocol.bootstrap`.
+    """
+    return {kind: getattr(store, kind, "") for kind in ("keystore", "truststore", "password")}
+
+
+def principal_mapping_rule(unit: str, cluster: str, principal: str) -> str:
+    """Return the Kafka rule that maps certificates with the OU *unit* to a principal.
+
+    :param principal: may have ``$1`` for the certificate's common name.
+    """
+    name = f"({_NAME})" if "$1" in principal else _NAME
+    return f"RULE:^CN={name},OU={unit},O={cluster}$/{principal}/"
+
+
+@dataclass(frozen=True)
+class ZookeeperAccess:
+    """How a client with the brokers' permissions connects to the ZooKeeper ensemble.
+
+    :param servers: ``host:port`` of each.
+    :param chroot: the cluster's root znode.
+    :param store: the client's keystore and truststore; None without TLS.
+    """
+
+    servers: Sequence[str]
+    chroot: str
+    store: StoreFilePaths | None
+
+    @property
+    def connect(self) -> str:
+        """The value of ``zookeeper.connect``: the servers and the chroot."""
+        return ",".join(sorted(self.servers)) + self.chroot
+
+    def admin_command(self, step: str) -> str:
+        """Return the shell command, for root, that runs a step of
+        `services/host/zookeeper_admin.py`.
+
+        It ends within two minutes.
+        """
+        question = json.dumps({
+            "servers": sorted(self.servers),
+            "chroot": self.chroot,
+            **keystore_credential_paths(self.store),
+        })  # fmt: skip
+        return bundler.bundled_program_command(_ASK_ZOOKEEPER, _ASK_S, question, step)
+
+
+@dataclass(frozen=True)
+class QuorumAccess:
+    """How one broker or controller connects to the cluster's KRaft controllers.
+
+    :param servers: ``host:port`` of each controller.
+    :param store: the node's keystore and truststore.
+    :param node: its node ID.
+    :param own: its entry in *servers*, if it is a controller itself.
+    :param brokers: ``host:port`` of each broker, by ID; a controller's restart must allow for those
+        that run.
+    :param votes: a controller becomes a voter by itself; before Kafka 4.2 it must be added.
+    :param voters: the value of ``controller.quorum.voters``, for a static quorum.
+    :param listeners: the controllers' ports by listener name, the one that this node uses first.
+    :param plain: the name of the plaintext listener of an adopted cluster.
+    :param with_others: the adopted cluster's controllers are voters too.
+    """
+
+    servers: Sequence[str]
+    store: StoreFilePaths
+    node: int
+    own: str = ""
+    brokers: Mapping[int, str] = field(default_factory=dict)
+    votes: bool = True
+    voters: str = ""
+    listeners: Mapping[str, int] = field(default_factory=lambda: {CONTROLLER: 9096})
+    plain: str = ""
+    with_others: bool = False
+
+    @property
+    def tls(self) -> bool:
+        """Whether this node connects to the controllers over TLS."""
+        return next(iter(self.listeners)) != self.plain
+
+    @property
+    def encrypted(self) -> list[str]:
+        """The names of the controllers' listeners that use TLS."""
+        return [name for name in self.listeners if name != self.plain]
+
+    @property
+    def protocols(self) -> str:
+        """The controllers' entries of ``listener.security.protocol.map``."""
+        return ",".join(
+            f"{name}:{'PLAINTEXT' if name == self.plain else 'SSL'}" for name in self.listeners
+        )
+
+    @property
+    def admin_arguments(self) -> dict[str, Any]:
+        """The JSON argument of `services/host/quorum_admin.py`."""
+        return {
+            "node": self.node,
+            "own": self.own,
+            "votes": self.votes,
+            "listeners": [*self.listeners.items()],
+            "brokers": {str(node): server for node, server in self.brokers.items()},
+            "servers": sorted(self.servers, key=lambda server: (server != self.own, server)),
+            **keystore_credential_paths(self.store if self.tls else None),
+        }
+
+    def admin_command(self, step: str) -> str:
+        """Return the shell command, for root, that runs a step of `services/host/quorum_admin.py`.
+
+        It ends within two minutes.
+        """
+        return bundler.bundled_program_command(_ASK, _ASK_S, json.dumps(self.admin_arguments), step)
+
+    def format_storage_command(
+        self,
+        host: JavaServiceHost,
+        properties: str,
+        alone: bool = False,
+        ensemble: ZookeeperAccess | None = None,
+    ) -> str:
+        """Return the shell command, for root, that formats the node's storage with Kafka's
+        StorageTool.
+
+        Formatted folders are left alone, so the next run finishes a killed one.
+
+        :param properties: the path of the node's configuration.
+        :param alone: it is the first controller of a new cluster, and the only voter. Any other
+            node gets the cluster ID from the running controllers.
+        :param ensemble: the source of the cluster ID, when a ZooKeeper cluster gets its first
+            controller.
+        """
+        user, folder = host.layout.service, host.layout.tmp
+        tool = (
+            f"{host.common.java} -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "
+            f"-XX:-UsePerfData -XX:-CreateCoredumpOnCrash -Djava.io.tmpdir={folder} "
+            f"-Dorg.apache.kafka.automatic.config.providers={PROVIDER} "
+            f"-cp '{host.software}/libs/*' kafka.tools.StorageTool"
+        )
+        as_user = (
+            f"setpriv --reuid={user} --regid={user} --init-groups --no-new-privs "
+            f"--bounding-set=-all --inh-caps=-all timeout {_FORMAT_S} {tool}"
+        )
+        kind = "--standalone" if alone else "" if self.voters else "--no-initial-controllers"
+        new = ensemble.admin_command("id") if ensemble else f"{as_user} random-uuid"
+        cluster = new if alone else self.admin_command("id")
+        mounts = host.guard.mounts if host.guard else ()
+        mounted = " && ".join(f"mountpoint -q {mount}" for mount in mounts) or "true"
+        return (
+            f"{mounted} || {{ {fail_as_unmounted_command(user)}; }}; "
+            f"cd {folder} && umask 077 && id=$({cluster}) && "
+            f'{as_user} format --ignore-formatted --cluster-id="$id" -c {properties} {kind}'
+        )

@@ -1,0 +1,120 @@
+"""Builds a broker's role input and keystores from the declared cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from strongbox.engine.listener import LOGIN, Listener
+from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.roles.kafka.layout import USER, BrokerHost, BrokerLayout, ListenerStores
+from strongbox.roles.kafka.operations import KAFKA
+from strongbox.roles.kafka.releases import find_open_kafka_cves
+from strongbox.roles.kafka.settings import ClientListener, KafkaSettings
+from strongbox.roles.migration.plan import MigrationPhase
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.store_specs import StoreSpec
+from strongbox.wiring import role_inputs
+
+unit, life = USER, KAFKA
+
+
+def host(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
+    """Return the kafka role's input for one broker."""
+    assert node.kafka is not None
+    base_dir, disks = node.common.base_dir, node.volumes
+    layout = BrokerLayout(base_dir)
+    volumes = [disks.mount_point(name, base_dir) for name in disks.log_dir_volume_names]
+    quorum = role_inputs.build_quorum_config(
+        cluster, node, f"{layout.tls}/internal", node.kafka.broker_id
+    )
+    phase, joins = (
+        cluster.migration_phase,
+        node.kafka.joins if node.kafka.has_adopted_cluster_brokers else None,
+    )
+    others = joins.brokers.values() if joins else ()
+    return BrokerHost(
+        **role_inputs.java_service_arguments(
+            cluster, node, layout, *(f"{mount}/kafka" for mount in volumes)
+        ),
+        brokers=[*role_inputs.service_addresses(cluster, "kafka", "inter_broker_port"), *others],
+        stores=ListenerStores(
+            internal=role_inputs.node_keystore_paths(node, f"{layout.tls}/internal"),
+            client=role_inputs.node_keystore_paths(node, f"{layout.tls}/client"),
+            added={
+                item.name: role_inputs.node_keystore_paths(
+                    node, f"{layout.tls}/{item.keystore_name}"
+                )
+                for item in node.kafka.client_listeners[1:]
+            },
+        ),
+        release=role_inputs.node_kafka_release(node),
+        data_volumes=volumes,
+        quorum=quorum if phase >= MigrationPhase.HYBRID else None,
+        ensemble=role_inputs.build_ensemble_config(cluster, node)
+        if phase <= MigrationPhase.HYBRID
+        else None,
+        has_controllers=quorum is not None,
+        authorities=role_inputs.load_external_issuers,
+        faults=find_open_kafka_cves(role_inputs.resolve_node_archive(node)),
+    )
+
+
+def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
+    """Return a broker's keystores by base path, with the ports that present them."""
+    settings, common = node.kafka, node.common
+    assert settings is not None
+    tls = BrokerLayout(common.base_dir).tls
+    hybrid = settings.is_internal_listener_hybrid_kex
+    internal = StoreSpec(
+        certificate_profiles.broker_internal(cluster.name, common.hostname, common.addresses),
+        (Listener(settings.internal_port, "kafka", "cluster", "INTERNAL", hybrid=hybrid),),
+        shown_as="cluster",
+    )
+    entrances = {
+        f"{tls}/{item.keystore_name}": _client_listener_keystore(cluster, node, settings, item)
+        for item in settings.client_listeners
+    }
+    zookeeper = {
+        role_inputs.zookeeper_client_keystore_base(node): StoreSpec(
+            certificate_profiles.zookeeper_client_cert_spec(cluster.name), shown_as="zookeeper"
+        )
+    } if cluster.zookeepers else {}  # fmt: skip
+    return {f"{tls}/internal": internal} | entrances | zookeeper
+
+
+def _client_listener_keystore(
+    cluster: Cluster, node: DeclaredHost, settings: KafkaSettings, item: ClientListener
+) -> StoreSpec:
+    """Return the keystore of one listener for applications."""
+    name = node.common.hostname
+    names = node.tls.extra_names if item.name == "CLIENT" else item.names
+    # A verification presents a certificate from another CA to every port. Without ZooKeeper's CA,
+    # this one is used.
+    is_other_ca_identity = item.name == "CLIENT" and not cluster.zookeepers
+    logs_in = (item.certificate and item.login) or (
+        is_other_ca_identity and node.tls.client_issuer == "own"
+    )
+    return StoreSpec(
+        certificate_profiles.broker_client_listener(
+            cluster.name,
+            name,
+            node.common.addresses,
+            (*filter(None, [item.advertised_name]), *names),
+            logs_in=logs_in,
+        ),
+        (
+            Listener(
+                item.port,
+                LOGIN if item.login or item.provider else "kafka",
+                "clients",
+                item.name,
+                protocols=settings.tls_protocols(item),
+                certificate=item.certificate,
+                for_peers=False,
+                reached=item.advertised_address(name),
+                hybrid=item.hybrid,
+            ),
+        ),
+        shown_as="clients" if is_other_ca_identity else "",
+        issuers=item.issuers,
+    )

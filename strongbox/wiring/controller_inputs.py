@@ -1,0 +1,88 @@
+"""Builds a KRaft controller's role input and keystores from the declared cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from strongbox.engine.listener import Listener
+from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.roles.controller.files import STORE, USER, ControllerHost, ControllerLayout
+from strongbox.roles.controller.operations import CONTROLLER
+from strongbox.roles.controller.settings import (
+    ControllerSettings,
+    broker_properties_for_controllers,
+)
+from strongbox.roles.migration.plan import MigrationPhase
+from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.roles.tls.store_specs import StoreSpec
+from strongbox.wiring import role_inputs
+
+unit, life = USER, CONTROLLER
+
+
+def _store_base_path(node: DeclaredHost) -> str:
+    return f"{ControllerLayout(node.common.base_dir).tls}/{STORE}"
+
+
+def host(cluster: Cluster, node: DeclaredHost) -> ControllerHost:
+    """Return the controller role's input for one host."""
+    settings = _controller_settings(node)
+    quorum = role_inputs.build_quorum_config(cluster, node, _store_base_path(node), settings.id)
+    assert quorum is not None
+    return ControllerHost(
+        **role_inputs.java_service_arguments(cluster, node, ControllerLayout(node.common.base_dir)),
+        quorum=quorum,
+        declared=[_controller_settings(item).id for item in cluster.controllers.values()],
+        ensemble=role_inputs.build_ensemble_config(cluster, node)
+        if cluster.migration_phase < MigrationPhase.FINAL
+        else None,
+        **_inherited_broker_settings(cluster),
+    )
+
+
+def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
+    """Return a controller's keystores by base path, with the ports that present them."""
+    # Controllers are down before a migration. Callers that need only certificates do not determine
+    # the migration's phase.
+    settings, is_down = _controller_settings(node), cluster.are_controllers_idle
+    port = Listener(
+        settings.port,
+        "kafka",
+        "cluster",
+        settings.listener,
+        optional=is_down,
+        hybrid=settings.is_hybrid,
+    )
+    spec = certificate_profiles.controller(
+        cluster.name, node.common.hostname, node.common.addresses
+    )
+    own = {_store_base_path(node): StoreSpec(spec, (port,), shown_as="cluster")}
+    if not cluster.zookeepers:
+        return own
+    # During a migration to KRaft, controllers write to the brokers' znodes.
+    client = StoreSpec(certificate_profiles.zookeeper_client_cert_spec(cluster.name))
+    return own | {role_inputs.zookeeper_client_keystore_base(node): client}
+
+
+def _controller_settings(node: DeclaredHost) -> ControllerSettings:
+    assert node.controller is not None
+    return node.controller
+
+
+def _inherited_broker_settings(cluster: Cluster) -> dict[str, Any]:
+    """Return the brokers' settings that controllers enforce, such as super users and topic
+    defaults.
+    """
+    settings = cluster.kafka
+    if settings is None:
+        return {"super_users": [], "of_cluster": {}}
+    return {
+        "super_users": settings.super_user_principals,
+        "of_cluster": {
+            "default.replication.factor": settings.default_replication_factor,
+            "min.insync.replicas": settings.effective_min_isr,
+            "unclean.leader.election.enable": "false",
+            **broker_properties_for_controllers(settings.config),
+        },
+    }

@@ -1,0 +1,576 @@
+"""Combines the declared cluster and all roles' contributions into the input for each host."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property, lru_cache, partial
+from pathlib import Path
+from typing import Any, Protocol, TypeVar
+
+from strongbox.compliance.check_types import RoleCheck
+from strongbox.compliance.crypto_assets import AssetListing, collect_assets
+from strongbox.compliance.cryptoperiods import Cryptoperiods
+from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.host_role import HostRole
+from strongbox.engine.listener import Listener
+from strongbox.engine.operations import (
+    is_host_in_limit,
+    make_paths_probe,
+    make_prerequisites_query,
+    require_available_packages,
+)
+from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.roles.access.oidc_check import OidcApplicationsRole
+from strongbox.roles.access.role import AccessRole
+from strongbox.roles.audit.crypto_assets import SiemAssetsRole
+from strongbox.roles.audit.role import AuditRole
+from strongbox.roles.common.base_roles import BaseSoftwareRole, ServiceRole
+from strongbox.roles.common.deploy import HostPrerequisites
+from strongbox.roles.common.os_restriction_precheck import HostPolicyRole
+from strongbox.roles.connect.files import ConnectHost
+from strongbox.roles.connect.role import RestApiCheckRole
+from strongbox.roles.connectors.role import ConnectorsHost, ConnectorsRole
+from strongbox.roles.controller.files import ControllerHost
+from strongbox.roles.controller.role import MetadataLagRole
+from strongbox.roles.ebs.host_config import EbsHost, VolumeMount
+from strongbox.roles.evidence import stored_reports
+from strongbox.roles.evidence.role import KeyAgeCheckRole, SshAssetsRole
+from strongbox.roles.hardening.files import HardenedHost
+from strongbox.roles.hardening.role import HardeningRole
+from strongbox.roles.kafka.crypto_assets import LoginAssetsRole
+from strongbox.roles.kafka.layout import BrokerHost
+from strongbox.roles.kafka.rack_check import RackCheckRole
+from strongbox.roles.kafka.role import KafkaCliWrapperRole
+from strongbox.roles.kafka.shell_commands import build_broker_connection_json
+from strongbox.roles.messages.role import MessageEncryptionRole
+from strongbox.roles.metrics.role import MetricsRole
+from strongbox.roles.patches.role import PatchCheckRole
+from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.role import LogRetentionRole
+from strongbox.roles.tls.crypto_assets import CertificateAssetsRole
+from strongbox.roles.tls.facts import find_served_cert_mismatch
+from strongbox.roles.tls.keystore_planning import (
+    has_usable_service_keystores,
+    will_update_service_keystores,
+)
+from strongbox.roles.tls.role import CertificatesRole
+from strongbox.roles.tls.rotation.hosts_and_clients import RotationHosts
+from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
+from strongbox.roles.volumes.boot.files import BootUnlockConfig
+from strongbox.roles.volumes.files import VolumesHost
+from strongbox.roles.volumes.operations import had_locked_volume_at_planning
+from strongbox.roles.volumes.role import BootUnlockRole, VolumesRole
+from strongbox.roles.zookeeper.files import ZookeeperHost
+from strongbox.services.broker_controller_common import ZookeeperAccess
+from strongbox.services.java_service import UnitGuard
+from strongbox.services.lifecycle import ServiceLifecycle
+from strongbox.system.archive import Archive
+from strongbox.wiring import (
+    broker_inputs,
+    connect_worker_inputs,
+    connectors,
+    controller_inputs,
+    role_inputs,
+    zookeeper_inputs,
+)
+from strongbox.wiring.hybrid_key_exchange_precheck import HybridKeyExchangeRole
+from strongbox.wiring.java_change import JavaChangeRole
+
+Managed = Sequence[ManagedDirectory | ManagedFile]
+T = TypeVar("T")
+P = TypeVar("P", bound=HostRole)
+
+
+class ServiceWiring(Protocol):
+    """The interface of the modules that describe a service: zookeeper, controller, kafka, connect.
+
+    A new service needs a role with a `ServiceLifecycle`, such a module, an entry in `SERVICES`, and
+    one in `strongbox.inventory.service_catalog`.
+    """
+
+    unit: str  # the name of the systemd unit and of the service's account
+    life: ServiceLifecycle[Any, Any]
+
+    def host(self, cluster: Cluster, node: DeclaredHost) -> Any:
+        """Return the input of the service's role for one host."""
+
+    def stores(self, cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
+        """Return a host's keystores by path without extension, each with the ports that
+        present it.
+        """
+
+
+SERVICES: tuple[ServiceWiring, ...] = (
+    zookeeper_inputs,
+    controller_inputs,
+    broker_inputs,
+    connect_worker_inputs,
+)
+ZOOKEEPER, CONTROLLER, KAFKA, CONNECT = SERVICES
+
+
+def find_service_wiring(node: DeclaredHost) -> ServiceWiring:
+    """Return the module that describes the service that a node runs."""
+    return next(item for item in SERVICES if item.unit == node.unit)
+
+
+#: The roles that contribute to a host, in the order in which their files are written. Add a new
+#: role's ``role.py`` here.
+HOST_ROLES: tuple[type[HostRole], ...] = (
+    BaseSoftwareRole, HardeningRole, ServiceRole, MetadataLagRole, RestApiCheckRole, VolumesRole,
+    BootUnlockRole, MetricsRole,
+    AuditRole,
+    CertificatesRole, MessageEncryptionRole, AccessRole, ConnectorsRole, PatchCheckRole,
+    LogRetentionRole, KafkaCliWrapperRole, HostPolicyRole, JavaChangeRole,
+    OidcApplicationsRole, HybridKeyExchangeRole, RackCheckRole, CertificateAssetsRole,
+    LoginAssetsRole, SiemAssetsRole, SshAssetsRole,
+    KeyAgeCheckRole,
+)  # fmt: skip
+
+
+class HostContext:
+    """All input that `deploys/site.py` passes to the roles for one host, computed on demand."""
+
+    def __init__(self, of: _ClusterContext, name: str) -> None:
+        self.of, self.cluster, self.name, self.node = of, of.cluster, name, of.cluster.nodes[name]
+        self.service, self.java = find_service_wiring(self.node), self.node.common.java
+        self.is_first_broker = name == next(iter(self.cluster.brokers), "")
+        self.parts = [part(self) for part in HOST_ROLES]
+
+    def get_role(self, kind: type[P]) -> P:
+        """Return this host's instance of the given `HostRole` class."""
+        return next(item for item in self.parts if isinstance(item, kind))
+
+    def build_start_guard(self, *folders: str) -> UnitGuard | None:
+        """Return the start guard for a unit that needs these folders on encrypted volumes.
+
+        The result is None if the host's volumes are unencrypted.
+        """
+        return role_inputs.build_start_guard(self.cluster, self.node, folders)
+
+    # Queries that the services' roles make about any host, by its name.
+
+    def had_locked_volume(self, name: str) -> bool:
+        """Return whether a host had a locked or unreadable volume when the run was planned."""
+        return had_locked_volume_at_planning(name, self.volumes_of_all_hosts)
+
+    def needs_new_keystores(self, name: str) -> bool:
+        """Return whether this run must write any of the keystores of a host's service."""
+        return will_update_service_keystores(self.of.hosts[name].certificates)
+
+    def has_usable_keystores(self, name: str) -> bool:
+        """Return whether a host's keystores are usable as they were before this run."""
+        return has_usable_service_keystores(self.of.hosts[name].certificates)
+
+    def find_served_cert_mismatch(self, name: str, patience_s: float) -> str:
+        """Return how the certificates that a host's ports use differ from those on disk, or "".
+
+        :param patience_s: how long to wait for them to match.
+        """
+        return find_served_cert_mismatch(self.of.hosts[name].certificates, patience_s=patience_s)
+
+    @property
+    def service_role_input(self) -> Any:
+        """The input of the role of this host's service, such as a `BrokerHost`."""
+        return self.of.service_hosts[self.name]
+
+    @property
+    def root(self) -> str:
+        """The root folder of the host's service. Reading this does not need the service's
+        archive.
+        """
+        return f"{self.node.common.base_dir}/{self.node.unit}"
+
+    @property
+    def archive(self) -> Archive:
+        return role_inputs.resolve_node_archive(self.node)
+
+    @property
+    def redactor(self) -> Redactor:
+        return role_inputs.build_log_redactor(self.node)
+
+    @property
+    def boot_unlock_config(self) -> BootUnlockConfig | None:
+        return self.get_role(BootUnlockRole).host
+
+    @property
+    def volumes(self) -> VolumesHost:
+        return self.volumes_of_all_hosts[self.name]
+
+    keys = volumes
+
+    @property
+    def volumes_of_all_hosts(self) -> Mapping[str, VolumesHost]:
+        return self.of.volumes
+
+    @property
+    def hardening(self) -> HardenedHost:
+        return self.get_role(HardeningRole).host
+
+    @property
+    def hosts_of_same_service(self) -> Mapping[str, Any]:
+        """All hosts that run this host's service, except those that the run leaves out as down."""
+        return self.of.hosts_of_service(self.service)
+
+    @property
+    def ensemble(self) -> Mapping[str, ZookeeperHost]:
+        return self.of.ensemble
+
+    @property
+    def controllers(self) -> Mapping[str, ControllerHost]:
+        return self.of.controllers
+
+    @property
+    def idle_controllers(self) -> Mapping[str, ControllerHost]:
+        """The declared controllers that wait for a migration to KRaft and do not run yet."""
+        return self.of.idle_controllers
+
+    @property
+    def brokers(self) -> Mapping[str, BrokerHost]:
+        return self.of.brokers
+
+    @property
+    def workers(self) -> Mapping[str, ConnectHost]:
+        """The Kafka Connect workers, by host name."""
+        return self.of.workers
+
+    @property
+    def broker_admin_connection(self) -> str:
+        """The input that a program on this broker needs to query all brokers."""
+        return build_broker_connection_json(self.service_role_input)
+
+    @property
+    def migration_zookeeper_access(self) -> ZookeeperAccess | None:
+        """How the first broker reaches ZooKeeper to query a migration; None on all other hosts."""
+        is_querying_host = self.is_first_broker and self.cluster.has_zookeeper
+        return (
+            role_inputs.build_ensemble_config(self.cluster, self.node) if is_querying_host else None
+        )
+
+    @cached_property
+    def certificates(self) -> HostCertificates:
+        common = self.node.common
+        stores = {base: store for part in self.parts for base, store in part.stores.items()}
+        return HostCertificates(
+            self.name, self.cluster.name, common.hostname, common.java, self.node.tls,
+            self.service.unit, stores,
+        )  # fmt: skip
+
+    def _collect_from_roles(self, what: str) -> Iterator[Any]:
+        """Yield the items of the property named `what` from each of the host's roles."""
+        return (item for part in self.parts for item in getattr(part, what))
+
+    @cached_property
+    def managed_files_and_dirs(self) -> Managed:
+        """All files and directories that a run writes to the host, except keys and certificates.
+
+        :raises OperationError: if the host's distribution is not known.
+        """
+        return list({item.path: item for item in self._collect_from_roles("files")}.values())
+
+    @cached_property
+    def host_prerequisites(self) -> HostPrerequisites:
+        """The packages, accounts and directories that the host needs, and the paths to inspect.
+
+        :raises OperationError: if the host's distribution is not known.
+        """
+        paths = [
+            *(item.path for item in self.managed_files_and_dirs),
+            *self._collect_from_roles("inspected_paths"),
+        ]
+        return HostPrerequisites(
+            packages=list(dict.fromkeys(self._collect_from_roles("packages"))),
+            accounts=tuple(self._collect_from_roles("accounts")),
+            directories=list(self._collect_from_roles("folders_on_volumes")),
+            paths=list(dict.fromkeys(paths)),
+        )
+
+    @property
+    def host_queries(self) -> list[HostQuery[Any]]:
+        """The probes that `deploys/site.py` runs on the host before it changes anything."""
+        return [
+            make_prerequisites_query(
+                self.host_prerequisites.packages, self.host_prerequisites.accounts
+            ),
+            make_paths_probe(self.host_prerequisites.paths),
+            *self._collect_from_roles("host_queries"),
+        ]
+
+    @property
+    def prechecks(self) -> list[Callable[[], object]]:
+        """The host's prechecks. Each raises OperationError if the run could not do its
+        work there.
+        """
+        own = partial(
+            require_available_packages,
+            self.host_prerequisites.packages,
+            self.host_prerequisites.accounts,
+        )
+        return [own, *self._collect_from_roles("prechecks")]
+
+    @property
+    def software_folders(self) -> list[str]:
+        """The folders of all software that the host's roles install."""
+        return [*self._collect_from_roles("software_folders")]
+
+    @property
+    def listeners(self) -> list[Listener]:
+        """The ports that are declared to be open on the host."""
+        return [
+            *(item for _, item in self.certificates.listeners),
+            *self._collect_from_roles("listeners"),
+        ]
+
+    @property
+    def role_checks(self) -> list[RoleCheck]:
+        """The checks that the host's roles contribute to a verification."""
+        return [*self._collect_from_roles("role_checks")]
+
+    @cached_property
+    def crypto_assets(self) -> AssetListing:
+        """The entries of the host's roles in the cryptographic inventory."""
+        return sum(
+            (collect_assets(partial(getattr, part, "crypto_assets")) for part in self.parts),
+            AssetListing(),
+        )
+
+    @cached_property
+    def lists_cluster_assets(self) -> bool:
+        """Whether this is the one host that also lists the cluster-wide cryptographic assets.
+
+        That is the first broker. `wiring.evidence` chooses another host if a verification cannot
+        inspect it.
+        """
+        return self.name == next(iter(self.cluster.brokers or self.cluster.nodes))
+
+    @property
+    def connector_secret_dirs(self) -> dict[str, str]:
+        """The directory of each connector's secrets on the workers."""
+        first = next(iter(connectors.build_connect_workers(self.cluster).values()), None)
+        names = self.cluster.all_connectors
+        return {name: f"{first.secrets}/{name}" for name in names} if first else {}
+
+    @property
+    def cryptoperiods(self) -> Cryptoperiods:
+        return self.cluster.any_host.evidence.cryptoperiods
+
+    @property
+    def key_file_protection_text(self) -> str:
+        """A description of what protects the service's key files, for the cryptographic
+        inventory.
+        """
+        volume = "" if self.node.volumes.unencrypted else " and the encrypted volume"
+        return f"file permissions{volume}"
+
+    def find_previous_check_evidence(self, claim: str) -> Sequence[str]:
+        """Return a check's evidence for this host from the last report in which it passed or
+        failed.
+        """
+        folder = Path(self.cluster.evidence_dir) / self.cluster.name
+        return stored_reports.find_latest_check_evidence(folder, self.name, claim)
+
+    @property
+    def connectors(self) -> ConnectorsHost | None:
+        return connectors.build_connectors_host(self.cluster, self.node)
+
+    @property
+    def zookeeper(self) -> ZookeeperHost | None:
+        return (
+            self.service_role_input if isinstance(self.service_role_input, ZookeeperHost) else None
+        )
+
+    @property
+    def controller(self) -> ControllerHost | None:
+        is_needed = (
+            isinstance(self.service_role_input, ControllerHost) and not self.idle_controllers
+        )
+        return self.service_role_input if is_needed else None
+
+    @property
+    def broker(self) -> BrokerHost | None:
+        return self.service_role_input if isinstance(self.service_role_input, BrokerHost) else None
+
+    @property
+    def worker(self) -> ConnectHost | None:
+        return self.service_role_input if isinstance(self.service_role_input, ConnectHost) else None
+
+
+class _ClusterContext:
+    """The role inputs of all hosts, built once per cluster and shared between the hosts."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+
+    def map_nodes(self, make: Callable[[Cluster, DeclaredHost], T]) -> dict[str, T]:
+        """Return the result of `make` for every node, by name."""
+        return {name: make(self.cluster, node) for name, node in self.cluster.nodes.items()}
+
+    @cached_property
+    def service_hosts(self) -> dict[str, Any]:
+        """The input of each host's service role, by host name."""
+        return self.map_nodes(lambda cluster, node: find_service_wiring(node).host(cluster, node))
+
+    def hosts_of_service(self, service: ServiceWiring, absent_too: bool = False) -> dict[str, Any]:
+        """Return the role inputs of a service's hosts by name, by default without absent hosts."""
+        return {
+            name: self.service_hosts[name]
+            for name, node in self.cluster.nodes.items()
+            if node.unit == service.unit
+            and (absent_too or name not in self.cluster.excluded_down_hosts)
+        }
+
+    @cached_property
+    def ensemble(self) -> dict[str, ZookeeperHost]:
+        return self.hosts_of_service(ZOOKEEPER)
+
+    @cached_property
+    def controllers(self) -> dict[str, ControllerHost]:
+        return {} if self.idle_controllers else self.hosts_of_service(CONTROLLER)
+
+    @cached_property
+    def idle_controllers(self) -> dict[str, ControllerHost]:
+        return self.hosts_of_service(CONTROLLER) if self.cluster.are_controllers_idle else {}
+
+    @cached_property
+    def brokers(self) -> dict[str, BrokerHost]:
+        return self.hosts_of_service(KAFKA)
+
+    @cached_property
+    def workers(self) -> dict[str, ConnectHost]:
+        return self.hosts_of_service(CONNECT)
+
+    @cached_property
+    def volumes(self) -> dict[str, VolumesHost]:
+        periods = self.cluster.any_host.evidence.cryptoperiods
+        if periods.dates:
+            reports = Path(self.cluster.evidence_dir) / self.cluster.name
+            periods = periods.drop_dates_after_first_report(
+                stored_reports.load_key_first_seen_dates(reports)
+            )
+        hosts = self.map_nodes(role_inputs.build_volumes_host).items()
+        return {name: replace(host, cryptoperiods=periods) for name, host in hosts}
+
+    @cached_property
+    def hosts(self) -> dict[str, HostContext]:
+        return {name: HostContext(self, name) for name in self.cluster.nodes}
+
+
+_site = lru_cache(maxsize=1)(_ClusterContext)
+
+
+def get_host_context(cluster: Cluster, name: str) -> HostContext:
+    """Return the `HostContext` of the named host.
+
+    :raises SettingsError: if an archive, its digest or a listener's CA certificates cannot be
+        found.
+    """
+    return _site(cluster).hosts[name]
+
+
+def build_rotation_hosts(cluster: Cluster) -> RotationHosts:
+    """Return all hosts with their keystores, in rotation order, for `deploys/rotate_certs.py`."""
+    context = _site(cluster)
+    certificates = {name: host_site.certificates for name, host_site in context.hosts.items()}
+    # In the order of `SERVICES`, so that a service is renewed before those that depend on it.
+    order = sorted(
+        cluster.nodes, key=lambda name: SERVICES.index(find_service_wiring(cluster.nodes[name]))
+    )
+
+    def is_former(name: str) -> bool:
+        lifecycle = find_service_wiring(cluster.nodes[name]).life
+        return lifecycle.needs_restart_to_load_keystores(
+            lifecycle.observe_host_state(name, context.service_hosts), context.service_hosts[name]
+        )
+
+    return RotationHosts(
+        hosts={
+            name: certificates[name] for name in order if name not in cluster.excluded_down_hosts
+        },
+        absent={name: certificates[name] for name in order if name in cluster.excluded_down_hosts},
+        settings=cluster.any_host.rotate,
+        service=lambda name: find_service_wiring(cluster.nodes[name]).life.observe_host_state(
+            name, context.service_hosts, now=True
+        ),
+        former=is_former,
+    )
+
+
+def listener_addresses(cluster: Cluster, listener: str) -> list[str]:
+    """Return the ``host:port`` at which clients reach the named listener on each host
+    that has it.
+    """
+    return [
+        port.reached or f"{host_site.certificates.hostname}:{port.port}"
+        for host_site in _site(cluster).hosts.values()
+        for _, port in host_site.certificates.listeners
+        if port.name == listener
+    ]
+
+
+def metrics_scrape_targets(cluster: Cluster) -> dict[str, str]:
+    """Return the service name of each host that exports metrics, by the exporter's ``host:port``.
+
+    Controllers are omitted while the cluster has ZooKeeper, as they may not run yet.
+    """
+    return {
+        f"{node.common.hostname}:{node.metrics.port}": node.unit
+        for node in cluster.nodes.values()
+        if node.metrics.port and not (node.controller and cluster.has_zookeeper)
+    }
+
+
+def volumes_by_host(cluster: Cluster) -> dict[str, VolumesHost]:
+    """Return the volumes role's input for every host, by host name."""
+    return _site(cluster).volumes
+
+
+def hardening_by_host(cluster: Cluster) -> dict[str, HardenedHost]:
+    """Return the hardening role's input for every host, by host name."""
+    return {name: here.hardening for name, here in _site(cluster).hosts.items()}
+
+
+def hosts_in_restart_order(cluster: Cluster) -> list[str]:
+    """Return this run's hosts in rolling restart order, each service before those that depend on
+    it.
+    """
+    services = [(service.life, _site(cluster).hosts_of_service(service)) for service in SERVICES]
+    return [
+        name
+        for lifecycle, hosts in services
+        for name in lifecycle.restart_order(hosts, [*filter(is_host_in_limit, hosts)])
+    ]
+
+
+def make_safe_to_stop_check(cluster: Cluster, name: str) -> Callable[[], None]:
+    """Return a health check that raises an error if the host's service cannot be stopped safely."""
+    service = find_service_wiring(cluster.nodes[name])
+    return partial(
+        service.life.require_safe_to_stop,
+        name,
+        _site(cluster).hosts_of_service(service, absent_too=True),
+    )
+
+
+def build_ebs_hosts(cluster: Cluster) -> dict[str, EbsHost]:
+    """Return the EBS role's input for each host with EBS volumes, by inventory name."""
+    return {
+        name: EbsHost(
+            cluster=cluster.name,
+            hostname=node.common.hostname,
+            settings=node.ebs,
+            mounts={
+                volume: VolumeMount(
+                    device=item.device,
+                    target=node.volumes.mount_point(volume, node.common.base_dir),
+                    filesystem=item.filesystem,
+                    luks=item.encryption == "luks",
+                )
+                for volume, item in node.volumes.layout.items()
+            },
+            unit=node.unit,
+        )
+        for name, node in cluster.nodes.items()
+        if node.ebs.instance
+    }

@@ -1,0 +1,208 @@
+"""Refuses a run that would lock a host out of a listener that requires hybrid key exchange.
+
+`services.key_exchange_plan` has the rules. A cluster that neither declares nor runs such a listener
+costs one probe, which is batched with the run's other probes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any
+
+from pyinfra import host, inventory, logger, state
+from pyinfra.api.command import StringCommand
+from pyinfra.api.exceptions import OperationError
+from pyinfra.api.operation import operation
+from pyinfra.context import ctx_host
+
+from strongbox.engine.fact_cache import (
+    HostQuery,
+    get_cached_or_query,
+    make_probe_query,
+    query_uncached,
+)
+from strongbox.engine.host_role import HostRole
+from strongbox.engine.operations import (
+    Commands,
+    host_error,
+    is_host_in_limit,
+    make_prerequisites_query,
+    once_per_run,
+    report_change,
+    require_fact,
+)
+from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.roles.controller.files import STORE as CONTROLLER
+from strongbox.services import hybrid_key_exchange_lockouts
+from strongbox.services.host import key_exchange_probe
+from strongbox.services.host.key_exchange_probe import ClientHybridSupport, ProcessKeyExchange
+from strongbox.services.hybrid_key_exchange_lockouts import HybridListeners, KeyExchangePeer
+
+if TYPE_CHECKING:
+    from strongbox.wiring.host_context import HostContext
+
+INTERNAL, CLIENT = "internal", "client"
+
+
+class HybridKeyExchangeRole(HostRole):
+    """Tests that a host's TLS clients support the hybrid key exchange that listeners require."""
+
+    @property
+    def host_queries(self) -> Iterable[HostQuery[Any]]:
+        node = self.here.node
+        tested = (
+            [_client_key_exchange_probe(node)] if _has_hybrid_listener(self.here.cluster) else []
+        )
+        return _service_key_exchange_probe(node), *tested
+
+    def install(self) -> None:
+        peers = _get_cached_host_key_exchanges(self.here)
+        if (peer := peers.get(self.here.name)) and peer.installs:
+            require_hybrid_kex_in_clients(
+                name="Host: test hybrid key exchange",
+                peer=peer,
+                listeners=HybridListeners.from_peers(peers.values()),
+                asked=_client_key_exchange_probe(self.here.node),
+            )
+
+
+@operation()
+def require_hybrid_kex_in_clients(
+    peer: KeyExchangePeer, listeners: HybridListeners, asked: HostQuery[ClientHybridSupport]
+) -> Commands:
+    """Stop the run if the newly installed TLS clients lack a required hybrid key exchange.
+
+    They could not be tested when the run was planned.
+
+    + peer: this host, as it was when the run was planned
+    """
+    report_change(f"test {peer.java}, python3 and openssl for hybrid key exchange")
+    if state.is_executing:
+        clients = require_fact(
+            query_uncached(asked, host.name), "the key exchange of its TLS clients"
+        )
+        current = replace(peer, clients=clients, installs=False)
+        if problem := next(
+            hybrid_key_exchange_lockouts.find_host_lockout_reasons(current, listeners), ""
+        ):
+            raise host_error(problem)
+    yield StringCommand(":")
+
+
+def refuse_key_exchange_lockouts(here: HostContext) -> None:
+    """Raise OperationError if the run would lock a host out of a hybrid-only listener.
+
+    Also warn that applications and operators' tools, which cannot be tested, may be locked out.
+    """
+    peers = _get_cached_host_key_exchanges(here)
+    if lockouts := hybrid_key_exchange_lockouts.find_hybrid_lockouts(peers):
+        raise OperationError("\n    ".join(lockouts))
+    for name, setting in HybridListeners.from_peers(peers.values()).tightened.items():
+        if name != CONTROLLER:
+            users = "operators' tools" if name == INTERNAL else "applications"
+            logger.warning(
+                f"{setting} = 'hybrid': after this run, {users} without X25519MLKEM768 cannot "
+                "connect to that listener; see `strongbox help key-exchange`"
+            )
+
+
+def declared_key_exchange(node: DeclaredHost) -> KeyExchangePeer:
+    """Return the listeners that a host is declared to serve and to use, and which of them are
+    hybrid.
+    """
+    listeners: dict[str, tuple[str, bool]] = {}
+    uses: tuple[str, ...] = ()
+    if kafka := node.kafka:
+        listeners[INTERNAL] = (
+            kafka.full_key("internal_key_exchange"),
+            kafka.is_internal_listener_hybrid_kex,
+        )
+        for item in kafka.client_listeners:
+            setting = f"kafka_listeners: {item.name}: key_exchange"
+            is_client = item.keystore_name == CLIENT
+            setting = kafka.full_key("client_key_exchange") if is_client else setting
+            listeners[item.keystore_name] = setting, item.hybrid
+        uses = INTERNAL, CONTROLLER
+    elif controller := node.controller:
+        listeners[CONTROLLER] = controller.full_key("key_exchange"), controller.is_hybrid
+        uses = (CONTROLLER,)
+    elif node.connect:
+        uses = (CLIENT,)
+    return KeyExchangePeer(
+        node.common.java,
+        serves={name: setting for name, (setting, _) in listeners.items()},
+        hybrid=[name for name, (_, is_hybrid) in listeners.items() if is_hybrid],
+        uses=uses,
+    )
+
+
+@lru_cache(maxsize=1)
+def _has_hybrid_listener(cluster: Cluster) -> bool:
+    return any(declared_key_exchange(node).hybrid for node in cluster.nodes.values())
+
+
+def _service_key_exchange_probe(node: DeclaredHost) -> HostQuery[ProcessKeyExchange]:
+    return make_probe_query(
+        key_exchange_probe.probe_process_key_exchange, node.unit, blank=ProcessKeyExchange()
+    )
+
+
+def _client_key_exchange_probe(node: DeclaredHost) -> HostQuery[ClientHybridSupport]:
+    return make_probe_query(
+        key_exchange_probe.probe_clients_for_hybrid_kex,
+        node.common.java,
+        blank=ClientHybridSupport(),
+    )
+
+
+def _get_cached_host_key_exchanges(here: HostContext) -> Mapping[str, KeyExchangePeer]:
+    """Return each host's key exchange state at planning time; empty if no listener is hybrid."""
+    return once_per_run("hybrid key exchange", lambda: _observe_all_key_exchanges(here))
+
+
+def _observe_all_key_exchanges(here: HostContext) -> dict[str, KeyExchangePeer]:
+    """Probe the key exchange of all hosts; empty if no hybrid-only listener is declared
+    or running.
+    """
+    cluster = here.cluster
+    nodes = {
+        name: node
+        for name, node in cluster.nodes.items()
+        if name not in cluster.excluded_down_hosts
+    }
+
+    def process(name: str) -> ProcessKeyExchange:
+        found = get_cached_or_query(_service_key_exchange_probe(nodes[name]), name)
+        return require_fact(found, f"the key exchange of the service on {name}")
+
+    declared = _has_hybrid_listener(cluster)
+    if not declared and not any(process(name).offers for name in filter(is_host_in_limit, nodes)):
+        return {}
+    processes = {name: process(name) for name in nodes}
+    if not declared and not any(item.requires for item in processes.values()):
+        return {}
+    return {
+        name: _observe_host_key_exchange(here.of.hosts[name], processes[name]) for name in nodes
+    }
+
+
+def _observe_host_key_exchange(here: HostContext, process: ProcessKeyExchange) -> KeyExchangePeer:
+    """Return a host's declared key exchange with what its service and TLS clients support now."""
+    with ctx_host.use(inventory.get_host(here.name)):
+        base = make_prerequisites_query(
+            here.host_prerequisites.packages, here.host_prerequisites.accounts
+        )
+        missing, _ = require_fact(get_cached_or_query(base), "installed packages")
+        clients = require_fact(
+            get_cached_or_query(_client_key_exchange_probe(here.node)),
+            "the key exchange of its TLS clients",
+        )
+    return replace(
+        declared_key_exchange(here.node),
+        process=process,
+        clients=clients,
+        installs=bool(missing),
+        in_run=is_host_in_limit(here.name),
+    )

@@ -1,0 +1,214 @@
+"""Builds an application's message encryption files from the declaration and signing keys."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+from strongbox.compliance import cryptoperiods
+from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.text import decode_text
+from strongbox.roles.clients import client_bundle
+from strongbox.roles.clients.client_bundle import (
+    JAVA,
+    JAVA_MESSAGES,
+    MESSAGES,
+    SIGNING_KEY,
+    SPRING,
+    SPRING_MESSAGES,
+    ClientCertIssuer,
+    remove_compression_property,
+    render_java_properties,
+    to_spring_properties,
+)
+from strongbox.roles.messages import files, signing_keys
+from strongbox.roles.messages.files import KEY_FILE
+from strongbox.roles.tls.pki import issued_client_certs, signed_ca_manifest
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest
+
+_ENCRYPT = {"value.serializer": "strongbox.messages.EncryptingSerializer"}
+_DECRYPT = {
+    "value.deserializer": "strongbox.messages.DecryptingDeserializer",
+    # Auto-commit would commit records that are still waiting for their decryption key.
+    "enable.auto.commit": "false",
+}
+
+
+class ApplicationEncryption:
+    """The message encryption configuration of one application or connector.
+
+    :param name: the application's principal.
+    :param coming: signing keys to treat as already recorded, by writer.
+    :param proven: returns the ``clients`` CA's manifest, which must list the writers' keys. Without
+        it, `library_settings` are unauthenticated and only fit to be compared.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        name: str,
+        coming: Mapping[str, bytes] | None = None,
+        proven: Callable[[], CaManifest] | None = None,
+    ) -> None:
+        settings, self._proven = cluster.message_encryption_settings, proven
+        self._settings, self.name, self._coming = settings, name, coming or {}
+        self._record = cluster.ca_folder / issued_client_certs.FOLDER
+        self.writes, self.reads = (
+            files.topics_written_by(settings, name),
+            files.topics_read_by(settings, name),
+        )
+
+    def build_bundle_files(
+        self, issuer: ClientCertIssuer, former: Path, place: str, bundle: Mapping[str, bytes]
+    ) -> dict[str, bytes]:
+        """Return the message encryption files for the application's bundle; see
+        `client_bundle.ExtraBundleFiles`.
+
+        A writer keeps the signing key of its former bundle, if that exists, or gets a new one. The
+        key is recorded for its readers.
+        """
+        if not (self.writes or self.reads):
+            return {}
+        java = {"strongbox.settings.file": f"{_validate_bundle_location(place)}/{MESSAGES}"}
+        java |= (_ENCRYPT if self.writes else {}) | (_DECRYPT if self.reads else {})
+        extra_files = {
+            JAVA_MESSAGES: remove_compression_property(bundle[JAVA])
+            + render_java_properties((), java),
+            SPRING_MESSAGES: remove_compression_property(bundle[SPRING])
+            + render_java_properties((), to_spring_properties(java)),
+        }
+        if self.writes:
+            key = former / SIGNING_KEY
+            extra_files[SIGNING_KEY] = (
+                key.read_bytes() if key.exists() else signing_keys.generate_signing_key()
+            )
+            register_writer_signing_key(
+                issuer, self.name, extra_files[SIGNING_KEY], is_new=not key.exists()
+            )
+        return extra_files | {MESSAGES: self.render_properties(place)}
+
+    def render_properties(self, place: str) -> bytes:
+        """Render the settings file of the encryption libraries, which contains no secret."""
+        return files.render_encryption_properties(self.library_settings(place))
+
+    def library_settings(self, place: str) -> dict[str, str]:
+        """Return the encryption libraries' settings for a bundle installed in the directory
+        `place`.
+        """
+        key_file = f"{_validate_bundle_location(place)}/{SIGNING_KEY}"
+        accepted = self._accepted_writer_keys()
+        if self._proven and any(accepted.values()):
+            self._require_keys_in_manifest(self._proven(), accepted)
+        return files.build_encryption_properties(self._settings, self.name, key_file, accepted)
+
+    def _require_keys_in_manifest(
+        self, proven: CaManifest, accepted: Mapping[str, list[str]]
+    ) -> None:
+        """Raise an error unless the signed manifest lists every accepted key, except
+        pending ones.
+        """
+        for writer, keys in accepted.items():
+            pending = self._coming.get(writer)
+            pending_public = (
+                signing_keys.derive_public_signing_key(writer, pending) if pending else None
+            )
+            for key in keys:
+                if key != pending_public:
+                    proven.require_entries_signed(
+                        signed_ca_manifest.make_message_writer_key_entry(writer, key)
+                    )
+
+    def list_public_signing_keys(self) -> list[str]:
+        """Return this application's recorded public signing keys, which its readers accept."""
+        return signing_keys.list_accepted_public_keys(self._record, self.name)
+
+    def writers_without_signing_keys(self) -> list[str]:
+        """Return the writers of the topics that this application reads that have no signing key
+        yet.
+        """
+        return [name for name, keys in self._accepted_writer_keys().items() if not keys]
+
+    def readers_with_bundles(self) -> list[str]:
+        """Return the other applications that read this one's topics and already have a bundle."""
+        names = {name for topic in self.writes for name in self._settings.topics[topic].readers}
+        return sorted(
+            name
+            for name in names - {self.name}
+            if issued_client_certs.has_issued_cert_record(
+                self._record.parent, name, False, listener=None
+            )
+        )
+
+    def _accepted_writer_keys(self) -> dict[str, list[str]]:
+        """Return the accepted public keys of each writer of the topics that this
+        application reads.
+        """
+        topics = [self._settings.topics[topic] for topic in self.reads]
+        writers = dict.fromkeys(writer for topic in topics for writer in topic.writers)
+        return {
+            writer: signing_keys.list_accepted_public_keys(
+                self._record, writer, self._coming.get(writer)
+            )
+            for writer in writers
+        }
+
+
+def register_writer_signing_key(
+    issuer: ClientCertIssuer, writer: str, private: bytes, is_new: bool = False
+) -> None:
+    """Sign a writer's public key in the manifest, then add it to those that readers accept.
+
+    :param is_new: this run has generated the key, so its date is known.
+    """
+    entry = signed_ca_manifest.make_message_writer_key_entry(
+        writer, signing_keys.derive_public_signing_key(writer, private)
+    )
+    issuer.sign(CaName.CLIENTS, entry)
+    folder = issuer.authorities.folder / issued_client_certs.FOLDER
+    signing_keys.add_accepted_public_key(folder, writer, private)
+    if is_new:
+        signing_keys.record_signing_key_date(folder, writer, private, cryptoperiods.today_utc())
+
+
+def find_volume_setting_using_key(cluster: Cluster, key: str) -> str:
+    """Return the setting that uses a message encryption key for volumes too; empty if none does.
+
+    A Vault can have many addresses, so the same key path at another address also counts.
+    """
+    scheme, _, key_id = key.partition(":")
+    if scheme == "vault":
+        key_id = _full_vault_path(cluster.message_encryption_settings.vault_namespace, key_id)
+    for node in cluster.nodes.values():
+        vault_path = _full_vault_path(node.custody.vault_namespace, node.custody.vault_key)
+        custody = node.custody.model_copy(update={"vault_key": vault_path})
+        for settings in (custody, node.ebs):
+            for field, value in settings:
+                if key_id == value or (isinstance(value, tuple) and key_id in value):
+                    return settings.full_key(field)
+    return ""
+
+
+def _full_vault_path(namespace: str, key: str) -> str:
+    """Return the path of a Vault key, including its namespace."""
+    return f"{namespace.strip('/')}/{key}".strip("/")
+
+
+def read_bundle_location(folder: Path) -> str:
+    """Return the directory that the paths in a writer's bundle point to; empty without such a
+    bundle.
+    """
+    path = folder / MESSAGES
+    text = decode_text(path.read_bytes(), "replace") if path.exists() else ""
+    found = re.search(rf"^{KEY_FILE} = (.*)/{SIGNING_KEY}$", text, re.MULTILINE)
+    return found[1] if found else ""
+
+
+def _validate_bundle_location(place: str) -> str:
+    if "\\" in place or place.splitlines() != [place]:
+        raise client_bundle.BundleError(
+            f"the bundle's location {place!r} contains a backslash or line break, which "
+            f"{MESSAGES} does not support: give --location a path without them"
+        )
+    return place

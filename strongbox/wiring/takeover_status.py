@@ -1,0 +1,411 @@
+"""Determines how far the takeover of an existing cluster is, and where its partitions must go."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from pyinfra import inventory, logger
+from pyinfra.api.exceptions import OperationError
+
+from strongbox.engine.operations import NoResponseError
+from strongbox.inventory.cluster import Cluster, with_takeover_phase
+from strongbox.protocol.kafka_api import (
+    TOPIC,
+    Acl,
+    ConfigEntry,
+    ProtocolError,
+    Transport,
+    describe_configs_request,
+    parse_configs_by_resource,
+)
+from strongbox.roles.access.acl_format import format_acls
+from strongbox.roles.access.client_usage_log import (
+    ANONYMOUS,
+    filter_application_usage,
+    find_missing_acls,
+    format_utc_minute,
+    merge_usage_logs,
+)
+from strongbox.roles.access.host.reconcile import split_into_requests
+from strongbox.roles.access.operations import ClientUsageFact, query_acls_quotas_scram_users
+from strongbox.roles.access.plan import ObservedAccess
+from strongbox.roles.access.plan import undeclared_acls as plan_undeclared_acls
+from strongbox.roles.adoption.plan import (
+    PROPERTIES,
+    SERVERS,
+    AdoptionStatus,
+    Phase,
+    broker_adoption_phase,
+    current_adoption_phase,
+    describe_unlisted_disk_topics,
+    find_durability_warnings,
+)
+from strongbox.roles.controller.operations import require_quorum_status
+from strongbox.roles.kafka.adopted_cluster_settings import AdoptedCluster
+from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.roles.migration.operations import unwrap_migration_state_or_raise
+from strongbox.roles.moves.admin_client import (
+    BrokerRelay,
+    ObservedAssignment,
+    fetch_assignment,
+    fetch_registered_brokers,
+    find_leftover_throttles,
+)
+from strongbox.roles.moves.executor import FAILURE_DETECTION_S, retry_broker_request
+from strongbox.roles.moves.operations import make_kafka_request_relay
+from strongbox.roles.moves.plan import TopicPartition
+from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
+from strongbox.wiring import role_inputs
+from strongbox.wiring.access import (
+    admin_connection_by_broker,
+    client_usage_log_paths,
+    declared_super_users,
+    desired_access_state,
+)
+from strongbox.wiring.desired_placement import declared_replica_placement
+from strongbox.wiring.host_context import KAFKA, get_host_context
+from strongbox.wiring.migration_status import fetch_server_properties
+
+# Phases whose next step depends on which clients use the brokers.
+_CLIENT_CHECK_PHASES = (Phase.MOVED, Phase.SHARED, Phase.KEPT, Phase.ALONE)
+
+
+def require_adopted_cluster(cluster: Cluster) -> AdoptedCluster:
+    """Return the existing cluster that the brokers join, as kafka_joins declares it.
+
+    :raises OperationError: if kafka_joins is not set.
+    """
+    if not cluster.joins:
+        raise OperationError(
+            "kafka_joins is not set, so there is no cluster to take over: `strongbox adopt "
+            "HOST:PORT` prints the setting. Nothing was changed"
+        )
+    return cluster.joins
+
+
+def infer_adoption_phase(cluster: Cluster, seen: Mapping[str, Mapping[str, str]]) -> Phase:
+    """Return the takeover phase that the hosts are configured for.
+
+    If a killed run left hosts in different phases, the most advanced one counts.
+
+    :param seen: the configured properties of each host that could be inspected.
+    :raises OperationError: if the brokers use controllers that are neither in the inventory nor in
+        kafka_joins.
+    """
+    brokers = [seen[name] for name in cluster.brokers if seen.get(name)]
+    controllers = {
+        node.common.hostname: seen.get(name) for name, node in cluster.controllers.items()
+    }
+    phases = [broker_adoption_phase(item, controllers) for item in brokers] or [Phase.JOINED]
+    phase = max(phases)
+    if old := require_adopted_cluster(cluster).controllers:
+        configured_servers = {
+            server for item in brokers for server in item.get(SERVERS, "").split(",")
+        }
+        if not controllers and (
+            others := configured_servers - {"", *re.sub(r"\d+@", "", old).split(",")}
+        ):
+            raise OperationError(
+                f"the brokers are configured with controllers ({', '.join(sorted(others))}) that "
+                "are neither in the inventory nor in kafka_joins: add them to the inventory "
+                "again, in the group controllers. Nothing was changed"
+            )
+        # The new controllers may be voters before any broker is configured with them.
+        if any(controllers.values()):
+            phase = max(phase, Phase.SHARED)
+        return Phase.CLOSED if phase is Phase.OWN and min(phases) < phase else phase
+    # A controller may still use the old ZooKeeper. Assume so if it cannot be inspected.
+    controller_phases = [
+        broker_adoption_phase({"zookeeper.connect": "?"} if item is None else item)
+        for item in controllers.values()
+    ]
+    return Phase.CLOSED if phase is Phase.OWN and Phase.CLOSED in controller_phases else phase
+
+
+def with_adoption_phase(cluster: Cluster, without: Collection[str] = ()) -> Cluster:
+    """Return the cluster in the takeover phase that its hosts are configured for.
+
+    :param without: hosts that cannot be inspected.
+    """
+    names = {*cluster.brokers, *cluster.controllers}.difference(without)
+    phase = infer_adoption_phase(
+        cluster, fetch_server_properties(cluster, sorted(names), PROPERTIES)
+    )
+    phased = with_takeover_phase(cluster, phase)
+    if phase is not Phase.OWN:
+        return phased
+    logger.info(f"{cluster.name}: {phase.meaning}")
+    old_ids = adopted_controller_ids(cluster)
+    updated = {
+        name: replace(node, service=node.controller.with_old_controller_ids(old_ids))
+        for name, node in phased.controllers.items()
+        if node.controller
+    }
+    return replace(phased, nodes={**phased.nodes, **updated})
+
+
+def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
+    """Query the brokers and return the takeover's state: replicas, leaders, voters and clients.
+
+    :param back: for a rollback. Partitions are then inspected even if some new broker is not
+        serving.
+    """
+    brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
+    phase, lifecycle = require_adopted_cluster(cluster).takeover_phase, KAFKA.life
+    serves = all(
+        item.running
+        and not item.silent
+        and not (phase >= Phase.SHARED and lifecycle.needs_restart(item, brokers[name]))
+        for name, item in lifecycle.observe_all(brokers).items()
+    )
+    new_broker_ids = [node.settings.broker_id for node in brokers.values()]
+    quorum = bool(require_adopted_cluster(cluster).controllers), bool(cluster.controllers)
+    # Until the quorum can be queried, assume that every old node is a voter.
+    assumed_voters = require_adopted_cluster(cluster).used_node_ids if phase is Phase.SHARED else ()
+    status = AdoptionStatus(
+        serves, new_broker_ids, configured=phase, quorum=quorum, old_votes=assumed_voters
+    )
+    if serves or back:
+        name, question = next(iter(admin_connection_by_broker(cluster).items()))
+        try:
+            ask = make_kafka_request_relay(name, question)
+            observed = retry_broker_request(
+                partial(_observe_partitions, ask, back), FAILURE_DETECTION_S
+            )
+            left = find_leftover_throttles(ask, observed)
+        except ProtocolError as error:
+            raise OperationError(
+                f"the partition assignment could not be read from the brokers: {error}"
+            ) from None
+        replica_holders = {id_ for item in observed.partitions.values() for id_ in item.replicas}
+        status = AdoptionStatus(
+            serves, new_broker_ids, {*observed.leaders.values()}, replica_holders,
+            tried=any(observed.tries.values()), unfinished=bool(left.brokers or left.topics),
+            configured=phase, quorum=quorum,
+            old_votes=_find_voters_outside_inventory(cluster, name),
+            old=_find_brokers_outside_inventory(cluster, observed.addresses),
+        )  # fmt: skip
+        if current_adoption_phase(status) in _CLIENT_CHECK_PHASES and not back:
+            status = replace(status, **_find_clients_blocking_takeover(cluster, name, question))
+            with suppress(ProtocolError):  # the next run prints the warnings
+                for line in find_durability_warnings(
+                    _fetch_topic_configs(ask.transport_to(observed.controller), observed.partitions)
+                ):
+                    logger.warning(f"{cluster.name}: {line}")
+    logger.info(f"{cluster.name}: {current_adoption_phase(status).meaning}")
+    return status
+
+
+def _observe_partitions(ask: BrokerRelay, back: bool) -> ObservedAssignment:
+    """Return the brokers' partition state, after checking that no topic on their disks is hidden.
+
+    :param back: for a rollback, which only warns of hidden topics and leaves them in place.
+    :raises FrameError: if a request fails, or the brokers hold topics that they do not list.
+    """
+    observed = fetch_assignment(ask)
+    topics_on_disk = {
+        name
+        for log_dirs in observed.folders.values()
+        for log_dir in log_dirs
+        for name, _ in log_dir.partitions
+    }
+    if problem := describe_unlisted_disk_topics(
+        topics_on_disk, {*observed.tries, *(name.topic for name in observed.partitions)}
+    ):
+        if not back:
+            raise ProtocolError(problem)
+        logger.warning(problem)
+    return observed
+
+
+def _fetch_topic_configs(
+    ask: Transport, partitions: Iterable[TopicPartition]
+) -> dict[str, list[ConfigEntry]]:
+    """Return the configuration of each topic, omitting topics with an error, such as
+    deleted ones.
+    """
+    by_topic: dict[str, list[ConfigEntry] | ProtocolError] = {}
+    for batch in split_into_requests(sorted({item.topic for item in partitions})):
+        by_topic |= parse_configs_by_resource(ask(describe_configs_request(TOPIC, *batch)))
+    return {topic: item for topic, item in by_topic.items() if not isinstance(item, ProtocolError)}
+
+
+def declared_controller_ids(cluster: Cluster) -> set[int]:
+    """Return the node IDs of the controllers in the inventory."""
+    return {node.controller.id for node in cluster.controllers.values() if node.controller}
+
+
+def _find_voters_outside_inventory(cluster: Cluster, name: str) -> set[int]:
+    """Return the IDs of KRaft voters outside the inventory; empty except in the phase `SHARED`."""
+    broker = get_host_context(cluster, name).broker
+    if (
+        require_adopted_cluster(cluster).takeover_phase is not Phase.SHARED
+        or broker is None
+        or broker.quorum is None
+    ):
+        return set()
+    return {
+        item.id for item in require_quorum_status(name, broker.quorum).voters
+    } - declared_controller_ids(cluster)
+
+
+def _find_brokers_outside_inventory(
+    cluster: Cluster, addresses: Mapping[int, str]
+) -> dict[int, str]:
+    """Return the address of each running broker that is not in the inventory, by broker ID.
+
+    A broker without our listener is found only in ZooKeeper, and its address is empty.
+    """
+    all_brokers = dict(addresses)
+    if cluster.has_zookeeper:
+        name, node = next(iter(cluster.brokers.items()))
+        ask = role_inputs.build_ensemble_config(cluster, node).admin_command("look")
+        zookeeper_state = unwrap_migration_state_or_raise(
+            inventory.get_host(name).get_fact(ZookeeperMigrationFact, ask=ask)
+        )
+        all_brokers |= dict.fromkeys({*zookeeper_state.brokers} - addresses.keys(), "")
+    declared = cluster.broker_hosts_by_id
+    return {id_: server for id_, server in all_brokers.items() if id_ not in declared}
+
+
+def _find_clients_blocking_takeover(cluster: Cluster, name: str, question: str) -> dict[str, Any]:
+    """Return the fields of `AdoptionStatus` that describe client activity within adopt_quiet_hours.
+
+    These are the plaintext clients or, if there are none and the old ports are about to close, the
+    requests that no ACL allows and the undeclared ACLs and users.
+
+    :param name: the broker that reads the ACLs, with *question* as its program's input.
+    """
+    usage = {
+        host: inventory.get_host(host).get_fact(ClientUsageFact, file=file, _ignore_errors=True)
+        for host, file in client_usage_log_paths(cluster).items()
+    }
+    if silent := [host for host, record in usage.items() if record is None]:
+        return {
+            "plaintext": [
+                f"{', '.join(silent)} did not report client activity: run deploys/site.py"
+            ]
+        }
+    begun, uses = merge_usage_logs(filter(None, usage.values()))
+    hours = cluster.any_host.adopt.quiet_hours
+    since = time.time() - hours * 3600
+    recent_uses = filter_application_usage(
+        [use for use in uses if use.last >= since], declared_super_users(cluster)
+    )
+    plaintext_uses = {
+        use.application_name: use for use in sorted(recent_uses) if use.who == ANONYMOUS
+    }
+    lines = [
+        f"{who} from {use.address}, "
+        f"{format_utc_minute(use.last)}{f' ({use.library})' if use.library else ''}"
+        for who, use in sorted(plaintext_uses.items())
+    ]
+    if not lines and begun > since:
+        lines = [
+            f"client activity has been recorded only since {format_utc_minute(begun)}, and "
+            f"adopt_quiet_hours is {hours:g}"
+        ]
+    # ACLs matter only just before the old ports close.
+    if lines or require_adopted_cluster(cluster).takeover_phase < Phase.ALONE:
+        return {"plaintext": lines}
+    try:
+        access_state = query_acls_quotas_scram_users(inventory.get_host(name), question)
+    except NoResponseError as error:
+        raise OperationError(
+            f"{name}: the ACLs could not be read from any broker: {error}. Check that the brokers "
+            "are running, then run again"
+        ) from None
+    acls, declared = {Acl(*it) for it in access_state["rights"]}, desired_access_state(cluster)
+    missing = find_missing_acls([use for use in recent_uses if use.who != ANONYMOUS], acls)
+    undeclared_acls = format_acls(
+        plan_undeclared_acls(ObservedAccess(acls=frozenset(acls)), declared)
+    )
+    users = {user for user, _ in access_state["logins"]} - {
+        *(cluster.kafka.users if cluster.kafka else ())
+    }
+    return {
+        "refused": _format_per_principal(missing),
+        "strange": [
+            *_format_per_principal(undeclared_acls),
+            *(f"user {user}" for user in sorted(users)),
+        ],
+    }
+
+
+def _format_per_principal(said: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return one ``principal: text`` line for each text of each principal."""
+    return [f"{who}: {text}" for who, texts in said.items() for text in texts]
+
+
+def replica_placement_for_phase(cluster: Cluster, phase: Phase) -> DesiredPlacement:
+    """Return the desired replica placement for a phase of the takeover."""
+    joins, settings = require_adopted_cluster(cluster), cluster.kafka
+    assert settings is not None
+    names = cluster.broker_hosts_by_id
+    is_on_old_brokers = phase < Phase.LEAD
+    extra_replica_brokers = names.keys() if is_on_old_brokers else joins.brokers.keys()
+    return replace(
+        _placement_on_all_brokers(cluster),
+        off=extra_replica_brokers if phase in (Phase.JOINED, Phase.MOVED) else (),
+        copies={} if is_on_old_brokers else declared_replica_placement(cluster).copies,
+        beside=extra_replica_brokers,
+        least=1 if is_on_old_brokers else settings.default_replication_factor,
+        most=len(joins.brokers) if is_on_old_brokers else len(names),
+        even=not is_on_old_brokers,
+    )
+
+
+def placement_without_broker(cluster: Cluster, broker: int) -> DesiredPlacement:
+    """Return the placement that moves all replicas from one old broker to the other brokers.
+
+    :raises OperationError: if kafka_joins has no broker with that ID.
+    """
+    if broker not in require_adopted_cluster(cluster).brokers:
+        raise OperationError(
+            f"adopt_replace: kafka_joins has no broker {broker} (it has "
+            f"{', '.join(map(str, require_adopted_cluster(cluster).brokers))}): give one of these "
+            "IDs. Nothing was changed"
+        )
+    return replace(_placement_on_all_brokers(cluster), off=[broker])
+
+
+def adopted_controller_ids(cluster: Cluster) -> set[int]:
+    """Return the node IDs of the old cluster's controllers, if kafka_joins lists them as
+    ``ID@HOST``.
+    """
+    return {int(id_) for id_ in re.findall(r"(\d+)@", require_adopted_cluster(cluster).controllers)}
+
+
+def placement_after_takeover(cluster: Cluster) -> DesiredPlacement:
+    """Return the placement that vacates every registered broker that is not in the inventory.
+
+    :raises OperationError: if the registered brokers cannot be read from the controllers.
+    """
+    name, question = next(iter(admin_connection_by_broker(cluster).items()))
+    try:
+        registered_ids = retry_broker_request(
+            partial(fetch_registered_brokers, make_kafka_request_relay(name, question)),
+            FAILURE_DETECTION_S,
+        )
+    except ProtocolError as error:
+        raise OperationError(
+            f"the registered brokers could not be read from the controllers: {error}"
+        ) from None
+    return replace(
+        _placement_on_all_brokers(cluster), off=registered_ids - cluster.broker_hosts_by_id.keys()
+    )
+
+
+def _placement_on_all_brokers(cluster: Cluster) -> DesiredPlacement:
+    """Return a placement that allows replicas on both old and new brokers, without balancing."""
+    old = require_adopted_cluster(cluster).brokers
+    names = cluster.broker_hosts_by_id | old
+    return replace(
+        declared_replica_placement(cluster), names=names, copies={}, old=old.keys(), even=False
+    )

@@ -1,0 +1,406 @@
+"""Builds a verification's input from the declared cluster: the expected state of each host."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+from cryptography import x509
+from pyinfra import inventory
+
+from strongbox.engine.plan import ManagedFile
+from strongbox.engine.probes import ProbeError
+from strongbox.engine.settings import RoleSettings, Settings
+from strongbox.inventory.cluster import FORMER_KEYS, Cluster, DeclaredHost
+from strongbox.protocol.java_properties import parse_java_properties
+from strongbox.roles.evidence import canary_crash_proof, evaluate, switched_off_checks
+from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
+from strongbox.roles.evidence.model import (
+    Check,
+    ExpectedBroker,
+    ExpectedHost,
+    KeyStore,
+    RoleCheck,
+    parse_setting_name,
+)
+from strongbox.roles.kafka.facts import make_join_date_probe
+from strongbox.roles.kafka.layout import CHROOT
+from strongbox.roles.kafka.operations import (
+    KAFKA,
+    Brokers,
+    build_in_sync_check_command,
+    require_safe_to_stop,
+)
+from strongbox.roles.messages.evidence import topics_allowing_plaintext
+from strongbox.roles.metrics.role import MetricsRole
+from strongbox.roles.tls.keystore_planning import jitter_renew_fraction
+from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, external_ca
+from strongbox.roles.tls.pki.cluster_cas import CaError
+from strongbox.roles.tls.pki.keystores import encode_pem_certificates
+from strongbox.roles.volumes import scripts
+from strongbox.wiring.host_context import HOST_ROLES, HostContext, get_host_context
+
+ACCEPTED = Check(
+    "settings.accepted",
+    "No weaker setting is in use after the date until which it was accepted",
+    ("CM-6",),
+)
+
+
+def list_all_checks() -> list[Check]:
+    """Return every check that a verification or crash test can run, sorted by ID."""
+    role_checks = (check for part in HOST_ROLES for check in part.checks)
+    checks = (*evaluate.ALL, *role_checks, ACCEPTED, *canary_crash_proof.CHECKS)
+    return sorted(checks, key=lambda check: check.id)
+
+
+def build_expected_hosts(
+    cluster: Cluster, uninspected: Collection[str] = ()
+) -> dict[str, ExpectedHost]:
+    """Return each host's expected state by inventory name, omitting controllers that are still
+    idle.
+
+    :param uninspected: hosts that are down or left out.
+    :raises SettingsError: if an archive or its digest cannot be found.
+    """
+    issuers = _load_ca_certificates(cluster.any_host)
+    idle = get_host_context(cluster, next(iter(cluster.nodes))).idle_controllers
+    inspected = [
+        candidate
+        for candidate in (*cluster.brokers, *cluster.nodes)
+        if candidate not in {*uninspected, *idle}
+    ]
+    for name in cluster.nodes:
+        get_host_context(cluster, name).lists_cluster_assets = name in inspected[:1]
+    return {
+        name: _build_expected_host(cluster, node, issuers)
+        for name, node in cluster.nodes.items()
+        if name not in idle
+    }
+
+
+def crash_test_problems(cluster: Cluster) -> list[str]:
+    """Return the reasons why brokers must not be crashed in this run, one line each."""
+    problems = []
+    settings = [node.evidence for node in cluster.nodes.values()]
+    if not all(item.allow_crashes for item in settings):
+        problems.append(
+            "crash tests are not allowed on this cluster: in a lab or in staging, never in "
+            "production, set evidence_allow_crashes = True for all hosts"
+        )
+    if {item.prove for item in settings} != {cluster.name}:
+        problems.append(
+            f"crashing the brokers of {cluster.name} was not confirmed: run strongbox prove "
+            f"INVENTORY --confirm {cluster.name}"
+        )
+    return problems
+
+
+def build_crash_test_brokers(cluster: Cluster) -> dict[str, CrashTestBroker]:
+    """Return each broker's health check and readiness command for
+    `roles.evidence.canary_crash_proof`, by name.
+    """
+    brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
+    forbidden = crash_test_problems(cluster)
+    return {
+        name: CrashTestBroker(
+            gate=partial(require_safe_to_stop, name, brokers),
+            ready=build_in_sync_check_command(node),
+            timeout_s=node.settings.start_timeout_s,
+            forbidden=forbidden,
+            leads=partial(_is_controller_broker, name, brokers),
+        )
+        for name, node in brokers.items()
+    }
+
+
+def _is_controller_broker(name: str, brokers: Brokers) -> bool:
+    return KAFKA.leader(brokers) == name
+
+
+def _load_ca_certificates(node: DeclaredHost) -> dict[str, Sequence[x509.Certificate]]:
+    """Return each CA's trusted certificates; empty if unreadable, which their checks then
+    report.
+    """
+    now = datetime.datetime.now(datetime.UTC)
+    try:
+        cas = cluster_cas.load_cluster_cas(node.tls.authority_dir, node.common.cluster)
+    except CaError:
+        return {}
+    return {str(name): cas.trusted_certificates(name, now) for name in cas.generations}
+
+
+def _build_expected_host(
+    cluster: Cluster, node: DeclaredHost, issuers: dict[str, Sequence[x509.Certificate]]
+) -> ExpectedHost:
+    host_site = get_host_context(cluster, node.name)
+    service, running = host_site.service, host_site.service_role_input
+    root = running.layout.root
+    unit = next(
+        item
+        for item in host_site.managed_files_and_dirs
+        if item.path.endswith(f"/{service.unit}.service")
+    )
+    assert isinstance(unit, ManagedFile)
+    # The guard's command is the program followed by the folders.
+    folders = running.guard.command.split()[1:] if running.guard else [root]
+    # Reports spell a setting as the cluster folder does, so the reports of a folder from an earlier
+    # release keep their keys.
+    weaker_lines = [
+        *map(cluster.restore_former_keys_in_message, list_weaker_settings(node)),
+        *_describe_takeover_risks(node.name, host_site),
+    ]
+    weaker_lines += [
+        f"messages_topics: {topic}: clear_until = {day!r}: readers accept unencrypted records"
+        for topic, day in topics_allowing_plaintext(node.messages).items()
+    ]
+    metrics = host_site.get_role(MetricsRole).host
+    return ExpectedHost(
+        name=node.name,
+        hostname=node.common.hostname,
+        unit=service.unit,
+        user=service.unit,
+        java=node.common.java,
+        software=running.software,
+        managed=host_site.managed_files_and_dirs,
+        roots=[
+            root,
+            *(path for path in running.writable_folders if not path.startswith(f"{root}/")),
+        ],
+        folders=folders,
+        command=parse_unit_java_command(unit.content.decode(), node.common.java),
+        started_with=service.life.started_with(running),
+        listeners=host_site.listeners,
+        identities={
+            store.shown_as: KeyStore(paths.keystore, paths.password)
+            for base, store in host_site.certificates.stores.items()
+            if store.shown_as and (paths := host_site.certificates.get_store_paths(base))
+        },
+        stores=running.keystore_and_truststore_files if service.life.renews else (),
+        issuers=issuers,
+        renew_fraction=jitter_renew_fraction(node.tls.renew_fraction, node.common.hostname),
+        guard=scripts.read_start_guard_script().decode() if running.guard else "",
+        # SSH, and the DHCP and DHCPv6 clients.
+        ports=frozenset(
+            {
+                "tcp/22",
+                "udp/68",
+                "udp/546",
+                *node.evidence.open_ports,
+                *(f"tcp/{port}" for port in _takeover_plaintext_ports(host_site).values()),
+            }
+        ),
+        questions=[*host_site.role_checks, _check_risk_acceptance_expiry(node, weaker_lines)],
+        metrics=metrics.textfile_directory if metrics else "",
+        broker=_build_expected_broker(host_site),
+        weaker=weaker_lines,
+        accepted={
+            cluster.restore_former_keys_in_message(FORMER_KEYS.get(name, name)): item.model_dump()
+            for name, item in node.evidence.accepted.items()
+        },
+        texts=node.evidence.requirements,
+        installed=host_site.software_folders,
+        switched_off=_find_switched_off_checks(cluster, node, host_site),
+        external_roots=_load_external_root_cas(cluster, node),
+        short_of=_find_compliance_shortfalls(node),
+        assets=lambda: host_site.crypto_assets,
+        cryptoperiods=host_site.cryptoperiods,
+    )
+
+
+def _find_compliance_shortfalls(node: DeclaredHost) -> dict[str, list[str]]:
+    """Return, by requirement code, the settings whose periods miss that requirement's own limit.
+
+    The checks compare only with the declared periods, so they would not notice.
+    """
+    retention_days = {
+        "audit_keep_days": node.audit.keep_days,
+        "redaction_log_days": node.redaction.log_days,
+    }
+    patch_days = node.patch.within_days
+    return {
+        "PCI 10.5.1": [
+            f"{name} = {days} (less than a year)"
+            for name, days in retention_days.items()
+            if 0 < days < 365
+        ],
+        "PCI 6.3.3": [f"patch_within_days = {patch_days} (more than a month)"]
+        if patch_days > 31
+        else [],
+    }
+
+
+def _load_external_root_cas(cluster: Cluster, node: DeclaredHost) -> dict[str, str]:
+    """Return the external CA's roots, in PEM, under the name of each CA that it replaces."""
+    signed = [str(name) for name in certificate_profiles.CaName if node.tls.uses_external_ca(name)]
+    roots: external_ca.Chain = ()
+    if signed:
+        with suppress(external_ca.ExternalCaError):  # `wire.issuer` is then unknown
+            roots = external_ca.read_external_roots(
+                cluster.ca_folder, datetime.datetime.now(datetime.UTC)
+            )
+    return dict.fromkeys(signed, encode_pem_certificates(roots).decode())
+
+
+def _find_switched_off_checks(
+    cluster: Cluster, node: DeclaredHost, here: HostContext
+) -> dict[Check, list[str]]:
+    """Return the checks that weaker settings switch off on a host, with those settings."""
+    ids = {
+        cluster.restore_former_keys_in_message(choice).partition(": ")[
+            0
+        ]: switched_off_checks.SWITCHED_OFF.get(parse_setting_name(choice), ())
+        for choice in list_weaker_settings(node)
+    }
+    if _takeover_plaintext_ports(here):
+        ids["kafka_joins (a port without TLS)"] = switched_off_checks.BY_PLAINTEXT_PORT
+    if _has_plaintext_zookeeper(here):
+        ids["kafka_joins (ZooKeeper without TLS)"] = switched_off_checks.BY_PLAINTEXT_ZOOKEEPER
+    # A role can cite fewer requirements for a check on this host.
+    checks = {
+        check.id: check
+        for check in (*list_all_checks(), *(item.check for item in here.role_checks))
+    }
+    by_check = {
+        check: [setting for setting, off in ids.items() if id in off]
+        for id, check in checks.items()
+    }
+    return {check: settings for check, settings in by_check.items() if settings}
+
+
+def _has_plaintext_zookeeper(here: HostContext) -> bool:
+    return bool(here.broker and here.broker.ensemble and here.broker.ensemble.store is None)
+
+
+def parse_unit_java_command(unit: str, java: str) -> list[str]:
+    """Return the Java command line in a systemd unit's ExecStart, without any wrapper before it."""
+    lines = re.sub(r"\\\n", " ", unit).splitlines()
+    (start,) = [line for line in lines if line.startswith("ExecStart=")]
+    argv = [word.replace("%%", "%") for word in start.removeprefix("ExecStart=").split()]
+    return argv[argv.index(java) :]
+
+
+def _build_expected_broker(here: HostContext) -> ExpectedBroker | None:
+    if here.broker is None:
+        return None
+    config = here.broker.layout.config
+    server_properties, log4j_properties = (
+        parse_java_properties(item.content.decode())
+        for name in ("server.properties", "log4j.properties")
+        for item in here.managed_files_and_dirs
+        if item.path == f"{config}/{name}" and isinstance(item, ManagedFile)
+    )
+    server = next(iter(here.ensemble.values()), None)
+    is_first = here.broker == next(iter(here.brokers.values()))
+    owner = certificate_profiles.zookeeper_client_cert_spec(here.broker.common.cluster).subject
+    return ExpectedBroker(
+        id=here.broker.settings.broker_id,
+        hostname=here.broker.common.hostname,
+        port=here.broker.settings.internal_port,
+        # Each session costs ZooKeeper two transactions, so only the first broker reads the znode
+        # ACLs.
+        zookeeper=(server.common.hostname, server.settings.client_port)
+        if server and is_first
+        else None,
+        chroot=CHROOT,
+        owner=owner.rfc4514_string(),
+        properties=server_properties,
+        levels=here.broker.log.parse_logger_levels(log4j_properties),
+    )
+
+
+def _check_risk_acceptance_expiry(node: DeclaredHost, choices: Sequence[str]) -> RoleCheck:
+    """Return the check that no weaker setting is in use after its acceptance has expired.
+
+    Every report has this check, so that the history shows a finding as fixed even when no accepted
+    setting is left.
+    """
+    accepted = node.evidence.accepted
+    chosen = {FORMER_KEYS.get(name, name) for name in map(parse_setting_name, choices)}
+    in_force = sorted(name for name in accepted if FORMER_KEYS.get(name, name) in chosen)
+    today = datetime.datetime.now(datetime.UTC).date()
+    findings = [
+        f"{name} is still in use, but was accepted only until {accepted[name].until}: "
+        f"{accepted[name].reason}"
+        for name in in_force
+        if accepted[name].has_expired(today)
+    ]
+    return RoleCheck(
+        ACCEPTED, lambda: findings, f"accepted and in use: {', '.join(in_force) or 'none'}"
+    )
+
+
+def list_weaker_settings(node: DeclaredHost) -> list[str]:
+    """Return a line for each of a host's settings that is weaker than its default."""
+    return [
+        line
+        for settings in vars(node).values()
+        if isinstance(settings, RoleSettings)
+        for line in _describe_weaker_fields(settings, f"{settings.prefix}_")
+    ]
+
+
+def _takeover_plaintext_ports(here: HostContext) -> Mapping[str, int]:
+    """Return the plaintext ports that a host opens during a takeover, by listener name."""
+    if here.broker:
+        return here.broker.settings.plaintext_listener_ports
+    quorum = here.controller and here.controller.quorum
+    return {quorum.plain: quorum.listeners[quorum.plain]} if quorum and quorum.plain else {}
+
+
+def _fetch_takeover_join_date(name: str, folder: str) -> str | None:
+    """Return the day on which a host joined the old cluster; None if it cannot be read.
+
+    A host that does not answer must not end the verification.
+    """
+    target = inventory.get_host(name)
+    with suppress(ProbeError):
+        return (
+            make_join_date_probe(folder).run_on(target, _ignore_errors=True)
+            if target.connected
+            else None
+        )
+    return None
+
+
+def _describe_takeover_risks(name: str, here: HostContext) -> Iterator[str]:
+    """Yield a line for each protection that a host gives up during a takeover, such as TLS."""
+    if ports := _takeover_plaintext_ports(here):
+        folder = here.broker.log_dirs[0] if here.broker else here.service_role_input.layout.data
+        yield (
+            f"kafka_joins: port {', '.join(map(str, ports.values()))} is open without TLS since "
+            f"{_fetch_takeover_join_date(name, folder) or 'an unknown day'}, and anyone who can "
+            "reach it has full access"
+        )
+    if here.broker is None:
+        return
+    if (least := here.broker.settings.effective_min_isr) < here.broker.settings.min_insync_replicas:
+        yield f"kafka_joins: min_insync_replicas = {least}, as on the old brokers"
+    if _has_plaintext_zookeeper(here):
+        yield (
+            "kafka_joins: the old ZooKeeper has no TLS, so anyone who can reach it can change "
+            "Kafka's ACLs"
+        )
+
+
+def _describe_weaker_fields(settings: Settings, where: str) -> Iterator[str]:
+    """Yield a line for each weaker field that is not at its default, including nested settings.
+
+    :param where: the prefix of the setting's name.
+    """
+    for name, field in settings.security_weakening_fields().items():
+        value = getattr(settings, name)
+        if value != field.get_default(call_default_factory=True):
+            meaning = (field.description or "").removeprefix("Weaker: ")
+            value_text = ", ".join(map(str, value)) if isinstance(value, tuple) else repr(value)
+            yield f"{where}{settings.current_name(name)} = {value_text}: {meaning}"
+    for name in type(settings).model_fields:
+        inner = getattr(settings, name)
+        if isinstance(inner, Settings):
+            yield from _describe_weaker_fields(inner, f"{where}{name}: ")
+        for key, item in inner.items() if isinstance(inner, dict) else ():
+            if isinstance(item, Settings):
+                yield from _describe_weaker_fields(item, f"{where}{name}: {key}: ")
