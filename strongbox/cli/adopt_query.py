@@ -182,7 +182,8 @@ def inspect_existing_cluster(servers: str) -> ExistingCluster:
     """Read the metadata, topic settings and broker settings of an existing cluster.
 
     :param servers: bootstrap servers, such as ``kafka1:9092,kafka2:9092``.
-    :raises NotAnswered: if no bootstrap server responds, or any running broker cannot be queried.
+    :raises BrokerQueryError: if no bootstrap server responds, or any running broker cannot be
+        queried.
     """
     problems = []
     for server in servers.split(","):
@@ -249,7 +250,7 @@ def _inspect_broker(any_topic: Sequence[str], id_: int, server: str) -> Existing
 def _fetch_max_metadata_version(ask: Transport) -> int:
     """Return the highest ``metadata.version`` level that a broker supports; 0 with ZooKeeper.
 
-    :raises FrameError: if the broker is older than Kafka 2.4.
+    :raises ProtocolError: if the broker is older than Kafka 2.4.
     """
     api_versions = fetch_api_versions(ask)
     if _REASSIGNMENT_API not in api_versions.apis:
@@ -279,7 +280,8 @@ def _explain_new_voter_rejection(ask: Transport) -> str:
 def _connect_to_broker(server: str) -> Iterator[Transport]:
     """Open a plaintext connection to `server`, and yield a function that sends requests over it.
 
-    :raises NotAnswered: for connection and protocol errors, also those inside the ``with`` block.
+    :raises BrokerQueryError: for connection and protocol errors, also those inside the ``with``
+        block.
     """
     match = re.fullmatch(r"(?:\w+://)?(\[[^]]+\]|[^:/\s]+)(?::(\d{1,5}))?", server.strip())
     if not match:

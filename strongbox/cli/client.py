@@ -223,7 +223,7 @@ def _resolve_sasl_credentials(
 def _uses_external_certificate(cluster: Cluster, name: str, listener: str) -> bool:
     """Return whether `name` authenticates on `listener` with a certificate from an external CA.
 
-    :raises OneLine: if the listener declares its applications, and `name` is not among them.
+    :raises CliError: if the listener declares its applications, and `name` is not among them.
     """
     applications = external_auth_apps_by_listener(cluster).get(listener)
     if applications is not None and name not in applications:

@@ -39,8 +39,8 @@ class Drift:
 def parse_dry_run_changes(text: str) -> list[Drift]:
     """Return the operations that would change something, from pyinfra's ``--dry --json`` output.
 
-    :raises DriftUnknown: if `text` is not a complete plan. The exit code does not show that, as an
-        interrupted pyinfra can exit with 0.
+    :raises DriftUnknownError: if `text` is not a complete plan. The exit code does not show that,
+        as an interrupted pyinfra can exit with 0.
     """
     try:
         plan = json.loads(text)["plan"]
@@ -71,8 +71,8 @@ def dry_run_deploy(inventory: str, deploy: str) -> tuple[list[Drift], str]:
     """Run `deploy` as a dry run against the inventory, in the current directory.
 
     :return: the operations that would change something, and the dry run's messages.
-    :raises DriftUnknown: if a host could not be read or the declaration was refused. Any messages
-        of the dry run are then written to standard error.
+    :raises DriftUnknownError: if a host could not be read or the declaration was refused. Any
+        messages of the dry run are then written to standard error.
     """
     try:
         # A dry run decrypts no key, so none of its child processes needs the passphrase.

@@ -26,7 +26,7 @@ def find_setting_commits(
 
     Searches the inventory, and ``group_data`` both next to it and in the current directory.
 
-    :raises NoCommits: if git is missing, or the folder is not in a repository with commits.
+    :raises GitHistoryError: if git is missing, or the folder is not in a repository with commits.
     """
     inventory = inventory.resolve()
     folder = inventory.parent

@@ -44,7 +44,7 @@ def disable_message_key(
 
     :param client: the path of a file with librdkafka's settings.
     :param erase: disable the key even if records still need it.
-    :raises OneLine: if nothing was disabled.
+    :raises CliError: if nothing was disabled.
     """
     try:
         served = key_disabling.make_message_key_disabler(declared, key, version, token_file)
@@ -82,7 +82,7 @@ def _find_records_needing_key(
     """Scan all topics for records that need `key`, and yield each output line with its record
     count.
 
-    :raises OneLine: after the scan, if any topic could not be read.
+    :raises CliError: after the scan, if any topic could not be read.
     """
     failed = []
     try:

@@ -32,7 +32,7 @@ def report_key_usage(
 
     :param names: topic names; a trailing ``*`` matches all topics with that prefix.
     :param client: the path of a file with librdkafka's settings.
-    :raises OneLine: after the scan, if any topic could not be read.
+    :raises CliError: after the scan, if any topic could not be read.
     """
     try:
         settings = load(client)

@@ -206,7 +206,7 @@ def find_unmirrored_ranges(
 
     :return: the unmirrored range of each partition, and the numbers of the partitions whose newest
         message in the target is missing from the source.
-    :raises OneLine: if the source has no such topic.
+    :raises CliError: if the source has no such topic.
     """
     parts = source.fetch_offset_ranges(topic)
     if not parts:
@@ -301,7 +301,7 @@ def set_resume_offsets(
 
     :param by_workers: the target's Connect workers mirror, so return the offsets instead of storing
         them.
-    :raises OneLine: if the target has messages that the source lacks.
+    :raises CliError: if the target has messages that the source lacks.
     """
     lag, diverged = find_unmirrored_ranges(topic, source, target)
     if diverged:
@@ -411,7 +411,7 @@ def report_lag_or_set_offsets(
     :param resume: make MirrorMaker continue after the messages that the target already has.
     :param places: for each cluster whose Connect workers mirror, the file to write their offsets to
         and the command that starts them.
-    :raises OneLine: at the end, if a cluster or topic failed.
+    :raises CliError: at the end, if a cluster or topic failed.
     """
     failed = []
     first, second = (ClusterClient(name, _load_client_settings(Path(file))) for name, file in sides)

@@ -165,7 +165,7 @@ def collect_assets(source: Callable[[], Iterable[Asset]]) -> AssetListing:
 def chain_asset_generators(*sources: Iterable[Asset]) -> Iterator[Asset]:
     """Chain generators so that one that fails does not hide the keys of the others.
 
-    :raises CouldNotLook: at the end, with the reasons of all that failed.
+    :raises InspectionError: at the end, with the reasons of all that failed.
     """
     reasons = []
     for source in sources:

@@ -48,7 +48,7 @@ class HostQuery(Generic[T]):
         """Run the query on a host, bypassing the cache. Return None if the host did not respond.
 
         :param options: pyinfra's global arguments, such as ``_ignore_errors``.
-        :raises Untold: with the reason, if a probe failed on the host.
+        :raises ProbeError: with the reason, if a probe failed on the host.
         """
         answer: T | ProbeError | None = host.get_fact(self.fact, **self.arguments, **options)
         if isinstance(answer, ProbeError):

@@ -82,7 +82,7 @@ def run_as_root_unlogged(of: Any, command: str, sent: str = "") -> str:
 
     Neither the output nor the text *sent* to its stdin is shown to the operator.
 
-    :raises Unanswered: if it fails, or the connection ends.
+    :raises NoResponseError: if it fails, or the connection ends.
     """
     try:
         succeeded, output = of.run_shell_command(
@@ -102,7 +102,7 @@ def run_as_root_unlogged(of: Any, command: str, sent: str = "") -> str:
 def run_and_parse_json(of: Any, command: str, sent: str = "") -> dict[str, Any]:
     """Run a program on a host like `run_as_root_unlogged`, and return its JSON output.
 
-    :raises Unanswered: also if the output is empty or has a ``problem``.
+    :raises NoResponseError: also if the output is empty or has a ``problem``.
     """
     reply = json.loads(run_as_root_unlogged(of, command, sent) or '{"problem": "no answer"}')
     if "problem" in reply:

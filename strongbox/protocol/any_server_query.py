@@ -70,7 +70,7 @@ def query_any_server(question: dict[str, Any], of: Callable[[Transport], Answer]
 def fetch_quorum(ask: Transport) -> ObservedQuorum:
     """Fetch the KRaft quorum's state from the active controller, or through a KRaft broker.
 
-    :raises FrameError: if the server is neither.
+    :raises ProtocolError: if the server is neither.
     """
     return parse_quorum(ask(describe_quorum_request()))
 
@@ -78,7 +78,7 @@ def fetch_quorum(ask: Transport) -> ObservedQuorum:
 def fetch_cluster_metadata(ask: Transport) -> ClusterMetadata:
     """Fetch the brokers and partitions from a broker, without the topics of connectivity tests.
 
-    :raises FrameError: also if the broker has no metadata yet. Right after its own start, or the
+    :raises ProtocolError: also if the broker has no metadata yet. Right after its own start, or the
         controller's, it may report no partitions although it has some on disk.
     """
     reported = parse_metadata(ask(metadata_request()))

@@ -96,7 +96,7 @@ class ResponseReader:
     """Decodes the fields of a response in sequence. ``tags`` has the last structure's tagged
     fields.
 
-    :raises FrameError: if the response is truncated or malformed.
+    :raises ProtocolError: if the response is truncated or malformed.
     """
 
     def __init__(self, data: bytes, flexible: bool = False) -> None:

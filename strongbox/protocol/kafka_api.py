@@ -226,7 +226,7 @@ def _parse_config_entry(told: Mapping[str, Any]) -> ConfigEntry:
 def parse_config_entries(answer: bytes) -> list[ConfigEntry]:
     """Parse a DescribeConfigs response into one list of the entries of all its resources.
 
-    :raises FrameError: also if one resource could not be described.
+    :raises ProtocolError: also if one resource could not be described.
     """
     settings = []
     for entries in parse_configs_by_resource(answer).values():
@@ -311,7 +311,7 @@ def metadata_request(topics: Sequence[str] | None = None) -> bytes:
 def parse_metadata(answer: bytes) -> ClusterMetadata:
     """Parse a Metadata response.
 
-    :raises FrameError: also if a topic could not be described.
+    :raises ProtocolError: also if a topic could not be described.
     """
     response = _METADATA.parse_response(answer)
     partitions, operations = [], {}
@@ -464,7 +464,7 @@ def describe_quorum_request() -> bytes:
 def parse_quorum(answer: bytes) -> ObservedQuorum:
     """Parse a DescribeQuorum response.
 
-    :raises FrameError: also if it comes from a controller that is not the active one.
+    :raises ProtocolError: also if it comes from a controller that is not the active one.
     """
     topics = _DESCRIBE_QUORUM.parse_response(answer)["topics"]
     partitions = [item for topic in topics for item in topic["partitions"]]
@@ -595,7 +595,7 @@ def alter_scram_users(
 ) -> None:
     """Delete and set SCRAM credentials.
 
-    :raises FrameError: if a user could not be changed.
+    :raises ProtocolError: if a user could not be changed.
     """
     numbers = {name: number for number, name in _MECHANISMS.items()}
     response = _ALTER_USERS(

@@ -25,7 +25,7 @@ def derive_salted_password(mechanism: str, password: str, salt: bytes, iteration
 def sasl_handshake(ask: Transport, mechanism: str) -> None:
     """Begin a SASL login by proposing a mechanism.
 
-    :raises FrameError: if the mechanism is refused, listing the supported ones.
+    :raises ProtocolError: if the mechanism is refused, listing the supported ones.
     """
     response = HANDSHAKE(ask, mechanism)
     if response["result"]:
@@ -35,8 +35,8 @@ def sasl_handshake(ask: Transport, mechanism: str) -> None:
 def scram_login(ask: Transport, name: str, mechanism: str, password: str) -> None:
     """Log in to a broker with SCRAM, and verify the broker's signature.
 
-    :raises OSError, FrameError: if the login is refused, or the server fails to prove that it is a
-        broker.
+    :raises OSError, ProtocolError: if the login is refused, or the server fails to prove that it is
+        a broker.
     """
     sasl_handshake(ask, mechanism)
     nonce = secrets.token_urlsafe(24)

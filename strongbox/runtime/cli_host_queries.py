@@ -48,7 +48,7 @@ class HostConnections:
         it.
 
         :param question: receives pyinfra's host object.
-        :raises Unanswered: if the connection or the query fails.
+        :raises NoResponseError: if the connection or the query fails.
         """
         host = self.state.inventory.get_host(name)
         try:
@@ -68,7 +68,7 @@ class HostConnections:
         """Query the hosts `names` in order, and return the name and result of the first that
         responds.
 
-        :raises Unanswered: if none responds, with one line for each host.
+        :raises NoResponseError: if none responds, with one line for each host.
         """
         reasons = []
         for name in names:

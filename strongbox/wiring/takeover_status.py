@@ -206,7 +206,7 @@ def _observe_partitions(ask: BrokerRelay, back: bool) -> ObservedAssignment:
     """Return the brokers' partition state, after checking that no topic on their disks is hidden.
 
     :param back: for a rollback, which only warns of hidden topics and leaves them in place.
-    :raises FrameError: if a request fails, or the brokers hold topics that they do not list.
+    :raises ProtocolError: if a request fails, or the brokers hold topics that they do not list.
     """
     observed = fetch_assignment(ask)
     topics_on_disk = {

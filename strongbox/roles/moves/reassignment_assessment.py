@@ -209,7 +209,7 @@ def sum_bytes_by_broker(
 def assess_reassignment(relay: BrokerRelay, wanted: DesiredPlacement) -> MoveAssessment:
     """Query the cluster, and plan the reassignment that reaches the desired placement.
 
-    :raises FrameError: if the brokers could not be queried.
+    :raises ProtocolError: if the brokers could not be queried.
     """
     observed = fetch_assignment(relay)
     leftovers, pinned_topics = (

@@ -45,7 +45,7 @@ class OverdueUpdatesCheck:
     def find_overdue_updates(self) -> list[str]:
         """Return a finding if a security update has been pending for longer than allowed.
 
-        :raises CouldNotLook: if no known update is overdue, but the list may be incomplete.
+        :raises InspectionError: if no known update is overdue, but the list may be incomplete.
         """
         pending, today = (
             self.group_updates_by_first_seen(),

@@ -110,7 +110,7 @@ def redact_log_text(text: str, rules: Iterable[RedactionRule]) -> str:
 def load_redaction_rules(more: Path | None = None) -> tuple[RedactionRule, ...]:
     """Return the default redaction rules, followed by those in the YAML file *more*.
 
-    :raises RuleError: if a file or a rule is invalid.
+    :raises RedactionRuleError: if a file or a rule is invalid.
     """
     rules = [*_read_rules_file(DEFAULT), *(_read_rules_file(more) if more else ())]
     problems = [

@@ -104,7 +104,7 @@ def list_keystore_inventory_entries(
     truststore.
 
     :param protection: describes how the keystore files are protected.
-    :raises CouldNotLook: after the last entry, if a keystore could not be read.
+    :raises InspectionError: after the last entry, if a keystore could not be read.
     """
     own_cas, unreadable = authorities.all_certificates(), []
     for base, store in certificates.stores.items():

@@ -187,8 +187,8 @@ def _desired_trusted_cas(
 ) -> Chain:
     """Return the CA certificates that a store's truststore should hold.
 
-    :raises ExternalError: if a file of external CAs is unusable, or lists one of the cluster's own
-        CAs.
+    :raises ExternalCaError: if a file of external CAs is unusable, or lists one of the cluster's
+        own CAs.
     """
     if not store.issuers:
         roots = (

@@ -42,7 +42,7 @@ _RECOVERY_BITS = 256
 def list_luks_key_inventory_entries(volume: LuksVolume, header: LuksHeader) -> Iterator[KeyAsset]:
     """Yield an inventory entry for the volume key and for the key of each keyslot.
 
-    :raises CouldNotLook: if the header is missing or not authentic.
+    :raises InspectionError: if the header is missing or not authentic.
     """
     pin = _verify_header_against_digest(volume, header)
     yield KeyAsset(
@@ -106,7 +106,7 @@ def _verify_header_against_digest(volume: LuksVolume, header: LuksHeader) -> Pin
     """Authenticate the LUKS header and return its pin. An unpinned header gets a pin computed from
     itself.
 
-    :raises CouldNotLook: if the header is missing or not authentic.
+    :raises InspectionError: if the header is missing or not authentic.
     """
     unlisted = f"the keys of volume {volume.volume!r} cannot be listed"
     if header.newest_intact_copy is None or header.newest_intact_copy.uuid != volume.uuid:

@@ -45,7 +45,7 @@ class ResolvedSshConfig:
     ) -> None:
         """Run ``ssh -G`` for `hostname` with the configuration `file`.
 
-        :raises Unread: if ssh is not installed or rejects the configuration.
+        :raises SshConfigError: if ssh is not installed or rejects the configuration.
         """
         options = [*(("-l", user) if user else ()), *(("-p", str(port)) if port else ())]
         try:

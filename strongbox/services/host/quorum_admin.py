@@ -202,7 +202,7 @@ def find_controllers_before_kafka_4_4(
 def remove_next_voter(votes: Collection[int], ask: Transport) -> None:
     """Remove one of these controllers from the voters, the active one last.
 
-    :raises FrameError: after each removal, so that the caller retries until none is left.
+    :raises ProtocolError: after each removal, so that the caller retries until none is left.
     """
     quorum_state = fetch_quorum(ask)
     remaining = [item for item in quorum_state.voters if item.id in votes]

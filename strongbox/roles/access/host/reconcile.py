@@ -268,7 +268,7 @@ def diff_topics_acls_quotas(question: dict[str, Any], wanted: DesiredAccess) -> 
 def reconcile_access(question: dict[str, Any], wanted: DesiredAccess, holder: str = "") -> None:
     """Apply changes until Kafka has the desired state. Exit if Kafka rejects one permanently.
 
-    :raises OSError, FrameError: if there has been no progress for a minute.
+    :raises OSError, ProtocolError: if there has been no progress for a minute.
     """
     changes = before = None
     deadline = time.monotonic() + _SETTLES_S

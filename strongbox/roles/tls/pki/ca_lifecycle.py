@@ -61,8 +61,8 @@ def create_initial_cas(
 
     Running it again with the same passphrase finishes an interrupted run.
 
-    :raises AlreadyThere: if all the CAs exist.
-    :raises WrongPassphrase: if the passphrase does not decrypt the existing keys.
+    :raises CaExistsError: if all the CAs exist.
+    :raises WrongPassphraseError: if the passphrase does not decrypt the existing keys.
     """
     folder = cluster_ca_folder(authority_dir, cluster)
     rotated_cas = {name for name, number, stage, _ in list_ca_certificate_files(folder)

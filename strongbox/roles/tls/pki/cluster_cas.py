@@ -327,7 +327,7 @@ def load_cluster_cas(authority_dir: str | Path, cluster: str) -> ClusterCas:
 def list_ca_certificate_files(folder: Path) -> Iterator[tuple[CaName, int, RotationStage, Path]]:
     """Yield the CA name, generation, stage and path of each CA certificate file in the folder.
 
-    :raises AuthorityError: if the folder cannot be read.
+    :raises CaError: if the folder cannot be read.
     """
     try:
         paths = sorted(folder.iterdir())

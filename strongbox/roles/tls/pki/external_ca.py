@@ -130,7 +130,7 @@ class ExternalCaExchange:
         """Verify the chain's first certificate for this host, and return the path from it to a
         root, inclusive.
 
-        :raises ExternalError: if an application would reject the certificate, or it is a CA
+        :raises ExternalCaError: if an application would reject the certificate, or it is a CA
             certificate.
         """
         leaf, *others = chain

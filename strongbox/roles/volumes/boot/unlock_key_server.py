@@ -110,7 +110,8 @@ ERROR, WARNING, INFO = 3, 4, 6
 def load_config(path: str) -> KeyServiceConfig:
     """Read the service's JSON configuration.
 
-    :raises Refused: if the file is missing, damaged, another user's, or accessible to others.
+    :raises KeyRequestRefusedError: if the file is missing, damaged, another user's, or accessible
+        to others.
     """
     try:
         with Path(path).open("rb") as file:
@@ -155,7 +156,7 @@ def load_config(path: str) -> KeyServiceConfig:
 def get_requested_dm_name(connection: socket.socket) -> str:
     """Return the name of the device-mapper mapping that systemd-cryptsetup wants to open.
 
-    :raises Refused: if the peer is not root, or not systemd-cryptsetup.
+    :raises KeyRequestRefusedError: if the peer is not root, or not systemd-cryptsetup.
     """
     credentials = connection.getsockopt(
         socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")
@@ -179,7 +180,7 @@ def get_requested_dm_name(connection: socket.socket) -> str:
 def read_luks_metadata(device: str) -> Any:
     """Return the JSON metadata of the device's LUKS2 header.
 
-    :raises Unavailable: if the device does not exist or cannot be read.
+    :raises KeyUnavailableError: if the device does not exist or cannot be read.
     """
     # cryptsetup waits for a concurrent writer, so a half-written header is never read.
     command = ["cryptsetup", "luksDump", "--dump-json-metadata", "--", device]
@@ -234,8 +235,8 @@ def read_wrapped_machine_keys(volume: BootVolume, config: KeyServiceConfig) -> l
 
     During a key rotation there are two, and each opens the volume.
 
-    :raises Unavailable: if the header cannot be read.
-    :raises Refused: if the header is not authentic or has no wrapped key.
+    :raises KeyUnavailableError: if the header cannot be read.
+    :raises KeyRequestRefusedError: if the header is not authentic or has no wrapped key.
     """
     token = importlib.import_module("strongbox.roles.volumes.token")
     metadata = read_luks_metadata(volume.device)
@@ -318,7 +319,7 @@ def call_unless_recently_rejected(
     :param refusal: the exception that means a rejected login.
     :param note: the lock file, which also records the rejection for later callers.
     :param identity: a digest of the credential.
-    :raises Unavailable: if the login is rejected, or was in the last 16 minutes.
+    :raises KeyUnavailableError: if the login is rejected, or was in the last 16 minutes.
     """
     with note.open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -344,7 +345,7 @@ def retry_with_backoff(
     """Call *attempt* until it no longer raises `KeyUnavailableError`. Log the reason whenever it
     changes.
 
-    :raises Gone: if systemd-cryptsetup closes the connection meanwhile.
+    :raises ClientDisconnectedError: if systemd-cryptsetup closes the connection meanwhile.
     """
     reason, failures = "", 0
     while True:

@@ -130,7 +130,7 @@ def assess_header_trust(
     """Authenticate a volume's LUKS header and key backups, and return the pin that the host should
     have.
 
-    :raises NotAuthenticError, RecordError: if the header or a key backup is not authentic.
+    :raises NotAuthenticError, KeyBackupError: if the header or a key backup is not authentic.
     """
     try:
         return _authenticate_header_by_pin(volume, found, records) or _plan_first_header_pin(
@@ -149,7 +149,7 @@ def needs_first_header_pin(volume: LuksVolume, found: LuksHeader, records: KeyBa
     Unlike `assess_header_trust`, this ignores a damaged key backup of a pinned volume, which must
     not keep it closed.
 
-    :raises NotAuthenticError, RecordError: if authentication fails.
+    :raises NotAuthenticError, KeyBackupError: if authentication fails.
     """
     try:
         return assess_header_trust(volume, found, records).adoption is not None

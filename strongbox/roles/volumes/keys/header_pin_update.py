@@ -38,7 +38,7 @@ def describe_header_pin_update(
     """Return one line for each change that `update_header_pin` would make to the volume's pin,
     tokens or key backups.
 
-    :raises NotAuthenticError, RecordError: if the header or a key backup is not authentic.
+    :raises NotAuthenticError, KeyBackupError: if the header or a key backup is not authentic.
     """
     assessed = header_authentication.assess_header_trust(volume, found, records)
     if assessed.adoption:
