@@ -92,7 +92,7 @@ class _Cluster:
             return [json.dumps({"packages": ["vim"] if " apt " in text[-80:] else []}), END]
         elif "broker_probe.probe_broker" in text or "server_probe.probe_zookeeper" in text:
             return answer(self.service(name, here))
-        elif "fetch_leader_sizes" in text:
+        elif "fetch_leader_replica_sizes" in text:
             return [json.dumps({"free": 1, "topics": {}})]
         elif '"servers"' in text:
             now["events"].append("ask")

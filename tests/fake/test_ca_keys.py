@@ -16,6 +16,7 @@ from strongbox.roles.tls.operations import get_shared_ca_keyring
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 
 keyring = get_shared_ca_keyring(settings)
+now = get_renewal_reference_time()
 ca_lifecycle.create_initial_cas(settings.authority_dir, "payments", keyring, now)
 """
 CHECK = """
@@ -33,16 +34,16 @@ from types import SimpleNamespace
 from strongbox.roles.tls.rotation.plan import RotationStep
 
 settings = RotateSettings.load({"rotate": "ca", "rotate_again_after_minutes": 0})
-service = lambda _: SimpleNamespace(has_current_stores=True)
+service = lambda _: SimpleNamespace(has_current_keystores=True)
 fleet = RotationHosts({"@local": host}, {}, settings, service, lambda _: False)
 plan = deploy.plan_cert_rotation(fleet)
 deploy.run_create_cas_step(fleet, plan)
 for step in (RotationStep.TRUST, RotationStep.ISSUE, RotationStep.DROP):
     if step is RotationStep.ISSUE:
-        deploy.run_issue_step(fleet, plan)
+        deploy.run_issue_certificates_step(fleet, plan)
     else:
-        deploy.run_truststore_step(fleet, plan, step)
-    deploy.run_advance_cas_step(fleet, step)
+        deploy.run_update_truststores_step(fleet, plan, step)
+    deploy.run_advance_ca_stages_step(fleet, step)
 """
 )
 

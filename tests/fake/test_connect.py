@@ -45,7 +45,7 @@ from strongbox.roles.connectors.role import ConnectorsRole
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
 
-for check in get_host_context(begin_deploy(), host.name).get_role(ConnectorsRole).obstacles:
+for check in get_host_context(begin_deploy(), host.name).get_role(ConnectorsRole).prechecks:
     check()
 """
 OLD_LIBS = "/opt/strongbox/dist/old/libs"

@@ -14,8 +14,8 @@ from strongbox.wiring import java_change, get_host_context
 
 connect_and_lock_hosts()
 part = get_host_context(state.strongbox_cluster, host.name).get_role(java_change.JavaChangeRole)
-for obstacle in part.obstacles:
-    obstacle()
+for check in part.prechecks:
+    check()
 part.install()
 """
 MISSING = "zk2: /usr/bin/java (common_java) does not exist"
