@@ -30,8 +30,9 @@ _SHELL = {
 #: What follows their options is another command.
 _WRAPPERS = {"stdbuf", "timeout", "setpriv", "systemd-run", "xargs", "unshare", "env", "nice"}
 _RUNNERS = {
-    "run", "Popen", "check_output", "command_stdout", "try_command", "run_package_tool",
-    "run_command", "_run_inspection_command", "run_host_script", "run_script_checked",
+    "run", "Popen", "check_output", "command_stdout", "run_command_for_error",
+    "run_package_tool", "run_command", "_run_inspection_command", "run_host_script",
+    "run_script_checked",
 }  # fmt: skip
 _OPERATOR_ONLY = ("cli/", "compat/", "inventory/", "project/", "version.py")
 _SCANNED_ANYWAY = re.compile(

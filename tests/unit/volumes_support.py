@@ -117,7 +117,7 @@ def after(volume, seen, step):
             return replace(seen, blkid=0, type=kind, uuid=volume.uuid, signatures=(f"0x0 {kind}",),
                            partition_table="", children=(), luks=None)  # fmt: skip
         case VolumeAction.MOUNT | VolumeAction.REMOUNT if opened:
-            assert luks and luks.label == volume.label, "mounted while it may be formatted"
+            assert luks and luks.label == volume.luks_label, "mounted while it may be formatted"
             assert opened.filesystem == volume.settings.filesystem
             point = MountPoint("mounted", opened.kernel, MOUNT_OPTIONS)
             return replace(
@@ -128,5 +128,5 @@ def after(volume, seen, step):
             return replace(seen, mount_point=point, mounted=(volume.mount,), exclusive=False)
         case VolumeAction.FINISH if luks and opened:
             assert opened.filesystem == volume.settings.filesystem
-            return replace(seen, luks=replace(luks, label=volume.label))
+            return replace(seen, luks=replace(luks, label=volume.luks_label))
     raise AssertionError(f"{step} cannot be done with {seen}")

@@ -43,7 +43,9 @@ def said(offset, code=None):
 def test_a_partition_that_seems_to_end_earlier_is_read_to_its_end(side):
     messages = iter([said(0), said(1, KafkaError._PARTITION_EOF), said(1)])
     east = side(assign=lambda _: None, poll=lambda _: next(messages))
-    assert [message.offset() for message in east.read_ranges("orders", PARTS, set())] == [0, 1]
+    assert [
+        message.offset() for message in east.read_messages_in_ranges("orders", PARTS, set())
+    ] == [0, 1]
 
 
 def test_a_partition_whose_leader_does_not_answer_is_not_taken_for_copied(side):
@@ -85,7 +87,7 @@ class Kept:
         first = min((it[0] for it in self.messages if it[3] >= times[0]), default=self.end)
         return [parts[0]._replace(first=first)]
 
-    def read_ranges(self, _, parts, done):
+    def read_messages_in_ranges(self, _, parts, done):
         for offset, key, value, time in self.messages:
             if parts[0].first <= offset and 0 not in done:
                 told = {"partition": 0, "offset": offset, "key": key, "value": value,

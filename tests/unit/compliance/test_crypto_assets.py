@@ -141,7 +141,8 @@ def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp
     files = [site.bundle("payments", "writer.pem"), tmp_path / "reader.age", password]
     secrets = [it for path in files for it in path.read_text().splitlines() if it[0] not in "-#"]
     keys = [
-        volume.life().unwrap_token_key(volume.header().keys.get_current_token(it)) for it in Purpose
+        volume.life().unwrap_token_key(volume.header().keyslots_and_tokens.get_current_token(it))
+        for it in Purpose
     ]
     secrets += [keys[0].hex(), keys[1].decode(), "correct horse"]
     assert [secret for secret in secrets if secret in written] == []

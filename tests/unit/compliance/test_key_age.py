@@ -94,7 +94,7 @@ def of_kind(kind, here):
     if kind == "wrapping":
         keys = list_wrapping_keys(here.node.custody, ask=True)
     else:
-        keys = here.get_role(VolumesRole if kind == "ebs" else MessageEncryptionRole).assets
+        keys = here.get_role(VolumesRole if kind == "ebs" else MessageEncryptionRole).crypto_assets
     return judged([it for it in keys if it.kind == kind], dates=here.cryptoperiods.dates)
 
 
@@ -218,7 +218,7 @@ def test_a_key_service_that_refuses_gives_no_date_until_the_printed_policy_is_ap
     answer = judged([key], dates={key.id: today_utc()}, listed={key.id: ago(999)})
     assert (answer.outcome, key.is_observed) == (CheckOutcome.UNKNOWN, False)
     assert "refuses to read transit/keys/kafka" in answer.evidence[0]
-    commands = here.node.custody.permissions("payments", [])
+    commands = here.node.custody.render_key_service_setup("payments", [])
     policy = commands[commands.index("vault policy write") :]
     as_printed(bao, f"export VAULT_ADDR={bao.address}\n{policy}", site.folder)
     assert of_kind("wrapping", here).outcome is CheckOutcome.HOLDS
@@ -314,7 +314,9 @@ def test_a_ca():
 def test_an_edited_date_of_a_signing_key_is_refuted_by_an_earlier_report(site):
     site.client("payments")
     here = broker(site, messages_topics={"orders": ORDERS})
-    keys = tuple(it for it in here.get_role(MessageEncryptionRole).assets if it.kind == "signing")
+    keys = tuple(
+        it for it in here.get_role(MessageEncryptionRole).crypto_assets if it.kind == "signing"
+    )
     first_listed = report(AssetListing(keys), THEN).inventory.first_listed
     (line,) = judged(keys, listed=first_listed).evidence
     assert f"dates-payments.json, but the report of {THEN.date()} already lists it" in line

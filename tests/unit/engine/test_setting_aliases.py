@@ -105,7 +105,9 @@ def test_so_do_errors_across_settings_and_hosts(key):
 def test_hosts_may_differ_in_the_name_alone():
     acls = {"billing": {"consumes": ["orders"]}}
     own = {name: {"access_acls": acls} for name in ("controller", "kafka1", "kafka2")}
-    assert [*cluster(own | {"kafka3": {"access_rights": acls}}).access.rights] == ["billing"]
+    assert [*cluster(own | {"kafka3": {"access_rights": acls}}).access_settings.rights] == [
+        "billing"
+    ]
 
 
 @pytest.mark.parametrize(

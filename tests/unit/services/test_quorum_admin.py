@@ -181,7 +181,7 @@ def test_nodes_that_were_upgraded_before_the_last_controller_are_named(monkeypat
 @pytest.mark.parametrize("answer", [0, 1], ids=["forgotten", "was forgotten before"])
 def test_controllers_that_have_left_are_told_and_forgotten(stores, answer):
     with_third = CONTROLLERS.replace(bytes.fromhex("000003ea0a"), bytes.fromhex("000000090a"))
-    done = bytes.fromhex(RECORDED["4.4.0"]["FORGET"][answer])
+    done = bytes.fromhex(RECORDED["4.4.0"]["UNREGISTER_CONTROLLER"][answer])
     with broker(stores, KEPT | {QUORUM: ACTIVE, CLUSTER: with_third, FORGET: done}) as active:
         assert json.loads(ask(stores, "look", active).stdout)["quorum"]["gone"] == [9]
         assert ask(stores, "forget [9]", active).returncode == 0

@@ -39,7 +39,7 @@ def broker(kind=StoreType.PEM, **settings):
 class Service(NamedTuple):
     """:param restarts: hosts that differ from the usual one in what the process reads."""
 
-    files: Any
+    expected_digests: Any
     render: Any
     host: Any
     settings: str
@@ -50,7 +50,7 @@ class Service(NamedTuple):
 
 SERVICES = {
     "zookeeper": Service(
-        zookeeper_files,
+        zookeeper_files.expected_startup_config_digests,
         zookeeper_files.render_zookeeper_files,
         zookeeper,
         "zookeeper",
@@ -65,7 +65,7 @@ SERVICES = {
         ],
     ),
     "kafka": Service(
-        kafka_files,
+        kafka_files.expected_config_digests,
         kafka_files.render_broker_files,
         broker,
         "kafka",
@@ -80,7 +80,7 @@ SERVICES = {
         ],
     ),
     "kafka-controller": Service(
-        controller_files,
+        controller_files.expected_start_digests,
         controller_files.render_controller_files,
         controller_test_files.host,
         "controller",
@@ -92,7 +92,7 @@ SERVICES = {
         ],
     ),
     "kafka-connect": Service(
-        connect_files,
+        connect_files.expected_start_digests,
         connect_files.render_worker_files,
         test_files.host,
         "connect",
@@ -256,7 +256,7 @@ def install(name, host, root):
             target.mkdir(exist_ok=True)
         else:
             target.write_bytes(item.content)
-    for path in host.store_files:
+    for path in host.keystore_and_truststore_files:
         (root / path.lstrip("/")).write_text(f"content of {path}")
 
 
@@ -283,9 +283,9 @@ def test_what_a_start_records_is_what_the_next_run_expects(name, kind, tmp_path)
     seen = record(tmp_path, name)
     stores = seen.pop("stores")
     # The process adds the rest when it redacts its log.
-    assert seen | LOG.startup_digests == service.files.expected_start_digests(host)
+    assert seen | LOG.startup_digests == service.expected_digests(host)
     assert run_below(tmp_path, keystores_digest_command(host)).strip() == stores
-    (tmp_path / host.store_files[0].lstrip("/")).write_text("renewed")
+    (tmp_path / host.keystore_and_truststore_files[0].lstrip("/")).write_text("renewed")
     assert run_below(tmp_path, keystores_digest_command(host)).strip() != stores
 
 
@@ -296,17 +296,14 @@ def test_a_start_with_files_that_were_altered_by_hand_is_noticed(name, tmp_path)
     install(name, service.host(), tmp_path)
     with (tmp_path / service.main[-1].lstrip("/")).open("a") as config:
         config.write("more=true\n")
-    assert (
-        record(tmp_path, name)["config"]
-        != service.files.expected_start_digests(service.host())["config"]
-    )
+    assert record(tmp_path, name)["config"] != service.expected_digests(service.host())["config"]
 
 
 @of_each_service
 def test_what_needs_a_restart_changes_the_record(name):
-    files, _, host, *_, restarts = SERVICES[name]
+    expected_digests, _, host, *_, restarts = SERVICES[name]
     same, usual = host(), host()
     others = [*restarts, host(StoreType.PKCS12), replace(usual, software=OTHER_SOFTWARE)]
-    assert files.expected_start_digests(same) == files.expected_start_digests(usual)
-    records = {files.expected_start_digests(other)["config"] for other in [usual, *others]}
+    assert expected_digests(same) == expected_digests(usual)
+    records = {expected_digests(other)["config"] for other in [usual, *others]}
     assert len(records) == 1 + len(others)

@@ -162,7 +162,7 @@ def test_what_is_told_of_a_service(tmp_path, monkeypatch):
     stores = [str(tmp_path / name) for name in ("a.pem", "it's b.pem")]
     for path in stores:
         Path(path).write_text(path)
-    node = SimpleNamespace(store_files=[shlex.quote(path) for path in stores])
+    node = SimpleNamespace(keystore_and_truststore_files=[shlex.quote(path) for path in stores])
     as_in_units = subprocess.check_output(["sh", "-c", keystores_digest_command(node)], text=True)
     run = tmp_path / "run"
     run.mkdir()

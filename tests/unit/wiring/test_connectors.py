@@ -153,7 +153,7 @@ def test_certificates_are_known_without_plugins():
 
 def test_what_is_said_for_one_run_of_all_hosts_counts_for_workers():
     own = {name: {"connectors": {"a": SOURCE}} for name in ("connect1", "connect2")}
-    declared = cluster(own, connectors_complete=True).connectors
+    declared = cluster(own, connectors_complete=True).connector_settings
     assert (declared.complete, [*declared.connectors]) == (True, ["a"])
 
 
@@ -206,7 +206,7 @@ def test_a_connector_shares_no_principal_unasked(tmp_path):
 
 
 def denied(declared, name):
-    acls = declared.access.rights[name].rights(name)
+    acls = declared.access_settings.rights[name].to_kafka_acls(name)
     return {(it.kind, it.name + "*" * (it.pattern == "PREFIXED")) for it in acls if not it.allows}
 
 

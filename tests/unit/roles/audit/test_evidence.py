@@ -55,7 +55,9 @@ def results(monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), **sett
         settings=AuditSettings(**settings), service="kafka", root="/srv/s/kafka"
     )
     node = SimpleNamespace(audit=audit.settings)
-    part = AuditRole(SimpleNamespace(name="a", node=node, previous_evidence=lambda _: before))
+    part = AuditRole(
+        SimpleNamespace(name="a", node=node, find_previous_check_evidence=lambda _: before)
+    )
     part.host = audit
     found = {item.check.id: item.evaluate() for item in part.role_checks}
     assert {name for name, item in found.items() if not item.off} == {

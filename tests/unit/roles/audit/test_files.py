@@ -113,7 +113,7 @@ def test_a_file_that_cannot_be_used_is_refused_before_any_host_is_asked(
     [
         ("zookeeper", {}, []),
         ("kafka", {}, ["/srv/audit"]),
-        ("kafka", {"siem": SIEM}, ["/srv/audit", host().shown]),
+        ("kafka", {"siem": SIEM}, ["/srv/audit", host().client_certificate_folder]),
     ],
 )
 def test_the_forwarder_sees_only_its_part_of_the_service_folder(service, settings, visible):

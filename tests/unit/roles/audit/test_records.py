@@ -120,8 +120,9 @@ def test_exports_are_read_as_they_are(tmp_path, wrapped):
 def test_a_host_that_tells_nothing_is_not_passed(monkeypatch, tmp_path, other):
     hosts = {"one": verify_export_chains(map(parse_event, LINES), {}), "two": other}
     # The module itself would patch the standard library under the tests' own processes.
-    asked = SimpleNamespace(checked=lambda inventory, checkpoints: hosts)
+    asked = SimpleNamespace(check_host_chains=lambda inventory, checkpoints: hosts)
     monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", asked)
+    monkeypatch.setattr("strongbox.cli.audit_query", asked, raising=False)
     (tmp_path / "inventory.py").touch()
     done = CliRunner().invoke(audit, ["check", "-i", str(tmp_path / "inventory.py")])
     assert done.exit_code == 1 and "hash chain intact" in done.output

@@ -194,7 +194,9 @@ def test_brokers_are_in_sync_before_more_copies_are_asked_for(monkeypatch):
             monkeypatch.setattr(site, name, getattr(steps, name))
     site.site()
     order = [name for name, *_ in steps.mock_calls]
-    assert order.index("kafka.roll_brokers") < order.index("controller.finish_quorum_changes")
+    assert order.index("kafka.roll_brokers") < order.index(
+        "controller.set_min_isr_and_unregister_old"
+    )
 
 
 def test_another_id_or_port_than_the_hosts_is_refused():

@@ -88,7 +88,7 @@ def test_damaged_ciphertext(custody, position, bit, cut):
 @pytest.mark.parametrize("content", [b"{}", b"[]", b"\xff", b'{"context": {}, "key": "AAAA"}'])
 def test_content_of_another_tool(custody, content):
     sealed = pyrage.encrypt(content, [x25519.Recipient.from_str(custody._recipients[0])])
-    wrapped = WrappedKey("age", custody.key_id, base64.b64encode(sealed).decode())
+    wrapped = WrappedKey("age", custody.recipients_digest, base64.b64encode(sealed).decode())
     with pytest.raises(CustodyError, match="was not created by strongbox"):
         custody.unwrap(wrapped, CONTEXT)
 
@@ -99,7 +99,7 @@ def test_a_sealed_key_of_no_sensible_length_is_refused(custody, size):
     recipient = x25519.Recipient.from_str(custody._recipients[0])
     sealed = base64.b64encode(pyrage.encrypt(json.dumps(content).encode(), [recipient])).decode()
     with pytest.raises(CustodyError, match="16 to 512"):
-        custody.unwrap(WrappedKey("age", custody.key_id, sealed), CONTEXT)
+        custody.unwrap(WrappedKey("age", custody.recipients_digest, sealed), CONTEXT)
 
 
 def test_nobody_to_wrap_for():

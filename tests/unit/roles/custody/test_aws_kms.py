@@ -43,7 +43,7 @@ def never_sent(kms):
 
 @pytest.fixture
 def stubbed(never_sent):
-    with Stubber(never_sent._client(REGION)) as stubber:
+    with Stubber(never_sent._kms_client_for_region(REGION)) as stubber:
         yield never_sent, stubber
 
 

@@ -374,7 +374,7 @@ def test_records_under_gevent(custody, folder):
         "from strongbox.roles.custody.key_backups import KeyBackupStore\n"
         "from strongbox.roles.custody.settings import CustodySettings\n"
         f"settings = CustodySettings(recipients={custody._recipients!r})\n"
-        f"records = KeyBackupStore({str(folder)!r}, settings.custody())\n"
+        f"records = KeyBackupStore({str(folder)!r}, settings.create_key_wrapper())\n"
         "for epoch in (1, 2):\n"
         f"    records.save_recovery_key({CONTEXT!r}, {UUID!r}, epoch, b'k' * 32)\n"
         f"print(len(records.list_recovery_keys({CONTEXT!r})), 'boto3' in sys.modules)\n"

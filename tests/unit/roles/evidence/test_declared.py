@@ -43,7 +43,7 @@ def test_a_logger_inherits_the_level_of_the_nearest_above(kind):
         "# Logging", log.logger("", "INFO", "file"), log.appender("file", "/x"),
         log.logger("kafka.request.logger", "WARN"), log.logger("kafka", "ERROR", "file"),
     ))  # fmt: skip
-    levels = log.levels(parse_java_properties(config))
+    levels = log.parse_logger_levels(parse_java_properties(config))
     assert levels == {"root": "INFO", "kafka.request.logger": "WARN", "kafka": "ERROR"}
     assert broker_checks.effective_log_level("kafka.request.logger", levels) == "WARN"
     assert broker_checks.effective_log_level("kafka.server.KafkaServer", levels) == "ERROR"

@@ -73,8 +73,8 @@ def test_a_failure_lasts_until_each_of_its_hosts_was_seen_well():
     assert failure.held.date() == FIRST
     (course,) = found.check_histories
     assert (course.since.date() - FIRST).days == 5
-    assert (course.outcome, course.untold) == (UNKNOWN, 1)
-    assert not found.open
+    assert (course.latest_outcome, course.unknown_outcome_count) == (UNKNOWN, 1)
+    assert not found.unresolved_failures
 
 
 def test_a_host_that_left_the_cluster_has_no_finding():
@@ -89,9 +89,9 @@ def test_a_claim_that_went_with_its_hosts_has_no_finding():
 
 def test_what_is_no_longer_checked_is_not_mended():
     found = history(kept(0, {"a": "x"}), kept(1, {"a": "+"}, check="wire.open"))
-    assert days(found.open) == [(0, None)]
+    assert days(found.unresolved_failures) == [(0, None)]
     course = next(item for item in found.check_histories if item.id == "files.mode")
-    assert course.checked.date() == FIRST
+    assert course.last_checked_at.date() == FIRST
 
 
 @given(st.text(alphabet="+x?", min_size=1, max_size=30))
@@ -112,7 +112,7 @@ def test_of_one_host_a_failure_is_from_a_finding_to_the_next_time_that_all_is_we
 def test_only_what_reaches_into_the_days_asked_for_is_shown():
     reports = [kept(day, {"a": sign}) for day, sign in enumerate("x++x+x")]
     assert days(history(*reports, days=6, begins=3).failures) == [(5, None), (3, 4)]
-    assert [day.outcome for day in history(*reports, days=8, begins=4).days] == [
+    assert [day.outcome for day in history(*reports, days=8, begins=4).day_summaries] == [
         HOLDS,
         FINDING,
         None,
@@ -125,9 +125,13 @@ def test_only_what_reaches_into_the_days_asked_for_is_shown():
 )
 def test_a_day_on_which_nothing_or_one_host_was_checked_is_not_green(report):
     found = history(report, days=1)
-    assert [day.outcome for day in found.days] == [UNKNOWN]
+    assert [day.outcome for day in found.day_summaries] == [UNKNOWN]
     assert found.headline == "no findings, latest result incomplete, 1 of 1 day not fully verified"
-    assert (found.has_unknown_check_outcome, found.headline_css_class, found.count(HOLDS)) == (
+    assert (
+        found.has_unknown_check_outcome,
+        found.headline_css_class,
+        found.count_checks_with_outcome(HOLDS),
+    ) == (
         True,
         "open",
         0,
@@ -142,7 +146,7 @@ def test_a_report_of_one_host_does_not_undo_a_complete_one_of_that_day():
 
 def test_days_before_the_first_report_are_no_gaps_but_later_ones_are():
     found = history(kept(6, {"a": "+"}), kept(8, {"a": "+"}))
-    assert (len(found.days), found.untold) == (4, 2)
+    assert (len(found.day_summaries), found.days_without_report) == (4, 2)
     assert (
         found.outcome_timeline_segments(found.check_histories[0])
         == [(HOLDS, 0.25), (None, 0.25)] * 2
@@ -152,7 +156,7 @@ def test_days_before_the_first_report_are_no_gaps_but_later_ones_are():
 
 def test_checks_of_removed_hosts_do_not_count_as_passing_now():
     found = history(kept(0, {"worker": "+"}, check="connect.rest"), kept(1, {"a": "+"}))
-    assert [course.id for course in found.current] == ["files.mode"]
+    assert [course.id for course in found.current_check_histories] == ["files.mode"]
     assert "no longer checked" in found.as_html()
 
 
@@ -162,7 +166,11 @@ def test_switching_a_check_off_is_neither_a_pass_nor_a_fix(remainder, mended):
     off = replace(kept(2, {}), switched_off=(StoredCheck("files.mode", "", (answer,)),))
     assert days(history(kept(1, {"a": "x"}), off).failures) == [(1, mended)]
     (course,) = history(kept(1, {"a": "+"}), off).check_histories
-    assert (course.outcome, course.since, course.settings) == (CheckOutcome.OFF, None, ["x = True"])
+    assert (course.latest_outcome, course.since, course.settings) == (
+        CheckOutcome.OFF,
+        None,
+        ["x = True"],
+    )
 
 
 def partly_off(day, *settings, finding=False):
@@ -178,7 +186,7 @@ def test_a_finding_that_a_new_setting_exempts_is_not_called_fixed(before):
     (failure,) = json.loads(found.as_json())["failures"]
     assert "x = True" in failure["exempted_by"]
     assert "fixed after" not in found.as_html()
-    assert (found.open, found.headline_css_class) == ([], "open")
+    assert (found.unresolved_failures, found.headline_css_class) == ([], "open")
 
 
 @pytest.mark.parametrize(
@@ -211,7 +219,7 @@ def test_hosts_that_an_early_release_left_out_without_saying_so_are_noticed(tmp_
         digest = hashlib.sha256(text.encode()).hexdigest()
         (folder / "SHA256SUMS").write_text(f"{digest}  report.json\n")
     found = history(*load_stored_reports(tmp_path).reports, days=3)
-    assert [day.outcome for day in found.days] == [FINDING, UNKNOWN, FINDING]
+    assert [day.outcome for day in found.day_summaries] == [FINDING, UNKNOWN, FINDING]
     assert days(found.failures) == [(0, None)]
 
 
@@ -224,7 +232,7 @@ def test_a_weaker_choice_is_one_while_its_value_changes():
         kept(3, {"a": "+"}, weaker=[text.format(2)], accepted=told), kept(4, {"a": "+"}),
         kept(5, {"a": "+"}, weaker=["kafka_joins: port 9092 is open"]),
     )  # fmt: skip
-    joins, choice = found.choices
+    joins, choice = found.weaker_setting_periods
     assert (joins.setting, joins.ended) == ("kafka_joins", None)
     assert ((choice.since.date() - FIRST).days, (choice.ended.date() - FIRST).days) == (1, 4)
     assert (choice.text, choice.reason) == (text.format(2), "for a test")

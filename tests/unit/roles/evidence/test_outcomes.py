@@ -138,7 +138,7 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
         asked = question.arguments.get("asked")
         return asked.blank if blank and asked else None
 
-    for name in ("get_cached", "read_before_change", "query_uncached"):
+    for name in ("get_cached_or_query", "query_fresh_before_change", "query_uncached"):
         real = getattr(fact_cache, name)
         for module in [*sys.modules.values()]:
             if module.__name__.startswith("strongbox.") and vars(module).get(name) is real:

@@ -168,7 +168,7 @@ def test_another_listener_is_like_client_with_stores_and_names_of_its_own():
     assert partners.pop("ssl.keystore.location") == own.keystore
     assert partners.pop("ssl.truststore.location") == own.truststore
     assert partners.items() < client.items()
-    assert own.keystore in of.store_files
+    assert own.keystore in of.keystore_and_truststore_files
 
 
 @pytest.mark.parametrize(("auth", "shown"), [("scram", "none"), ("certificate+scram", "required")])
@@ -315,7 +315,9 @@ def test_no_certificate_of_a_client_gives_a_super_user(common_name, unit):
 def test_renewed_stores_for_zookeeper_need_no_restart():
     """The connection to it reads them by itself."""
     stores = shown(PKCS12)
-    assert not {stores.keystore, stores.truststore} & set(host(PKCS12).store_files)
+    assert not {stores.keystore, stores.truststore} & set(
+        host(PKCS12).keystore_and_truststore_files
+    )
 
 
 def test_what_only_the_tools_use_needs_no_restart():

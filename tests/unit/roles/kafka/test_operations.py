@@ -79,7 +79,7 @@ class Run:
 
     def __enter__(self) -> Run:
         data = {"fake_delay": 0.0, "fake_delay_jitter": 0.0}
-        nobody = {"fetch_leader_sizes": '{"problem": "nobody serves"}'}
+        nobody = {"fetch_leader_replica_sizes": '{"problem": "nobody serves"}'}
         hosts = [
             (name, {**data, "fake_responses": nobody | self.answers.get(name, {})})
             for name in NAMES

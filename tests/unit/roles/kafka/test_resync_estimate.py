@@ -49,7 +49,12 @@ def begin(told, **seen):
     nodes = brokers()
     state = answer(observed(nodes[NAMES[0]], **seen))
     with Run(
-        {NAMES[0]: {"fetch_leader_sizes": json.dumps(told), "broker_probe.probe_broker": state}}
+        {
+            NAMES[0]: {
+                "fetch_leader_replica_sizes": json.dumps(told),
+                "broker_probe.probe_broker": state,
+            }
+        }
     ) as run:
         return run.commands(NAMES[0], ensure_service_started, service=KAFKA, hosts=nodes)
 

@@ -121,7 +121,7 @@ def test_a_subject_is_taken_as_openssl_prints_it_and_listed_as_java_does():
     }
     settings = load(kafka_listeners={"COMPANY": company(applications=written)})
     assert external_principals.render_principal_mapping(
-        settings.outside, {}
+        settings.external_apps_by_listener, {}
     ).decode().splitlines() == [
         f"COMPANY billing {SUBJECT}",
         "COMPANY billing CN=billing,O=Example Bank",
@@ -133,7 +133,7 @@ def test_a_subject_is_taken_as_openssl_prints_it_and_listed_as_java_does():
 def test_no_broker_reads_a_company_s_authority_beside_the_rules_for_our_own():
     """As it would when it starts between two steps of a run that was killed."""
     before, after = (
-        load(kafka_listeners={"COMPANY": item}).client_listeners[1].store
+        load(kafka_listeners={"COMPANY": item}).client_listeners[1].keystore_name
         for item in ({"port": 9095}, company())
     )
     assert before != after

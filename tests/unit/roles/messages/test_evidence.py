@@ -37,7 +37,7 @@ def writer(site):
 
 def test_what_a_declared_writer_sends_is_well(site, writer):
     messages = [(topic, writer.encrypt(b"", topic) or b"") for topic in ("orders", "shop-1")]
-    settings = site.cluster("cluster.py").messages
+    settings = site.cluster("cluster.py").message_encryption_settings
     assert (
         find_wrongly_encrypted_records(
             settings, [*messages, ("orders", NULL.encode()), ("other", b"clear")]
@@ -53,7 +53,7 @@ def test_a_mirror_within_a_pattern_is_judged_as_its_origin(site, writer):
     value = writer.encrypt(b"", "orders") or b""
     shop = ORDERS | {"clear_until": "9999-12-31"}
     site.declare(**{"orders": ORDERS | {"mirrors": ["shop-orders"]}, "shop-*": shop})
-    settings = site.cluster("cluster.py").messages
+    settings = site.cluster("cluster.py").message_encryption_settings
     assert find_wrongly_encrypted_records(settings, [("shop-orders", value)]) == []
     assert find_wrongly_encrypted_records(settings, [("shop-orders", b"{}")]) == [
         f"topic shop-orders {CLEAR}"
@@ -71,25 +71,32 @@ def test_what_is_declared_otherwise_is_found(site, writer, change):
     site.settings["messages_age_recipients"] |= recipients
     site.write(messages_topics={"orders": ORDERS | change}, **domain)
     assert (
-        find_wrongly_encrypted_records(site.cluster("cluster.py").messages, [("orders", value)])
+        find_wrongly_encrypted_records(
+            site.cluster("cluster.py").message_encryption_settings, [("orders", value)]
+        )
         == OTHER
     )
 
 
 def test_damaged_heads_and_clear_text_are_found(site, writer):
     value = writer.encrypt(b"12 EUR", "orders") or b""
-    settings = site.cluster("cluster.py").messages
+    settings = site.cluster("cluster.py").message_encryption_settings
     for at in (3, 6, 23):
         damaged = value[:at] + b"\xff" + value[at + 1 :]
         assert find_wrongly_encrypted_records(settings, [("orders", damaged)]) == OTHER
     clear = [("orders", b"{}"), ("orders", b"[]")]
     assert find_wrongly_encrypted_records(settings, clear) == [f"topic orders {CLEAR}"]
     site.declare(orders=ORDERS | {"clear_until": "9999-12-31"})
-    assert find_wrongly_encrypted_records(site.cluster("cluster.py").messages, clear) == []
+    assert (
+        find_wrongly_encrypted_records(
+            site.cluster("cluster.py").message_encryption_settings, clear
+        )
+        == []
+    )
 
 
 def result(site, messages, others=()):
-    settings = site.cluster("cluster.py").messages
+    settings = site.cluster("cluster.py").message_encryption_settings
     (answer,) = evaluate_check(
         MESSAGES, "kafka1", lambda: evaluate_message_encryption(settings, messages, others)
     )

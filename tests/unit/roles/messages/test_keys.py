@@ -50,7 +50,7 @@ def test_keys_are_counted_and_what_readers_refuse_is_marked(site, broker, monkey
         found = []
         with pytest.raises(CliError, match="waiting for controller"):
             for line in messages_key_usage.report_key_usage(
-                site.cluster("cluster.py").messages, topics, CLIENT
+                site.cluster("cluster.py").message_encryption_settings, topics, CLIENT
             ):
                 found.append(line)
         return found
@@ -60,7 +60,7 @@ def test_keys_are_counted_and_what_readers_refuse_is_marked(site, broker, monkey
     assert clear == f"  clear: {when}; readers refuse them"
     assert encrypted.startswith("  age:orders ") and encrypted.endswith(f": {when}")
     assert lines("o*") == ["orders:", clear, encrypted, "other:", encrypted]
-    messages = site.cluster("cluster.py").messages
+    messages = site.cluster("cluster.py").message_encryption_settings
     assert [*messages_key_usage.report_key_usage(messages, ["ordres*"], CLIENT)] == [
         "ordres*: no topic has this prefix"
     ]

@@ -197,8 +197,8 @@ def test_the_exporter_s_store_says_nothing_of_the_service(monkeypatch):
     """Before the first run it is missing, and brokers are asked all the same."""
     certificates = MagicMock(pem=("exporter",))
     there, missing = (
-        MagicMock(writes_truststore=False, is_usable=True),
-        MagicMock(writes_truststore=True, is_usable=False),
+        MagicMock(writes_truststore=False, is_current_store_usable=True),
+        MagicMock(writes_truststore=True, is_current_store_usable=False),
     )
     found = MagicMock(decisions={"internal": there, "exporter": missing})
     monkeypatch.setattr(keystore_planning, "get_cached_keystore_plan", lambda *_: found)

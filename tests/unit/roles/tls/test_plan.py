@@ -397,7 +397,7 @@ class HostStore:
                 wanted.spec, wanted.issuer, key, wanted.lifetime, now
             )
             self.write(build(self.wanted, made, wanted.trusted))
-        elif decision.writes:
+        elif decision.writes_truststore:
             paths = keystores.build_store_paths("s", self.wanted)
             self.files[paths.truststore] = (
                 keystores.encode_pkcs12_truststore(
@@ -406,7 +406,7 @@ class HostStore:
                 if paths.password
                 else keystores.encode_pem_certificates(wanted.trusted)
             )
-        if decision.has_other_type_files:
+        if decision.has_wrong_format_files:
             self.remove(self.other)
 
 

@@ -99,8 +99,10 @@ class World:
         changed[RotationStep.ISSUE] = set()
         for place, member in self.disk.items():
             now = self.succession()
-            if place in renew or member.issued_by < now.issuer:
-                self.disk[place] = RotationParticipant(now.issuer, now.trusted_generations)
+            if place in renew or member.issued_by < now.issuing_generation:
+                self.disk[place] = RotationParticipant(
+                    now.issuing_generation, now.trusted_generations
+                )
                 changed[RotationStep.ISSUE].add(place)
                 self.tick()
             self.use(place)
@@ -255,7 +257,7 @@ def test_a_host_is_built_anew_while_an_authority_is_replaced(moment, identities)
     world.ticks = 10**6
     now = world.succession()
     world.goes(PLACES[0])
-    world.comes(PLACES[0], RotationParticipant(now.issuer, now.trusted_generations))
+    world.comes(PLACES[0], RotationParticipant(now.issuing_generation, now.trusted_generations))
     world.run()
     for name in identities:
         world.hand_over(name)
@@ -341,7 +343,11 @@ def test_what_is_foreseen_is_what_happens(happened, announce, renew):
         else:
             world.hand_over(what)
     world.ticks = 10**6
-    announce = announce and not world.replaced() and max(world.stages) == world.succession().issuer
+    announce = (
+        announce
+        and not world.replaced()
+        and max(world.stages) == world.succession().issuing_generation
+    )
     expected = simulate_ca_rotation(world.succession(), renew, announce)
     assert world.run(announce, renew) == expected.steps
     assert world.succession().clients_blocking_rotation() == list(expected.waits_for)

@@ -101,8 +101,8 @@ def test_who_is_shut_out_gets_a_certificate_with_whom_to_trust(monkeypatch, age,
         {base: decide_keystore_action(seen, wanted, NOW + age * day)},
     )
     for name, value in (
-        ("get_run_time", lambda: NOW),
-        ("get_run_keyring", lambda _settings: keyring),
+        ("get_renewal_reference_time", lambda: NOW),
+        ("get_shared_ca_keyring", lambda _settings: keyring),
     ):
         monkeypatch.setattr(operations, name, value)
     monkeypatch.setattr(cluster_cas, "load_cluster_cas", lambda *_: authorities)
@@ -150,7 +150,7 @@ def test_files_of_another_kind_are_removed_and_stores_that_nobody_uses():
             "/tls/client": StoreSpec(certificate_profiles.broker_internal("payments", "kafka1"))
         },
     )
-    left = SimpleNamespace(has_other_type_files=True)
+    left = SimpleNamespace(has_wrong_format_files=True)
     before = HostStorePlan(ObservedHostStores({}, {}, ["/tls/old"]), {"/tls/client": left})
     kind = host.get_store_type("/tls/client")
     named = {"bases": ["/tls/client"], "store_type": kind, "unused": ["/tls/old"]}

@@ -27,7 +27,8 @@ def test_keys_that_a_removed_recipient_can_unwrap_are_found(tmp_path):
 
     def outdated():
         host = Mock(
-            records=KeyBackupStore(tmp_path, volume.custody), custody=lambda: volume.custody
+            key_backup_store=KeyBackupStore(tmp_path, volume.custody),
+            custody=lambda: volume.custody,
         )
         found = evidence.find_keys_needing_rewrap(volume.keys, volume.header(), host)
         return [line.partition(" not wrapped")[0] for line in found]
@@ -69,7 +70,9 @@ def on_this_machine(question):
 def test_a_key_test_in_the_future_does_not_count(tmp_path, ahead, is_wrong):
     volume = Mock(volume="main")
     volume.name = "kafka1/main"
-    host = Mock(records_dir=tmp_path, volumes=[volume], custody=lambda: Mock(holders=lambda: ["a"]))
+    host = Mock(
+        records_dir=tmp_path, luks_volumes=[volume], custody=lambda: Mock(holders=lambda: ["a"])
+    )
     day = datetime.datetime.now(datetime.UTC).date() + datetime.timedelta(ahead)
     recovery_drill_log.record_drill_date(tmp_path, ["a"], volume.name, day)
     assert ["in the future" in line for line in find_overdue_drills(host, 30)] == [True] * is_wrong

@@ -218,10 +218,10 @@ def test_no_token_is_to_be_removed_during_a_reencryption(volume: SimulatedVolume
     life = volume.life()
     found, _ = life.fetch_header_and_keys()
     config = {"requirements": {"mandatory": ["online-reencrypt-v2"]}}
-    copy = replace(found.newest, metadata={**found.metadata, "config": config})
+    copy = replace(found.newest_intact_copy, metadata={**found.metadata, "config": config})
     begun = replace(found, first=copy, second=copy)
     with pytest.raises(OperatorError) as refused:
-        life.check_key_opens_keyslot(begun, found.keys.tokens[0])
+        life.check_key_opens_keyslot(begun, found.keyslots_and_tokens.tokens[0])
     assert "token remove" not in str(refused.value)
     assert "restore_header" not in str(refused.value)
 
