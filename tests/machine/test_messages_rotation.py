@@ -78,7 +78,7 @@ def disable(site: Applications, broker: Broker) -> Disable:
     def run(
         key: str, version: int = 0, erase: bool = False, dry: bool = False, client: str = CLIENT
     ) -> str:
-        settings, said = site.cluster("cluster.py").messages, []
+        settings, said = site.cluster("cluster.py").message_encryption_settings, []
         try:
             for line in messages_disable_key.disable_message_key(
                 settings, client, key, version, "token", erase, dry

@@ -162,7 +162,7 @@ def started(
     )
     listed = folder / "applications"
     listed.write_bytes(file(node, "applications").content)
-    text = render_server_properties(node).decode().replace(node.applications, str(listed))
+    text = render_server_properties(node).decode().replace(node.principal_mapping_path, str(listed))
     added = "|".join(names[2:])
     own = re.findall(rf"(?m)^(?:listener\.name\.(?:{added})|strongbox\.applications).*\n", text)
     config = folder / "server.properties"

@@ -164,7 +164,7 @@ def run_printed(controller, command):
 
 def assert_only_the_declared_custody_is_needed(controller):
     settings = custody_of(controller)
-    custody = settings.custody()
+    custody = settings.create_key_wrapper()
     volume = replace(
         controller.volume, custody=custody, records=KeyBackupStore(settings.records_dir, custody)
     )
