@@ -134,11 +134,13 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
 
 @dataclass(frozen=True)
 class UsageReport:
-    """The requests that each application has made, as the servers recorded them.
+    """The Kafka operations that each application has performed, as brokers and controllers recorded
+    them.
 
     :param since: the time from which all servers have recorded usage, in epoch seconds.
     :param unknown: a message for each server that reported no usage.
-    :param setting: the name of the ACL setting as this cluster's folder spells it.
+    :param setting: the name under which suggested ACLs are printed: ``access_acls``, or its former
+        name if the inventory uses that.
     :param locked_out: a message for each application that an upgrade to Kafka 4 would lock out.
     """
 

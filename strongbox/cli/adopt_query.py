@@ -148,7 +148,8 @@ class ExistingCluster:
 def _is_explicit_setting(setting: ConfigEntry) -> bool:
     """Return whether a topic's setting was configured, and is not merely Kafka's default.
 
-    Safety settings count only if they are set on the topic itself, not on its brokers.
+    Durability settings (`DURABILITY_SETTINGS`) count only if they are set on the topic itself, not
+    on its brokers.
     """
     if setting.value is None or setting.source == BY_DEFAULT:
         return False
@@ -262,7 +263,8 @@ def _fetch_max_metadata_version(ask: Transport) -> int:
 
 
 def _explain_new_voter_rejection(ask: Transport) -> str:
-    """Return the reason why the old controllers would reject new voters, or an empty string.
+    """Return why an existing cluster's KRaft quorum would reject new controllers as voters, or an
+    empty string.
 
     Controllers older than Kafka 4.4 are not tested.
     """

@@ -45,10 +45,10 @@ def check_host_chains(
 def _probe_audit_folders(
     inventory: str, function: Callable[..., T], *arguments: Any, blank: T
 ) -> Mapping[str, T | NoResponseError]:
-    """Run the probe `function` on each host's audit folders, and return its result or error by
+    """Call `function` on each host with its audit log folders, and return its result or error by
     host.
 
-    Idle controllers that have no audit events are left out.
+    KRaft controllers that await the migration from ZooKeeper and have no audit events are left out.
     """
     with open_inventory_connections(inventory) as hosts:
         audit_folders = audit_dirs_by_host(hosts.cluster)

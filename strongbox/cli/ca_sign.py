@@ -1,4 +1,6 @@
-"""``strongbox ca sign``: signs manual changes to the CA directory."""
+"""``strongbox ca sign``: approves manual edits of the CA directory by signing its list of
+contents.
+"""
 
 from __future__ import annotations
 
@@ -70,8 +72,10 @@ def ca_sign(inventory: str, yes: bool) -> None:
 
 
 def _read_manifest(issuer: ClientCertIssuer, name: CaName) -> CaManifest:
-    """Return a CA's manifest. An invalid one is treated as unsigned, so that all entries are
-    listed.
+    """Return a CA's manifest, the signed list of the CA directory's contents.
+
+    An invalid manifest is treated as unsigned, so that the operator is shown every entry for
+    approval.
     """
     signed_ca_manifest.reject_inconsistent_ca_stages(issuer.authorities, name)
     try:

@@ -36,8 +36,8 @@ _ObservedCertificates = tuple[ObservedHostStores | None, dict[int, PortHandshake
 
 
 def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateReport:
-    """Return an overview of the CAs, the issued client certificates, and all hosts' stores and
-    ports.
+    """Return the status of the CA certificates, the issued client certificates, and those in the
+    hosts' keystores and on their TLS ports.
     """
     with open_inventory_connections(inventory) as hosts:
         all_hosts = build_rotation_hosts(hosts.cluster)
@@ -89,7 +89,9 @@ def _build_host_certificate_entries(
     authorities: ClusterCas,
     now: datetime.datetime,
 ) -> tuple[list[CertificateStatus], str]:
-    """Return a host's overview entries, and a message about anything that could not be read."""
+    """Return the status of each certificate in a host's keystores and on its ports, and a message
+    about any that could not be read.
+    """
     disk, ports = answer
     if disk is None or ports is None:
         return [], "its certificates could not be read, see above"

@@ -279,7 +279,9 @@ def _remove_from_issued_list(
 
 
 def _describe_remaining_access(identity: ClientIdentity, outside: Collection[str]) -> str:
-    """Return a sentence that says for how long a forgotten client can still authenticate."""
+    """Return a sentence on how long a client can still authenticate after its removal from the list
+    of issued certificates.
+    """
     if identity.operator or identity.is_mtls_application:
         return (
             "Its certificate stays valid until "

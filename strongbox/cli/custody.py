@@ -305,7 +305,9 @@ def _resolve_hostname(cluster: Cluster, host: str) -> str:
 
 
 def _list_volume_key_contexts(cluster: Cluster, records: KeyBackupStore) -> list[KeyContext]:
-    """Return the key context of each LUKS volume that is declared or has key backups."""
+    """Return the cluster, host and volume name of each LUKS volume that is declared or has key
+    backups.
+    """
     declared_volumes = {
         KeyContext(cluster.name, node.common.hostname, volume, "")
         for node in cluster.nodes.values()

@@ -110,9 +110,11 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
 
 
 def _load_clients_manifest(cluster: Cluster) -> CaManifest:
-    """Return the clients CA's manifest, which lists the writers' public keys.
+    """Return the clients CA's manifest: the signed list with the public keys that verify producers'
+    messages.
 
-    The manifest is authenticated if the CA passphrase is available; otherwise a warning is printed.
+    The list's signature is verified if the CA passphrase is available; otherwise a warning is
+    printed.
     """
     issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     try:
@@ -132,8 +134,8 @@ def _load_clients_manifest(cluster: Cluster) -> CaManifest:
 
 
 def warn_of_unsigned_roots_and_keys(found: CaManifest) -> None:
-    """Print a warning that lists the external roots and writers' keys that no signed manifest
-    covers.
+    """Warn of external root certificates and producers' public keys that are trusted without
+    authentication, as the CA has not signed a list of them yet.
     """
     if not found.signed and (
         unsigned := found.describe_unsigned_entries(found.external_root_and_writer_entries)
@@ -309,10 +311,10 @@ def run_module_and_exit(module: str, files: Mapping[Path, str], **asked: object)
 def list_signing_key_setup_steps(
     application: ApplicationEncryption, inventory: str, before: Sequence[str]
 ) -> list[str]:
-    """Return the steps that the operator must still take so that readers accept the writers'
-    signatures.
+    """Return the operator's remaining tasks before consumers accept the signed messages that an
+    application sends or reads.
 
-    :param before: the public signing keys that the application had before this command.
+    :param before: the application's public signing keys before this command, to detect a new key.
     """
 
     def replace_step(name: str) -> str:

@@ -1,6 +1,6 @@
 """Disables a message encryption key, unless a record in any topic still needs it.
 
-Runs as a separate process, for the reasons given in `list_message_keys`.
+Runs as a separate process, because pyinfra replaces the threads that librdkafka needs.
 """
 
 from __future__ import annotations
@@ -125,11 +125,10 @@ def _list_topics(admin: AdminClient) -> list[str]:
 
 
 def _can_describe_all_topics(admin: AdminClient) -> bool:
-    """Return whether the client's principal may describe every topic. Brokers list only those it
-    may.
+    """Return whether the client may describe every topic; brokers silently omit other topics from
+    listings.
 
-    A principal may describe all topics if it may describe a random name and every name in a DENY
-    ACL.
+    It may if it is authorized for a random topic name and for every name in a DENY ACL.
     """
     cluster = admin.describe_cluster(include_authorized_operations=True, request_timeout=TIMEOUT)
     if AclOperation.DESCRIBE not in (cluster.result().authorized_operations or ()):

@@ -203,11 +203,11 @@ def _max_message_bytes(cluster: Cluster) -> int:
 def _reset_resume_offset_files(
     clusters: Sequence[Cluster], inventories: Sequence[str], out: Path
 ) -> dict[str, tuple[str, str]]:
-    """Return the `places` argument of `mirror_progress.report_lag_or_set_offsets`, and delete
-    offset files of earlier runs.
+    """Delete the files of MirrorMaker resume offsets that earlier runs wrote, and return where to
+    write new ones.
 
-    For each cluster whose Connect workers mirror, it has the offset file's path and the command
-    that starts the mirror.
+    :return: for each cluster whose Connect workers run the mirror, the offset file's path and the
+        command that starts the mirror.
     """
     by_cluster = {}
     for target, source, inventory in zip(clusters, reversed(clusters), inventories, strict=True):

@@ -1,8 +1,8 @@
 """Measures MirrorMaker's replication lag, and sets the offsets from which it resumes.
 
-Progress is found by searching the source for the target's newest messages. The last match counts,
-because some messages are duplicated and others are removed by compaction. Runs as a separate
-process, for the reasons given in `list_message_keys`.
+Progress is found by searching the source cluster for the target cluster's newest messages. The last
+match counts, because some messages are duplicated and others are removed by compaction. Runs as a
+separate process, because pyinfra replaces the threads that librdkafka needs.
 """
 
 from __future__ import annotations
@@ -97,8 +97,8 @@ class ClusterClient:
         ]
 
     def count_open_transaction_offsets(self, topic: str, parts: Sequence[PartitionRange]) -> int:
-        """Return the number of offsets beyond the ends of `parts`, which open transactions still
-        hide.
+        """Return how many offsets after the ranges `parts` are hidden from read_committed consumers
+        by open transactions.
         """
         reader = self._create_consumer("read_uncommitted")
         return sum(
@@ -140,7 +140,9 @@ class ClusterClient:
     def narrow_ranges_by_time(
         self, topic: str, parts: Sequence[PartitionRange], times: Mapping[int, int]
     ) -> list[PartitionRange]:
-        """Return `parts`, each starting at its first offset at or after ``times[partition]``."""
+        """Shorten the offset ranges `parts` to start at the first message with a timestamp of at
+        least ``times[partition]``.
+        """
         queries = [
             TopicPartition(topic, item.number, times[item.number])
             for item in parts
@@ -466,8 +468,10 @@ def _write_offsets_file(file: Path, place: Sequence[object]) -> None:
 
 
 def _load_client_settings(file: Path) -> dict[str, str]:
-    """Load a bundle's librdkafka settings, rewriting its paths from the MirrorMaker machine to this
-    one.
+    """Load a client's librdkafka settings, pointing their certificate paths at the local folder of
+    `file`.
+
+    The paths in the file are those of the machine that runs MirrorMaker.
     """
     loaded = load(file)
     base = loaded.get("ssl.ca.location", "").rpartition("/")[0]

@@ -1,4 +1,6 @@
-"""Generates the references of settings, checks and disk refusals from the roles' definitions."""
+"""Generates the reference pages of all settings, compliance checks and reasons for refusing to use
+a disk.
+"""
 
 from __future__ import annotations
 
@@ -299,7 +301,9 @@ _PLACEHOLDERS = {
 
 
 def list_disk_refusal_reasons() -> list[tuple[VolumeRefusalReason, str, str]]:
-    """Return each reason for refusing a volume, with the text of its problem and of its fix."""
+    """Return each reason for which a deploy refuses to use a disk as a volume, with its problem and
+    fix texts.
+    """
     return [
         (
             reason,

@@ -198,8 +198,9 @@ def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tup
 def _block_on_connect_workers(
     hosts: HostConnections, names: Sequence[str], principal: str, dry: bool
 ) -> list[str]:
-    """Block an operator on the Connect workers. Return a message for each worker that may still
-    accept it.
+    """Deny an operator's principal access to the Connect workers' REST API.
+
+    :return: a message for each worker that may still accept the principal.
     """
     block = rest_access.revoke_operator_command(principal, dry)
     answers = hosts.query_all(names, lambda host: run_as_root_unlogged(host, block))
@@ -214,7 +215,8 @@ def _block_on_connect_workers(
 
 
 def _unblock_on_connect_workers(hosts: HostConnections, principal: str, dry: bool) -> bool:
-    """Unblock an operator on all Connect workers, and return whether any had blocked it.
+    """Restore an operator's access to all Connect workers' REST API, and return whether any had
+    denied it.
 
     :raises RevokeError: if a worker is unreachable.
     """

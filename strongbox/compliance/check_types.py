@@ -1,8 +1,8 @@
-"""The checks of a verification, their results, and how a role evaluates its own.
+"""The types that define a compliance check and hold its result on a host.
 
-A check has one of four outcomes on a host. It fails with a deviation, is unknown when something
-could not be read, is switched off by a named setting, or passes. A pass needs an observation:
-without one the outcome is unknown.
+A check has one of four outcomes. It fails if the host deviates, is unknown if something could not
+be read, is switched off by a named setting, or passes. A check that examined nothing is unknown,
+not passed.
 """
 
 from __future__ import annotations
@@ -51,12 +51,14 @@ class PassEvidence:
 
 @dataclass(frozen=True)
 class CheckResult:
-    """The result of a check on one host.
+    """The result of a compliance check on one host.
 
-    :param wrong: one line for each deviation.
-    :param seen: the evidence of a pass. A string counts as one observation unless it is empty.
+    :param wrong: one line for each deviation found.
+    :param seen: what was examined, which the report shows as evidence of a pass. A non-empty string
+        counts as one examined object.
     :param unclear: one line for each part that could not be evaluated.
-    :param off: one line for each setting that exempts a part from the check, with its name first.
+    :param off: one line for each setting that exempts a part from the check, starting with the
+        setting's name.
     """
 
     wrong: Sequence[str]
@@ -67,11 +69,12 @@ class CheckResult:
 
 @dataclass(frozen=True)
 class RoleCheck:
-    """A check, with the function by which its role evaluates it on a host.
+    """A compliance check, paired with the function that evaluates it on a host.
 
-    :param ask: evaluates the check. Returns a `CheckResult`, or only the deviations, one line each.
-    :param seen: the evidence, or a function that returns it, where ``ask`` returns only deviations.
-    :param off: the setting that disables the check; see `disabled_check`.
+    :param ask: that function. Returns a `CheckResult`, or only the deviations, one line each.
+    :param seen: a description of what was examined, or a function that returns one; used if ``ask``
+        returns only deviations.
+    :param off: the setting that disables the check, if any.
     """
 
     check: Check

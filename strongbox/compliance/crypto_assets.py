@@ -83,13 +83,15 @@ class Asset:
 class KeyAsset(Asset):
     """A key or password in the cryptographic inventory.
 
-    :param material: as CycloneDX names it: ``secret-key``, ``private-key``, ``password``, …
-    :param kind: None for a key that has no cryptoperiod, such as one that only decrypts.
+    :param material: its CycloneDX type: ``secret-key``, ``private-key``, ``password``, …
+    :param kind: selects its maximum age; None for a key without one, such as a key that only
+        decrypts.
     :param created: the day (UTC) on which the key material was created, if that was recorded.
-    :param date_error: why its key service gave no date. The id of such a key survives rotations, so
-        neither a declared date nor an earlier report can establish its age.
-    :param date_file: the unsigned file from which *created* comes, if it does.
-    :param rotation: the command or steps that replace it.
+    :param date_error: why the key service gave no creation date. Such a key keeps its id when it is
+        rotated, so neither a declared date nor an earlier report can establish its age.
+    :param date_file: the file from which *created* was read, if that file is unsigned and could be
+        edited.
+    :param rotation: the command or instructions for replacing the key.
     """
 
     algorithm: Algorithm
@@ -104,7 +106,10 @@ class KeyAsset(Asset):
 
     @property
     def is_creation_date_forgeable(self) -> bool:
-        """Whether an edit could make it look newer, which only earlier reports can disprove."""
+        """Whether editing a setting or an unsigned file could make the key look newer than it is.
+
+        Only earlier compliance reports that list the key can expose such an edit.
+        """
         return not self.date_error and (self.created is None or bool(self.date_file))
 
 
@@ -149,7 +154,11 @@ class AssetListing:
 
 
 def collect_assets(source: Callable[[], Iterable[Asset]]) -> AssetListing:
-    """Return the assets of a source. If it fails, keep those so far and record the gap."""
+    """Collect the keys, certificates and protocols that *source* yields.
+
+    If it raises an error, return those yielded so far, with the error as a note that the list is
+    incomplete.
+    """
     assets: list[Asset] = []
     try:
         for asset in source():
@@ -178,5 +187,7 @@ def chain_asset_generators(*sources: Iterable[Asset]) -> Iterator[Asset]:
 
 
 def make_asset_id(kind: str, identity: str) -> str:
-    """Return an id such as ``volume-3f2a…`` for a key with this public identity."""
+    """Return a key's inventory ID, such as ``volume-3f2a…``: its kind and a hash of the non-secret
+    text that identifies it.
+    """
     return f"{kind}-{hashlib.sha256(identity.encode()).hexdigest()[:16]}"

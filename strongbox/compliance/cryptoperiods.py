@@ -46,7 +46,9 @@ class Cryptoperiods:
     def drop_dates_after_first_report(
         self, first_listed: Mapping[str, datetime.date]
     ) -> Cryptoperiods:
-        """Drop each declared date that is later than the first report that listed its key."""
+        """Return a copy without disproved key creation dates: those later than the first compliance
+        report that listed the key.
+        """
         dates = {key: day for key, day in self.dates.items() if day <= first_listed.get(key, day)}
         return replace(self, dates=dates)
 
@@ -61,7 +63,9 @@ class Cryptoperiods:
         return last_day - warning if last_day else None
 
     def is_rotation_due(self, key: KeyAsset, now: datetime.date) -> bool:
-        """Whether a key should be rotated now. One without a credible date should."""
+        """Whether a key should be rotated now, because of its age or because its creation date is
+        not reliably known.
+        """
         created, due_from = self.creation_date(key), self.rotation_due_date(key)
         if created is None or due_from is None:
             return bool(self.max_age_days(key))

@@ -37,7 +37,9 @@ def rotate_certs() -> None:
 
 
 def _replace_expired_certificates(here: HostContext, hosts: RotationHosts) -> None:
-    """Write new stores and restart all services, for a cluster whose certificates have expired."""
+    """Write new keystores and truststores and restart all services, for a cluster whose
+    certificates have expired.
+    """
     expiry_recovery.plan_expiry_recovery(hosts, lambda: _is_cluster_serving(here))
     expiry_recovery.replace_expired_cas_and_stores(hosts)
     zookeeper.restart_all(here.ensemble)
@@ -90,8 +92,8 @@ def _rotate_without_restart(here: HostContext, hosts: RotationHosts) -> None:
 def _reload_stores_and_advance_rotation(
     here: HostContext, hosts: RotationHosts, plan: rotation.RotationPlan, step: RotationStep
 ) -> None:
-    """Make every service load the stores that `step` wrote, then advance the rotation past that
-    step.
+    """Make all services reload the keystores and truststores that a stage of certificate rotation
+    changed, then record that stage as done.
     """
     zookeeper.reload_certificates(
         here.ensemble, plan.make_changed_stores_host_filter(step), here.find_served_cert_mismatch

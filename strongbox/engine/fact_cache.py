@@ -1,11 +1,11 @@
-"""Caches the results of queries to hosts for a run, and decides when they must be read again.
+"""Caches the results of read-only queries to hosts for one pyinfra run.
 
-A result is valid until an operation changes any host, or the operator was prompted: it is reused
-because nothing has changed, not because it is recent. Even so, a cached result only ever justifies
-leaving something alone. Anything that decides on a change is read again right before it.
+The cache has no time limit. It is cleared when an operation changes any host, or the operator was
+prompted. A cached result is only used to conclude that nothing needs changing: before a change, the
+host is queried again.
 
-A run announces its queries to a host at its start. They are sent in one command when the first of
-them is needed.
+Queries that are registered at the start of a run are sent in one command when the first of them is
+needed.
 """
 
 from __future__ import annotations
@@ -74,11 +74,12 @@ class _CacheEntry:
 
 @dataclass
 class _FactCache:
-    """The cached query results of one run, by host name.
+    """The cached results of queries to hosts during one run, by host name.
 
-    :param changing: the last operation that has changed a host. Nothing is cached while it runs, as
-        a result could be from before or after the change.
-    :param questions: how often the operator may have been prompted.
+    :param changing: the last pyinfra operation that changed a host. Nothing is cached while it
+        runs, as a result could be from before or after the change.
+    :param questions: the number of prompts that the operator may have seen. When it changes, the
+        cache is emptied.
     """
 
     of: dict[str, list[_CacheEntry]] = field(default_factory=dict)
@@ -103,7 +104,9 @@ def _current_operation_hash() -> object:
 
 
 def _get_fact_cache() -> _FactCache:
-    """Return the run's cache, emptied if the operator may have been prompted since its last use."""
+    """Return the run's cache of host query results, emptied if the run may have paused at a prompt
+    since its last use.
+    """
     cache: _FactCache | None = getattr(state, "strongbox_readings", None)
     if cache is None:
         cache = _FactCache()
@@ -137,8 +140,8 @@ class _CacheInvalidator(BaseStateCallback):
 
 
 def register_prefetch_queries(*questions: HostQuery[Any]) -> None:
-    """Announce the queries for the current host that precede any change, so that one command runs
-    them all.
+    """Register the read-only queries that the run will send to the current host before any change,
+    so that one command runs them all.
     """
     _get_fact_cache().expected[host.name] = questions
 
@@ -162,10 +165,10 @@ def get_cached_or_query(question: HostQuery[T], name: str = "") -> T | None:
 
 
 def query_fresh_before_change(question: HostQuery[T], name: str = "") -> T | None:
-    """Return a query's result as of the current operation, to decide on a change. None means
-    unreadable.
+    """Return a host query's result, reading it again unless it was read during the current pyinfra
+    operation.
 
-    During planning nothing is about to change, so this is the same as `get_cached_or_query`.
+    While pyinfra is only planning, any cached result is used. None means that it could not be read.
     """
     name = name or host.name
     entry = _get_fact_cache().find(name, question)
@@ -210,8 +213,8 @@ def query_uncached(question: HostQuery[T], name: str) -> T | None:
 
 
 def _prefetch_registered_queries(name: str, question: HostQuery[Any], readings: _FactCache) -> None:
-    """If the query was announced, run all of the host's announced and uncached queries in one
-    command.
+    """If a query was registered for prefetching, run all of the host's registered, uncached queries
+    in one command and cache the results.
     """
     expected = readings.expected.get(name, ())
     missing = [item for item in expected if readings.find(name, item) is None]

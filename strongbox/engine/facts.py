@@ -22,17 +22,17 @@ END = "--end--"
 
 
 def lines_before_sentinel(output: list[str]) -> list[str] | None:
-    """Return a command's output up to the sentinel, or None if the command did not reach
-    its end.
+    """Return a command's output lines before the end marker that it prints last; None if the marker
+    is missing.
     """
     lines = [line.rstrip("\r") for line in output]
     return lines[:-1] if lines and lines[-1] == END else None
 
 
 class SentinelFact(FactBase[T | None], Generic[T]):
-    """A fact whose output must end with the sentinel.
+    """A pyinfra fact whose command prints an end marker last, so that truncated output is detected.
 
-    A subclass's ``read`` parses the lines before the sentinel, or raises ValueError.
+    A subclass's ``read`` parses the lines before the marker, or raises ValueError.
     """
 
     read: Callable[[list[str]], T | None]

@@ -50,8 +50,8 @@ class HostRole:
 
     @property
     def software_folders(self) -> Iterable[str]:
-        """The software folders that the role installs. A run records their content, and a check
-        compares it.
+        """The folders of software that the role installs. Deploys record their content, so that a
+        check can detect later changes.
         """
         return ()
 
@@ -72,7 +72,9 @@ class HostRole:
 
     @property
     def inspected_paths(self) -> Iterable[str]:
-        """Further paths whose state the role's operations read."""
+        """The paths, besides the role's own files, whose type, owner and mode its operations need
+        to know.
+        """
         return ()
 
     @property
@@ -98,13 +100,15 @@ class HostRole:
 
     @property
     def listeners(self) -> Iterable[Listener]:
-        """The role's ports, other than those that its stores name."""
+        """The ports that the role opens, except those that its keystore specifications already
+        list.
+        """
         return ()
 
     @property
     def role_checks(self) -> Iterable[RoleCheck]:
-        """The role's own checks, which a verification runs beside comparing its files, stores and
-        ports.
+        """The role's own compliance checks, which run in addition to the generic checks of its
+        files, keystores and ports.
         """
         return ()
 

@@ -1,4 +1,6 @@
-"""Describes a service's TLS port, for its role, for certificate requests and for checks."""
+"""Describes a service's TLS port and its requirements, for issuing its certificate and for checking
+it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Operations that every role uses: managed files and folders, accounts, archives, the barrier."""
+"""pyinfra operations that all roles use: managing files, accounts and archives, and making hosts
+wait for each other.
+"""
 
 from __future__ import annotations
 
@@ -120,11 +122,11 @@ def require_fact(value: T | None, what: str) -> T:
 
 
 def read_cached_or_recheck(question: HostQuery[T], what: str, due: Callable[[T], bool]) -> T:
-    """Return the current host's cached result of a query. Query the host again if that result would
-    lead to a change.
+    """Return the cached result of a query to the current host; if it shows that a change is needed,
+    query the host again to be sure.
 
-    :param what: describes the query, for an error.
-    :param due: says whether a result would lead to a change.
+    :param what: describes the query in an error message.
+    :param due: returns whether a result means that the host needs a change.
     """
     cached = peek_cached_result(question)
     return (
@@ -135,7 +137,9 @@ def read_cached_or_recheck(question: HostQuery[T], what: str, due: Callable[[T],
 
 
 def should_print_changes() -> bool:
-    """Return whether this pass prints changes: the planning pass, or with ``-y`` the execution."""
+    """Return whether to print changes now: always while pyinfra plans, and during execution only if
+    ``-y`` skipped the preview.
+    """
     return not state.is_executing or not bool(state.should_check_for_changes())  # type: ignore[no-untyped-call]
 
 
@@ -287,8 +291,8 @@ def _find_cached_path_states(
 def _read_cached_paths_or_recheck(
     paths: Sequence[str], due: Callable[[Mapping[str, PathState]], object]
 ) -> Mapping[str, PathState]:
-    """Return the cached state of paths, but read it again if it calls for a change, as
-    `read_cached_or_recheck` does.
+    """Return the cached state of paths on the host; if it shows that a change is needed, read it
+    again to be sure.
     """
     cached = _find_cached_path_states(paths)
     return get_path_states(paths, now=True) if cached is None or due(cached) else cached
@@ -563,8 +567,8 @@ def ensure_archive_installed(archive: Archive) -> Commands:
 
 
 def _warn_of_old_zookeeper(archive: Archive) -> None:
-    """Warn if an archive that the host downloaded has ZooKeeper 3.8.4, which only the
-    host can see.
+    """Warn if an archive that the host downloaded itself contains ZooKeeper 3.8.4, which cannot
+    reload certificates and trusts reverse DNS.
     """
     jar = archive.old_zookeeper_jar
     if archive.is_url and get_path_states([jar])[jar].kind is PathKind.FILE:

@@ -1,7 +1,7 @@
-"""The desired and observed state of files and folders, and the plan of changes between the two.
+"""Compares the desired and observed state of files and folders, and plans the changes. Pure.
 
-It also has the types that the services' plans share: start actions, refusals and phases. Pure:
-`operations.py` turns the steps into commands.
+`operations.py` turns the changes into commands. Also defines types that all services share: how to
+start a service, why it cannot be stopped, and the stages of a procedure that takes several runs.
 """
 
 from __future__ import annotations
@@ -131,7 +131,9 @@ def plan_path_changes(
 
 
 class StartAction(Enum):
-    """The action that gets a host's service serving. The value is the message for the operator."""
+    """What a deploy must do to get a service ready: nothing, start, wait or restart. The value is
+    the message for the operator.
+    """
 
     NOTHING = "{} is running"
     START = "start {}"
@@ -169,8 +171,8 @@ def empty_volumes_error_message(name: str) -> str:
 
 
 class ProcedurePhase(IntEnum):
-    """The base of the ordered phases of a procedure that takes several runs, each with a
-    description.
+    """Base enum for the ordered stages of a procedure that takes several runs, such as the
+    migration to KRaft. Each member has a description.
     """
 
     meaning: str
@@ -182,10 +184,11 @@ class ProcedurePhase(IntEnum):
 
 
 class TakeoverPhase(ProcedurePhase):
-    """The phases in which a cluster that strongbox did not install moves to the new hosts.
+    """The stages of moving an existing Kafka cluster, which strongbox did not install, onto new
+    hosts.
 
-    One run goes to `JOINED`, the next to `LEAD`, and so on. A rollback goes through `FOLLOW` to
-    `JOINED`.
+    The first run reaches `JOINED` (new brokers are members), the next `LEAD` (they lead all
+    partitions), and so on. A rollback passes through `FOLLOW` (old brokers lead again) to `JOINED`.
     """
 
     APART = 0, "some new brokers have not joined the old cluster yet"

@@ -54,7 +54,9 @@ def replace_known_hosts_reader(read_known_hosts: Function) -> None:
 
 
 def speed_up_planning() -> None:
-    """Remove three costs that pyinfra would pay repeatedly in every run."""
+    """Speed up pyinfra by caching its connector and global-argument lookups, and by inspecting the
+    call stack without reading source lines.
+    """
     # It scans every package's files for connectors a dozen times, and resolves its argument types
     # for each operation and fact.
     connectors.entry_points = cache(connectors.entry_points)

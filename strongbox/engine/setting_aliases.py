@@ -42,9 +42,11 @@ def replace_setting_names(text: str, names: Mapping[str, str]) -> str:
 
 @dataclass(frozen=True)
 class RenamedValue:
-    """Accepts both names of one value of an enumeration, alone or in a list.
+    """A pydantic annotation that accepts both the former and the current name of a setting's value,
+    alone or in a list.
 
-    :param keep_former: the attribute holds the former name, which code and hosts know it by.
+    :param keep_former: store the value under its former name, which the code and the hosts still
+        use.
     """
 
     former: str

@@ -282,7 +282,9 @@ class RoleSettings(Settings):
         return self._spelling.keys
 
     def restore_former_keys_in_message(self, message: str) -> str:
-        """Return a message about these settings with the keys that the user wrote."""
+        """Rewrite a message to use the former names of renamed settings, where the user's inventory
+        still uses those.
+        """
         return replace_setting_names(message, self.former_keys_used)
 
     @classmethod
@@ -342,8 +344,8 @@ class RoleSettings(Settings):
 def find_differing_settings(
     hosts: Mapping[str, RoleSettings], fields: Iterable[str]
 ) -> dict[str, str]:
-    """Return the fields that differ between hosts, each with two such hosts as ``one and
-    other``.
+    """Return the settings whose value differs between hosts, each mapped to two hosts that
+    disagree, as in ``kafka1 and kafka2``.
     """
     differing = {}
     for field in fields:

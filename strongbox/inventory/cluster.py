@@ -203,7 +203,9 @@ class Cluster:
 
     @property
     def hosts_named_by_run_settings(self) -> dict[str, Sequence[str]]:
-        """The hosts that settings for a single run name, such as ``move_off``, by setting."""
+        """The host names given in ``move_off``, ``rotate_without`` and ``volumes_without``, by
+        setting.
+        """
         return {**self.excluded_hosts_by_setting, "move_off": self.any_host.move.off}
 
     @property
@@ -222,7 +224,9 @@ class Cluster:
 
     @property
     def message_encryption_settings(self) -> MessagesSettings:
-        """The message encryption settings, with the cluster's name as the default domain."""
+        """The settings of end-to-end message encryption, with ``domain`` defaulting to the
+        cluster's name.
+        """
         settings = self.any_host.messages
         return settings.model_copy(update={"domain": settings.domain or self.name})
 
@@ -292,8 +296,8 @@ class Cluster:
 
     @cached_property
     def volume_descriptions_by_uuid(self) -> dict[str, str]:
-        """The volumes of all hosts (`roles.volumes.files.describe_volumes_by_uuid`). Cached, as
-        every host needs them.
+        """A description of each volume of every host, by the volume's UUID. Cached, as every host
+        needs them.
         """
         return describe_volumes_by_uuid(
             self.name, {node.common.hostname: node.volumes for node in self.nodes.values()}
@@ -310,7 +314,9 @@ class Cluster:
 
 
 def with_takeover_phase(cluster: Cluster, phase: adoption.Phase) -> Cluster:
-    """Return a copy of the cluster that is in the given phase of a takeover."""
+    """Return a copy of the cluster's settings for one stage of taking over an existing Kafka
+    cluster.
+    """
 
     def update_node(node: DeclaredHost) -> DeclaredHost:
         if node.kafka is None or node.kafka.joins is None:
@@ -462,9 +468,11 @@ def _cross_host_problems(cluster: Cluster) -> list[str]:
 
 
 def _evidence_accepted_problems(evidence: EvidenceSettings) -> list[str]:
-    """Return errors for unknown or doubled keys in ``evidence_accepted``.
+    """Return errors for names in ``evidence_accepted`` (the accepted security exceptions) that are
+    no setting, or name one setting twice.
 
-    With a misspelt key, the operator would wrongly believe that its expiry date is watched.
+    With a misspelt name, the operator would wrongly believe that the exception's expiry date is
+    watched.
     """
     valid_keys = {key for role in ROLES for key in role.field_names_by_key()}
     errors = []
@@ -533,8 +541,8 @@ def _metadata_store_problems(cluster: Cluster) -> list[str]:
 
 
 def _key_exchange_problems(cluster: Cluster) -> list[str]:
-    """Return errors for hybrid-only internal traffic in a cluster with ZooKeeper or in a
-    takeover.
+    """Return errors if internal ports require hybrid post-quantum key exchange while the cluster
+    uses ZooKeeper or is taking over another cluster.
     """
     if not (cluster.zookeepers or cluster.joins):
         return []
@@ -615,8 +623,8 @@ def _connector_problems(cluster: Cluster) -> list[str]:
 
 
 def _key_custody_problems(cluster: Cluster) -> list[str]:
-    """Return errors for custody settings that differ or do not suit the volumes, and for bad mount
-    points.
+    """Return errors for key service settings (``custody_…``) that differ between hosts or cannot
+    unlock the LUKS volumes, and for nested mount points.
     """
     problems = []
     if len({node.custody for node in cluster.nodes.values()}) > 1:

@@ -58,8 +58,10 @@ def add_connect_deny_acls(
 
 
 def _is_acl_risky_for_connect_workers(acl: Acl, group: str) -> bool:
-    """Return whether an ACL allows more than describing, or than reading a workers' topic that it
-    names.
+    """Return whether an ACL could give access to the Connect workers' internal resources.
+
+    DENY ACLs, describe operations, and READ ACLs that name a workers' topic explicitly are not
+    risky.
     """
     reads_named = acl.kind == "TOPIC" and acl.operation == "READ" and acl.name.startswith(group)
     return acl.allows and acl.operation not in _HARMLESS and not reads_named

@@ -61,9 +61,10 @@ def read_certificates(data: bytes) -> tuple[x509.Certificate, ...]:
 
 
 def _decode_base64_pem(found: re.Match[str]) -> str:
-    """Decode a match of base64-encoded PEM.
+    """Decode a regular expression match that holds a PEM file encoded in base64 once more.
 
-    Text after an unpadded block may be matched too, and ends up after the PEM's last line.
+    Without base64 padding, the match may include following text, which decodes to junk after the
+    PEM's last line.
     """
     encoded = "".join(found[0].split())
     return f"{b64decode(encoded[: len(encoded) // 4 * 4] + '==').decode('latin-1')}\n"

@@ -1,7 +1,7 @@
-"""Holds back the first change of a run that nobody has confirmed.
+"""Asks the operator for confirmation before a change that the run's plan did not show.
 
-A run without ``-y`` whose plan shows no change does not ask, yet executes its steps, as some of
-them check the cluster. A step may then find work after all.
+pyinfra does not prompt if its plan shows no change, even without ``-y``. It still executes the
+operations, and one that inspects the cluster may then find something to change.
 """
 
 from __future__ import annotations
@@ -12,13 +12,15 @@ _PENDING: list[Callable[[], None]] = []
 
 
 def require_confirmation(ask: Callable[[], None]) -> None:
-    """Have *ask* called before the next change, and before each further one while it raises."""
+    """Register the prompt *ask* to be called before the run's next change. If it raises, it stays
+    registered for later changes.
+    """
     _PENDING[:] = [ask]
 
 
 def confirm_before_change() -> None:
-    """Ask the operator for a pending confirmation. Call it before a command runs or a local file
-    changes.
+    """Show the confirmation prompt, if one is pending. Call this before running a command on a host
+    or changing a local file.
     """
     for ask in _PENDING:
         ask()

@@ -65,7 +65,9 @@ _rules = [
 
 
 def _is_value_continued(lines: bytes) -> bool:
-    """Whether the next line belongs to the same value."""
+    """Whether a configuration value goes on in the next line, through a line continuation or an
+    unfinished private key block.
+    """
     if _continued.search(lines):
         return True
     return bool(_key_begins.search(lines)) and not _key_ends.search(lines)

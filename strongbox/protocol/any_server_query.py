@@ -76,7 +76,8 @@ def fetch_quorum(ask: Transport) -> ObservedQuorum:
 
 
 def fetch_cluster_metadata(ask: Transport) -> ClusterMetadata:
-    """Fetch the brokers and partitions from a broker, without the topics of connectivity tests.
+    """Fetch the brokers and partitions from a broker, omitting the topics that strongbox creates to
+    test connectivity.
 
     :raises ProtocolError: also if the broker has no metadata yet. Right after its own start, or the
         controller's, it may report no partitions although it has some on disk.

@@ -429,16 +429,18 @@ class ObservedQuorum:
     gone: Sequence[int] = ()
 
     def is_caught_up(self, replica: QuorumReplica) -> bool:
-        """Return whether a replica had all metadata a moment ago, by the active
-        controller's clock.
+        """Return whether a replica of the KRaft metadata log lags less than `MAX_QUORUM_LAG_MS`
+        behind the active controller.
         """
         now = max((item.caught_up_ms for item in self.voters if item.id == self.leader), default=-1)
         return replica.caught_up_ms >= 0 and now - replica.caught_up_ms < MAX_QUORUM_LAG_MS
 
     def is_node_caught_up(self, node: int, votes: bool) -> bool:
-        """Return whether the node with this ID had all metadata a moment ago.
+        """Return whether a node's copy of the KRaft metadata log lags less than `MAX_QUORUM_LAG_MS`
+        behind the active controller.
 
-        :param votes: the node is a controller, which counts only once it is a voter.
+        :param votes: look for the node among the voters (for a controller) instead of the
+            observers.
         """
         among = self.voters if votes else self.observers
         return any(item.id == node and self.is_caught_up(item) for item in among)

@@ -36,9 +36,10 @@ def build_client_hello(
     groups: tuple[int, ...] = (23, 24),  # secp256r1, secp384r1
     more: tuple[tuple[int, bytes], ...] = (),
 ) -> bytes:
-    """Return a ClientHello of RFC 5246 that goes up to this version.
+    """Return a TLS ClientHello record (RFC 5246) that offers *version* as its highest protocol
+    version.
 
-    :param more: further extensions, each with its type.
+    :param more: additional TLS extensions, as pairs of type number and content.
     """
     host = name.encode()
     extensions = b"".join(

@@ -59,11 +59,14 @@ def grant_service_acls(of: str, wanted: DesiredAccess, questions: Mapping[str, s
 def restore_revocation_list_and_acls(
     of: RevocationContext, questions: Mapping[str, str], in_kafka: bool = True
 ) -> None:
-    """Restore the revocation list and its DENY ACLs from each other. Call on every host, once the
-    brokers serve. A run without brokers does nothing.
+    """Sync the local list of revoked principals with Kafka's DENY ACLs, adding to each what only
+    the other has.
 
-    :param questions: as for `apply_declared_access`.
-    :param in_kafka: False if `apply_declared_access` follows, which adds the ACLs.
+    Call on every host, once the brokers are up. A run without brokers does nothing.
+
+    :param questions: by broker name, the connection details with which it reaches all brokers.
+    :param in_kafka: False to add no ACLs here, because `apply_declared_access` follows and adds
+        them.
     """
     if host.name == next(filter(is_host_in_limit, questions), ""):
         sync_revocations(

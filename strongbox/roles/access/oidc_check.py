@@ -28,11 +28,13 @@ APPLICATIONS = Check(
 def check_application_token_rules(
     listed: Sequence[str], proofs: Mapping[str, Proof], unproven: Sequence[str]
 ) -> CheckResult:
-    """Check that a broker's list of OIDC principals has the declared ``application_proof`` rules.
+    """Check that a broker requires the declared token claims (``application_proof``) that tell
+    applications from users.
 
-    :param listed: the lines of the file that TokenNames.java reads on the broker.
-    :param proofs: the declared rules, by OIDC listener that has applications.
-    :param unproven: a finding for each listener whose declaration lacks a proof.
+    :param listed: the lines of the broker's file that maps OIDC tokens to principals.
+    :param proofs: the declared claims, by OIDC listener that has applications.
+    :param unproven: findings to include, one for each listener for which no such claims are
+        declared.
     """
     findings = list(unproven)
     for listener, proof in proofs.items():
@@ -71,7 +73,9 @@ class OidcApplicationsRole(HostRole):
         }
 
     def _check_application_token_rules(self) -> CheckResult:
-        """Read the broker's list of OIDC applications and compare it with the declared proofs."""
+        """Read the broker's OIDC principal mapping file, and check that it requires the declared
+        claims of applications' tokens.
+        """
         broker = self.here.brokers[self.here.name]
         try:
             listed = get_cached_or_query(

@@ -65,11 +65,13 @@ class ObservedAccess:
 class DesiredAccess:
     """The topics, ACLs and quotas that Kafka should have.
 
-    :param complete: those of `PARTS` for which undeclared items are not allowed.
+    :param complete: the kinds (``topics``, ``rights`` for ACLs, ``quotas``) of which Kafka may have
+        no undeclared items.
     :param delete: topics to delete, regardless of `complete`.
     :param untouched: the principals of brokers and super users. ACLs do not apply to them, and
         their undeclared quotas are left alone.
-    :param lifted: DENY ACLs to delete. Only `strongbox revoke --lift` sets it.
+    :param lifted: DENY ACLs to delete, to undo a revocation. Only `strongbox revoke --lift` sets
+        it.
     """
 
     topics: Mapping[str, Topic] = field(default_factory=dict)
@@ -207,8 +209,9 @@ def is_super_user_quota(entity: Entity, wanted: DesiredAccess) -> bool:
 def _diff_values(
     found: Mapping[str, Value], wanted: Mapping[str, Value], complete: bool
 ) -> dict[str, Any]:
-    """Return the values to set. If *complete*, undeclared keys are included with None,
-    for removal.
+    """Return the topic properties or quotas whose desired value differs from Kafka's.
+
+    If *complete*, undeclared keys are included with the value None, which removes them.
     """
     changed = {
         name: value

@@ -56,9 +56,10 @@ class RevocationList:
     def find_unlisted_revoked_principals(
         self, acls: Iterable[Acl], declared: Collection[Acl]
     ) -> list[str]:
-        """Return the principals that are revoked in *acls* and missing from the list.
+        """Return the principals that DENY ACLs in Kafka block completely, but that the revocation
+        list lacks.
 
-        A principal that ``access_acls`` denies everything is recorded there instead.
+        Principals that the ``access_acls`` setting already blocks completely are left out.
         """
         return sorted(
             revoked_principals({*acls, *declared}) - revoked_principals(declared) - self.principals
@@ -66,7 +67,9 @@ class RevocationList:
 
 
 def is_revocable(principal: str) -> bool:
-    """Whether the list may hold the principal: the cluster's own servers are never denied."""
+    """Whether a principal can be revoked: its name is valid, and it is not the brokers' or
+    controllers' own.
+    """
     own = (BROKER_PRINCIPAL, CONTROLLER_PRINCIPAL)
     return bool(_PRINCIPAL.fullmatch(principal)) and principal not in own
 

@@ -31,14 +31,15 @@ from strongbox.roles.access.revocation_list import RevocationList, RevocationLis
 
 @dataclass(frozen=True)
 class RevocationContext:
-    """The location of a cluster's revocation list, and the settings that affect its enforcement.
+    """The location of a cluster's list of revoked principals, and the settings that affect its
+    enforcement.
 
-    :param folder: holds the revocation list.
-    :param declared: the ACLs of the declaration.
-    :param super_users: as declared, without ``User:``.
-    :param suspended: a takeover has plaintext ports open, so ACLs stop nobody. No DENY ACLs are
-        added then: on old brokers that allow access to resources without ACLs, an ACL for all
-        topics would deny everybody.
+    :param folder: the folder that holds the list.
+    :param declared: the ACLs declared in the inventory.
+    :param super_users: the declared super users, without ``User:``.
+    :param suspended: an existing cluster is being taken over and still has plaintext ports, so ACLs
+        stop nobody. No DENY ACLs are added then: on old brokers that allow access to resources
+        without ACLs, an ACL for all topics would deny everybody.
     """
 
     folder: Path
@@ -98,8 +99,8 @@ def find_revocation_drift(name: str, question: str, of: RevocationContext) -> li
 
 @operation()
 def sync_revocations(question: str, of: RevocationContext, in_kafka: bool = True) -> Commands:
-    """
-    Restores the revocation list from Kafka's ACLs, and the ACLs from the list. Removes no ACL.
+    """Add principals that Kafka's DENY ACLs block to the local revocation list, and DENY ACLs for
+    listed principals to Kafka. Removes no ACL.
 
     + in_kafka: False if another operation adds the missing ACLs
     """

@@ -24,9 +24,11 @@ _WEAKER = {MIN_ISR: "1", "unclean.leader.election.enable": "true"}
 
 
 def broker_adoption_phase(properties: Mapping[str, str], ours: Collection[str] = ()) -> Phase:
-    """Return the takeover phase that a broker's properties are written for.
+    """Infer from a new broker's server.properties how far the takeover of an existing cluster has
+    got.
 
-    All phases before `SHARED` look the same, and are reported as `JOINED`.
+    The properties do not change until the new controllers join the quorum (`SHARED`), so all
+    earlier stages are reported as `JOINED`.
 
     :param ours: the host names of the new controllers.
     """
@@ -160,7 +162,9 @@ def next_adoption_phase(of: AdoptionStatus, back: bool, may_close: bool = False)
 
 
 def _next_phase_after_drain(of: AdoptionStatus, now: Phase, may_close: bool) -> Phase | str:
-    """Return the next phase once the old brokers have no partitions, or what must be done first."""
+    """Return the next stage of a cluster takeover whose old brokers have no partitions left, or a
+    message on what the operator must do first.
+    """
     if now is Phase.CLOSED:
         return (
             "only the metadata is left to take over: to migrate it to your own KRaft controllers, "

@@ -1,4 +1,5 @@
-"""Checkpoints: the newest hash of each audit log, kept off the host to prove the end of its chain.
+"""Audit log checkpoints: the hash of a log's newest event, kept off the host so that truncating or
+rewriting the log is detected.
 
 A checkpoint is one line of text, the same in a file and in a compliance report.
 """
@@ -49,5 +50,5 @@ def parse_checkpoints(text: str) -> list[Checkpoint]:
 
 
 def checkpoints_by_log(checkpoints: Iterable[Checkpoint]) -> dict[str, tuple[int, str]]:
-    """Return the last checkpoint of each log, in the form that the chain checks take."""
+    """Return the sequence number and SHA-256 of each audit log's last checkpoint, by log name."""
     return {item.log: (item.sequence, item.digest) for item in checkpoints}

@@ -137,7 +137,9 @@ def _find_events_in_json_value(value: Any) -> Iterator[AuditEvent]:
 
 
 def _events_in_fields(fields: Mapping[str, Any]) -> list[AuditEvent]:
-    """Return the events in the first field that has any."""
+    """Return the audit events embedded in a SIEM record, from the first field that has any. Fields
+    for the original text are tried first.
+    """
     keys = sorted(fields, key=lambda key: key not in _ORIGINAL)
     if "class_uid" in fields and not is_event(fields):
         # If the event was parsed into columns, skip its own fields: a local user may have written

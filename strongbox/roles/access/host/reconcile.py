@@ -193,11 +193,12 @@ def send_changes(
     dry: bool,
     holder: str = "",
 ) -> tuple[list[RefusedChange], float]:
-    """Send the changes to the controller. Return the rejected ones and the throttle time in
+    """Send topic, ACL and quota changes to Kafka. Return the rejected ones and the throttle time in
     seconds.
 
-    Stops at the first rejected request; a dry run continues unless it is throttled. Exits if the
-    lock holder, the process *holder*, has ended, because the next run may have another declaration.
+    Stops at the first rejected request; a dry run continues unless it is throttled. Exits if
+    *holder*, the process that holds this deploy's lock on the host, has ended: another deploy may
+    then be applying different settings.
     """
     if not found.controller:
         raise ProtocolError(

@@ -36,11 +36,13 @@ class AuditEvent(NamedTuple):
 
 @dataclass(frozen=True)
 class EventLoss:
-    """Events that are missing from a log between two times, in milliseconds since 1970.
+    """A number of events that an audit log did not record between two times, in milliseconds since
+    1970.
 
-    :param principal: set if that principal alone exceeded its budget.
-    :param is_gap: False if the requests were counted but not listed, and none was a change or a
-        sudo command.
+    :param principal: set if the events were dropped because this principal exceeded its quota of
+        audit events.
+    :param is_gap: whether the loss makes the audit log incomplete. False only for events over such
+        a quota that were neither changes nor sudo commands.
     """
 
     log: str
@@ -110,7 +112,9 @@ def event_principal(fields: Fields) -> str:
 
 
 def event_operator(fields: Fields) -> str:
-    """Return the operator behind a shared principal or account, if the event names one."""
+    """Return the name of the person who acted through a shared Kafka principal or Unix account, if
+    the audit event records it.
+    """
     unmapped = fields.get("unmapped", {})
     if named := unmapped.get("operator") or unmapped.get("login_user"):
         return str(named)

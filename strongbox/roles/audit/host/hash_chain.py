@@ -158,8 +158,11 @@ def _add_to_summary(server: ChainSummary, event: AuditEvent, checkpoints: Checkp
 
 
 def _compare_with_checkpoint(so_far: str, link: _Link, sequence: int, expected: str) -> str:
-    """Return how a chain compares with its checkpoint, given the result *so_far* and one more
-    event.
+    """Compare one more audit event with a checkpoint (a hash saved earlier), and return the updated
+    verdict *so_far*.
+
+    The verdict says whether the log matches the checkpoint, differs from it, ends before it or
+    begins after it.
     """
     if so_far == MATCHES or expected in (link.digest, link.previous):
         return MATCHES
