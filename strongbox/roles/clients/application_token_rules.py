@@ -1,9 +1,11 @@
-"""How brokers tell an application's own token from a user's token for the same OIDC client. Pure.
+"""Rules by which brokers tell an application's own OIDC token from a user's token for the same
+client. Pure.
 
-Both have the client's ID in the same claim. A proof lists the claims that only a token from the
-client credentials grant has: each with its value, in which ``{NAME}`` stands for the token's claim
-NAME, or with None if such a token lacks it. TokenNames.java enforces it, and `token_claims.py`
-repeats that for check.py.
+Both tokens have the client's ID in the same claim. The setting ``application_proof`` therefore
+lists the claims that mark a token from the client credentials grant. Each has its required value,
+in which ``{NAME}`` stands for the token's claim NAME, or None if the claim must be absent.
+TokenNames.java enforces the rules on brokers, and `token_claims.py` repeats them for the clients'
+diagnostic script, check.py.
 """
 
 from __future__ import annotations
@@ -34,8 +36,8 @@ _PINGONE = re.compile(r"auth\.pingone\.[a-z.]+")
 
 
 def validate_app_token_claim_rules(proof: Proof, claim: str) -> None:
-    """Raise ValueError for an ``application_proof`` that is malformed, or that a user's token would
-    pass.
+    """Raise ValueError if the claim rules that identify an application's token
+    (``application_proof``) are malformed, or would accept a user's token.
 
     :param claim: the claim that identifies an application.
     """
@@ -58,8 +60,10 @@ def validate_app_token_claim_rules(proof: Proof, claim: str) -> None:
 
 
 def default_app_claims_for_issuer(issuer: str, claim: str) -> Proof:
-    """Return the ``application_proof`` of a provider that is recognized by its issuer URL;
-    otherwise empty.
+    """Return the claims that mark an application's token at a known OIDC provider, recognized by
+    its issuer URL.
+
+    They are the default for ``application_proof``; empty for any other provider.
     """
     host = urlsplit(issuer).hostname or ""
     for pattern, subject in _DOCUMENTED.items():
@@ -85,10 +89,13 @@ def may_lack_sub_claim(issuer: str, proof: Proof, of_user: bool = False) -> bool
 
 
 def render_listener_token_rules(listener: str, proof: Proof, scope: str) -> str:
-    """Return a listener's proof and scope rules as lines for the file that TokenNames.java reads.
+    """Return the config lines that tell brokers (TokenNames.java) which token claims and scopes a
+    listener requires.
 
-    Their first word is not a listener's name, so a broker of an earlier release ignores them.
+    The lines begin with ``LISTENER:proof`` or ``LISTENER:scope``. That is not a listener's name, so
+    a broker set up by an earlier release ignores them.
 
+    :param proof: the claims that mark an application's token, as opposed to a user's.
     :param scope: the scopes that every token must have, separated by spaces.
     """
     lines = [f"{listener}:proof {name} {value or ''}" for name, value in sorted(proof.items())]

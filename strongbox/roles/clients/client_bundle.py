@@ -173,10 +173,11 @@ class BundleClient:
 
 @dataclass(frozen=True)
 class ClientCertIssuer:
-    """Issues certificates to clients outside the inventory, and records who has which.
+    """Issues certificates to applications, users and operators, and records who has which.
 
-    :param unanchored: the passphrase is not available, so manifests are only checked for
-        consistency, and output folders stay unsigned. The command must warn of that.
+    :param unanchored: the CA passphrase is not available. Each CA's signed manifest is then only
+        checked for consistency, and the folders that bundles are written to are not added to it.
+        The CLI command must warn of that.
     """
 
     authorities: ClusterCas
@@ -204,8 +205,8 @@ class ClientCertIssuer:
         return self.keyring.issue_certificate(spec, self.issuing_ca(spec), self.lifetime, self.now)
 
     def load_verified_ca_manifest(self, name: CaName) -> CaManifest:
-        """Return a CA's manifest, verified with the passphrase unless the issuer is
-        ``unanchored``.
+        """Return the signed manifest of a CA's directory, authenticated with the CA passphrase if
+        that is available.
         """
         found = signed_ca_manifest.load_manifest_covering_ca_dir(self.authorities, name, self.now)
         return found if self.unanchored else found.authenticate(self.keyring)
@@ -218,13 +219,17 @@ class ClientCertIssuer:
         return (*self.authorities.trusted_certificates(name, self.now), *roots)
 
     def sign(self, name: CaName, entries: Entries) -> None:
-        """Add entries to a CA's manifest."""
+        """Add entries to the signed manifest that protects a CA's directory against tampering."""
         signed_ca_manifest.add_manifest_entries(
             self.authorities, name, self.keyring, self.now, entries
         )
 
     def require_signed_output_folder(self, identity: ClientIdentity) -> None:
-        """Raise BundleError unless the output folder in the identity's record is signed."""
+        """Raise BundleError unless the CA has signed the output folder that is recorded for a
+        client.
+
+        The client's private key is written there, and anyone could have changed an unsigned record.
+        """
         entry = signed_ca_manifest.make_bundle_folder_entry(identity, identity.told.out)
         if entry and self.load_verified_ca_manifest(identity.ca_name).describe_unsigned_entries(
             entry
@@ -239,11 +244,11 @@ class ClientCertIssuer:
     def record_issuance_and_write_files(
         self, identity: ClientIdentity, write: Callable[[], None]
     ) -> None:
-        """Record an issued certificate and call *write*, in the order that is safe if the second
-        step fails.
+        """Record an issued certificate and call *write* to save the client's files, in an order
+        that is safe if either fails.
 
         A new client is recorded first, so that no certificate exists unrecorded. A renewal is
-        written first, so that none is recorded that the client does not have.
+        written first, so that no certificate is recorded that the client does not have.
         """
         folder, who = self.authorities.folder, (identity.name, identity.operator, identity.listener)
         if not self.unanchored:
@@ -570,14 +575,14 @@ def resolve_bundle_install_path(folder: Path, location: str) -> str:
 def previous_bundle_install_path(
     location: str, told: RecordedBundleOptions, file: Path, place: re.Pattern[str]
 ) -> tuple[str, bool]:
-    """Return the location for a renewed bundle ("" for its own folder), and whether it is
-    uncertain.
+    """Return the folder in which a renewed client bundle will be used, and whether that is a guess.
 
-    It is uncertain if only the old files name it, because the folder may have moved since.
+    "" stands for the folder that the bundle is written to. A path found only in the old bundle's
+    files is a guess, because the bundle may have moved since.
 
-    :param location: the location given for this renewal, which takes precedence.
-    :param file: an old file in which *place* finds the location; earlier releases did not record
-        it.
+    :param location: the folder given for this renewal, which takes precedence.
+    :param file: a file of the old bundle, which the regex *place* searches for the folder. Earlier
+        releases recorded it nowhere else.
     """
     if location or told.out:
         return location or told.location, False
@@ -588,7 +593,9 @@ def previous_bundle_install_path(
 
 
 def guessed_install_path_warning(folder: Path) -> str:
-    """Return the warning for a location that was taken from the previous bundle's files."""
+    """Return the warning that a renewed bundle's install folder was guessed from the old bundle's
+    files, and may be outdated.
+    """
     here = shlex.quote(str(folder.absolute()))
     return (
         "that path comes from the previous bundle: if it is used here, run this again with "
@@ -633,9 +640,10 @@ def _recover_interrupted_write(target: Path) -> None:
 
 
 def _check_bundle_may_be_written(target: Path, renew: bool, known: bool, owner: str) -> None:
-    """Raise BundleError unless *target* is absent, or is this client's bundle and *renew* is set.
+    """Raise BundleError unless the folder *target* is absent, or holds this client's bundle and
+    *renew* is set.
 
-    :param known: the client is on record, so the error can suggest --renew.
+    :param known: a certificate was already issued to the client, so the error can suggest --renew.
     """
     if target.is_symlink() or (target.exists() and not target.is_dir()):
         raise BundleError(

@@ -20,10 +20,11 @@ _MICROSOFT = re.compile(r"/oauth2(/v2\.0)?/token/?$")
 
 
 def fetch_discovery_document(issuer: str, tokens: str, ca_file: str) -> dict[str, Any]:
-    """Return the discovery document, if possible the one that names the declared token endpoint.
+    """Return the provider's OIDC discovery document, preferring one that names the configured token
+    endpoint.
 
-    The issuer of access tokens does not always lead to it: AD FS's is a name that is not served,
-    and that of Entra's v1 tokens leads to the v1 endpoints, which ignore scopes.
+    The issuer URL in access tokens does not always lead to the right document: AD FS serves nothing
+    at that URL, and the issuer of Entra's v1 tokens leads to the v1 endpoints, which ignore scopes.
     """
     base_urls = [issuer] if issuer.startswith("https://") else []
     if _MICROSOFT.search(tokens):

@@ -1,4 +1,6 @@
-"""The two roles that every host has: its packages and software folders, and its service."""
+"""Two setup roles that apply to every host: one for packages and software folders, one for the
+account and files of its service.
+"""
 
 from __future__ import annotations
 
@@ -45,8 +47,8 @@ class BaseSoftwareRole(HostRole):
 
 
 class ServiceRole(HostRole):
-    """Adds the account, files, keystores and probe of the host's service, and checks its disk
-    space.
+    """Declares the account, files, keystores, status probe and disk space check of the host's
+    service, such as a broker.
     """
 
     checks = (SPACE,)
@@ -81,10 +83,10 @@ class ServiceRole(HostRole):
         return (RoleCheck(SPACE, space, self._disk_space_evidence),)
 
     def _disk_space_evidence(self) -> PassEvidence:
-        """Return the evidence for the disk space check.
+        """Return what the disk space check examined, for the verification report.
 
-        A missing data folder, as on a locked volume, is never reported as full, so it must not
-        pass.
+        If the service is stopped and has no data, as on a locked volume, nothing counts as
+        examined: a missing folder is never reported as full, and must not make the check pass.
         """
         status = self.here.service.life.observe_host_state(
             self.here.name, self.here.hosts_of_same_service

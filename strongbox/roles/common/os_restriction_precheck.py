@@ -27,10 +27,12 @@ _ALLOW_USER_NAMESPACES = (
 def explain_restrictions(
     seen: HostRestrictions, with_pkcs12: bool, is_worker: bool = False
 ) -> list[str]:
-    """Return a message, with the fix, for each restriction that blocks the host's service.
+    """Return a message, with the fix, for each operating system restriction that blocks the host's
+    service.
 
-    :param with_pkcs12: whether ``tls_store_type`` asks for PKCS#12 stores.
-    :param is_worker: whether the host has a store that is PKCS#12 regardless of that setting.
+    :param with_pkcs12: ``tls_store_type`` selects PKCS#12 keystores, which OpenSSL cannot read in
+        FIPS mode.
+    :param is_worker: the host is a Connect worker, whose REST keystore is always PKCS#12.
     """
     messages = []
     if seen.closed:
@@ -75,7 +77,9 @@ class HostPolicyRole(HostRole):
 
     @property
     def _restrictions_query(self) -> HostQuery[HostRestrictions]:
-        """The query for the host's restrictions on its service."""
+        """The probe for firewalld, fapolicyd, SELinux, FIPS and kernel restrictions that would
+        block the service.
+        """
         ports = sorted({item.port for item in self.here.listeners})
         folders = [SOFTWARE, self.here.node.common.base_dir, _PROGRAMS]
         return make_probe_query(

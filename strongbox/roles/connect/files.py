@@ -38,7 +38,9 @@ class WorkerLayout(ServiceFolders):
 
 
 def worker_group_id(cluster: str) -> str:
-    """Return the workers' group.id, which differs from that of a connector named as the cluster."""
+    """Return the Connect workers' group.id, chosen not to collide with the group of a connector
+    that has the cluster's name.
+    """
     return f"workers-{cluster}"
 
 
@@ -82,7 +84,7 @@ class ConnectWorker:
     def secrets(self) -> str:
         """The root-owned directory that holds the connectors' secrets.
 
-        The worker's group can read its files, and connectors refer to them as
+        The worker's Unix group can read its files, and connectors refer to them as
         ``${dir:FOLDER:FILE}``.
         """
         return f"{self.layout.root}/secrets"
@@ -167,14 +169,19 @@ def render_worker_files(host: ConnectHost) -> list[ManagedDirectory | ManagedFil
 
 
 def expected_start_digests(host: ConnectHost) -> dict[str, str]:
-    """Return the digests that an up-to-date worker recorded at its start; see
+    """Return the digests of the worker's current configuration, to compare with those recorded when
+    its process started.
+
+    A difference means that it needs a restart. See
     `ServiceFileRenderer.render_unit_and_startup_digests`.
     """
     return _render_service_files(host)[1]
 
 
 def _render_service_files(host: ConnectHost) -> tuple[list[ManagedFile], dict[str, str]]:
-    """Return the files whose change needs a restart, and the digests to be recorded at a start."""
+    """Return the worker's files whose change needs a restart, and the digests by which a process
+    with outdated files is detected.
+    """
     template_vars = {
         "title": "worker",
         "store_type": store_type(host.kafka),

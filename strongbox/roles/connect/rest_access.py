@@ -1,8 +1,8 @@
-"""Writes the files that tell a worker's RestGate which operators may call the REST API.
+"""Writes the files that list which operators (administrators) may call a Connect worker's REST API.
 
-RestGate reads them for each request, so changes need no restart. Each revocation is a file of its
-own, which only `strongbox revoke --lift` removes: like a DENY ACL, it survives a run from an older
-copy of the revocation list.
+RestGate, strongbox's authorization extension in the worker, reads them for each request, so changes
+need no restart. Each revocation is a file of its own, which only `strongbox revoke --lift` removes:
+like a DENY ACL, it survives a deploy from an older copy of the revocation list.
 """
 
 from __future__ import annotations
@@ -68,9 +68,9 @@ def _revocation_path(principal: str) -> str:
 
 
 def revoke_operator_command(principal: str, dry: bool = False) -> str:
-    """Return the root shell command that blocks an operator from a worker's REST API.
+    """Return the root shell command that blocks an operator from a Connect worker's REST API.
 
-    A host without a worker yet gets the revocation from its first run.
+    A host on which no worker is installed yet gets the revocation with its first deploy.
     """
     path = shlex.quote(_revocation_path(principal))
     write = (
@@ -85,6 +85,9 @@ def revoke_operator_command(principal: str, dry: bool = False) -> str:
 
 
 def lift_revocation_command(principal: str, dry: bool = False) -> str:
-    """Return the command that lifts a revocation, and prints something if there was one."""
+    """Return the shell command that unblocks a revoked operator on a worker's REST API.
+
+    The command prints something only if the operator was blocked.
+    """
     path = shlex.quote(_revocation_path(principal))
     return f"test ! -e {path} || {'echo' if dry else 'rm -v'} {path}"

@@ -103,7 +103,9 @@ class ConnectSettings(ServiceSettings):
     @classmethod
     @override
     def full_key(cls, field: str) -> str:
-        """Return a field's name in host data. Workers share the brokers' archive settings."""
+        """Return a setting's name in pyinfra's host data. The settings for the Kafka download keep
+        the brokers' names.
+        """
         return f"kafka_{field}" if field in _ARCHIVE else super().full_key(field)
 
 

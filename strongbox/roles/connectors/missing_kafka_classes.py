@@ -28,8 +28,10 @@ _SIZES = {3: 4, 4: 4, 5: 8, 6: 8, 7: 2, 8: 2, 9: 4, 10: 4, 11: 4, 12: 4, 15: 3, 
 
 @cache
 def find_missing_kafka_classes(plugin: str, is_jar: bool, kafka: str) -> list[str]:
-    """Return the Kafka classes, named with slashes, that a plugin refers to and neither archive
-    has.
+    """Return the Kafka classes that a plugin refers to, but that neither its archive nor the Kafka
+    release contains.
+
+    The names have the form ``org/apache/kafka/…``.
 
     :raises ValueError: if an archive cannot be read.
     """

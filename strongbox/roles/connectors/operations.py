@@ -67,7 +67,9 @@ def secret_files_script_command(step: str, folder: str, group: str) -> str:
 
 
 def reconcile_script_command(question: WorkerConnection, step: str, holder: str = "") -> str:
-    """Return the shell command that runs one step of `host.reconcile` on a worker, as root."""
+    """Return the root shell command that runs the connector reconciliation script
+    (`host.reconcile`) on a worker, in one of its modes.
+    """
     return bundler.bundled_program_command(
         _HERE / "reconcile.py", _LIMIT_S, json.dumps(question._asdict()), step, holder
     )
@@ -124,8 +126,8 @@ def write_connector_secrets(folder: str, group: str, declared: DeclaredConnector
 
 @operation()
 def record_signing_keys(declared: DeclaredConnectors) -> Commands:
-    """Record the connectors' new signing keys on the operator's machine, so that readers accept
-    them.
+    """Record the connectors' new message signing keys on the operator's machine, so that consumers
+    of encrypted messages accept them.
     """
     if not declared.unrecorded:
         host.noop("connectors' signing keys are recorded")
@@ -135,7 +137,10 @@ def record_signing_keys(declared: DeclaredConnectors) -> Commands:
 
 
 def _save_new_signing_keys(state: Any, host: Any, declared: DeclaredConnectors) -> bool:
-    """Record each new signing key. Return False on an error, which fails the FunctionCommand."""
+    """Record each connector's new message signing key on the operator's machine.
+
+    Return False on an error, which makes pyinfra fail the operation.
+    """
     for name, record in declared.unrecorded.items():
         try:
             record()

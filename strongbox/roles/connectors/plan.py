@@ -117,7 +117,9 @@ def _parse_task_statuses(status: Mapping[str, Any]) -> list[TaskStatus]:
 def plan_connector_steps(
     found: Mapping[str, ObservedConnector], wanted: DesiredConnectors
 ) -> list[ConnectorStep]:
-    """Return the next step for each connector that differs from the declaration or has failed."""
+    """Return the next action, such as set, restart or delete, for each connector that differs from
+    its declared configuration or has failed.
+    """
     steps = []
     for name, config in sorted(wanted.connectors.items()):
         if name in wanted.places and name not in found:
@@ -142,7 +144,9 @@ def format_connector_steps(
     found: Mapping[str, ObservedConnector],
     wanted: DesiredConnectors,
 ) -> list[str]:
-    """Return lines that describe the steps: ``+`` for an addition, ``-`` for a removal."""
+    """Return diff-style lines for the planned connector changes: ``+`` for an addition, ``-`` for a
+    removal.
+    """
     lines: list[str] = []
     for does, name in steps:
         if does == "delete":
@@ -232,11 +236,11 @@ def summarize_stack_trace(trace: str) -> str:
 
 
 def choose_secret_version(kept: Iterable[Mapping[str, Collection[int]]]) -> int:
-    """Return the version number for a connector's secrets: the latest if they are unchanged, else
-    the next.
+    """Return the version number for a connector's secret files: the latest if they are unchanged,
+    else the next.
 
-    :param kept: from each worker, the connector's entry in the result of
-        `host.secret_files.find_matching_secret_versions`.
+    :param kept: for each worker, the version numbers that it stores (``all``) and those that have
+        the desired content (``same``).
     """
     per_worker = [*kept]
     latest = max((version for item in per_worker for version in item["all"]), default=0)

@@ -43,11 +43,13 @@ SECRETS = Check(
 
 @dataclass(frozen=True)
 class ConnectorsHost:
-    """The connectors role's input for one Connect worker.
+    """The connectors and plugins to set up on one Connect worker.
 
     :param names: the names of all connectors.
-    :param plugins: returns the plugins; a function, so that the rest works without their archives.
-    :param question: how to reach the REST API; set only on the worker that is checked for all.
+    :param plugins: returns the plugins. It is a function, so that their archives need to exist only
+        when it is called.
+    :param question: how to reach the REST API; set only on the one worker through which the
+        cluster's connectors are checked.
     :param configs: returns each connector's configuration for the REST API.
     :param converter: returns the message encryption converter, if strongbox has to provide it.
     """
@@ -67,7 +69,7 @@ class ConnectorsRole(HostRole):
 
     @cached_property
     def host(self) -> ConnectorsHost | None:
-        """The role's input for this host; None if it is not a Connect worker."""
+        """The connectors and plugins to set up on this host; None if it is not a Connect worker."""
         return self.here.connectors
 
     @cached_property
@@ -139,7 +141,11 @@ class ConnectorsRole(HostRole):
         )
 
     def _findings_to_check_result(self, findings: str, what: str) -> CheckResult:
-        """Return a check's result from the worker's findings under the key *findings*."""
+        """Return the result of the connector drift check or the plaintext secrets check, from a
+        worker's report.
+
+        :param findings: the key of that check's failures in the report.
+        """
         count = self._drift_and_secret_findings["connectors"]
         summary = f"{what} of {count_with_noun(count, 'connector')}"
         text = summary if count else "the REST API lists no connector"

@@ -1,7 +1,8 @@
 """Recognizes secrets in connector properties. Pure, and runs on hosts too.
 
-The declaration, the list of changes and the check `connect.secrets` share these rules. They are
-narrower than those for logs, as a match refuses a declaration.
+Settings validation, the display of configuration changes and the check `connect.secrets` share
+these rules. They are narrower than the rules for redacting logs, because a match makes strongbox
+reject the connector's settings.
 """
 
 from __future__ import annotations

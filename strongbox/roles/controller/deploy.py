@@ -37,13 +37,14 @@ restart_all, reload_certificates = CONTROLLER.restart_all, CONTROLLER.reload_cer
 def prepare_quorum_for_new_voters(
     quorum: QuorumAccess | None, ours: Collection[int], taken: Collection[int], first: bool = False
 ) -> None:
-    """Make an adopted cluster's quorum dynamic, so that new controllers can join as voters.
+    """Make the KRaft quorum of a cluster that strongbox is taking over dynamic, so that new
+    controllers can join as voters.
 
     Call on every host. Raises OperationError if a new controller's ID is already in use.
 
-    :param quorum: set only on the host that sends the requests.
+    :param quorum: how to reach the controllers; set only on the host that sends the requests.
     :param ours: the IDs of the new controllers.
-    :param taken: the declared IDs of the adopted cluster's brokers and controllers.
+    :param taken: the declared IDs of the existing cluster's brokers and controllers.
     :param first: no new controller has run yet, so every present voter is an old one.
     """
     if first and quorum:
@@ -65,11 +66,13 @@ def prepare_quorum_for_new_voters(
 def remove_quorum_voters(
     quorum: QuorumAccess | None, ours: Collection[int], old: Collection[int], of_ours: bool = False
 ) -> None:
-    """Remove the old controllers from the voters or, with *of_ours*, the new ones.
+    """Remove the original controllers of a cluster that strongbox is taking over from the KRaft
+    voters.
 
     Call on every host; see `remove_voters`.
 
-    :param quorum: set only on the host that sends the requests.
+    :param quorum: how to reach the controllers; set only on the host that sends the requests.
+    :param of_ours: remove strongbox's new controllers instead.
     """
     if quorum:
         remove_voters(
@@ -115,11 +118,12 @@ def stop_and_wipe_controllers(
     """Stop all controllers and delete their configuration and data, to roll back to ZooKeeper.
 
     Call on every host. The configurations are removed first, on all hosts, so that any later full
-    run can finish the job. A partial run is refused: brokers would take over from controllers that
-    are still active.
+    deploy can finish the job. A deploy that leaves out a remaining controller (--limit) is refused:
+    brokers would take over from controllers that are still active.
 
-    :param brokers_tell: whether any broker has a configuration, which shows that the cluster has
-        not left ZooKeeper; called only if a controller has data.
+    :param brokers_tell: returns whether any broker's configuration shows that the migration to
+        KRaft was not finalised. If none does, controllers with data are not wiped. Called only if a
+        controller has data.
     """
     observed = CONTROLLER.observe_all(controllers)
     kept = [name for name, item in observed.items() if item.has_data]
@@ -199,7 +203,9 @@ def start_stopped(
 def _find_unsafe_changes(
     seen: Mapping[str, ObservedController], controllers: Controllers
 ) -> list[str]:
-    """Return one message per declared change that the controllers' present state does not allow."""
+    """Return a message for each unsafe change to existing controllers: a new ID, listener name or
+    port, or a voter that is no longer declared.
+    """
     problems = []
     node = next(iter(controllers.values()))
     quorum = None if node.quorum.with_others else first_quorum_status(seen.values())

@@ -74,15 +74,19 @@ def render_controller_files(host: ControllerHost) -> list[ManagedDirectory | Man
 
 
 def expected_start_digests(host: ControllerHost) -> dict[str, str]:
-    """Return the digests that an up-to-date controller recorded at its start.
+    """Return the digests of the controller's current configuration, to compare with those recorded
+    when its process started.
 
-    See `ServiceFileRenderer.render_unit_and_startup_digests`.
+    A difference means that it needs a restart. See
+    `ServiceFileRenderer.render_unit_and_startup_digests`.
     """
     return _render_service_files(host)[1]
 
 
 def _render_service_files(host: ControllerHost) -> tuple[list[ManagedFile], dict[str, str]]:
-    """Return the files whose change needs a restart, and the digests to be recorded at a start."""
+    """Return the controller's files whose change needs a restart, and the digests by which a
+    process with outdated files is detected.
+    """
     cluster = host.common.cluster
     template_vars = {
         "title": "controller",

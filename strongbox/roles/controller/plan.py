@@ -85,12 +85,14 @@ def find_quorum_loss_refusal(
     declared: Collection[int],
     forgets: bool = True,
 ) -> NodeRefusal | None:
-    """Return why the quorum cannot do without the vote of host *target* now; None if it can.
+    """Return why stopping the controller on host *target* would endanger the KRaft quorum; None if
+    it is safe.
 
     :param known: the quorum's status; None if there is no active controller.
     :param node: the controller ID of *target*.
-    :param declared: the IDs of all declared controllers.
-    :param forgets: see `advise_on_undeclared_voters`.
+    :param declared: the IDs of all controllers in the inventory.
+    :param forgets: the Kafka release can unregister a controller, as Kafka 4 can. Affects only the
+        advice in the message.
     """
     if known is None:
         return NodeRefusal(

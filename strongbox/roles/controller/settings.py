@@ -79,7 +79,9 @@ class ControllerSettings(ServiceSettings):
 
     @property
     def old_controller_ids(self) -> Collection[int]:
-        """The IDs of an adopted cluster's controllers, which the declared ones have replaced."""
+        """The IDs of the original controllers of a cluster that strongbox took over, which the
+        inventory's controllers have replaced.
+        """
         return self._old
 
     def with_old_controller_ids(self, old: Collection[int]) -> Self:
@@ -90,7 +92,9 @@ class ControllerSettings(ServiceSettings):
     @classmethod
     @override
     def full_key(cls, field: str) -> str:
-        """Return a field's name in host data. Controllers share the brokers' archive settings."""
+        """Return a setting's name in pyinfra's host data. The settings for the Kafka download keep
+        the brokers' names.
+        """
         return f"kafka_{field}" if field in _ARCHIVE else super().full_key(field)
 
 

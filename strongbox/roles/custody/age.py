@@ -61,8 +61,8 @@ Recipients = Annotated[Names, AfterValidator(_validate_recipients)]
 
 
 class AgeSettings(CustodyBackendSettings):
-    """Settings of custody ``local``: the age recipients and the source of the operator's
-    identity.
+    """Settings for wrapping volume keys with age: the recipients (public keys), and where the
+    operator's private key is read from.
     """
 
     KIND: ClassVar[str] = "local"

@@ -40,7 +40,7 @@ _client_lock = RLock()
 
 
 class AwsKmsSettings(CustodyBackendSettings):
-    """Settings of custody ``aws-kms``: the KMS keys and endpoint."""
+    """Settings for wrapping volume keys with AWS KMS: the KMS keys and endpoint."""
 
     KIND: ClassVar[str] = "aws-kms"
     SCHEME: ClassVar[str] = SCHEME

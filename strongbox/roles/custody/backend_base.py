@@ -1,4 +1,6 @@
-"""The base class for the settings of each kind of custody, and helpers that the kinds share."""
+"""The settings base class and shared helpers of the key-wrapping backends: age, AWS KMS, Vault and
+KMIP.
+"""
 
 from __future__ import annotations
 
@@ -28,14 +30,15 @@ _CA_FILE_CONTENTS = "the key service's CA certificates"
 
 @dataclass(frozen=True)
 class BootUnwrapConfig:
-    """The modules, settings and packages that a host needs to unwrap its own keys at boot.
+    """The Python modules, settings and packages that a host needs to unwrap its own LUKS keys at
+    boot.
 
-    :param scheme: the scheme of the keys that the host unwraps.
-    :param modules: see `list_boot_unwrap_modules`. The first defines ``at_boot(settings,
-        identity)``, which creates the custody for one attempt. *identity* is the path of the host's
-        credential for the key service, and the custody's ``try_out(context)`` tests that
-        credential.
-    :param settings: the JSON-serializable argument for that function.
+    :param scheme: the backend that wrapped the keys, such as ``vault``.
+    :param modules: the modules to copy to the host. The first defines ``at_boot(settings,
+        identity)``, which creates the key service client for one unlock attempt. *identity* is the
+        path of the host's credential for the key service, and the client's ``try_out(context)``
+        tests that credential.
+    :param settings: the JSON-serializable argument for ``at_boot``.
     :param packages: the packages needed besides Python's standard library.
     :param by_identity: False if the key service authenticates the host without a credential file.
     """
@@ -56,7 +59,9 @@ class BootUnwrapConfig:
 
 
 def list_boot_unwrap_modules(*own: str) -> tuple[str, ...]:
-    """Return the full names of the given custody modules and of those that every host needs."""
+    """Return the import names of the Python modules that a host needs to unwrap keys at boot: a
+    backend's *own*, and the shared ones.
+    """
     names = (*own, "checks", "protocol")
     return (*(f"strongbox.roles.custody.{name}" for name in names), "strongbox.operator_io.text")
 
@@ -104,13 +109,13 @@ def read_secret_from_file_or_command(
 
 
 class CustodyBackendSettings(RoleSettings):
-    """Base class for the settings of one kind of custody; creates the matching `Custody`.
+    """Base class for the settings of one key-wrapping backend, such as age or Vault.
 
-    :cvar KIND: the value of `custody_kind` that selects this kind.
-    :cvar SCHEME: the scheme recorded in the keys that it wraps.
+    :cvar KIND: the value of `custody_kind` that selects this backend.
+    :cvar SCHEME: the backend's name as it is recorded in the keys that it wraps.
     :cvar NEEDS: the fields required for wrapping, each with its error message.
-    :cvar KEEP: setting any of these fields keeps this kind able to unwrap after a change to another
-        kind.
+    :cvar KEEP: while any of these fields is set, this backend can still unwrap its keys after a
+        switch to another.
     """
 
     prefix: ClassVar[str] = "custody"
@@ -158,7 +163,7 @@ class CustodyBackendSettings(RoleSettings):
         return read_pem_certificates_file(getattr(self, field), self.full_key(field), wanted)
 
     def create_key_wrapper(self) -> Custody:
-        """Create the `Custody` for these settings.
+        """Create the object that wraps and unwraps keys (`Custody`) with these settings.
 
         No age identity is read and no key service is contacted until a key is needed.
         """
@@ -172,7 +177,8 @@ class CustodyBackendSettings(RoleSettings):
         return ""
 
     def boot_unwrap_config(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
-        """Return what a host needs to unwrap its keys at boot, or None if this kind cannot do that.
+        """Return the modules and settings that a host needs to unwrap its LUKS keys at boot; None
+        if this backend does not support that.
 
         :param imds: the URL of the EC2 instance metadata service, or empty for the default.
         """
@@ -181,7 +187,9 @@ class CustodyBackendSettings(RoleSettings):
 
 @dataclass(frozen=True)
 class MigratingCustody(Custody):
-    """Wraps with the current kind of custody, and still unwraps keys wrapped by a previous kind."""
+    """Wraps keys with the current backend, and still unwraps those of a previous one, as after a
+    move from age to Vault.
+    """
 
     present: Custody
     former: Custody

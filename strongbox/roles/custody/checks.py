@@ -1,4 +1,6 @@
-"""Validation, TLS setup and errors that all custody implementations share. Also runs on hosts."""
+"""Validation, TLS setup and errors that the key-wrapping backends (age, AWS KMS, Vault, KMIP)
+share. Also runs on hosts.
+"""
 
 from __future__ import annotations
 
@@ -90,12 +92,13 @@ def damaged_key_error(context: KeyContext) -> CustodyError:
 def unknown_wrapping_key_error(
     context: KeyContext, under: str, setting: str, ours: str
 ) -> CustodyError:
-    """Return the error for a key that was wrapped under a key that the settings do not list.
+    """Return the error for a wrapped key that names a wrapping key which the settings do not list.
 
-    A wrapped key may come from a disk that an attacker can write to, so it must not choose the key
-    that unwraps it.
+    The wrapped key may come from a disk that an attacker can write to, so it must not be allowed to
+    select the key that unwraps it.
 
-    :param setting: the name of the setting for the current wrapping key, whose value is *ours*.
+    :param setting: the name of the setting for the current wrapping key.
+    :param ours: the value of that setting.
     """
     return CustodyError(
         f"the {context} was wrapped under {under}, which is not {setting} ({ours or 'not set'}): "
@@ -105,7 +108,9 @@ def unknown_wrapping_key_error(
 
 
 def check_wrapping_scheme(wrapped: WrappedKey, ours: str, context: KeyContext) -> None:
-    """Raise `CustodyError` if the key was wrapped by another kind of custody."""
+    """Raise `CustodyError` if a key was wrapped by another backend, such as age instead
+    of Vault.
+    """
     if wrapped.scheme != ours:
         kind, keep = KINDS.get(wrapped.scheme, (wrapped.scheme, "its settings"))
         raise CustodyError(

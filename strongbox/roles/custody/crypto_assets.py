@@ -1,4 +1,6 @@
-"""Lists the wrapping keys of each kind of custody for the key inventory."""
+"""Lists the age, AWS KMS, Vault or KMIP keys that wrap volume keys, for the report of cryptographic
+keys (key inventory).
+"""
 
 from __future__ import annotations
 
@@ -85,7 +87,9 @@ def _describe_kmip_servers(settings: CustodySettings) -> str:
 def _list_unknown_backend_keys(
     settings: CustodySettings, use: InventoryKeyUse
 ) -> Iterator[KeyAsset]:
-    """Yield an undated inventory entry for a kind of custody that this module does not know."""
+    """Yield a key inventory entry, without a creation date, for a key-wrapping backend that this
+    module does not know.
+    """
     key = make_key_service_key_entry(
         use, settings.kind, settings.create_key_wrapper().describe(), ""
     )

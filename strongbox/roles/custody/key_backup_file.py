@@ -96,7 +96,9 @@ class KeyBackupMetadata:
 
 
 def check_backup_metadata(head: KeyBackupMetadata) -> None:
-    """Raise `KeyBackupError` if a key backup's epoch or LUKS UUID is invalid."""
+    """Raise `KeyBackupError` if a key backup's epoch (key rotation counter) or LUKS UUID is
+    invalid.
+    """
     if head.epoch < 1:
         raise KeyBackupError(
             f"epoch {head.epoch} of the {head.context}: epochs count from 1 (the epoch is the "

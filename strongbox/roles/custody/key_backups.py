@@ -1,8 +1,8 @@
 """Stores each volume's key backups: its wrapped recovery key and its encrypted LUKS headers.
 
 The files are ``<folder>/<host>/<volume>/recovery-<epoch>.json`` and ``header-<epoch>.sealed``, on
-the operator's machine. They open nothing without the wrapping key, so they are safe to commit.
-Epochs never decrease.
+the operator's machine. The epoch counts key rotations, and never decreases. The files are useless
+without the wrapping key, so they are safe to commit.
 """
 
 from __future__ import annotations
@@ -123,14 +123,13 @@ class KeyBackupStore:
         return path
 
     def delete_before_epoch(self, context: KeyContext, epoch: int, only: str = "") -> None:
-        """Delete key backups older than *epoch*, since an old header and an old key undo a
-        rotation.
+        """Delete the key backups from before key rotation number *epoch*, as an old LUKS header and
+        its old key would still open the volume.
 
-        Backups of a kind are deleted only if one with that epoch or a newer one exists, so the last
-        one always remains.
+        Recovery keys and headers are numbered separately. Those of either kind are deleted only if
+        one numbered *epoch* or higher exists, so the last one always remains.
 
-        :param only: ``recovery`` or ``header``, to delete one kind. Each kind counts its own
-            epochs.
+        :param only: ``recovery`` or ``header``, to delete only that kind.
         """
         for purpose in (only,) if only else (RECOVERY, HEADER):
             backups = self._list_backups(replace(context, purpose=str(purpose)))
@@ -153,8 +152,8 @@ class KeyBackupStore:
                 folder.rmdir()
 
     def list_backed_up_volumes(self, cluster: str) -> list[KeyContext]:
-        """Return a `KeyContext`, with an empty purpose, for each volume of the cluster with a
-        backup.
+        """Return the cluster's volumes that have a key backup, each as a `KeyContext` with only
+        cluster, host and volume set.
         """
         volume_contexts = set()
         for path in sorted(self._folder.glob("[!.]*/[!.]*/[!.]*")):
@@ -228,8 +227,8 @@ class KeyBackupStore:
         return self._folder / context.host / context.volume
 
     def _list_backups(self, context: KeyContext) -> list[KeyBackupMetadata]:
-        """Return the metadata of a volume's backups of one kind (the context's purpose), newest
-        first.
+        """Return the metadata of a volume's recovery key or LUKS header backups, as
+        ``context.purpose`` selects, newest first.
         """
         folder = self._volume_folder(context)
         paths: list[Path] = []

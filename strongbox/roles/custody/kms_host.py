@@ -1,4 +1,4 @@
-"""Custody ``aws-kms`` on a host, which unwraps its own keys using its EC2 instance role.
+"""Lets a host unwrap its own LUKS keys with AWS KMS, using its EC2 instance role.
 
 Hosts have no boto3, so this module signs and sends KMS requests with the standard library.
 """
@@ -176,7 +176,7 @@ def _endpoint_from_legacy_settings(settings: Mapping[str, Any], key: str) -> str
 
 
 def at_boot(settings: Mapping[str, Any], _identity: str) -> HostKmsCustody:
-    """Create the KMS custody with which a host unwraps its own keys at boot.
+    """Create the AWS KMS client with which a host unwraps its own LUKS keys at boot.
 
     It needs no credential file: AWS authenticates the host by its instance role.
     """

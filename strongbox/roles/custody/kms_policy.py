@@ -191,7 +191,9 @@ def _build_allow_statement(
 
 
 def _host_volume_keys_condition(cluster: str, host: str) -> Policy:
-    """Return a policy condition that matches only one host's machine keys."""
+    """Return a KMS policy condition that matches only the LUKS keys with which one host normally
+    opens its volumes.
+    """
     return _encryption_context_condition(cluster=cluster, host=host, purpose="volume")
 
 

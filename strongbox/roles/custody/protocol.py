@@ -135,13 +135,18 @@ class Custody(Protocol):
     def describe(self) -> str:
         """Return a description of who can unwrap keys, without any secret.
 
-        Do not reword the text: by default it also names the holder's file in ``custody/tried/``.
+        Do not reword the text: by default the name of the recovery drill log in ``custody/tried/``
+        is derived from it.
         """
 
     def holders(self) -> tuple[str, ...]:
-        """Return a unique name for each party that can unwrap keys alone. Contacts no service."""
+        """Return a unique name for each party that can unwrap keys alone, such as an age recipient
+        or a key service. Contacts no service.
+        """
         return (self.describe(),)
 
     def opened_as(self) -> tuple[str, ...]:
-        """Return the `holders` whose credentials this instance unwraps with."""
+        """Return the names of the key holders (see `holders`) whose credentials are in use for
+        unwrapping, such as the operator's age recipient.
+        """
         return self.holders()

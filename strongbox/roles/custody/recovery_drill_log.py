@@ -1,7 +1,8 @@
-"""Logs recovery drills: when each key holder last unwrapped the keys of each volume.
+"""Logs recovery drills: when each key holder (an age recipient or a key service) last unwrapped the
+keys of each volume.
 
-The files are ``<records>/tried/<digest>.json`` and hold no secret. There is one per holder, so that
-operators' commits do not conflict.
+The files are ``<custody_records_dir>/tried/<digest>.json`` and hold no secret. There is one per
+holder, so that operators' Git commits do not conflict.
 """
 
 from __future__ import annotations
@@ -25,9 +26,10 @@ def _drill_log_path(folder: str | Path, holder: str) -> Path:
 
 
 def read_drill_dates(folder: str | Path, holder: str) -> Mapping[str, datetime.date]:
-    """Return the date on which a holder last unwrapped each volume's keys, by ``HOST/VOLUME``.
+    """Return the date on which a key holder (an age recipient or a key service) last unwrapped each
+    volume's keys, by ``HOST/VOLUME``.
 
-    :param folder: custody_records_dir.
+    :param folder: the folder of key backups, `custody_records_dir`.
     :raises KeyBackupError: if the holder's file cannot be read.
     """
     path = _drill_log_path(folder, holder)
@@ -47,7 +49,8 @@ def read_drill_dates(folder: str | Path, holder: str) -> Mapping[str, datetime.d
 def record_drill_date(
     folder: str | Path, holders: Iterable[str], volume: str, day: datetime.date
 ) -> None:
-    """Record that the holders unwrapped a volume's keys on the given day.
+    """Record a recovery drill: the key holders (age recipients or a key service) unwrapped a
+    volume's keys on the given day.
 
     :param volume: ``HOST/VOLUME``
     :raises KeyBackupError: if a file cannot be written.

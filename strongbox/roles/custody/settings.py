@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 
 
 class CustodySettings(VaultSettings, KmipSettings, AwsKmsSettings, AgeSettings):
-    """The settings of all kinds of custody. Methods delegate to the kind that `custody_kind`
-    selects.
+    """The settings of all key-wrapping backends. Methods delegate to the backend that
+    `custody_kind` selects.
 
-    Any other kind whose settings are still present can unwrap the keys that it wrapped.
+    Any other backend whose settings are still present can unwrap the keys that it wrapped.
     """
 
     @model_validator(mode="after")
@@ -57,7 +57,9 @@ class CustodySettings(VaultSettings, KmipSettings, AwsKmsSettings, AgeSettings):
 
     @property
     def vault_key_path(self) -> str:
-        """``custody_vault_key``, prefixed with the Vault namespace."""
+        """The path of the Vault transit key that wraps volume keys (``custody_vault_key``),
+        prefixed with the Vault namespace.
+        """
         return self._namespaced_path(self.vault_key)
 
     def vault_client(self) -> VaultClient:

@@ -192,7 +192,9 @@ class EbsAwsClient:
             pause = min(pause * 2, _LONGEST_PAUSE_S)
 
     def find(self, look: Callable[[], T | None]) -> T | None:
-        """Poll until *look* finds a resource; return None if it stays absent for up to a minute."""
+        """Repeat the AWS lookup *look* until it returns a resource; return None if it finds none
+        for up to a minute.
+        """
         return self.poll_until(look, lambda found: found is not None, min(_SETTLE_S, self.wait_s))
 
     def _paginate(self, service: str, operation: str, path: str, **arguments: Any) -> Iterator[Any]:
@@ -330,7 +332,10 @@ class EbsAwsClient:
     def _list_when_consistent(
         self, kind: str, look: Callable[[], dict[VolumeRef, list[T]]]
     ) -> dict[VolumeRef, list[T]]:
-        """Poll a listing until it reflects this run's changes; after `wait_s`, return it as it is.
+        """List EBS volumes or snapshots repeatedly, until AWS's eventually consistent response
+        shows this deploy's changes.
+
+        After `wait_s` seconds, return the latest listing even if it is stale.
 
         :param kind: the prefix of the resource IDs, ``vol-`` or ``snap-``.
         """
@@ -380,7 +385,9 @@ class EbsAwsClient:
         ]
 
     def _used_device_names(self, item: Mapping[str, Any]) -> tuple[str, ...]:
-        """Return an instance's attachment device names, adjusted for this run's changes."""
+        """Return the device names in use on an EC2 instance, allowing for this deploy's changes
+        that AWS may not report yet.
+        """
         reported = {mapping["DeviceName"]: True for mapping in item.get("BlockDeviceMappings", [])}
         adjusted = {**reported, **self._devices[item["InstanceId"]]}
         return tuple(name for name, taken in adjusted.items() if taken)
@@ -570,7 +577,9 @@ def _parse_tags(item: Mapping[str, Any]) -> dict[str, str]:
 def _group_by_volume_ref(
     cluster: str, items: Iterable[Mapping[str, Any]], made: Callable[[Mapping[str, Any]], T]
 ) -> dict[VolumeRef, list[T]]:
-    """Convert AWS resources with *made*, and group them by their host and volume tags."""
+    """Parse EBS volumes or snapshots with the function *made*, and group them by their host and
+    volume tags.
+    """
     groups: dict[VolumeRef, list[T]] = defaultdict(list)
     for item in items:
         tags = _parse_tags(item)

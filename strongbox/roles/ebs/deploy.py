@@ -55,11 +55,12 @@ def reencrypt_ebs_volumes(
     delete_old: str,
     leader: Callable[[], str | None] = lambda: None,
 ) -> None:
-    """Replace volumes that are not encrypted under the KMS key, one broker at a time.
-
-    Call on every host. With *delete_old*, delete that replaced volume and its snapshots instead.
+    """Replace EBS volumes that are not encrypted under the KMS key, one broker at a time. Call on
+    every host.
 
     :param services: by host, the service that uses its volumes. A host without one is refused.
+    :param delete_old: a volume that an earlier re-encryption replaced. If set, delete it and its
+        snapshots instead of re-encrypting.
     :param leader: returns the host that leads the cluster, if there is one.
     """
     _require_ebs_hosts(hosts)

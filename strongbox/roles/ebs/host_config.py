@@ -1,4 +1,6 @@
-"""The EBS role's input for one host, and the file that lists the host's verified volumes."""
+"""One host's EBS settings and mounts, and the file that lists its volumes whose encryption AWS has
+confirmed.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +46,9 @@ class EbsHost:
 def render_verified_volumes_file(
     verified: Mapping[str, str],
 ) -> list[ManagedDirectory | ManagedFile]:
-    """Return the file, and its directory, that tells the start guard which volumes are encrypted.
+    """Return the file, and its directory, that lists a host's encrypted EBS volumes.
+
+    The start guard reads it, and keeps a service from starting on a volume that is not listed.
 
     :param verified: volume ID -> ARN of the KMS key under which AWS just reported it.
     """

@@ -1,4 +1,4 @@
-"""Appends a host's own audit events to its hash chain."""
+"""Appends events to a host's audit log, chained by SHA-256 so that tampering is detectable."""
 
 from __future__ import annotations
 

@@ -126,8 +126,9 @@ def sender_program(entry: Entry) -> str:
 
 
 def sender_attributes(entry: Entry) -> dict[str, Any]:
-    """Return the sender's user ID, executable and login user, as the kernel reports them, for
-    ``unmapped``.
+    """Return the user ID, executable and login user of the process that wrote a journal entry.
+
+    They come from the kernel, and go into the OCSF event's ``unmapped`` attribute.
     """
     sender: dict[str, Any] = {"uid": sender_uid(entry)}
     if executable := entry_field_as_text(entry, "_EXE"):
@@ -141,7 +142,10 @@ def sender_attributes(entry: Entry) -> dict[str, Any]:
 
 
 def build_base_ocsf_event(entry: Entry, kind: int, activity: int, status: int) -> dict[str, Any]:
-    """Return the OCSF attributes that every audit event has. *kind* is the ``class_uid``."""
+    """Return the OCSF attributes that every audit event has.
+
+    :param kind: the OCSF event class (``class_uid``).
+    """
     return {
         "time": entry_field_as_int(entry, "__REALTIME_TIMESTAMP", 0) // 1000,
         "category_uid": kind // 1000,

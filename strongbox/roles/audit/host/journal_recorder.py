@@ -118,8 +118,9 @@ class UserLogBudgets:
         self.notices: dict[tuple[str, str], dict[str, Any]] = {}
 
     def charge_event_if_within_budget(self, made: dict[str, Any]) -> bool:
-        """Charge an event to its user's budget. If that is exceeded, count the event as lost and
-        return False.
+        """Count an audit event against its user's hourly quota of logged bytes.
+
+        If the quota is exceeded, count the event as lost and return False.
         """
         user, uid, hour = event_principal(made), made["unmapped"]["uid"], made["time"] // _BUDGET_MS
         budget = "sudo" if "commands" in made["unmapped"] else "messages"

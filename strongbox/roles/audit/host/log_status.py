@@ -40,15 +40,18 @@ _DAY_MS = 86_400_000
 
 @dataclass(frozen=True)
 class AuditLogStatus:
-    """The state of a host's audit logs, as the checks need it.
+    """The state of a host's audit logs: whether events are written, intact, delivered and retained.
 
-    :param silent: the service runs, and has logged nothing since it started or for two periods.
-    :param waits_s: the age of the oldest event that has not been delivered.
+    :param silent: the service runs, but has logged nothing since it started or for two heartbeat
+        intervals.
+    :param waits_s: the age of the oldest event that has not been delivered to the SIEM.
     :param reason: why delivery fails, according to the forwarder.
     :param kept_s: the age of the oldest event; None if none has been deleted yet.
     :param is_stopped: the host's service has a log, but does not run.
-    :param unlogged: why a test line did not reach the host's own log; empty if it did.
-    :param chains: the result for each log, by the key of its folder in the configuration.
+    :param unlogged: why a test line in the journal did not reach the host's audit log; empty if it
+        did.
+    :param chains: the result of verifying each log's hash chain, by the log's name in the
+        configuration.
     :param files: how many files the logs have.
     """
 
@@ -66,7 +69,8 @@ class AuditLogStatus:
 def probe_audit_logs(config_file: str, checkpoints: Checkpoints, checked_ms: int) -> AuditLogStatus:
     """Write a test line to the journal, then report the state of the host's audit logs.
 
-    :param checked_ms: the time of the oldest checkpoint; 0 if there is none.
+    :param checked_ms: the time of the oldest checkpoint (a saved position in a log's hash chain),
+        so that the logs are read back at least that far; 0 if there is none.
     """
     config = json.loads(Path(config_file).read_bytes())
     folders = config["folders"]
@@ -129,7 +133,9 @@ def _unit_uptime_s(unit: str) -> float | None:
 
 
 def _has_service_stopped_logging(folder: str, uptime_s: float, period_s: int) -> bool:
-    """Return whether a running service has missed its start event or two periods' heartbeats."""
+    """Return whether a running service's audit log lacks its start event, or has been silent for
+    two heartbeat intervals.
+    """
     quiet_s = time.time() - event_time_s(last_log_line(folder))
     # Starting takes a while, so the start event may be older than the unit's active state.
     return quiet_s > uptime_s + _STARTS_S or min(quiet_s, uptime_s) > 2 * period_s + _SLACK_S
@@ -144,8 +150,9 @@ def read_delivery_error(places: str) -> str:
 
 
 def _log_test_line(folder: str, mark: str, wait_s: float) -> Position | None:
-    """Write *mark* to the journal and wait for its audit event. Return the offset after it, or None
-    on timeout.
+    """Write the text *mark* to the journal, and wait for it to appear in the audit log.
+
+    Return the log offset after its event, or None on timeout.
     """
     newest = (uncompressed_log_names(folder) or [""])[-1]
     after = (newest, Path(folder, newest).stat().st_size if newest else 0)
@@ -164,8 +171,10 @@ def _log_test_line(folder: str, mark: str, wait_s: float) -> Position | None:
 
 
 def probe_test_event_delivery(config_file: str, mark: str, wait_s: int) -> str:
-    """Log a test line with *mark* and wait for its delivery. Return why that failed, or "" on
-    success.
+    """Log a test line with the text *mark*, and wait until the forwarder has delivered it to the
+    SIEM.
+
+    Return why that failed, or "" on success.
     """
     config = json.loads(Path(config_file).read_bytes())
     folder, offsets_file = config["folders"]["host"], Path(config["places"])

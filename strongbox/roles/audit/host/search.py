@@ -57,7 +57,9 @@ class EventFilter:
         )
 
     def could_match_lost_events(self, loss: EventLoss) -> bool:
-        """Whether an event that the filter matches could be among the lost ones."""
+        """Return whether events that are missing from the audit log could have matched this search,
+        judging by their time span and principal.
+        """
         # Operators work under the cluster's principals, so their losses concern every name.
         is_anyones = loss.is_gap or not loss.principal or loss.principal.endswith("@cluster")
         is_whose = is_anyones or _matches_any_name(self.who, [loss.principal])
@@ -129,13 +131,15 @@ def _modified_ms(path: Path) -> float:
 
 @dataclass
 class AuditSearchResult:
-    """The events that match a search, and the losses that could hide further matches.
+    """The audit events that match a search, and the gaps in the logs that could hide further
+    matches.
 
-    :param left_out: how many older events match too.
-    :param losses: within the searched period, added up for each log and principal.
-    :param strange: how many lines are not events.
-    :param deleted: the events of the period that a host has logged, and no longer has.
-    :param empty: the folders without any event.
+    :param left_out: how many older events match too, but exceed the limit on results.
+    :param losses: the events that were lost in the searched period, added up for each log and
+        principal.
+    :param strange: how many lines could not be parsed as events.
+    :param deleted: the events of that period that a host logged, but no longer has.
+    :param empty: the log folders without any event.
     """
 
     lines: list[str]
@@ -166,8 +170,8 @@ def search_audit_logs(folders: list[str], wanted: dict[str, Any], most: int) -> 
 def _track_sequence_gaps(
     events: Iterable[AuditEvent | None], gaps: list[EventLoss]
 ) -> Iterator[AuditEvent | None]:
-    """Yield one log's events unchanged, and append a loss to *gaps* wherever sequence numbers are
-    missing.
+    """Yield an audit log's events unchanged, and append an `EventLoss` to *gaps* wherever sequence
+    numbers are missing.
     """
     sequence = previous_time = 0
     for event in events:
@@ -185,8 +189,8 @@ def _track_sequence_gaps(
 def filter_events(
     events: Iterable[AuditEvent | None], wanted: dict[str, Any], most: int
 ) -> AuditSearchResult:
-    """Return the last *most* of *events* that match a `EventFilter`, given as a dict, and the
-    reported losses.
+    """Return the last *most* audit events that match an `EventFilter`, given as a dict, and the
+    log's notices of lost events.
     """
     filter_, matching, count, invalid_lines = EventFilter(**wanted), deque[str](maxlen=most), 0, 0
     times: dict[str, int] = {}
@@ -215,7 +219,11 @@ def _merge_losses(earlier: EventLoss, later: EventLoss) -> EventLoss:
 
 
 def read_unlogged_event_loss(folder: str) -> EventLoss | None:
-    """Return the loss that a service has counted, but has had no space to log."""
+    """Return the count and time span of the audit events that a service is dropping because its log
+    is full or unwritable.
+
+    They are read from a counter file beside the log. Returns None if there are none.
+    """
     try:
         content = Path(folder, _PENDING).read_bytes()
     except FileNotFoundError:

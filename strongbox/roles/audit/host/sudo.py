@@ -83,9 +83,11 @@ def _sudo_caller(entry: Entry, named: str) -> str:
 def sudo_entries_to_events(
     entries: Sequence[Entry], rules: Rules, runs: Runs
 ) -> list[dict[str, Any]]:
-    """Return one audit event for the sudo commands of each session, or several if they do not fit.
+    """Return one audit event for the sudo commands of each login session, or several if they are
+    too large for one.
 
-    :param runs: updated with the strongbox runs that these commands announce.
+    :param runs: the strongbox deploy that each login session is running. Updated when a command
+        identifies one.
     """
     groups: dict[_CommandGroup, list[tuple[Entry, str]]] = {}
     for entry, named, line in _join_split_lines(entries):

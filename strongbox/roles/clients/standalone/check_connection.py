@@ -235,7 +235,9 @@ def pkcs12_to_pem(store: str, password: str) -> str:
 
 
 def run_tool_or_empty(*program: str, told: str = "") -> str:
-    """Run a program with *told* on stdin and return its output; "" if it is missing or fails."""
+    """Run a program with the input *told* on stdin, and return its output; "" if the program is
+    missing or fails.
+    """
     try:
         result = subprocess.run(
             program, input=f"{told}\n".encode(), capture_output=True, check=True
@@ -416,7 +418,9 @@ def fetch_broker_sans(server: str, settings: Mapping[str, str]) -> str:
 
 
 def check_token_settings(settings: Mapping[str, str]) -> None:
-    """Raise `ClientSetupError` if the client would not ask the provider for a token."""
+    """Raise `ClientSetupError` if the client's OAuth properties would keep it from requesting a
+    token from the identity provider.
+    """
     needed = ["sasl.oauthbearer.token.endpoint.url"]
     if is_java_config(settings):
         needed.append("sasl.login.callback.handler.class")
@@ -481,8 +485,8 @@ def fetch_and_check_token(
 
 
 def raise_if_user_token(settings: Mapping[str, str]) -> None:
-    """Raise `ClientSetupError` if the token's claims are the likely reason why a broker has refused
-    it.
+    """Explain a broker's refusal of an OAuth token: raise `ClientSetupError` if the token has
+    claims that mark it as a user's, not an application's.
     """
     if found := settings.get("token.user.claims"):
         raise ClientSetupError(

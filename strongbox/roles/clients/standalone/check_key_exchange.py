@@ -1,6 +1,7 @@
-"""The part of a bundle's check.py that explains a listener with hybrid key exchange only.
+"""Diagnoses TLS failures on listeners that accept only hybrid post-quantum key exchange.
 
-Such a listener answers other clients with an alert that does not name the cause. Python 3.8.
+Such a listener answers other clients with an alert that does not name the cause. Part of the
+check.py script in client bundles, so it must run on Python 3.8.
 """
 
 from __future__ import annotations

@@ -54,9 +54,10 @@ def check_broker_accepts_token(
     claims: Mapping[str, Any], issuer: str, audience: str, claim: str, values: list[str]
 ) -> str:
     """Raise `ClientSetupError` if brokers would reject a token's claims; otherwise return a line
-    saying whose it is.
+    that names the token's owner.
 
-    The arguments after *claims* are those that `oauth.parse_token_requirements` returns.
+    The arguments after *claims* are the issuer, audience, identifying claim and claim values that
+    brokers expect, from `oauth.parse_token_requirements`.
     """
     subject = claims.get(claim)
     if claims.get("iss") != issuer:

@@ -1,7 +1,7 @@
 """Probes firewalld, fapolicyd, SELinux and FIPS mode for restrictions that block a service.
 
-A rule that cannot be read for certain counts as permissive, because a refused run renews no
-certificates.
+A rule that cannot be interpreted with certainty counts as permissive, because a false alarm would
+stop the deploy, and with it the renewal of certificates.
 """
 
 from __future__ import annotations
@@ -45,9 +45,11 @@ class HostRestrictions:
 
 
 def probe_host_restrictions(ports: list[int], folders: list[str], unit: str) -> HostRestrictions:
-    """Return the host's restrictions on a service's ports and program folders.
+    """Return the firewalld, fapolicyd, SELinux, FIPS and kernel restrictions that would block a
+    service.
 
-    :param unit: the service's unit. Anything that it already does counts as allowed.
+    :param unit: the service's systemd unit. Anything that the running service already does counts
+        as allowed.
     """
     is_running = _is_unit_active(unit)
     enforced = read_file_lines(_SELINUX / "enforce") == ["1"]
@@ -135,8 +137,8 @@ def parse_zone_open_ports(zone: str) -> Iterator[tuple[int, int]]:
 
 
 def find_fapolicyd_denied_folders(folders: list[str]) -> list[str]:
-    """Return the folders that fapolicyd does not open to all; none if it is stopped or
-    permissive.
+    """Return the program folders that fapolicyd does not let every process read; none if it is
+    stopped or permissive.
     """
     if not _FAPOLICYD.exists() or "permissive = 1" in read_file_lines(
         _FAPOLICYD / "fapolicyd.conf"

@@ -73,9 +73,10 @@ def render_test_unit(trial: SelfTest) -> str:
 
 
 def start_test_unit_for_error(trial: SelfTest) -> str:
-    """Start a self-test's unit, and return why it failed or an empty string.
+    """Start a self-test's systemd unit, and return why it failed or an empty string.
 
-    It is a file, not systemd-run's: only then does systemd treat directives as for a real unit.
+    A unit file is used instead of systemd-run, because only then does systemd treat the directives
+    as it does for a real service.
     """
     _UNIT_FILE.write_text(render_test_unit(trial))
     _UNIT_FILE.chmod(0o644)

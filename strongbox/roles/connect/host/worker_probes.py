@@ -79,7 +79,9 @@ def _describe_http_failure(status: int, said: object) -> str:
 
 
 def read_enforced_rest_access_list(marker: str, path: str) -> list[str] | None:
-    """Return the entries of the list of operators; None if the running worker does not use one."""
+    """Return the lines of the file that lists who may call the REST API; None if the running worker
+    does not enforce such a list.
+    """
     if not (Path(marker).exists() and Path(path).exists()):
         return None
     return [line for line in Path(path).read_text().splitlines() if not line.startswith("#")]

@@ -17,7 +17,9 @@ def probe_kafka_libs_folder(unit: str) -> str:
 
 
 def find_classes_in_jars(libs: str, classes: list[str]) -> list[str]:
-    """Return those of the classes, named with slashes, that the jars in the folder have."""
+    """Return which of the given Java classes (named like ``org/apache/kafka/…``) the jars in a
+    folder contain.
+    """
     names: set[str] = set()
     for jar in Path(libs).glob("*.jar"):
         with zipfile.ZipFile(jar) as zipped:

@@ -137,7 +137,9 @@ def _is_paused_or_stopped(item: ObservedConnector | None) -> bool:
 def apply_connector_step(
     rest: RetryingRestClient, step: ConnectorStep, wanted: DesiredConnectors
 ) -> None:
-    """Carry out one planned step through the REST API. Exit if Connect rejects it."""
+    """Carry out one planned action on a connector, such as a restart, through the REST API. Exit if
+    Connect rejects it.
+    """
     path = connector_rest_path(step.name)
     try:
         if step.does == "set":
@@ -163,7 +165,7 @@ def apply_connector_step(
 def reconcile_connectors(
     rest: RetryingRestClient, wanted: DesiredConnectors, holder: str = ""
 ) -> None:
-    """Apply steps until all connectors are as declared and running.
+    """Create, update, restart and delete connectors until all are as declared and running.
 
     A failed connector is restarted once. If it fails again, exit with its error.
     """
@@ -226,11 +228,10 @@ def connectors_still_starting(
 
 
 def find_connector_drift(rest: RetryingRestClient, wanted: DesiredConnectors) -> list[str]:
-    """Return a line for each difference from the declaration, ignoring the version numbers of
-    secrets.
+    """Return a line for each difference between the deployed and the declared connectors.
 
-    The lines go into reports, so they quote no value or error, which could hold a secret or a
-    record.
+    The version numbers in the paths of secret files are ignored. The lines go into reports, so they
+    quote no value or error, which could hold a secret or a Kafka record.
     """
     observed = {
         name: ObservedConnector(strip_secret_versions(item.config), item.parts)

@@ -1,1 +1,1 @@
-"""Custody ``kmip``: wraps volume keys with a key manager that speaks KMIP."""
+"""Wraps volume keys with a key manager that speaks KMIP (``custody_kind = "kmip"``)."""

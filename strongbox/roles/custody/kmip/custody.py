@@ -170,9 +170,10 @@ class KmipCustody(Custody):
         return checks.check_key_length(key, context)
 
     def try_out(self, context: KeyContext) -> None:
-        """Test whether keys for a context could be unwrapped, without needing a wrapped key.
+        """Test whether the KMIP server would unwrap keys for a cluster, host and volume, without
+        needing a wrapped key.
 
-        :raises CustodyError: if they could not.
+        :raises CustodyError: if it would not.
         """
         # Without padding, the server decrypts any data of the right length.
         key_id, iv, inner = self._resolve_key_id(self._key, context), bytes(_IV), bytes(_INNER)
@@ -192,7 +193,9 @@ class KmipCustody(Custody):
     def _encrypt_or_decrypt(
         self, operation: Operation, key_id: str, iv: bytes, inner: bytes, context: KeyContext
     ) -> bytes:
-        """Have the KMIP server encrypt or decrypt the inner key."""
+        """Have the KMIP server encrypt or decrypt the random intermediate key, which locally
+        encrypts the key being wrapped.
+        """
         with self._translate_errors(operation.name.title(), key_id, context):
             result = self._client.encrypt_or_decrypt(operation, key_id, iv, inner)
             if len(result) != _INNER or result == inner:
@@ -290,7 +293,7 @@ class KmipCustody(Custody):
 
 
 def at_boot(settings: Mapping[str, Any], identity: str) -> KmipCustody:
-    """Create the KMIP custody with which a host unwraps its own keys at boot.
+    """Create the KMIP client with which a host unwraps its own LUKS keys at boot.
 
     :param identity: the path of the file with the host's client certificate and private key.
     """

@@ -1,4 +1,6 @@
-"""Settings of custody ``kmip``, and setup instructions for the KMIP server's administrator."""
+"""Settings for wrapping volume keys with a KMIP server, and setup instructions for its
+administrator.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +35,9 @@ Create the following on the KMIP server (the terms are CipherTrust Manager's):
 
 
 class KmipSettings(CustodyBackendSettings):
-    """Settings of custody ``kmip``: the servers, the keys and the operator's client certificate."""
+    """Settings for wrapping volume keys with KMIP: the servers, the keys and the operator's client
+    certificate.
+    """
 
     KIND: ClassVar[str] = "kmip"
     SCHEME: ClassVar[str] = "kmip"

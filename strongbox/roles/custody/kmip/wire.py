@@ -300,7 +300,9 @@ class KmipClient:
         return KmipKeyAttributes(_require_one_value(response, Tag.UNIQUE_IDENTIFIER, str), *values)
 
     def get_creation_time(self, key: str) -> int:
-        """Return when a key was created, in seconds since 1970. It may predate this server."""
+        """Return when a key was created, in seconds since 1970. For an imported key, that is its
+        original creation date, if reported.
+        """
         response = self.send_request(
             Operation.GET_ATTRIBUTES, (ttlv_text(Tag.UNIQUE_IDENTIFIER, key),)
         )

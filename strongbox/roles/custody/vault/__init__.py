@@ -1,1 +1,1 @@
-"""Custody ``vault``: wraps volume keys with the transit engine of Vault or OpenBao."""
+"""Wraps volume keys with the transit engine of Vault or OpenBao (``custody_kind = "vault"``)."""

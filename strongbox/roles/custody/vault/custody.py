@@ -109,9 +109,10 @@ class VaultCustody(Custody):
             raise self._unexpected_response_error("decrypt") from None
 
     def try_out(self, context: KeyContext) -> None:
-        """Test whether keys for a context could be unwrapped, without needing a wrapped key.
+        """Test whether Vault would unwrap keys for a cluster, host and volume, without needing a
+        wrapped key.
 
-        :raises CustodyError: if they could not.
+        :raises CustodyError: if it would not.
         """
         with suppress(_DecryptionFailedError):
             self._call_transit(
@@ -237,7 +238,7 @@ def _translate_vault_error(
 
 
 def at_boot(settings: Mapping[str, Any], identity: str) -> VaultCustody:
-    """Create the Vault custody with which a host unwraps its own keys at boot.
+    """Create the Vault client with which a host unwraps its own LUKS keys at boot.
 
     :param identity: the path of the file with the secret ID of the host's AppRole.
     """

@@ -82,8 +82,9 @@ def render_vault_setup(cluster: str, hosts: Sequence[str], settings: VaultSettin
 
 
 def vault_role_name(cluster: str, host: str = "") -> str:
-    """Return the name of a host's policy, AppRole and role ID, or without a host the operator's
-    policy.
+    """Return ``strongbox-CLUSTER-HOST``, the name of a host's Vault policy, AppRole and role ID.
+
+    Without a host, return ``strongbox-CLUSTER``, the name of the operator's policy.
     """
     return "-".join(filter(None, ("strongbox", cluster, host)))
 
@@ -109,7 +110,12 @@ def render_transit_policy_rule(
 
 
 def _associated_data_glob(context: KeyContext, free: str = "volume") -> str:
-    """Return a glob for base64 associated data that matches *context* up to the field *free*."""
+    """Return a Vault policy glob for the base64 associated data of a set of wrapped keys.
+
+    :param context: the cluster, host, purpose and volume that identify a key.
+    :param free: the first field of *context* that may have any value; the fields before it must
+        match.
+    """
     text = encode_associated_data(context)
     fixed = text.partition(f'{free}":"')[0]
     # Base64 encodes three bytes at a time. The bytes cut off here are the same in every context.

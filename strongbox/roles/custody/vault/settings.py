@@ -1,4 +1,6 @@
-"""Settings of custody ``vault``, and the loading of the operator's Vault credentials."""
+"""Settings for wrapping volume keys with Vault, and the loading of the operator's Vault
+credentials.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +45,9 @@ def read_vault_token(file: str, otherwise: str, command: tuple[str, ...] = ()) -
 
 
 class VaultSettings(CustodyBackendSettings):
-    """Settings of custody ``vault``: the server, the transit keys and the operator's login."""
+    """Settings for wrapping volume keys with Vault: the server, the transit keys and the operator's
+    login.
+    """
 
     KIND: ClassVar[str] = "vault"
     SCHEME: ClassVar[str] = "vault"
