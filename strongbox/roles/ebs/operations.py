@@ -140,7 +140,7 @@ def ensure_volumes_attached(hosts: Hosts) -> Commands:
 
 @operation()
 def record_verified_volumes(hosts: Hosts) -> Commands:
-    """Write /etc/strongbox/ebs-verified, which the services' start guard reads.
+    """Write /etc/strongbox/ebs-verified, which a service's pre-start encryption check reads.
 
     It lists the volumes that are now attached to this host, found on it by their serial number, and
     encrypted under the KMS key.
@@ -192,7 +192,8 @@ def fetch_reencryption_state(
 ) -> ReencryptionState | None:
     """Query AWS and the host for the state of a volume's re-encryption; None if it needs none.
 
-    :param in_sync: slow, so it is called only when all other steps are done.
+    :param in_sync: returns whether the broker is back in all its ISRs. It is slow, so it is called
+        only once the volume has been replaced.
     """
     place = node.volume_ref(volume)
     if volume not in node.mounts:
@@ -313,9 +314,10 @@ def _reencryption_step_commands(
 def _still_verified_volumes(
     aws: EbsAwsClient, now: ReencryptionState, recorded: Mapping[str, str]
 ) -> dict[str, str]:
-    """Return the host's recorded volumes that are still attached and under their recorded KMS key.
+    """Return the volumes in /etc/strongbox/ebs-verified that are still attached and under the KMS
+    key listed there.
 
-    That may be a previous key. The service starts only if all its volumes are recorded.
+    That may be a previous key. The service starts only if all its volumes are in that file.
     """
     return {
         disk.id: disk.key

@@ -1,4 +1,5 @@
-"""Compares the KMS key and EBS volumes in AWS with the declaration; returns steps or refuses.
+"""Plans the AWS changes that make the KMS key and EBS volumes match the settings, or refuses unsafe
+ones.
 
 Pure: no AWS client, no pyinfra. No plan here removes or overwrites a volume.
 """
@@ -80,7 +81,7 @@ class ObservedKmsKeys:
 
     @property
     def found(self) -> KmsKeyState | None:
-        """The key to use, or None if it has yet to be created."""
+        """The existing KMS key to encrypt EBS volumes with, or None if it has yet to be created."""
         return self.by_pin or self.by_alias or next(iter(self.orphans), None)
 
 
@@ -222,7 +223,7 @@ def find_usable_volume(
 def find_volume_by_stage_tag(
     place: VolumeRef, tagged: Sequence[EbsDisk], *stages: ReencryptionStage
 ) -> EbsDisk | None:
-    """Return the one volume that is in any of the given stages, or None.
+    """Return the EBS volume whose re-encryption stage tag is one of *stages*, or None.
 
     :raises EbsRefusedError: if there are several.
     """
@@ -332,8 +333,8 @@ def find_nvme_device(place: VolumeRef, volume: str, disks: Sequence[NvmeDisk]) -
 
 
 def explain_device_mismatch(place: VolumeRef, volume: str, declared: str) -> str:
-    """Return an error message if volumes_layout names a device other than the tagged volume, else
-    "".
+    """Return an error message if the volumes_layout setting names another EBS volume's device than
+    the one found by its AWS tags, else "".
     """
     if declared.startswith(DEVICE_LINK) and declared != f"{DEVICE_LINK}{nvme_serial(volume)}":
         return (

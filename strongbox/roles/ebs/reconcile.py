@@ -197,7 +197,7 @@ def _attach_when_available(
 def apply_reencryption_step(
     aws: EbsAwsClient, host: EbsHost, now: ReencryptionState, step: ReencryptionStep
 ) -> None:
-    """Carry out one of the re-encryption steps that are AWS requests.
+    """Send the AWS requests for one step of replacing an EBS volume by an encrypted copy.
 
     :raises AwsError: if the step fails. The next run resumes at that step.
     """

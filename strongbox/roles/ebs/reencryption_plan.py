@@ -54,7 +54,8 @@ class ReencryptionHostState:
     :param mounted: the ID of the EBS volume at the mount point; empty if nothing is mounted,
         `OTHER` for any other device.
     :param recorded: IDs of the volumes that /etc/strongbox/ebs-verified lists under the KMS key.
-    :param in_sync: slow, so it is called only when all other steps are done.
+    :param in_sync: returns whether the broker is back in all its ISRs. It is slow, so it is called
+        only once the volume has been replaced.
     """
 
     running: bool

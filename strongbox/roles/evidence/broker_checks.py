@@ -76,7 +76,9 @@ def build_znode_acl_query(declared: ExpectedHost) -> dict[str, Any] | None:
 
 
 def _get_service_response_or_raise(seen: ObservedHost, who: str, server: tuple[str, int]) -> Any:
-    """Return the response of the service `who`, or raise `InspectionError` if it did not answer."""
+    """Return the response that Kafka or ZooKeeper (*who*) gave to the host's probe; raise
+    `InspectionError` if there was none.
+    """
     reply = seen[who]
     if "error" in reply:
         raise InspectionError(
@@ -89,8 +91,10 @@ def _get_service_response_or_raise(seen: ObservedHost, who: str, server: tuple[s
 def _parse_broker_response(
     declared: ExpectedHost, seen: ObservedHost, question: int, read: Callable[[bytes], T]
 ) -> T:
-    """Decode, with `read`, the broker's response to the request of `build_config_and_acl_requests`
-    at index `question`.
+    """Decode one of the broker's responses to the verification's config and ACL requests.
+
+    :param question: the request's index in `build_config_and_acl_requests`.
+    :param read: parses the response's bytes.
     """
     broker = _get_expected_broker(declared)
     answers = _get_service_response_or_raise(seen, "kafka", (broker.hostname, broker.port))

@@ -86,7 +86,8 @@ CHECKS = (NETWORK, DISKS, FILES, DUMPS, TRACE)
 
 @dataclass(frozen=True)
 class CrashTestBroker:
-    """A broker to be crashed, with the means to do so safely.
+    """A broker that the crash test will crash, with its health check and the command that shows its
+    recovery.
 
     :param gate: the health check, which raises an error if the broker cannot be stopped safely now.
     :param ready: a shell command that succeeds once the broker is in sync again.

@@ -112,9 +112,10 @@ class CryptoInventory:
 
     @property
     def ignored_key_date_warnings(self) -> list[str]:
-        """A warning for each declared key date that has no effect.
+        """A warning for each key creation date in the settings that is ignored: it matches no key,
+        or the key's date is already known.
 
-        Empty if the inventory has gaps, as a gap could hide the key that a date belongs to.
+        Empty if some keys could not be listed, as the date might belong to one of them.
         """
         if self.gaps:
             return []
@@ -137,7 +138,9 @@ class CryptoInventory:
         return lines
 
     def key_rows(self, certificates: bool) -> dict[KeyRow, list[str]]:
-        """Return the rows of keys or of certificates, each with its hosts."""
+        """Return the rows of the report's table of keys, or of certificates, each with the hosts
+        that hold the item.
+        """
         return _group_hosts_by_row(
             (self._build_key_row(asset), host)
             for asset, host in self.entries
@@ -244,7 +247,9 @@ def _group_hosts_by_row(rows: Iterable[tuple[T, str]]) -> dict[T, list[str]]:
 
 
 def _escape_strings(value: Any, clean: Callable[[str], str]) -> Any:
-    """Return a copy of an asset with `clean` applied to every string in it, recursively."""
+    """Return a copy of a key, certificate or protocol entry with the escaping function *clean*
+    applied to all its strings.
+    """
     if isinstance(value, Asset | Algorithm):
         changes = {it.name: _escape_strings(getattr(value, it.name), clean) for it in fields(value)}
         return replace(value, **changes)

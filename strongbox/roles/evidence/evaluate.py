@@ -80,7 +80,8 @@ def list_ports_to_scan(declared: Mapping[str, ExpectedHost], asking: str) -> lis
 def evaluate_check(check: Check, host: str, judge: Callable[[], CheckResult]) -> list[CheckAnswer]:
     """Evaluate a check on one host. An error, or a pass without evidence, makes it unknown.
 
-    There are several answers when, for example, one part failed and another is unknown.
+    One result is returned per outcome, so there are two if, for example, one part failed and
+    another is unknown.
     """
     try:
         result = judge()
@@ -113,7 +114,7 @@ def evaluate_all_checks(
     looked: Mapping[str, HostInspection],
     now: datetime.datetime,
 ) -> list[CheckAnswer]:
-    """Return the answers of all host, role and port checks for all declared hosts."""
+    """Evaluate every check on every declared host, and return the outcomes with their evidence."""
     results: list[CheckAnswer] = []
     # by (host, port), then by scanning host
     answers = defaultdict[tuple[str, int], dict[str, Any]](dict)
@@ -153,7 +154,9 @@ def _outcome_if_uninspected(claim: RoleCheck, problem: str) -> tuple[CheckOutcom
 def _mark_switched_off_checks(
     declared: ExpectedHost, answers: Sequence[CheckAnswer]
 ) -> list[CheckAnswer]:
-    """Replace the pass of each check that a weaker setting switches off. Findings remain."""
+    """Report each check that the host's settings disable as "switched off" instead of passed. Its
+    failures are still reported.
+    """
     off = declared.switched_off
     passed = {
         answer.check: answer
@@ -172,9 +175,9 @@ def _mark_switched_off_checks(
 def _evaluate_applicable_checks(
     checks: Sequence[HostCheck], declared: ExpectedHost, seen: object, problem: str = ""
 ) -> Iterator[CheckAnswer]:
-    """Evaluate those of `checks` that apply to the declared host.
+    """Evaluate each of the checks that applies to this host against the host's probe results.
 
-    :param problem: the reason to report if `seen` is None.
+    :param problem: why probing failed. If *seen* is None, each check is unknown for this reason.
     """
 
     def judge(check: HostCheck) -> CheckResult:
@@ -188,7 +191,9 @@ def _evaluate_applicable_checks(
 
 
 def compute_exit_code(answers: Sequence[CheckAnswer]) -> int:
-    """Return the exit code. Unknown outranks findings, as it may hide further findings."""
+    """Return the verification's exit code: clean, findings or unknown. Unknown wins, as a check
+    that could not run may hide further findings.
+    """
     outcomes = {answer.outcome for answer in answers}
     if CheckOutcome.UNKNOWN in outcomes or outcomes <= {CheckOutcome.OFF}:
         return COULD_NOT_TELL

@@ -32,8 +32,8 @@ def _existing_managed_paths(
 
 
 def _count_managed_paths(declared: ExpectedHost, seen: ObservedHost, how: str = "") -> PassEvidence:
-    """Return the number of declared paths that exist, as evidence. `how` is appended to
-    the text.
+    """Return a passed check's evidence text, "N files and folders", for the managed paths that
+    exist. *how* is appended to it.
     """
     count = len([*_existing_managed_paths(declared, seen)])
     return PassEvidence(count, f"{count} files and folders{how}")

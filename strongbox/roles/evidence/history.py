@@ -29,7 +29,8 @@ class FailurePeriod:
     :param mended: when the check had passed again on all failing hosts, or they had left the
         cluster; None while the failure is open.
     :param words: the text of each finding, with its hosts.
-    :param off: by host, the settings that were in force when the check last failed there.
+    :param off: by host, the settings that weakened security or disabled the check when it last
+        failed there.
     :param exempted_by: newer settings that switch off a part of the check. The rest passed, so the
         failure has ended, but nothing shows that it was fixed.
     """
@@ -114,7 +115,7 @@ class SettingCommit:
 
 @dataclass
 class WeakerSettingPeriod:
-    """A weaker setting and the period of consecutive reports that list it.
+    """A security-weakening setting and the period of consecutive reports that list it.
 
     :param text: the setting with its value and meaning.
     :param ended: the time of the first report without the setting.
@@ -130,7 +131,9 @@ class WeakerSettingPeriod:
 
 
 def _weaker_setting_key(choice: str) -> str:
-    """Return a key for a weaker setting's line that ignores its value and any numbers in it."""
+    """Return the name by which a security-weakening setting is matched across reports, so that a
+    new value does not make it another setting.
+    """
     path, equals, _ = choice.partition(" = ")
     return path if equals else re.sub(r"\d+", "", choice)
 
@@ -169,7 +172,8 @@ class ReportHistory:
     :param reports: at least one report, the oldest first.
     :param unread: the reason why each invalid report was ignored, by folder name.
     :param begins: the first day of the range; the last is ``ends``.
-    :param commits: the commits that changed each weaker setting, by its name, the latest first.
+    :param commits: the commits that changed each security-weakening setting, by its name, the
+        latest first.
     :param uncommitted: the reason, if the commits could not be read.
     :param renamed: former setting name -> current name, so that a renamed setting keeps its period.
     """
@@ -192,13 +196,15 @@ class ReportHistory:
         return self.reports[-1].time
 
     def commits_changing_setting(self, choice: WeakerSettingPeriod) -> list[SettingCommit]:
-        """Return the commits that changed a weaker setting, up to the end of its period."""
+        """Return the Git commits that changed a security-weakening setting, up to the time when
+        reports stopped listing it.
+        """
         commits = self.commits.get(choice.setting, ())
         return [item for item in commits if choice.ended is None or item.time <= choice.ended]
 
     @cached_property
     def reports_in_date_range(self) -> list[StoredReport]:
-        """The reports within the range of days."""
+        """The verification reports from the days that the history covers."""
         return [item for item in self.reports if self.begins <= item.time.date() <= self.ends]
 
     @cached_property
@@ -251,12 +257,16 @@ class ReportHistory:
 
     @property
     def exempted_failure_count(self) -> int:
-        """The number of failures that ended by a setting's exemption and not by a fix."""
+        """The number of check failures that ended because a setting switched off the failing part,
+        not because of a fix.
+        """
         return sum(item.is_exempted for item in self.failures)
 
     @cached_property
     def weaker_setting_periods(self) -> list[WeakerSettingPeriod]:
-        """The weaker settings in use during the range of days, those still in use first."""
+        """The security-weakening settings in use during the range of days, those still in use
+        first.
+        """
         in_range = [
             item
             for item in _build_weaker_setting_periods(self.reports, self.renamed)
@@ -266,7 +276,7 @@ class ReportHistory:
 
     @cached_property
     def day_summaries(self) -> list[DaySummary]:
-        """A summary of each day from `first_day` to ``ends``."""
+        """The worst verification outcome and last report of each day that the history covers."""
         reports: dict[datetime.date, list[StoredReport]] = {}
         for report in self.reports_in_date_range:
             reports.setdefault(report.time.date(), []).append(report)
@@ -285,8 +295,8 @@ class ReportHistory:
     def outcome_timeline_segments(
         self, course: CheckHistory
     ) -> list[tuple[CheckOutcome | None, float]]:
-        """Return a check's worst outcome per day, as runs of equal days with their share of the
-        period.
+        """Return the segments of a check's timeline bar: consecutive days with the same worst
+        outcome, and their fraction of all days.
 
         None stands for days on which the check was not run.
         """
@@ -388,7 +398,9 @@ class ReportHistory:
 
     @property
     def headline_css_class(self) -> str:
-        """The CSS class of the headline: green only if nothing is missing or weakened."""
+        """The CSS class of the history page's headline: ``bad`` with open failures, ``open`` with
+        gaps in the evidence or weakened security, else ``good``.
+        """
         gaps = (
             self.has_unknown_check_outcome
             or self.days_without_report
@@ -412,7 +424,9 @@ class ReportHistory:
 
 
 def format_failure_duration(time: datetime.timedelta) -> str:
-    """Format a duration in the largest of days, hours and minutes that gives at least 2."""
+    """Format a duration in days, hours or minutes, using the largest unit of which it has at least
+    two, such as "36 hours".
+    """
     for name, seconds in (("day", 86400), ("hour", 3600), ("minute", 60)):
         if (count := time.total_seconds() / seconds) >= 2:
             return f"{count:.0f} {name}s"
@@ -503,9 +517,10 @@ def _extend_check_history(
 def _weakening_settings_of_host(
     report: StoredReport, host: str, answers: Sequence[StoredAnswer]
 ) -> set[str]:
-    """Return the settings that weaken a host or switch off its check, as ``name = value``.
+    """Return, as ``name = value``, the settings in a report that weaken a host's security or switch
+    off the given check there.
 
-    Reports of early releases list only the weaker settings.
+    Reports of early releases list only the first kind.
     """
     weaker = report.weaker_by_setting.items()
     return {text.partition(": ")[0] for text, hosts in weaker if host in hosts} | {
@@ -514,9 +529,11 @@ def _weakening_settings_of_host(
 
 
 def _outcome_cap_for_partial_report(course: CheckHistory, report: StoredReport) -> CheckOutcome:
-    """Return the best outcome that a report can show for a check on the whole cluster.
+    """Return the best cluster-wide outcome that the history may record for a check from this
+    report.
 
-    A report that leaves out hosts can only repeat what a complete one showed on the same day.
+    If the report omits hosts, that is "unknown", unless the check already passed or was switched
+    off earlier that day.
     """
     if not report.left_out:
         return CheckOutcome.HOLDS
@@ -528,7 +545,7 @@ def _outcome_cap_for_partial_report(course: CheckHistory, report: StoredReport) 
 def _build_weaker_setting_periods(
     reports: Sequence[StoredReport], renamed: Mapping[str, str]
 ) -> list[WeakerSettingPeriod]:
-    """Return the period during which each weaker setting was listed in the reports."""
+    """Return the period during which each security-weakening setting was listed in the reports."""
     periods: list[WeakerSettingPeriod] = []
     active: dict[str, WeakerSettingPeriod] = {}
     for report in reports:

@@ -86,9 +86,11 @@ class ExpectedHost:
     :param hostname: the name under which other hosts reach it.
     :param roots: folders that belong to the service, with all their content.
     :param folders: folders that the service writes to, which must be on encrypted volumes.
-    :param guard: the start guard script, which tests that; empty if volumes are unencrypted.
+    :param guard: the pre-start script that tests that the folders are encrypted; empty if volumes
+        are unencrypted.
     :param command: the arguments of the service's process.
-    :param started_with: the digests that the unit must have recorded at its start, by name.
+    :param started_with: the configuration digests that the systemd unit must have recorded at its
+        start, by name.
     :param stores: keystores and truststores that the process must report as loaded.
     :param issuers: the unexpired certificates of each CA; empty if they cannot be read.
     :param renew_fraction: a certificate is due for renewal when less than this fraction of its
@@ -97,12 +99,13 @@ class ExpectedHost:
     :param questions: the checks that the host's roles contribute.
     :param metrics: the host's folder for the verification's Prometheus metrics; empty for none.
     :param weaker: a line for each setting that is weaker than its default.
-    :param accepted: the ``reason`` and ``until`` date of each accepted weaker setting, by its name.
+    :param accepted: the ``reason`` and ``until`` date of each accepted security-weakening setting,
+        by its name.
     :param texts: the compliance frameworks to report on, as keys of
         `compliance_controls.FRAMEWORKS`.
     :param installed: software folders, for each of which a run has recorded checksums.
-    :param switched_off: the checks that weaker settings switch off on the host, with those
-        settings.
+    :param switched_off: the checks that security-weakening settings switch off on the host, with
+        those settings.
     :param short_of: by requirement code, the settings that fall short of the requirement.
     :param external_roots: root certificates in PEM, by the name of the CA that an external CA
         replaces; empty if they cannot be read.
@@ -142,7 +145,7 @@ class ExpectedHost:
 
 
 def parse_setting_name(choice: str) -> str:
-    """Return the name of the setting at the start of a line of `ExpectedHost.weaker`."""
+    """Return the setting's name from a report line that describes a security-weakening setting."""
     found = re.match(r"\w*", choice)
     return found[0] if found else ""
 

@@ -44,7 +44,8 @@ def build_cipher_scan_query(declared: ExpectedHost) -> dict[str, Any]:
 
 
 def classify_key_exchange(versions: Collection[str], groups: Collection[str]) -> KeyExchange:
-    """Return whether a port's key exchange is classical, offers hybrid or is hybrid only.
+    """Return whether a port accepts only classical key exchange, also post-quantum hybrid groups,
+    or only those.
 
     :param groups: the accepted groups of TLS 1.3. Older versions have no hybrid groups.
     """

@@ -118,8 +118,9 @@ class VerificationReport:
     """The results of one verification of a cluster.
 
     :param versions: the hosts that run each version, by software name and version.
-    :param weaker: each weaker setting in use, with its hosts.
-    :param accepted: the reason and expiry date of each accepted weaker setting, by its name.
+    :param weaker: each security-weakening setting in use, with its hosts.
+    :param accepted: the reason and expiry date of each accepted security-weakening setting, by its
+        name.
     :param texts: the compliance frameworks to group by, as keys of
         `compliance_controls.FRAMEWORKS`.
     :param manifest: the hosts that have each managed file, by path and observed SHA-256.
@@ -235,8 +236,11 @@ class VerificationReport:
         return self._format_headline(passed, "not every claim could be checked", "weaker choice")
 
     def _format_headline(self, passed: str, unknown: str, setting: str) -> str:
-        """Return the one-line result, using the given wording for a pass, unknowns and weaker
-        settings.
+        """Return the report's one-line result.
+
+        :param passed: the phrase for "all checks passed".
+        :param unknown: the phrase for "some checks could not run".
+        :param setting: the noun for a setting that weakens security.
         """
         findings, weaker = len(self.group_evidence(CheckOutcome.FINDING)), len(self.weaker)
         parts = [count_with_noun(findings, "finding")] if findings else []
@@ -328,7 +332,9 @@ class VerificationReport:
         return dict(sorted(by_setting.items()))
 
     def get_risk_acceptance(self, choice: str) -> Mapping[str, str]:
-        """Return the declared reason and expiry date of a weaker setting; empty if it has none."""
+        """Return the declared reason and expiry date of a security-weakening setting; empty if it
+        has none.
+        """
         return self.accepted.get(parse_setting_name(choice), {})
 
     def group_evidence(self, outcome: CheckOutcome) -> list[EvidenceLine]:
@@ -443,7 +449,8 @@ def render_html_page(template: str, **values: object) -> str:
 
 
 def print_report(report: VerificationReport, console: Console, every: bool = False) -> None:
-    """Print the findings, unknown results, weaker settings and failed checks to the console.
+    """Print the findings, unknown results, security-weakening settings and failed checks to the
+    console.
 
     :param every: list all checks, not only the failed ones.
     """

@@ -56,7 +56,7 @@ def _validate_key_date(value: object) -> str:
 
 
 class AcceptedRisk(Settings):
-    """The reason why a weaker setting is accepted, and an optional expiry date."""
+    """The reason why a security-weakening setting is accepted, and an optional expiry date."""
 
     reason: str = Field(
         min_length=1, description="Why the weaker setting is accepted. Reports show it."

@@ -43,7 +43,8 @@ class StoredReport:
 
     :param left_out: hosts of the cluster that the report does not cover. Early releases did not
         record them.
-    :param accepted: the reason and expiry date of each accepted weaker setting, by its name.
+    :param accepted: the reason and expiry date of each accepted security-weakening setting, by its
+        name.
     :param switched_off: checks that ran on no host because of a setting. Early releases omit them.
     :param names_left_out: False for the reports of releases that did not record ``left_out``.
     :param folder: the name of the report's folder.

@@ -1,4 +1,4 @@
-"""Lists the checks that each weaker setting switches off, wholly or in part.
+"""Lists the checks that each security-weakening setting switches off, wholly or in part.
 
 Such a check cannot pass, so no requirement that cites it is shown as met. If it still runs, its
 findings are reported.

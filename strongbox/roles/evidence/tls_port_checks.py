@@ -95,7 +95,8 @@ PortCheckFunction = Callable[[PortObservation], Iterator[str]]
 def _apply_check_to_each_scan(
     tell: Callable[[Mapping[str, Any]], str], about: Callable[[Listener], bool] = lambda _: True
 ) -> Callable[[PortCheckFunction], CheckFunction]:
-    """Return a decorator that applies a check of one scan result to all scans of a host's ports.
+    """Return a decorator that turns a function that checks one port scan into a check of all scans
+    of a host's ports.
 
     Each deviation is reported once, with the hosts that saw it.
 

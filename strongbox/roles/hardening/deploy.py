@@ -44,8 +44,8 @@ def restrict_file_permissions(node: HardenedHost) -> None:
 
 
 def record_software_checksums(node: HardenedHost) -> None:
-    """Write the manifests of the installed software. Call this after installing all of it, and
-    before running any.
+    """Record the file checksums of the installed software. Call this after installing all of it,
+    and before running any.
     """
     ensure_software_manifests(name="Hardening: software manifest", folders=node.software)
 

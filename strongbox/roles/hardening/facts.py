@@ -59,10 +59,11 @@ def make_heap_dump_probe(node: HardenedHost, folder: str) -> HostQuery[HeapDumpS
 
 
 def build_find_command(folders: Sequence[str], state: str) -> StringCommand:
-    """Return a shell command that runs `find` on the folders and *state*, with the expression in
-    ``$wanted``.
+    """Return a shell command that runs `find` below *folders* and on the service's runtime
+    directory *state*.
 
-    Errors are suppressed, because files can disappear during the search.
+    The caller puts the `find` expression in the shell variable ``$wanted``. Errors are suppressed,
+    because files can disappear during the search.
     """
     return StringCommand(
         "{ find", *quote_shell_words(folders),

@@ -54,8 +54,8 @@ class HardenedHost:
 
 
 def render_needrestart_override(unit: str, system: Distro) -> list[ManagedDirectory | ManagedFile]:
-    """Return the files that stop needrestart from restarting the service without regard to the
-    other hosts.
+    """Return the files that stop needrestart from restarting the service after package upgrades,
+    which would bypass the rolling restart.
     """
     if not system.restarts:
         return []

@@ -201,11 +201,12 @@ def _build_make_private_command(
 
 
 def _build_write_protect_command(folders: Sequence[str]) -> StringCommand:
-    """Return the command that makes the software writable by root only, and compares it with its
-    manifest.
+    """Return the command that makes the installed software writable by root only, then verifies it
+    against its recorded checksums.
 
-    Files that others could write may have been modified. A sticky bit, which grants no access,
-    marks a directory until it has passed, so that the next run repeats an unfinished comparison.
+    Files that others could write may have been modified. A directory carries the sticky bit, as a
+    marker only, until its checksums have matched, so that the next run repeats an interrupted
+    verification.
     """
     return StringCommand(
         f"wanted='{CHANGEABLE}'; [ -n \"$(find {SOFTWARE} $wanted 2>/dev/null)\" ] || exit 0;",
@@ -238,7 +239,7 @@ def _build_checksum_list_command(folder: str) -> str:
 
 @operation()
 def ensure_software_manifests(folders: Sequence[str]) -> Commands:
-    """Write a manifest of each installed software directory, for later integrity checks.
+    """Record the file checksums of each installed software directory, for later integrity checks.
 
     + folders: directories in `SOFTWARE`, each named after its content
     """

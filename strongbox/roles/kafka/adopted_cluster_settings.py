@@ -87,7 +87,9 @@ class AdoptedCluster(Settings):
 
     @property
     def takeover_phase(self) -> TakeoverPhase:
-        """The phase of the takeover that the new brokers are configured for."""
+        """How far the replacement of the existing cluster's nodes has got, according to the new
+        brokers' settings.
+        """
         return self._phase
 
     def copy_with_phase(self, phase: TakeoverPhase) -> Self:

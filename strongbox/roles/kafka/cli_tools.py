@@ -8,10 +8,12 @@ from dataclasses import dataclass, replace
 
 @dataclass(frozen=True)
 class CliTool:
-    """A tool of `kafka-cli`: its Java class, and its options for servers and client configuration.
+    """A Kafka command-line tool that the `kafka-cli` wrapper runs: its Java class, and the options
+    that the wrapper adds.
 
-    ``servers`` is omitted if the user names servers, and ``config`` if the user names a
-    configuration file. ``after`` is for a tool that expects both options after its own arguments.
+    ``servers`` is the option for the bootstrap servers and ``config`` that for the client
+    configuration file; neither is added if the user passes it. ``after`` is for a tool that expects
+    both after its own arguments.
     """
 
     name: str

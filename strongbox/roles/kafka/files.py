@@ -89,8 +89,8 @@ def render_server_properties(host: BrokerHost) -> bytes:
 
 
 def expected_config_digests(host: BrokerHost) -> dict[str, str]:
-    """Return the digests that an up-to-date broker recorded at its start; see
-    `ServiceFileRenderer.render_unit_and_startup_digests`.
+    """Return the digests of the declared configuration. A running broker that recorded other
+    digests at its start needs a restart.
     """
     return _render_service_files(_make_template_renderer(host))[1]
 
@@ -98,7 +98,9 @@ def expected_config_digests(host: BrokerHost) -> dict[str, str]:
 def _render_service_files(
     rendered: ServiceFileRenderer,
 ) -> tuple[list[ManagedFile], dict[str, str]]:
-    """Return the files whose change needs a restart, and the digests to be recorded at a start."""
+    """Return the broker's configuration files and systemd unit, and their digests, which the unit
+    records at each start to show when a restart is due.
+    """
     return rendered.render_unit_and_startup_digests(
         *rendered.render_config_files("log4j.properties", "server.properties")
     )

@@ -225,8 +225,8 @@ def _partitions_blocking_restart(
 
 
 def _explain_unsafe_restart(name: str, brokers: Brokers) -> str:
-    """Return why the broker cannot restart safely now; empty if it can, or unsafe ones
-    are allowed.
+    """Return why the broker cannot restart safely now; empty if it can, or if
+    kafka_allow_unsafe_restart is set.
     """
     if brokers[name].settings.allow_unsafe_restart:
         return ""

@@ -56,8 +56,8 @@ class ScramUser(Settings):
 
 
 def check_principal_names(users: Iterable[str], setting: str = "kafka_users") -> None:
-    """Raise ValueError for a name that is no valid client name, and so could be another
-    principal.
+    """Raise ValueError if a SCRAM user's name breaks the naming rules for clients, as it could then
+    be mistaken for another principal.
     """
     for name in users:
         try:

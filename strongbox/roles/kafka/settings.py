@@ -190,8 +190,8 @@ class ListenerSettings(Settings):
     @model_validator(mode="before")
     @classmethod
     def _expand_oidc_shorthand(cls, data: Any) -> Any:
-        """On an OIDC listener, read an application given without a dictionary as its
-        claim value.
+        """Expand the shorthand ``name: claim value`` in an OIDC listener's ``applications`` to
+        ``name: {"value": claim value}``.
         """
         if not isinstance(data, dict) or data.get("auth") != "oidc":
             return data
@@ -513,7 +513,7 @@ class KafkaSettings(ServiceSettings):
     def extra_properties(self) -> dict[str, str]:
         """The properties from kafka_config, plus broker.rack from kafka_rack.
 
-        Moving the rack from one setting to the other changes no file.
+        server.properties comes out the same whichever of the two settings declares the rack.
         """
         return ({"broker.rack": self.rack} if self.rack else {}) | self.config
 
@@ -557,8 +557,8 @@ class KafkaSettings(ServiceSettings):
     def inter_broker_port(self) -> int:
         """The port on which strongbox queries this broker: that of the inter-broker listener.
 
-        While some brokers lack an INTERNAL listener, their partitions look offline on that
-        listener.
+        While an existing cluster is being adopted, this may be its plaintext port: its brokers have
+        no INTERNAL listener, so their partitions would look offline there.
         """
         return self.plaintext_listener_ports.get(
             self.inter_broker_listener_name, self.internal_port

@@ -31,8 +31,8 @@ def build_broker_connection_json(host: BrokerHost) -> str:
 
 
 def _tls_stores_for_broker_queries(host: BrokerHost) -> dict[str, str]:
-    """Return the TLS stores for querying brokers; none while an adopted cluster's brokers
-    remain.
+    """Return the keystore and truststore for querying brokers; none while brokers of an adopted
+    plaintext cluster remain.
     """
     return keystore_credential_paths(
         None if host.settings.has_adopted_cluster_brokers else host.stores.internal

@@ -62,7 +62,9 @@ def list_message_keys(
 def _inventory_entries_for_key(
     settings: MessagesSettings, key: str, use: InventoryKeyUse, client: Callable[[], VaultClient]
 ) -> Iterator[KeyAsset]:
-    """Yield the key inventory entries for one message key: with age, one for each recipient."""
+    """Yield the key inventory entries for one message encryption key: one for a KMS or Vault key,
+    and one per recipient for a key of the `age` encryption tool.
+    """
     scheme, _, name = key.partition(":")
     if scheme == "aws-kms":
         yield make_kms_key_entry(use, name, settings.aws_endpoint)

@@ -1,4 +1,5 @@
-"""Checks message encryption by comparing the headers of sampled record values with the declaration.
+"""Checks message encryption by comparing the encryption header at the start of sampled record
+values with the topics' settings.
 
 docs/message-format.md specifies this header, the "head". Reading it needs no key.
 """
@@ -136,7 +137,9 @@ def find_wrongly_encrypted_records(settings: MessagesSettings, messages: Samples
 
 
 def _expected_key_version(settings: MessagesSettings, key: str) -> bytes:
-    """Return the expected version field for an age key, or b"" for a key that a service rotates."""
+    """Return the key version that an encrypted record's header must have: a digest of the
+    recipients for an age key, or b"" for a KMS or Vault key, whose version varies.
+    """
     scheme, _, name = key.partition(":")
     if scheme != "age":
         return b""

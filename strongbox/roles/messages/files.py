@@ -64,9 +64,11 @@ def build_encryption_properties(
 
 
 def _record_header_properties(settings: MessagesSettings, reads: Sequence[str]) -> dict[str, str]:
-    """Return the properties that list the record headers that a reader needs.
+    """Return the ``strongbox.headers`` properties: the names of the Kafka record headers that a
+    consumer of encrypted topics needs.
 
-    If all its topics agree, this is the single property that libraries of every release understand.
+    If all its topics list the same headers, there is one property instead of one per topic, as
+    older encryption libraries understand only that.
     """
     listed = {topic: settings.topics[topic].headers for topic in reads}
     if len({frozenset(names) for names in listed.values()}) == 1:
@@ -81,7 +83,8 @@ def _record_header_properties(settings: MessagesSettings, reads: Sequence[str]) 
 def _wildcard_exclusion_properties(
     settings: MessagesSettings, given: Mapping[str, str], writes: Sequence[str]
 ) -> dict[str, str]:
-    """Return properties that keep an application's topic patterns off separately declared topics.
+    """Return properties that stop an application's wildcard topic settings, such as for
+    ``orders.*``, from applying to a matching topic that has its own declaration.
 
     :param given: the application's other properties.
     """

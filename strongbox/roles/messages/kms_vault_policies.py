@@ -105,7 +105,8 @@ def _render_vault_rule_for_topics(
 
 
 def _vault_associated_data_globs(domain: str, topic: str) -> list[str]:
-    """Return the associated data, or globs for it, that the libraries send for a topic or pattern.
+    """Return the values, or globs, of Vault's ``associated_data`` parameter that a policy must
+    allow for a topic or topic pattern.
 
     The data is `DOMAIN/TOPIC` in base64, which encodes three bytes as four characters. A pattern's
     prefix may therefore end within a character, and then needs a glob for each possible one.

@@ -31,7 +31,7 @@ def set_up_metrics(node: MetricsHost | None, root: str) -> None:
 
 
 def install_exporter(node: MetricsHost) -> None:
-    """Install the node_exporter program, which needs no volume."""
+    """Install the node_exporter program. This works before the encrypted volumes are mounted."""
     check_metrics_port_free(node)
     ensure_exporter_installed(name="Metrics: install node_exporter", packages=node.packages)
     if node.exporter_archive:

@@ -29,7 +29,9 @@ from strongbox.services.broker_controller_common import ZookeeperAccess
 def choose_migration_phase(
     standing: Callable[[], MigrationStatus], settings: MigrateSettings
 ) -> MigrationPhase:
-    """Log the migration's status, and return the phase that this run will reach on all hosts."""
+    """Log the status of the ZooKeeper-to-KRaft migration, and return the migration phase that this
+    run will configure on all hosts.
+    """
 
     def find() -> MigrationPhase | str:
         current = standing()

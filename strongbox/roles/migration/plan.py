@@ -43,7 +43,8 @@ def node_migration_phase(properties: Mapping[str, str]) -> MigrationPhase:
 def cluster_migration_phase(
     controllers: Collection[MigrationPhase], brokers: Collection[MigrationPhase]
 ) -> MigrationPhase:
-    """Return the cluster's phase from those of its nodes; after a killed run, the furthest counts.
+    """Return the cluster's phase in the ZooKeeper-to-KRaft migration: the most advanced one that
+    any node is configured for, as nodes differ after an interrupted run.
 
     A rollback to ZooKeeper begins by removing the controllers' configurations: once all are gone,
     it can only be finished, not reversed. Brokers that run in KRaft mode cannot roll back that way.
@@ -55,7 +56,8 @@ def cluster_migration_phase(
 
 
 def needs_zookeeper(found: Collection[MigrationPhase], is_lost: bool = False) -> bool:
-    """Return whether the nodes' phases show that a cluster with controllers still needs ZooKeeper.
+    """Return whether a cluster with KRaft controllers is still migrating, and so must keep
+    ZooKeeper.
 
     Without ZooKeeper, the controllers would end the migration at their next restart, even with
     incomplete metadata.
@@ -123,7 +125,9 @@ def explain_incomplete_phase(of: MigrationStatus) -> str:
 
 
 def describe_configured_phase(phase: MigrationPhase, brokers: Collection[MigrationPhase]) -> str:
-    """Describe the phase that the hosts are configured for, which may not be complete yet."""
+    """Describe the phase of the ZooKeeper-to-KRaft migration that the hosts are configured for,
+    which may not be complete yet.
+    """
     if phase is not MigrationPhase.ZOOKEEPER:
         return f"the hosts are configured for run {phase.value} of 4 of the migration to KRaft"
     if any(brokers):
@@ -184,7 +188,9 @@ def next_migration_phase(of: MigrationStatus, back: bool, finalise: str) -> Migr
 
 
 def _choose_rollback_target_phase(of: MigrationStatus) -> MigrationPhase | str:
-    """Return the phase to roll back to, or the reason why a rollback is impossible."""
+    """Return the earlier phase of the ZooKeeper-to-KRaft migration to roll back to, or why a
+    rollback is impossible.
+    """
     if of.phase is MigrationPhase.FINAL:
         return (
             "rollback is no longer possible: the migration is finalised, and ZooKeeper's metadata "

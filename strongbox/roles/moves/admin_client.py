@@ -354,8 +354,8 @@ def _split_into_batches(
 
 
 def _raise_unless_tolerated(found: Mapping[str, Any], of: str, *passing: int) -> None:
-    """Raise ProtocolError for a response's error, unless it is in *passing* or the topic was
-    deleted.
+    """Raise the error in a Kafka response as ProtocolError, unless its code is in *passing* or
+    means that the topic no longer exists.
     """
     problem = response_error(found, f" for {of}")
     if problem and problem.code not in (*passing, UNKNOWN_TOPIC):
@@ -403,7 +403,9 @@ def _find_brokers_with_setting(
 
 
 def _resources_with_config_override(answers: Iterable[bytes], source: int) -> list[str]:
-    """Return the brokers or topics in DescribeConfigs responses that have a value from *source*."""
+    """Return the brokers or topics in DescribeConfigs responses that have a value whose Kafka
+    config source, such as dynamic broker config, is *source*.
+    """
     return [
         name
         for name, settings in _parse_config_responses(answers)

@@ -101,7 +101,9 @@ def execute_reassignment(relay: BrokerRelay, found: MoveAssessment) -> Iterator[
 
 
 def _plan_moves_for_new_partitions(relay: BrokerRelay, wanted: DesiredPlacement) -> MoveAssessment:
-    """Plan moves for partitions that still have a replica on a drained broker, or only extra ones.
+    """Plan moves for partitions that still have a replica on a broker being drained, or have
+    replicas only on brokers that hold extra copies, which do not count towards the replication
+    factor.
 
     Topics created during the run can land there if Kafka cannot cordon brokers.
     """

@@ -176,8 +176,8 @@ def read_group_memberships(name: str) -> dict[str, list[str]]:
 
 
 def explain_unloaded_keystores(unit: str, paths: list[str]) -> list[str]:
-    """Return the reasons why a service has not loaded the given stores; empty if it
-    reports it has.
+    """Return why a service has not loaded the current keystore and truststore files; empty if it
+    reports that it has.
     """
     if not paths:
         return []
@@ -189,8 +189,8 @@ def explain_unloaded_keystores(unit: str, paths: list[str]) -> list[str]:
 
 
 def _mask_undeclared_argument(argument: str, declared: list[str]) -> str:
-    """Return a declared argument unchanged, and only the name of another, which may hold
-    a secret.
+    """Return a process's command-line argument in full if it is an expected one; otherwise only its
+    option name, as the value may be a secret.
     """
     if argument in declared:
         return argument
@@ -280,7 +280,8 @@ def list_listening_sockets() -> list[dict[str, Any]]:
 
 
 def run_encrypted_volume_guard(script: str, folders: list[str]) -> dict[str, Any]:
-    """Run the start guard, which tests that folders are on declared, encrypted volumes.
+    """Run the service's pre-start script, which tests that folders are on declared, encrypted
+    volumes.
 
     Return its exit status and error output.
     """

@@ -80,7 +80,8 @@ _STRONG = (0xC02B, 0xC02C, 0xC02F, 0xC030, 0xCCA8, 0xCCA9)
 def _test_if_request_is_served(
     connection: socket.socket, protocol: str, asked: bool = False
 ) -> dict[str, Any]:
-    """Send the protocol's test request, and return whether the peer serves it, with the reason.
+    """Send a harmless request in the port's protocol, and return whether the server let the client
+    in, with the reason.
 
     :param asked: the caller has already sent the request.
     """
@@ -257,10 +258,11 @@ def find_preferred_tls_group(target: dict[str, Any]) -> str:
 
 
 def try_classical_key_exchange(target: dict[str, Any]) -> str | None:
-    """Return the group, or TLS version before 1.3, that a port negotiates without hybrid groups.
+    """Test whether a port accepts a client without post-quantum (hybrid) key exchange. Return the
+    TLS 1.3 group, or the older TLS version, that it negotiates.
 
-    The result is empty if the port rejects both kinds of ClientHello with an alert, and None if
-    that is unclear.
+    The result is empty if the port rejects both the TLS 1.3 and the TLS 1.2 ClientHello with an
+    alert, and None if that is unclear.
     """
     if group := _negotiate_key_exchange_group(target, tuple(CLASSICAL_GROUPS)):
         return group
