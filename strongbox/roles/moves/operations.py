@@ -51,7 +51,8 @@ def make_kafka_request_relay(name: str, question: str) -> BrokerRelay:
 
 
 def _run_and_log_progress(state: Any, host: Any, lines: Callable[[], Iterator[str]]) -> bool:
-    """Run a generator and log each line that it yields; return False on an error or a lost lock.
+    """Log each progress message of a generator; return False if it fails or the run loses its lock
+    on the cluster.
 
     For FunctionCommand: pyinfra passes ``state`` and ``host`` by these names, and takes False as a
     failure.

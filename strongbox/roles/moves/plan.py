@@ -123,7 +123,9 @@ def select_next_reassignments(
     busy = Counter[tuple[str, int]]()
 
     def load(name: TopicPartition, brokers: Sequence[int]) -> dict[tuple[str, int], int]:
-        """Return a move's load on each broker, in millionths of a broker's allowed load."""
+        """Return the throttled bandwidth that moving one partition takes on each broker; 1,000,000
+        is all that a broker may use.
+        """
         size = partitions[name].size if name in partitions else 0
         write_rate = (written or {}).get(name, 0)
         cost = round(1_000_000 * max(size / (_AT_ONCE_S * rate), write_rate / (rate / 2)))
@@ -269,14 +271,19 @@ class _PlacementPlanner:
     def _fair_shares_and_tolerances(
         self, whole: int, least: float
     ) -> tuple[dict[int, float], dict[int, float]]:
-        """Return each broker's fair share of *whole*, and its tolerated deviation, at least
-        *least*.
+        """Divide the total *whole* (bytes or a count) among the brokers, and return each one's
+        target and allowed deviation from it.
+
+        :param least: the minimum for the allowed deviation.
         """
         shares = {id_: share * whole for id_, share in self.share.items()}
         return shares, {id_: max(least, TOLERATED * share) for id_, share in shares.items()}
 
     def _index_replicas_by_broker(self) -> dict[int, list[tuple[int, TopicPartition]]]:
-        """Return each broker's partitions sorted by size, and refresh ``some_racks``."""
+        """Return each broker's partitions, sorted by size.
+
+        Also updates ``some_racks``, the set of partitions with fewer replicas than there are racks.
+        """
         by_broker: dict[int, list[tuple[int, TopicPartition]]] = {id_: [] for id_ in self.brokers}
         self.some_racks = {
             name for name, replicas in self.replicas.items() if len(replicas) < len(self.racks)

@@ -46,17 +46,17 @@ class DesiredPlacement:
     :param off: the brokers to drain.
     :param copies: the declared replication factors, by topic.
     :param rate: the bytes per second that a broker may send, and receive.
-    :param complete: the topics all of whose settings are declared.
-    :param registers: brokers register with KRaft controllers, and must be unregistered when they
-        leave.
-    :param beside: brokers whose replicas are extra: they do not count towards the replication
-        factor, and never lead. They keep these replicas unless they are also in `off`.
+    :param complete: the topics whose whole configuration is declared.
+    :param registers: whether brokers register with KRaft controllers, and must be unregistered when
+        they leave.
+    :param beside: brokers that hold only extra replicas, which do not count towards the replication
+        factor and never lead. They keep these replicas unless they are also drained.
     :param least: the lowest replication factor for an undeclared topic, not counting extra
         replicas.
     :param most: the highest replication factor for a partition that has only extra replicas.
     :param even: whether to balance the load across brokers.
-    :param old: the brokers of an adopted cluster. While there are any, drained brokers stay in the
-        cluster.
+    :param old: the original brokers of an existing cluster that strongbox is taking over. While
+        there are any, drained brokers stay in the cluster.
     """
 
     names: Mapping[int, str]
@@ -75,7 +75,12 @@ class DesiredPlacement:
         return ", ".join(self.names.get(id_, f"broker {id_}") for id_ in sorted(ids))
 
     def target_replication_factors(self, seen: ObservedAssignment) -> dict[TopicPartition, int]:
-        """Return each partition's target replica count, not counting `beside` brokers."""
+        """Return each partition's target replication factor: the declared one, or else the current
+        one, raised to the minimum.
+
+        Extra replicas, which the brokers in `beside` hold on top of the replication factor, are not
+        counted.
+        """
         factors = {}
         for name, partition in seen.partitions.items():
             current = len(self._without_extra_replicas(partition.replicas)) or min(
@@ -85,7 +90,11 @@ class DesiredPlacement:
         return factors
 
     def _without_extra_replicas(self, replicas: Sequence[int]) -> tuple[int, ...]:
-        """Return the replicas; if `beside` is set, without those and undeclared brokers."""
+        """Return the replicas that count towards a partition's replication factor.
+
+        That is all of them, unless some brokers (`beside`) are set to hold only additional copies.
+        Replicas on those and on undeclared brokers are then left out.
+        """
         if not self.beside:
             return (*replicas,)
         return tuple(id_ for id_ in replicas if id_ in self.names and id_ not in self.beside)
@@ -156,7 +165,8 @@ class MoveAssessment:
     def target_log_dirs(self) -> dict[int, dict[TopicPartition, str]]:
         """By broker, the log directory for each replica that is new or changes disks.
 
-        Only brokers with several disks are listed, and none of an adopted cluster.
+        Only brokers with several disks are listed, and not the original brokers of a cluster that
+        strongbox is taking over.
         """
         partitions, by_broker = self.seen.partitions, {}
         for id_, disks in self.seen.folders.items():

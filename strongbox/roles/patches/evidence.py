@@ -15,9 +15,10 @@ from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
 class OverdueUpdatesCheck:
     """The check that no security update has been pending on a host for too long.
 
-    :param java: the Java launcher of the host's service.
+    :param java: the path of the ``java`` executable that the host's service uses.
     :param days: how long an update may be pending.
-    :param before: returns this check's text for the host from the previous report.
+    :param before: returns the host's pending updates as the previous compliance report listed them,
+        which tells since when each has been pending.
     """
 
     def __init__(

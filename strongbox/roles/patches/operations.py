@@ -141,13 +141,13 @@ def install_updates(node: PatchTarget) -> Commands:
 def install_updates_in_batch(
     node: PatchTarget, rounds: BatchSchedule, step: int, resume: Callable[[], Commands]
 ) -> Commands:
-    """Install updates and reboot as `install_updates` does, together with the other hosts of a
-    batch.
+    """Install OS updates, and reboot if needed, on one batch of hosts that may be down at the same
+    time.
 
-    Each host resumes its service within this step. A failure on one host ends the run after the
-    step, and must not leave the others down.
+    Each host starts its service again within this operation: pyinfra ends the run after an
+    operation that failed on any host, which must not leave the others down.
 
-    + step: the number of the batch in *rounds*
+    + step: the number of the batch in the schedule *rounds*
     + resume: opens the volumes, starts the service and waits until it is ready
     """
     if host.name not in rounds.hosts_in_step(step):

@@ -12,10 +12,11 @@ _SINCE = re.compile(r"missing since (\d{4}-\d\d-\d\d): ([^;]+)")
 def group_updates_by_date(
     updates: Iterable[str], before: Sequence[str], today: datetime.date
 ) -> dict[datetime.date, list[str]]:
-    """Group pending packages by the date of the first report that named them.
+    """Group packages with pending updates by the date of the first compliance report that listed
+    them.
 
-    :param before: the host's text from the latest report with a result, in the format of
-        `format_pending_updates`.
+    :param before: the host's pending updates in the latest report that has a result for it, as
+        written by `format_pending_updates`.
     """
     first_reported = {
         name: datetime.date.fromisoformat(day)

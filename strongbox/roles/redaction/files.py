@@ -88,11 +88,12 @@ mv -T "$work" {target}"""
 
 @dataclass(frozen=True)
 class Redactor:
-    """The log redactor for a host: Java sources that contain the rules, and scripts that start a
-    service with them.
+    """The log redactor for a host: a log4j layout that masks secrets, as Java sources with the
+    rules built in, and its start scripts.
 
     :param log4j: the service's log4j major version, 1 (including reload4j) or 2.
-    :param worker: the host is a Kafka Connect worker, whose REST port needs additional classes.
+    :param worker: whether the host is a Kafka Connect worker, whose REST port needs additional Java
+        classes.
     """
 
     rules: tuple[RedactionRule, ...]

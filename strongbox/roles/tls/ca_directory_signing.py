@@ -1,7 +1,7 @@
-"""Signs the CA directory during a deploy, and leaves a marker on each host that it is signed.
+"""Signs the CA directory's manifests (the lists of its valid contents) during a deploy.
 
-The marker makes the removal of a manifest detectable: without it, such a directory would look like
-one of an earlier release, and be signed again on trust.
+Each host then gets a marker file, so that a deleted manifest is noticed. Without the marker, the
+directory would look like one from a release without manifests, and be signed again unverified.
 """
 
 from __future__ import annotations
@@ -35,9 +35,10 @@ _RECORD = b"The CA directory of this cluster is signed. strongbox refuses an uns
 
 
 def sign_ca_directory_if_unsigned(certificates: HostCertificates) -> None:
-    """Sign an unsigned CA directory if this run can, and mark that on the host.
+    """Create the CA directory's missing signed manifests, and record on the host that they exist.
 
-    Call on every host, after `require_ca_dir_matches_host`.
+    Signing needs the CA passphrase and a run that covers all hosts. Call this on every host, after
+    `require_ca_dir_matches_host`.
     """
     sign_manifests_and_mark_host(
         name="TLS: signed CA directory",
@@ -53,11 +54,11 @@ def sign_ca_directory_if_unsigned(certificates: HostCertificates) -> None:
 def sign_manifests_and_mark_host(
     certificates: HostCertificates, manifests: Sequence[CaManifest], recorded: bool
 ) -> Commands:
-    """Sign the missing and outdated manifests, once for all hosts, then write the marker file on
-    this host.
+    """Sign the CA directory's missing and outdated manifests, once per run, then write a marker
+    file on this host that records it.
 
-    + manifests: as they were when the hosts were compared with the directory
-    + recorded: whether the host already has the marker
+    + manifests: each CA's manifest, as read when the directory was verified against the hosts
+    + recorded: whether the host already has the marker file
     """
     signed = once_per_run(
         f"CA directory signed, executing: {state.is_executing}",
@@ -87,10 +88,10 @@ def _load_all_manifests(certificates: HostCertificates) -> list[CaManifest]:
 def _sign_missing_manifests(
     certificates: HostCertificates, manifests: Sequence[CaManifest]
 ) -> bool:
-    """Write the missing manifests, or only log them while planning. Return whether all CAs then
-    have one.
+    """Write a signed manifest for each CA that has none, and return whether all CAs then have one.
 
-    A failure is only a warning, as a run that issues nothing does not depend on the passphrase.
+    While pyinfra is planning, this only logs what it would sign. A failure is only a warning, as a
+    run that issues no certificate must work without the CA passphrase.
     """
     if state.is_executing:
         drop_retired_cas_from_manifests(certificates)
@@ -121,8 +122,8 @@ def _sign_missing_manifests(
 
 
 def drop_retired_cas_from_manifests(certificates: HostCertificates) -> None:
-    """Update the manifests that still list a retired CA generation as trusted, if the CA keys are
-    available.
+    """Sign a CA's manifest again if it still lists a retired CA certificate as trusted. Skipped if
+    the CA keys are unavailable.
     """
     if not cluster_cas.has_passphrase_or_key_service(certificates.settings):
         return

@@ -22,10 +22,11 @@ def load_manifests_with_anchors(
     authorities: ClusterCas,
     now: datetime.datetime,
 ) -> list[tuple[CaManifest, list[x509.Certificate]]]:
-    """Return the manifest of each CA that the host uses, with the host's trust anchors for it.
+    """Return, for each CA that the host uses, its signed manifest and the CA certificates on the
+    host that can verify it.
 
-    Raises ManifestError if the directory is inconsistent, has lost a manifest, or would make the
-    host trust a generation again that it has dropped.
+    :raises ManifestError: if the CA directory is inconsistent, has lost a manifest, or would make
+        the host trust an old CA certificate that it has already dropped.
     """
     by_ca = {
         name: signed_ca_manifest.load_manifest_covering_ca_dir(authorities, name, now)
@@ -58,9 +59,11 @@ def load_manifests_with_anchors(
 
 
 def _reject_rolled_back_manifest(found: CaManifest, trusted: list[CertificateAuthority]) -> None:
-    """Raise ManifestError if the directory trusts an old CA generation that the host has dropped.
+    """Raise ManifestError if the CA directory was rolled back: it trusts an old CA certificate that
+    the host has already dropped.
 
-    Signatures cannot detect this: a manifest from before the retirement is still validly signed.
+    Signatures cannot detect this, as a manifest from before that CA was retired is still validly
+    signed.
     """
     for ca in found.trusted_generations if trusted else ():
         if ca not in trusted and ca.generation < trusted[-1].generation:
@@ -78,10 +81,11 @@ def authenticate_host_cas(
     now: datetime.datetime,
     keyring: CaKeyring,
 ) -> None:
-    """Authenticate each CA that the host uses, against the host's trust anchors or else the CA's
-    key.
+    """Verify that each CA that the host uses is genuine in the CA directory, or raise
+    OperatorError.
 
-    Raises an OperatorError if a CA cannot be authenticated.
+    The proof is a CA certificate that the host already trusts, or else opening the CA's private
+    key.
     """
     for ca_manifest, anchors in load_manifests_with_anchors(certificates, seen, authorities, now):
         ca_manifest.authenticate(keyring, anchors)

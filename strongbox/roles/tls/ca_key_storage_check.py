@@ -128,10 +128,11 @@ def _key_matches_certificate(
 def _find_orphaned_keys_in_service(
     service: KeyService, is_old: bool, cluster: str, generations: Sequence[CertificateAuthority]
 ) -> list[str]:
-    """Report the cluster's keys in a service that belong to no CA in use, and an old service that
-    is no longer needed.
+    """Return a finding for each of the cluster's keys in an HSM, Vault or KMS that belongs to no CA
+    in use.
 
-    Each such key could be passed off as a new CA's.
+    An attacker could build a forged CA on such a key. A service in ``tls_ca_old_key_services`` that
+    holds none of the cluster's keys is reported too.
     """
     owners = {item.reference.name: item for item in generations if item.reference}
     lines, is_used = [], False

@@ -43,11 +43,12 @@ _SIGNING = RLock()
 def sign_with_external_signer(
     certificates: HostCertificates, base: str, decision: StoreDecision
 ) -> Generator[StringCommand | FunctionCommand | FileUploadCommand, None, StoreDecision]:
-    """Have the external signer sign a store's CSR, yielding any host commands, and return the
-    updated decision.
+    """Have the external CA sign a keystore's CSR, and return the keystore's planned action with the
+    signed certificate.
 
-    If signing fails, the decision keeps the current certificate, and the reason is recorded. An
-    unusable response is not saved.
+    Yields the host commands that create the CSR, if one is needed. If signing fails, the returned
+    action keeps the current certificate, and the reason is recorded. An unusable response is not
+    saved.
     """
     observed, desired, signer_settings = (
         decision.seen,
@@ -158,7 +159,9 @@ _GENERATE = {
 
 
 def get_signing_failures() -> dict[tuple[str, str], str]:
-    """Return this run's mutable record of the external signer's failures, by host and store."""
+    """Return this run's mutable record of the CSRs that the external CA failed to sign, by host and
+    keystore.
+    """
     return once_per_run("unsigned", dict)
 
 

@@ -94,9 +94,10 @@ def _authenticate_ca_manifests(
     seen: ca_directory_verification.ObservedStoresByPath,
     authorities: ClusterCas,
 ) -> list[CaManifest]:
-    """Authenticate the manifests of the host's CAs, and return them.
+    """Verify that the signed manifests of the host's CAs are genuine, and return them.
 
-    A dry run opens no CA key, and only warns about a CA that the host's trust anchors do not cover.
+    A CA that the host's certificates do not vouch for is verified by opening its private key; a dry
+    run only warns about it.
     """
     try:
         manifests = ca_directory_verification.load_manifests_with_anchors(
@@ -124,8 +125,8 @@ def _authenticate_ca_manifests(
 
 
 def load_authenticated_ca_manifest(certificates: HostCertificates, name: CaName) -> CaManifest:
-    """Return the manifest of one of the host's CAs, authenticated with the host's stores as the
-    trust anchor.
+    """Return a CA's signed manifest, verified against the CA certificates that the host already
+    trusts.
     """
     authorities = cluster_cas.load_cluster_cas(
         certificates.settings.authority_dir, certificates.cluster
@@ -137,7 +138,9 @@ def load_authenticated_ca_manifest(certificates: HostCertificates, name: CaName)
 
 
 def open_manifest_signing_keys(certificates: HostCertificates, manifest: CaManifest) -> None:
-    """Decrypt the keys that sign a new entry of the manifest, before anything is changed."""
+    """Open the CA private keys needed to sign an updated CA manifest, so that a failure comes
+    before any change.
+    """
     if manifest.signed:
         preload_ca_private_keys(
             certificates, [manifest.name], lost=[item.id for item in manifest.lost_key_generations]
@@ -191,10 +194,10 @@ def preload_ca_private_keys(
 
 
 def clean_up_stores_and_check_csrs(certificates: HostCertificates) -> None:
-    """Remove undeclared stores and files of the other store type, then fail if a CSR went unsigned.
+    """Remove obsolete keystores and truststores, then fail if the external CA left a CSR unsigned.
 
-    Call this only when no process uses the old files: a running one reads them again whenever it
-    reconnects.
+    Obsolete files are those no longer declared, or in the format (PEM or PKCS#12) no longer used.
+    Call this only when no process uses them: a running one reads them again whenever it reconnects.
     """
     before = get_cached_keystore_plan(certificates)
     remove_obsolete_keystores(
@@ -205,7 +208,9 @@ def clean_up_stores_and_check_csrs(certificates: HostCertificates) -> None:
 
 @operation()
 def remove_obsolete_keystores(certificates: HostCertificates, before: HostStorePlan) -> Commands:
-    """Remove the host's unused stores, and files that are not of their store's declared type."""
+    """Remove the host's keystores and truststores that are no longer declared, or not in the
+    declared format (PEM or PKCS#12).
+    """
     decisions = before.decisions.items()
     old = {
         base: certificates.get_store_type(base)

@@ -95,7 +95,8 @@ def report_keystore_certificates(
     """Yield a report entry for the certificate in each of a host's keystores.
 
     :param fraction: renewal is due when less than this part of a certificate's lifetime remains.
-    :param strangers: the result of `describe_ca_directory_mismatch` for each store.
+    :param strangers: by keystore, a message if it shows that the operator's CA directory is
+        outdated or another cluster's; otherwise empty.
     """
     for base, store in seen.items():
         name = base.rpartition("/")[2]
@@ -126,10 +127,11 @@ def report_port_certificates(
     listeners: Iterable[tuple[str, Listener]],
     served: Mapping[int, PortHandshake],
 ) -> Iterator[CertificateStatus]:
-    """Yield a report entry for the certificate on each port that responded.
+    """Yield a report entry for the certificate on each port that completed a TLS handshake.
+
     `find_unresponsive_ports` lists the other ports.
 
-    :param listeners: pairs of a store's base path and a listener that presents its certificate.
+    :param listeners: each listener, paired with the path (without suffix) of its keystore.
     """
     for base, listener in listeners:
         handshake = served.get(listener.port)

@@ -46,9 +46,11 @@ _HANDSHAKE_TIMEOUT_S, _POLL_INTERVAL_S = (
 
 @dataclass(frozen=True)
 class ObservedHostStores:
-    """The contents of a host's stores by base path, and the owner and mode of each existing file.
+    """The contents of a host's keystores and truststores, and the owner and mode of each of their
+    files.
 
-    ``unused`` has the base paths of undeclared stores in the same directories.
+    Each pair is identified by its base path, the file path without a suffix. ``unused`` lists pairs
+    in the same directories that are no longer declared.
     """
 
     stores: Mapping[str, ObservedStore]
@@ -151,7 +153,9 @@ def fetch_keystores_uncached(certificates: HostCertificates) -> ObservedHostStor
 
 
 class SigningRequest(SentinelFact[bytes]):
-    """Fact: a PKCS#10 CSR in PEM, which the host creates and signs with a store's new key."""
+    """Fact: a PKCS#10 CSR in PEM, which the host creates for the newly generated private key of a
+    keystore.
+    """
 
     @override
     def command(self, base: str, spec: LeafSpec) -> StringCommand:

@@ -78,14 +78,15 @@ class StoreDifference:
 class ObservedStore:
     """The observed contents of one keystore and its truststore on a host.
 
-    :param keystore: whether a keystore of the declared type exists.
+    :param keystore: whether a keystore exists in the declared format (PEM or PKCS#12).
     :param chain: the keystore's certificates; empty if it cannot be read.
     :param key_spki_sha256: digest of the private key's public key; empty if the key cannot be read.
-    :param truststore: whether a truststore of the declared type exists.
+    :param truststore: whether a truststore exists in the declared format.
     :param trusted: the truststore's certificates; empty if it is missing or cannot be read.
-    :param left_over: whether files of the other store type exist.
+    :param left_over: whether files in the other format exist.
     :param new_spki_sha256: digest of the key generated for a CSR to an external CA; empty if none.
-    :param ca_signed: whether the host has recorded that the CA directory is signed.
+    :param ca_signed: whether a marker file on the host records that the operator's CA directory has
+        signed manifests.
     """
 
     keystore: bool = False
@@ -114,11 +115,12 @@ class ObservedStore:
 class DesiredStore:
     """The desired contents of one keystore and its truststore.
 
-    :param issuer: the certificate of the CA's issuing generation.
-    :param known: the certificates of all generations of all the cluster's CAs.
+    :param issuer: the CA certificate that currently issues host certificates.
+    :param known: all current and former certificates of the cluster's CAs.
     :param trusted: the desired contents of the truststore.
-    :param successors: newer generations of the CA. A certificate from one of them is kept, even if
-        the operator's CA directory is behind.
+    :param successors: the CA certificates that a rotation has created to replace ``issuer``. A host
+        certificate from one of them is kept, even if the operator's CA directory does not show it
+        as issuing yet.
     :param renew_before: certificates issued before this time are renewed even if they are in order.
     :param external: set if an external CA issues the certificate, instead of ``issuer``.
     """

@@ -1,4 +1,6 @@
-"""Gathers the observed and desired state of a host's stores, and decides the action for each."""
+"""Reads a host's keystores and truststores, compares them with the desired state, and decides which
+to rewrite.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +46,9 @@ class CertificateError(OperatorError):
 
 @dataclass(frozen=True)
 class HostStorePlan:
-    """The observed state of a host's stores, and the decision for each, by base path."""
+    """The observed state of a host's keystores and truststores, and the planned action for each, by
+    path without suffix.
+    """
 
     seen: ObservedHostStores
     decisions: Mapping[str, StoreDecision]
@@ -52,10 +56,10 @@ class HostStorePlan:
 
 @accepts_former_args("name", "certificates")
 def get_cached_keystore_plan(certificates: HostCertificates) -> HostStorePlan:
-    """Return the state of the host's stores before this run changed any, with the decision for
-    each.
+    """Return the host's keystores and truststores as they were at the start of the run, with the
+    planned action for each.
 
-    It is computed once per run, as nothing else may write the stores.
+    The result is computed once per run, as no other program may write these files.
     """
     name = f"stores of {certificates.name}"
     return once_per_run(
@@ -104,9 +108,11 @@ def plan_host_keystore_actions(
     seen: ObservedHostStores,
     renew_before: Mapping[CaName, datetime.datetime] | None = None,
 ) -> HostStorePlan:
-    """Decide the action for each of a host's stores, given their observed state.
+    """Decide for each of a host's keystores and truststores whether to keep or rewrite it, given
+    its observed state.
 
-    :param renew_before: see `build_desired_stores`.
+    :param renew_before: by CA, a time; certificates issued before it are renewed even if they are
+        not due.
     """
     desired = build_desired_stores(certificates, get_renewal_reference_time(), renew_before).items()
     return HostStorePlan(
@@ -123,10 +129,11 @@ def plan_host_keystore_actions(
 
 
 def _validity_check_time(leaf: x509.Certificate | None) -> datetime.datetime:
-    """Return the time at which to check a certificate's validity.
+    """Return the time at which to check a certificate's validity: normally the one fixed for all
+    hosts of the run.
 
-    This is the run's `get_renewal_reference_time`, unless the certificate became valid since: some
-    external signers do not backdate.
+    For a certificate that became valid during the run it is its notBefore, as some external CAs do
+    not backdate.
     """
     if leaf is None:
         return get_renewal_reference_time()
@@ -234,8 +241,8 @@ def has_usable_service_keystores(certificates: HostCertificates) -> bool:
 
 
 def _java_keystore_decisions(certificates: HostCertificates) -> list[StoreDecision]:
-    """Return the decisions for the stores of the host's Java service, leaving out other
-    processes.
+    """Return the planned actions for the keystores of the host's Java service, without those of
+    non-Java processes.
     """
     decisions = get_cached_keystore_plan(certificates).decisions.items()
     return [item for base, item in decisions if base not in certificates.pem]
@@ -247,8 +254,8 @@ def find_ca_directory_mismatches(
     authorities: ClusterCas,
     now: datetime.datetime,
 ) -> dict[str, str]:
-    """Return, for each store, any sign that the CA directory is another cluster's or outdated: see
-    `describe_ca_directory_mismatch`.
+    """Return, by keystore, a message if its certificates show that the operator's CA directory is
+    outdated or another cluster's.
     """
     # An external root may have signed a host's certificate directly, before a switch back to the
     # cluster's own CA.

@@ -57,10 +57,11 @@ def write_key_and_trust_stores(
     an external CA to certify is generated on the host; a host without a usable certificate stops
     here until the CA has signed.
 
-    + only_trust: write only truststores, unless peers already reject the certificate; see
-    `roles.tls.rotation.plan`
-    + foreseen: whether to plan a change, for a run in which earlier steps decide that
-    + goes_on: continue even if the external signer failed, as other hosts still need their
+    + only_trust: write only truststores, as in the first step of a CA rotation; a certificate that
+    peers already reject is still replaced
+    + foreseen: whether pyinfra's planning phase should report a change, when that depends on
+    operations that have not run yet; None compares the files
+    + goes_on: continue even if the external CA failed to sign, as other hosts still need their
     certificates
     """
     description = "truststores" if only_trust else "keys, certificates and truststores"
@@ -272,10 +273,10 @@ def _build_store_write_command(
 
 
 def _report_stores_awaiting_action(waits: Mapping[str, StoreDecision]) -> str:
-    """Report the actions that stores are waiting for, such as an external CA's signature.
+    """Return one error message for the unusable keystores that wait for the operator, such as for
+    an external CA's signature.
 
-    Those of usable stores are logged as warnings. The others block the host, and are returned as
-    one message.
+    Keystores that wait but still work only get a logged warning.
     """
     messages = {
         f"{base}: {item.waits}": item.is_current_store_usable
@@ -293,18 +294,20 @@ def _report_stores_awaiting_action(waits: Mapping[str, StoreDecision]) -> str:
 def remove_wrong_format_stores(
     bases: Sequence[str], store_type: StoreType, unused: Sequence[str] = ()
 ) -> Commands:
-    """Remove the files of the given stores that are not of *store_type*.
+    """Remove keystore and truststore files that are not in the format *store_type* (PEM or
+    PKCS#12).
 
-    + unused: base paths of stores to remove completely
+    + unused: paths, without suffix, of keystores to remove in every format, with their truststores
     """
     yield from remove_obsolete_store_files(dict.fromkeys(bases, store_type), unused)
 
 
 def remove_obsolete_store_files(old: Mapping[str, StoreType], unused: Sequence[str]) -> Commands:
-    """Yield the commands that remove unused stores, and files of the wrong store type.
+    """Yield the commands that remove unused keystores and truststores, and those in the wrong
+    format.
 
-    :param old: the type to keep, by each store's base path.
-    :param unused: base paths of stores to remove completely.
+    :param old: the format to keep (PEM or PKCS#12), by keystore path without suffix.
+    :param unused: the paths, without suffix, to remove in every format.
     """
     if not old and not unused:
         host.noop("there are no unused stores")

@@ -46,12 +46,12 @@ _UNUSABLE = {
 class StoreDecision:
     """The planned action for one keystore and its truststore.
 
-    :param issue: write a new key, certificate and truststore. With an external CA, install
-        ``signed``, first calling the external signer if that is empty.
-    :param signed: the externally signed certificate and its intermediates.
-    :param request: write a new CSR.
-    :param waits: the action that the operator must take; the keystore stays unchanged until then.
-    :param refused: the store waits because the external CA's response cannot be used.
+    :param issue: whether to write a new key, certificate and truststore. With an external CA, the
+        certificate is ``signed``, and is first requested from that CA if ``signed`` is empty.
+    :param signed: the certificate from the external CA, and its intermediates.
+    :param request: whether to write a new CSR.
+    :param waits: what the operator must do first; the keystore stays unchanged until then.
+    :param refused: whether the reason for waiting is an unusable response from the external CA.
     """
 
     seen: ObservedStore
@@ -94,8 +94,8 @@ class StoreDecision:
 
     @property
     def has_wrong_format_files(self) -> bool:
-        """Whether files of the other store type exist, to be deleted once the new ones are in
-        place.
+        """Whether keystore files in the undeclared format (PEM or PKCS#12) exist, to be deleted
+        once the new ones are in place.
         """
         return StoreChangeReason.LEFT_OVER in self.change_reasons
 
@@ -245,14 +245,14 @@ def describe_ca_directory_mismatch(
     trusted: Sequence[x509.Certificate],
     outside: bool,
 ) -> str:
-    """Describe how a store shows that the CA directory is another cluster's or outdated; empty if
-    it does not.
+    """Describe how a host's keystore or truststore shows that the operator's CA directory is
+    outdated or another cluster's.
 
-    The result is a sentence without its subject. CAs with unrelated names in a truststore are no
-    such sign: they are simply removed.
+    Returns a phrase to follow the keystore's name in a message, or an empty string if nothing shows
+    that. Unrelated CAs in a truststore do not count: they are simply removed.
 
-    :param trusted: the CA certificates that the store should trust, newest first.
-    :param outside: whether an external CA issues the store's certificate.
+    :param trusted: the CA certificates that the truststore should hold, newest first.
+    :param outside: whether an external CA issues the keystore's certificate.
     """
     elsewhere = "which is not in the CA directory"
     issuers = (*known, *store.chain[1:])

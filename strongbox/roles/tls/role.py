@@ -53,8 +53,8 @@ _MAX_CLOCK_OFFSET_S = 5  # close enough to order events on different hosts
 def find_unauthenticated_ca_files(
     certificates: HostCertificates, seen: ca_directory_verification.ObservedStoresByPath
 ) -> list[str]:
-    """Return a finding for everything in the CA directory that the host's trusted CAs do not
-    authenticate.
+    """Verify the signed CA directory on the operator's machine against the CAs that a host trusts,
+    and return a finding for whatever fails.
     """
     authorities = cluster_cas.load_cluster_cas(
         certificates.settings.authority_dir, certificates.cluster

@@ -17,12 +17,15 @@ class StoreSpec:
     """The declaration of one keystore on a host, and of its truststore.
 
     :param listeners: the listeners that present its certificate.
-    :param shown_as: the CA to whose peers the host can present the certificate; empty for none.
-    :param issuers: file with external CAs that are trusted instead of the store's own CA.
-    :param pem: the store belongs to a process that is not Java, and is always PEM.
-    :param pkcs12: the store's reader does not support PEM, so it is always PKCS#12.
-    :param kafka_client: it connects to a client listener, as an application does: its certificate
-        is always from the cluster's own CA, and it also trusts the external roots.
+    :param shown_as: the name of the CA for which verification probes use this keystore as their
+        client certificate; empty if they do not use it.
+    :param issuers: a file with external CAs that the truststore holds instead of the cluster's own
+        CA.
+    :param pem: whether it belongs to a non-Java process, and so is always PEM.
+    :param pkcs12: whether its reader does not support PEM, so that it is always PKCS#12.
+    :param kafka_client: whether its owner connects to a client listener, as an application does.
+        The certificate is then always from the cluster's own CA, and the truststore also holds the
+        external root CAs.
     """
 
     spec: LeafSpec
@@ -66,10 +69,14 @@ class HostCertificates:
 
     @property
     def pem(self) -> list[str]:
-        """The base paths of the stores that belong to non-Java processes."""
+        """The paths, without suffix, of the keystores of non-Java processes, which are
+        always PEM.
+        """
         return [base for base, store in self.stores.items() if store.pem]
 
     @property
     def listeners(self) -> list[tuple[str, Listener]]:
-        """Pairs of a store's base path and a listener that presents the store's certificate."""
+        """Each of the host's listeners, paired with the path (without suffix) of the keystore whose
+        certificate it presents.
+        """
         return [(base, item) for base, store in self.stores.items() for item in store.listeners]

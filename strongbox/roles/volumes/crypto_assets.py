@@ -1,7 +1,9 @@
-"""Lists the keys of a LUKS volume for the key inventory and for ``volumes_rotate=due``. Pure.
+"""Lists the keys of a LUKS volume with their ages, for the key inventory and to find those due for
+rotation. Pure.
 
-Creation dates are stored with the pin on the root disk, not in the LUKS header: write access to the
-data disk cannot make a key look new, and the header format stays unchanged.
+Creation dates are stored on the root disk, beside the header's trusted digests, and not in the LUKS
+header: write access to the data disk cannot make a key look new, and the header format stays
+unchanged.
 """
 
 from __future__ import annotations
@@ -103,8 +105,10 @@ def find_keys_due_for_rotation(
 
 
 def _verify_header_against_digest(volume: LuksVolume, header: LuksHeader) -> Pin:
-    """Authenticate the LUKS header and return its pin. An unpinned header gets a pin computed from
-    itself.
+    """Verify a LUKS header against the trusted digests stored on the host, and return these
+    digests.
+
+    If none are stored, they are computed from the header itself.
 
     :raises InspectionError: if the header is missing or not authentic.
     """

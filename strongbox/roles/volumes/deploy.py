@@ -11,7 +11,8 @@ from strongbox.roles.volumes.operations import check_all_volumes_unlocked, ensur
 
 
 def provision_volumes(volumes: VolumesHost, hosts: Mapping[str, VolumesHost]) -> None:
-    """Encrypt, open and mount the host's volumes, and install the start guard.
+    """Encrypt, open and mount the host's volumes, and install the script that keeps services from
+    starting without them.
 
     Call this after packages are installed and before any directory is created on the volumes. It
     stops the run if an existing volume of any host is closed: other roles would treat its data as

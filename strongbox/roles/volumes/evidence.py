@@ -33,7 +33,9 @@ def check_luks_headers_and_backups(name: str, host: VolumesHost) -> CheckResult:
 def find_keys_needing_rewrap(
     volume: LuksVolume, header: LuksHeader, host: VolumesHost
 ) -> list[str]:
-    """Report keys that are wrapped for other recipients, or under another key, than declared."""
+    """Return findings if a volume's unlock key or key backups are not encrypted for the declared
+    age recipients or key service key.
+    """
     try:
         tokens = assess_volume_keys(volume, header, host.key_backup_store).tokens
     except KEY_STEP_ERRORS:

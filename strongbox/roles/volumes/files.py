@@ -1,4 +1,7 @@
-"""Describes a host's volumes, and renders their start guard, fstab and crypttab entries. Pure."""
+"""Describes a host's volumes, and renders their fstab and crypttab entries and mount check. Pure.
+
+The mount check is a script that keeps a service from starting unless its directories are encrypted.
+"""
 
 from __future__ import annotations
 
@@ -55,10 +58,9 @@ class LuksVolume:
 class VolumesHost:
     """All inputs of the volumes role for one host.
 
-    :param custody: returns the custody (key management) backend, which all hosts of a run share. It
-        is contacted only to format or open a volume, or to change keys.
-    :param ours: a description of each volume of the cluster, by LUKS UUID; see
-        `describe_volumes_by_uuid`.
+    :param custody: returns the client for the key service that wraps LUKS keys, which all hosts of
+        a run share. It is contacted only to format or open a volume, or to change keys.
+    :param ours: a description of each volume of the cluster, by LUKS UUID.
     :param unit: name of the service that stores its data on the volumes, such as ``kafka``.
     :param records_dir: directory on the operator's machine with recovery keys and header backups.
     """
@@ -112,7 +114,9 @@ def describe_volumes_by_uuid(cluster: str, hosts: Mapping[str, VolumesSettings])
 
 
 def render_mount_check_files(host: VolumesHost) -> list[ManagedDirectory | ManagedFile]:
-    """Return the start guard script, the list of volumes that it checks, and their directories."""
+    """Return the script that keeps a service from starting without its encrypted volumes, its list
+    of volumes, and the directories for both.
+    """
     declared = "# Written by strongbox: KIND MOUNT-POINT MAPPING-OR-EBS-VOLUME\n"
     for volume in host.desired_volumes:
         kind, name = (

@@ -1,9 +1,9 @@
 """Relays Kafka requests from the operator's machine to the brokers, and their responses back.
 
-Runs on a broker, as root: ``python3 -I -c THIS QUESTION``, see `engine.bundler`. QUESTION is
-that of `protocol.bootstrap`. Frames come on stdin, by server: ``{"HOST:PORT": [FRAME, …]}`` in
-base64. The responses are printed in the same form, with an error text in place of a failed server's
-list.
+Runs on a broker, as root: ``python3 -I -c SOURCE CONFIG`` (see `engine.bundler`), where CONFIG
+tells `protocol.bootstrap` how to connect. Stdin has the encoded requests by server, in base64:
+``{"HOST:PORT": [REQUEST, …]}``. The responses are printed in the same form, with an error text in
+place of a failed server's list.
 """
 
 from __future__ import annotations

@@ -16,11 +16,12 @@ CA_SIGNED = "ca-signed"
 
 @dataclass(frozen=True)
 class StoreQuery:
-    """The paths of the files to inspect for one store.
+    """The files to inspect for one keystore and its truststore.
 
     :param password: the password file; empty for PEM.
-    :param new_key: the key generated for a CSR to an external CA.
-    :param others: the paths that the store would have with the other store type.
+    :param new_key: the private key generated for a CSR to an external CA.
+    :param others: the paths in the format that is not declared (PEM or PKCS#12), to detect leftover
+        files.
     """
 
     keystore: str
@@ -32,12 +33,13 @@ class StoreQuery:
 
 @dataclass(frozen=True)
 class StoreReport:
-    """A host's report on one store: certificates and public keys in PEM, empty if missing or
-    unreadable.
+    """A host's report on one keystore and its truststore: certificates and public keys in PEM,
+    empty if missing or unreadable.
 
     :param key: the public key of the keystore's private key.
     :param new_key: the public key of the key that awaits an external CA's certificate.
-    :param ca_signed: whether the store's folder has the `CA_SIGNED` marker.
+    :param ca_signed: whether a marker file (`CA_SIGNED`) on the host records that the operator's CA
+        directory has signed manifests.
     """
 
     keystore: bool = False
@@ -65,9 +67,11 @@ class HostStoresReport:
 
 
 def probe_stores(asked: dict[str, dict[str, Any]]) -> HostStoresReport:
-    """Report the certificates, public keys and file permissions of the requested stores.
+    """Report the certificates, public keys and file permissions of a host's keystores and
+    truststores.
 
-    :param asked: the fields of an `StoreQuery` for each base path.
+    :param asked: the files to inspect (the fields of `StoreQuery`), by keystore path without
+        suffix.
     """
     queries = {base: StoreQuery(**item) for base, item in asked.items()}
     paths = [

@@ -25,10 +25,10 @@ from strongbox.roles.tls.pki.private_keys import KeyType, PrivateKey
 def create_ca_key_in_service(
     path: Path, cluster: str, settings: KeyServiceSettings, key_type: KeyType
 ) -> tuple[KeyReference, PrivateKey]:
-    """Create a CA key in a key service, or resume with the key that the reference file *path*
-    names.
+    """Create a CA key in an HSM, Vault or KMS, and record the key's name in the file *path*.
 
-    The file is written first, so that a killed command leaves no unrecorded key.
+    The file is written first, so that a killed command leaves no unrecorded key. If it exists,
+    creation resumes with the key that it names.
     """
     service = get_key_service_client(settings)
     if path.exists() and not service.find(ca_key_reference.read_key_reference(path, cluster).name):
@@ -65,7 +65,8 @@ def create_ca_key_in_service(
 
 
 def _require_service_reachable(service: KeyService, name: str) -> None:
-    """Raise if the key service is unreachable, so that no reference file is written.
+    """Raise if the key service is unreachable, before a key that could not be created is recorded
+    in the CA directory.
 
     Other errors, such as missing permissions, are left to the request that creates the key.
     """
@@ -79,8 +80,8 @@ def _require_service_reachable(service: KeyService, name: str) -> None:
 def abandon_uncertified_ca_key(
     path: Path, cluster: str, declared: Sequence[KeyServiceSettings]
 ) -> None:
-    """Rename the reference file of a key that has no certificate, and log how to destroy
-    the key.
+    """Set aside the ``.key.json`` file of a CA key that never got a certificate, and log how to
+    destroy the key in its key service.
     """
     unused = ca_key_reference.read_key_reference(path, cluster)
     path.rename(f"{path}.unused-{secrets.token_hex(4)}")

@@ -87,8 +87,8 @@ def _build_key_reference(path: Path, cluster: str, kind: str, identifier: str) -
 
 
 def generate_key_reference(path: Path, cluster: str, kind: str) -> KeyReference:
-    """Return a reference with an unpredictable key name, so that no key can be created and used
-    ahead of its CA.
+    """Return a reference to a new CA key with a random name, so that nobody can create or use that
+    key before the CA exists.
     """
     return _build_key_reference(path, cluster, kind, secrets.token_hex(8))
 

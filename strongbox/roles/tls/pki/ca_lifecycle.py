@@ -123,13 +123,15 @@ def create_next_ca_generation(
     lost: Collection[str] = (),
     anchors: Collection[x509.Certificate] = (),
 ) -> CertificateAuthority:
-    """Create a CA's next generation at the ANNOUNCED stage, or return the pending one if it exists.
+    """Create the key and certificate that will replace a CA's current ones, or return them if they
+    are already pending.
 
-    The current generation signs the new one in the manifest, even if it has expired.
+    This new CA generation starts at the first rotation stage, ANNOUNCED, and issues nothing yet.
+    The current generation vouches for it by signing the CA's manifest, even if it has expired.
 
-    :param lost: IDs of generations whose keys are lost, and which therefore do not sign.
-    :param anchors: the CAs that hosts trust, which authenticate the directory in place of a lost
-        key.
+    :param lost: IDs of CA generations whose private keys are lost, and which therefore do not sign.
+    :param anchors: the CA certificates that hosts trust, which authenticate the CA directory in
+        place of a lost key.
     """
     folder, cluster, keyring = authorities.folder, authorities.cluster, _as_keyring(passphrase)
     successor = authorities.get_pending_successor(name)
@@ -273,8 +275,8 @@ def _create_encrypted_ca_key_file(
 ) -> PrivateKey:
     """Generate a CA key and store it encrypted, or reuse the one left by a killed `ca init`.
 
-    Any other key without a certificate is set aside: it may have been planted by someone who knows
-    the passphrase, and who is the reason for the rotation.
+    Any other leftover key file without a certificate is set aside, not reused: a CA may be rotated
+    because its passphrase leaked, and the attacker could have planted that key.
     """
     if path.exists():
         if (

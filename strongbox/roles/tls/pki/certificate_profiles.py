@@ -109,8 +109,9 @@ class LeafSpec:
         return list(dict.fromkeys(map(parse_san, (*self.dns_names, *self.addresses))))
 
     def make_renewal_spec(self, current: x509.Certificate | None) -> LeafSpec:
-        """Return the spec for renewing *current*, which keeps the legacy SANs only if *current* has
-        one of them.
+        """Return the desired contents for the renewal of the certificate *current*.
+
+        SANs that only earlier releases issued are included only if *current* still has one of them.
         """
         if (
             current is None
@@ -183,10 +184,12 @@ broker_client_listener = partial(_host_cert_spec, CaName.CLIENTS, "brokers", log
 def node_exporter_cert_spec(
     cluster: str, hostname: str, addresses: Iterable[str] = (), keeps_host_sans: bool = False
 ) -> LeafSpec:
-    """Return the spec of the server certificate that node_exporter presents to Prometheus.
+    """Return the desired contents of the server certificate that node_exporter presents to
+    Prometheus.
 
-    It has none of the host's SANs: with them its key would pass as the host's broker or controller,
-    whose peers check only the CA and the name. With a DNS SAN present, they ignore the common name.
+    It has none of the host's SANs: Kafka nodes check only the CA and the host name, so the
+    exporter's key could otherwise impersonate the host's broker or controller. They ignore the
+    common name, as the certificate has a DNS SAN.
 
     :param keeps_host_sans: whether a certificate that already has the host's SANs is renewed with
         them.

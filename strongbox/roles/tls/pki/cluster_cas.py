@@ -212,13 +212,15 @@ class ClusterCas:
         return next(item for item in self.generations[name] if item.generation == number)
 
     def get_pending_successor(self, name: CaName) -> CertificateAuthority | None:
-        """Return the CA's next generation while it is announced or offered; otherwise None."""
+        """Return the new CA generation of a rotation in progress, if it does not issue host
+        certificates yet; otherwise None.
+        """
         newest = self.generations[name][-1]
         return newest if newest.stage in (RotationStage.ANNOUNCED, RotationStage.OFFERED) else None
 
     def get_successor_certificates(self, name: CaName) -> tuple[x509.Certificate, ...]:
-        """Return the certificate of the CA's pending next generation as a tuple, empty if there is
-        none.
+        """Return the new CA certificate of a rotation in progress as a 1-tuple, if it does not
+        issue host certificates yet; otherwise ``()``.
         """
         newer = self.get_pending_successor(name)
         return (newer.certificate,) if newer else ()
@@ -344,7 +346,9 @@ def list_ca_certificate_files(folder: Path) -> Iterator[tuple[CaName, int, Rotat
 
 
 def find_ca_key_path(folder: Path, name: CaName, generation: int) -> Path:
-    """Return the path of a generation's key reference if it has one, else of its key file."""
+    """Return the path of a CA's ``.key.json`` file, which names a key in a key service, or else of
+    its encrypted key file.
+    """
     reference_path = folder / f"{name}-g{generation}{ca_key_reference.SUFFIX}"
     return (
         reference_path if reference_path.exists() else folder / f"{name}-g{generation}{_KEY_SUFFIX}"
@@ -454,8 +458,8 @@ class CaKeyring:
         return decrypt_ca_key_with_label(path, self.get_passphrase())
 
     def get_key_binding_label(self, authority: CertificateAuthority) -> str:
-        """Open the CA's key and return its `format_ca_key_binding_label`, which is empty for keys
-        that predate manifests.
+        """Open a CA's private key, and return the label that ties it to its cluster, CA and CA
+        generation; empty for keys of older releases.
         """
         self.get_private_key(authority)
         return self._labels.get(authority.key_path, "")
@@ -485,9 +489,10 @@ def has_passphrase_or_key_service(settings: TlsSettings) -> bool:
 
 
 def format_ca_key_binding_label(cluster: str, name: CaName, generation: int) -> str:
-    """Return the line that ties a key to its cluster, CA and generation.
+    """Return the label that ties a CA private key to its cluster, CA and CA generation.
 
-    From data format 5 on, this line is encrypted together with the key, ahead of its PEM.
+    The label is encrypted together with the key, ahead of its PEM, in CA directories of data format
+    5 and later.
     """
     return f"{_LABEL}{cluster} {name} g{generation}"
 
@@ -497,8 +502,8 @@ def decrypt_ca_key(path: Path, passphrase: Passphrase) -> PrivateKey:
 
 
 def decrypt_ca_key_with_label(path: Path, passphrase: Passphrase) -> tuple[PrivateKey, str]:
-    """Decrypt a CA key, and return it with its `format_ca_key_binding_label`, which is empty if it
-    has none.
+    """Decrypt a CA key file, and return the key and the label that names its cluster, CA and CA
+    generation; the label may be empty.
     """
     try:
         data = path.read_bytes()
@@ -533,7 +538,9 @@ def decrypt_ca_key_with_label(path: Path, passphrase: Passphrase) -> tuple[Priva
 
 
 def _decrypt_with_passphrase_variants(data: bytes, passphrase: Passphrase) -> bytes:
-    """Decrypt age data, trying each variant of the passphrase in turn."""
+    """Decrypt age data, trying the passphrase both trimmed and with the surrounding whitespace that
+    earlier releases kept.
+    """
     *others, last = passphrase.readings
     for variant in others:
         with suppress(pyrage.DecryptError):

@@ -91,10 +91,11 @@ class ExternalCaExchange:
     """One host's CSR for the external CA, the CA's response, and the roots that verify the
     response.
 
-    ``identities`` are the applications in the list of issued certificates. ``request`` and
-    ``answer`` are the contents of the ``.csr`` and ``.crt`` files, empty if they do not exist.
-    ``suffix`` distinguishes the files of an additional listener. ``at_once`` is whether an external
-    signer responds within the same run.
+    ``request`` and ``answer`` are the contents of the ``.csr`` and ``.crt`` files, empty if they do
+    not exist. ``suffix`` is added to these file names for an additional listener. ``identities``
+    are the known client applications, which must trust the root before a broker presents the new
+    certificate. ``at_once`` is whether a command or Vault signs the CSR during the run, instead of
+    a person later.
     """
 
     folder: Path
@@ -115,9 +116,10 @@ class ExternalCaExchange:
         return self.folder / f"{self.hostname}{self.suffix}.crt"
 
     def load_csr_and_response(self, store: str) -> ExternalCaExchange:
-        """Return a copy with the named store's CSR and response, read from their files.
+        """Return a copy of this object with the named keystore's CSR and the external CA's
+        response, read from their files.
 
-        The files of the ``client`` store are named after the host alone, without a suffix.
+        The files for the keystore ``client`` are named after the host alone, without a suffix.
         """
         exchange = replace(self, suffix="" if store == "client" else f"_{store}")
         return replace(
@@ -356,10 +358,11 @@ def load_external_ca_csr_exchange(
     now: datetime.datetime,
     at_once: bool = False,
 ) -> ExternalCaExchange:
-    """Return a host's `ExternalCaExchange` with the external roots. Raise `ExternalCaError` if
-    there is no valid root.
+    """Load the external CA's root certificates, and return the object that tracks a host's CSR and
+    the CA's response.
 
     :param authorities: the cluster's CA directory.
+    :raises ExternalCaError: if there is no valid root.
     """
     folder = authorities / FOLDER
     trusted = read_external_roots(authorities, now)

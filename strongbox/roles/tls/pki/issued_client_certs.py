@@ -75,8 +75,8 @@ class ClientIdentity:
 
     @property
     def has_certificate(self) -> bool:
-        """Whether the client has a certificate from a cluster CA, rather than a placeholder in its
-        record.
+        """Whether one of the cluster's CAs issued the client a certificate; not so if it uses a
+        password or an external CA.
         """
         return self.certificate.subject != self.certificate.issuer
 

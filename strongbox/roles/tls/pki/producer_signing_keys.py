@@ -1,4 +1,7 @@
-"""Reads ``issued/writer-NAME.pem``: the public signing keys of a writer of encrypted messages."""
+"""Reads the public keys that verify the signatures of producers of encrypted messages.
+
+Each such producer ("writer") has a file ``issued/writer-NAME.pem`` in the CA directory.
+"""
 
 from __future__ import annotations
 

@@ -1,21 +1,22 @@
-"""Authenticates the CA directory, with one signed manifest for each CA.
+"""Detects tampering with the CA directory, through one signed manifest for each CA.
 
-``<CA>.manifest.json`` is a `SignedStatement` that lists the CA's generations, which of them are not
-retired, and the output folders of its bundles. The manifest of ``clients`` also lists external
-roots and writers' public keys. It is signed by the issuing generation and by its successor, so each
-generation signs the next.
+``<CA>.manifest.json`` is a `SignedStatement`. It lists the CA's generations (each rotation creates
+one, a new key and certificate), which of them are not retired, and the folders to which client
+bundles may be written. The manifest of the ``clients`` CA also lists external root CAs and the
+public keys of producers that sign messages. The issuing generation and its successor both sign the
+manifest, so each generation vouches for the next.
 
-A generation whose key is lost cannot sign its successor. The manifest then lists it as lost, and
-the successor signs alone. No host's trust anchor covers that signature, so authentication then
-needs the successor's private key.
+If a generation's private key is lost, the manifest lists it as lost, and the successor signs alone.
+No CA that a host trusts vouches for that signature, so authentication then needs the successor's
+private key.
 
 The directory may hold less than its manifest lists, never more. So an entry is signed before its
 file is written and dropped after the file is gone, and a killed command leaves a valid directory.
 
 A valid signature only shows that the directory is consistent. The trust anchor is outside it: a CA
-that a host already trusts, or a CA key that the passphrase decrypts. A directory of data formats 1
-to 4 has no manifests until it is adopted (signed for the first time); each of its CAs then needs an
-anchor of its own.
+that a host already trusts, or a CA key that the passphrase decrypts. A directory from an older
+release (data formats 1 to 4) has no manifests until it is first signed; each of its CAs then needs
+a trust anchor of its own.
 """
 
 from __future__ import annotations
@@ -74,8 +75,10 @@ def manifest_path(folder: Path, name: CaName) -> Path:
 
 
 def backup_manifest_path(folder: Path, name: CaName) -> Path:
-    """Return the path of the backup manifest, valid until the successor of a lost CA key has its
-    certificate.
+    """Return the path of the copy of a CA's previous manifest.
+
+    When a CA with a lost key is replaced, this copy stays valid until the new CA certificate is
+    written.
     """
     return folder / f"{name}.manifest.previous.json"
 
@@ -85,7 +88,9 @@ def _make_lost_key_entry(item: CertificateAuthority) -> str:
 
 
 def make_ca_generation_entries(item: CertificateAuthority) -> dict[str, str]:
-    """Return the manifest entries for one CA generation, each with its description."""
+    """Return the lines that record one CA certificate and its key in the CA's signed manifest, each
+    with a description for messages.
+    """
     digest = private_keys.spki_sha256(item.certificate)
     described = f"{item.path.name} (sha256 {keystores.certificate_fingerprint(item.certificate)})"
     entries = {f"generation g{item.generation} {digest}": described}
@@ -99,17 +104,18 @@ def make_ca_generation_entries(item: CertificateAuthority) -> dict[str, str]:
 
 
 def make_message_writer_key_entry(writer: str, key: str) -> dict[str, str]:
-    """Return the manifest entry for a message writer's public key, given as
-    `producer_signing_keys.encode_writer_public_key`.
+    """Return the line that records a producer's public signing key, given in base64 DER, in a CA's
+    signed manifest.
     """
     path = producer_signing_keys.writer_public_keys_path(Path(issued_client_certs.FOLDER), writer)
     return {f"writer {writer} {key}": f"the key ending in {key[-14:]} in {path}"}
 
 
 def make_bundle_folder_entry(identity: ClientIdentity, out: str) -> dict[str, str]:
-    """Return the manifest entry that lets a renewal write a client's private key below *out*.
+    """Return the line of a CA's signed manifest that permits a renewal to write a client's private
+    key to the folder *out*.
 
-    The default folder needs no entry, so the result is then empty.
+    The default folder is always permitted, so the result is then empty.
     """
     if not out or out == ("metrics" if identity.is_prometheus else "clients"):
         return {}
@@ -119,7 +125,8 @@ def make_bundle_folder_entry(identity: ClientIdentity, out: str) -> dict[str, st
 
 @dataclass(frozen=True)
 class CaManifest:
-    """One CA's manifest, together with the directory contents that it must cover.
+    """One CA's manifest (the signed list of its valid files in the CA directory), with the files
+    that are actually there.
 
     ``signed`` is None if the CA has no manifest file.
     """
@@ -163,15 +170,16 @@ class CaManifest:
 
     @cached_property
     def external_root_certificates(self) -> external_ca.Chain:
-        """The external roots that this CA's bundles trust."""
+        """The external root CA certificates that go into the truststores of this CA's clients."""
         if self.name is not CaName.CLIENTS:
             return ()
         return external_ca.read_external_roots(self.authorities.folder, self.now)
 
     @cached_property
     def external_root_and_writer_entries(self) -> dict[str, str]:
-        """The entries for external roots and writers' keys, which no passphrase or truststore can
-        authenticate.
+        """The manifest entries for external root CAs and producers' public signing keys.
+
+        Neither the CA passphrase nor a host's truststore can prove these genuine.
         """
         entries = {}
         for root in self.external_root_certificates:
@@ -210,8 +218,8 @@ class CaManifest:
         return own | lost | self.external_root_and_writer_entries
 
     def load_bundle_folder_entries(self) -> dict[str, str]:
-        """Return the manifest entries for the bundle output folders named by the records in
-        ``issued/``.
+        """Return a manifest entry for each folder to which a client's certificate bundle was
+        written, as recorded in ``issued/``.
         """
         records = issued_client_certs.load_issued_cert_records(self.authorities.folder)
         issued = [identity for identity in records if identity.ca_name is self.name]
@@ -241,11 +249,11 @@ class CaManifest:
     def list_unauthenticated_generations(
         self, anchors: Collection[x509.Certificate] = ()
     ) -> list[CertificateAuthority]:
-        """Return the CA generations whose private keys must be opened to authenticate this
-        manifest.
+        """Return the manifest's CA generations that no trusted certificate vouches for. Opening
+        their private keys must prove them genuine.
 
-        :param anchors: CA certificates that are already trusted. Only the newest generation among
-            them vouches for others, as the key of an older one may have leaked.
+        :param anchors: CA certificates that are already trusted. Only the newest among them vouches
+            for others, as the key of an older one may have leaked.
         """
         if not self.signed:
             needed = (
@@ -423,13 +431,12 @@ def update_ca_manifest(
     added: Iterable[str] = (),
     successor: PrivateKey | None = None,
 ) -> None:
-    """Sign a manifest again, with the *added* entries and without those whose files are gone.
+    """Sign a CA's manifest again, with the *added* entries and without those whose files are gone.
 
-    If the CA has no manifest yet, one is created, which takes
-    `CaManifest.external_root_and_writer_entries` and `CaManifest.load_bundle_folder_entries` on
-    trust.
+    If the CA has no manifest yet, one is created. It accepts, unverified, the external root CAs,
+    producers' signing keys and client bundle folders that the CA directory names.
 
-    :param successor: the key of a generation that is being created, which signs too.
+    :param successor: the private key of a CA generation that is being created, which signs too.
     """
     # Without the lock, two concurrent commands would each drop the entry that the other adds.
     with atomic_write.lock_folder(
@@ -453,8 +460,10 @@ def update_ca_manifest(
 def record_lost_ca_keys(
     found: CaManifest, lost: Iterable[CertificateAuthority], added: Entries, key: PrivateKey
 ) -> None:
-    """Add the *lost* CA generations to an authenticated manifest, and sign it with the successor's
-    *key* alone.
+    """Record in a CA's verified manifest that the private keys of the *lost* CA generations are
+    gone.
+
+    Only *key*, the private key of the replacement CA, signs the result.
     """
     folder = found.authorities.folder
     outputs = set(found.load_bundle_folder_entries())
@@ -482,10 +491,10 @@ def add_manifest_entries(
     now: datetime.datetime,
     entries: Entries,
 ) -> None:
-    """Add entries to a CA's manifest and sign it again, unless it has them already.
+    """Add entries to a CA's signed manifest and sign it again, unless it has them already.
 
-    Does nothing if there is no manifest: only hosts can show that the directory was never signed,
-    so a deploy must create the first one.
+    Does nothing if there is no manifest. Only a deploy may create the first one, as only the hosts
+    can show that none existed and was deleted.
     """
     manifest = load_manifest_covering_ca_dir(authorities, name, now) if entries else None
     if manifest and manifest.signed and manifest.describe_unsigned_entries(entries):

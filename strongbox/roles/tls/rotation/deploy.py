@@ -53,10 +53,11 @@ from strongbox.roles.tls.rotation.settings import CertRotationMode
 
 @dataclass(frozen=True)
 class RotationPlan:
-    """The forecast changes of a rotation run.
+    """The changes that a certificate or CA rotation run is expected to make.
 
-    ``announces`` are the CAs that get a new generation. For each step, ``changes`` has the hosts on
-    which it changes anything, and ``writes`` those on which it writes stores that the service uses.
+    ``announces`` are the CAs that get a new key and certificate. For each rotation step (add the
+    new CA to truststores, issue certificates, drop the old CA), ``changes`` has the hosts that it
+    changes, and ``writes`` those among them whose service gets new keystores or truststores.
     """
 
     announces: frozenset[CaName]
@@ -64,8 +65,8 @@ class RotationPlan:
     writes: Mapping[RotationStep, Set[str]]
 
     def make_changed_stores_host_filter(self, step: RotationStep) -> Callable[[str], bool]:
-        """Return a predicate on host names: whether *step* writes stores that the host's service
-        uses.
+        """Return a function that tells, for a host name, whether this rotation step rewrites a
+        keystore or truststore of the host's service.
         """
         return self.writes[step].__contains__
 
@@ -156,7 +157,9 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
 
 
 def _collect_lost_ca_key_ids(fleet: RotationHosts, authorities: ClusterCas) -> set[str]:
-    """Return the IDs of the generations whose keys this run, or an earlier one, declared lost."""
+    """Return the IDs of the CA generations, such as ``cluster-g2``, whose private keys the operator
+    has declared lost, now or earlier.
+    """
     known_ids = [
         item.id for item in authorities.all_generations() if item.name in fleet.settings.authority
     ]
@@ -176,8 +179,8 @@ def _collect_lost_ca_key_ids(fleet: RotationHosts, authorities: ClusterCas) -> s
 
 
 def _postpone_lost_key_renewals(fleet: RotationHosts, found: HostStorePlan) -> HostStorePlan:
-    """Return the plan without the certificates that a lost CA key would have to sign; its successor
-    issues them later.
+    """Return the host's keystore plan without renewals from a CA whose private key is lost. The
+    replacement CA issues them later.
     """
     authorities = load_cas_and_clients(fleet)[0]
     lost = _collect_lost_ca_key_ids(fleet, authorities)
@@ -269,7 +272,9 @@ def _select_cas_to_rotate(fleet: RotationHosts, authorities: ClusterCas) -> Sequ
 
 
 def run_create_cas_step(fleet: RotationHosts, foreseen: RotationPlan) -> None:
-    """Create the planned new CA generations, which nothing trusts yet, and wait for all hosts."""
+    """Create the keys and certificates of the replacement CAs, which nothing trusts yet. All hosts
+    wait for this step.
+    """
     names = sorted(foreseen.announces)
     sign_ca_directory_if_unsigned(fleet.hosts[host.name])
     run_once_on_operator_machine(fleet, "TLS: create new CAs", create_planned_cas, names)
@@ -315,8 +320,10 @@ def _write_stores_for_step(
 
 
 def run_advance_ca_stages_step(fleet: RotationHosts, after: RotationStep) -> None:
-    """Move each CA that is ready to its next rotation stage. Call once all hosts have loaded their
-    stores.
+    """Advance each CA's rotation as far as the hosts allow, such as to issuing from the new CA or
+    retiring the old one.
+
+    Call this once all hosts have loaded their keystores and truststores.
     """
     run_once_on_operator_machine(
         fleet, f"TLS: advance the CA rotation ({after})", advance_cas_and_sign_manifests
@@ -347,16 +354,19 @@ def _is_rotating_any_ca(fleet: RotationHosts) -> bool:
 def run_once_on_operator_machine(
     fleet: RotationHosts, name: str, work: Callable[..., None], *more: object
 ) -> None:
-    """Add an operation for only one host that calls ``work(fleet, *more)`` on the operator's
-    machine.
+    """Schedule one call of *work* on the operator's machine, however many hosts the run has.
+
+    *work* receives the rotation's hosts, followed by *more*.
     """
     if host.name == min(fleet.hosts):
         run_on_operator_machine(name=name, work=partial(work, fleet, *more))
 
 
 def create_planned_cas(fleet: RotationHosts, names: Sequence[CaName]) -> None:
-    """Create the next generation of the named CAs. If a key is lost, the hosts' trust anchors
-    authenticate the directory.
+    """Create a replacement key and certificate for each named CA.
+
+    If a CA's private key is lost, the CA directory is verified against the CAs that the hosts trust
+    instead.
     """
     lost, authorities = fleet.settings.lost_keys, load_cas_and_clients(fleet)[0]
     trusted = [
@@ -388,8 +398,8 @@ def recover_expired_cas(fleet: RotationHosts) -> None:
 
 
 def advance_cas_and_sign_manifests(fleet: RotationHosts) -> None:
-    """Advance the CAs that are ready, and remove the retired generations from the manifests'
-    trusted entries.
+    """Move each CA that is ready to its next rotation stage, and update its signed manifest to stop
+    trusting retired CA certificates.
     """
     operations.advance_ca_rotation_stages(
         fleet.hosts, partial(load_cas_and_clients, fleet), fleet.service, fleet.settings.siem_trusts

@@ -28,12 +28,12 @@ from strongbox.services.systemd import ServiceState
 
 @dataclass(frozen=True)
 class RotationHosts:
-    """The hosts of a rotation with their declared stores, the skipped hosts, and the rotation's
-    settings.
+    """The hosts of a certificate rotation with their declared keystores, the skipped hosts, and the
+    rotation's settings.
 
-    ``service`` returns the state of a host's service, including whether it has loaded its stores.
-    ``former`` returns whether an older release or other settings started that service, so that it
-    would need a restart to load new stores.
+    ``service`` returns the state of a host's service, including whether it has loaded its current
+    keystores. ``former`` returns whether that service was started by an older release or with other
+    settings, and so can load new keystores only by restarting.
     """
 
     hosts: Mapping[str, HostCertificates]
@@ -44,7 +44,9 @@ class RotationHosts:
 
     @property
     def first(self) -> HostCertificates:
-        """The first host's declared stores, which also give the cluster-wide TLS settings."""
+        """The first host's certificate configuration, from which the cluster-wide TLS settings are
+        read.
+        """
         return next(iter(self.hosts.values()))
 
     @property
@@ -59,8 +61,8 @@ class RotationHosts:
         return self.settings.rotate is CertRotationMode.RECOVER
 
     def renew_if_issued_before_by_ca(self) -> dict[CaName, datetime.datetime]:
-        """Return, by CA, the time before which certificates were issued that ``rotate=leaf``
-        renews.
+        """Return, by CA, a cutoff time: host certificates issued before it are renewed even if not
+        due. Empty unless ``rotate=leaf`` is set.
         """
         if self.settings.rotate is not CertRotationMode.LEAF:
             return {}
@@ -70,8 +72,10 @@ class RotationHosts:
 
 
 def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
-    """Read the current CAs and client records from the CA directory, without the clients in
-    ``rotate_cut_off``.
+    """Read the cluster's CAs and the records of issued client certificates from the CA directory.
+
+    Clients named in ``rotate_cut_off`` are left out, so that the rotation does not wait for their
+    renewal.
     """
     certificates = fleet.first
     authorities = cluster_cas.load_cluster_cas(
@@ -143,10 +147,11 @@ def _find_siem_ca_generations(
     generations: Sequence[CertificateAuthority],
     confirmed: str,
 ) -> dict[str, RotationParticipant]:
-    """Return the SIEM as a participant in this CA's rotation; empty if it does not rely on the CA.
+    """Return the generations of this CA that the SIEM, which receives the audit logs, trusts; empty
+    if it does not rely on the CA.
 
-    Its truststore cannot be read, so it is assumed to trust the issuing generations, and the one
-    that the operator confirms.
+    The SIEM's truststore cannot be read. It is assumed to trust the CA generations that issue
+    certificates, and the one that the operator names in ``rotate_siem_trusts``.
     """
     if name is not CaName.CLUSTER or not forwards_to_siem(hosts):
         return {}

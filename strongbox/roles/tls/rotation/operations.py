@@ -53,8 +53,10 @@ def create_successor_cas(
     lost: Collection[str] = (),
     anchors: Collection[x509.Certificate] = (),
 ) -> None:
-    """Create the next generation of each named CA, and log the manifest entries that it signs for
-    review.
+    """Create a replacement key and certificate for each named CA.
+
+    Logs what the new key vouches for in the CA's signed manifest, such as external root CAs, so
+    that the operator can review it.
     """
     for name in names:
         before = signed_ca_manifest.load_manifest_covering_ca_dir(

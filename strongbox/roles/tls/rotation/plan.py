@@ -44,12 +44,11 @@ class RotationStep(StrEnum):
 
 @dataclass(frozen=True)
 class RotationParticipant:
-    """A host's store, a client or the SIEM, described by the generations of one CA that it relies
-    on.
+    """A host's keystore, a client or the SIEM, as far as the rotation of one CA affects it.
 
-    ``issued_by`` is the generation that issued its certificate, 0 if this CA did not. ``trusts``
-    are the generations that it accepts. ``elsewhere`` is whether it trusts external CAs instead of
-    this one.
+    CA generations (the CA's successive keys and certificates) are given by number. ``issued_by`` is
+    the one that issued the participant's certificate, 0 if this CA did not. ``trusts`` are those
+    that it accepts. ``elsewhere`` is whether it trusts external CAs instead of this one.
     """
 
     issued_by: int
@@ -59,7 +58,9 @@ class RotationParticipant:
 
 @dataclass(frozen=True)
 class CaRotationState:
-    """The stages of one CA's generations, and the stores and clients that rely on them."""
+    """The progress of one CA's rotation: the stage of each CA generation, and the keystores and
+    clients that rely on each.
+    """
 
     stages: Mapping[int, RotationStage]
     stores: Mapping[StoreRef, RotationParticipant]
@@ -68,7 +69,7 @@ class CaRotationState:
 
     @property
     def trusted_generations(self) -> frozenset[int]:
-        """The generations that every truststore must hold now."""
+        """The numbers of the CA generations whose certificates every truststore must hold now."""
         return frozenset(
             number
             for number, stage in self.stages.items()
@@ -77,14 +78,14 @@ class CaRotationState:
 
     @property
     def issuing_generation(self) -> int:
-        """The generation that issues host certificates."""
+        """The number of the CA generation that issues host certificates."""
         return max(
             number for number, stage in self.stages.items() if stage is RotationStage.ISSUING
         )
 
     def next_stage_change(self) -> tuple[int, RotationStage] | None:
-        """Return the next generation that can advance, with its new stage, or None if none is
-        ready.
+        """Return the next CA generation that is ready for a later rotation stage, with that stage;
+        None if none is ready.
         """
         newest = max(self.stages)
         is_trusted = all(item.elsewhere or newest in item.trusts for item in self.stores.values())
@@ -100,8 +101,8 @@ class CaRotationState:
         return None
 
     def list_possible_stage_changes(self) -> Iterator[tuple[int, RotationStage]]:
-        """Yield every stage change that is possible now, in order, as a generation and its new
-        stage.
+        """Yield, in order, each CA generation and the rotation stage to which it can
+        advance now.
         """
         state = self
         while change := state.next_stage_change():
@@ -116,7 +117,9 @@ class CaRotationState:
         )
 
     def find_holders_of_old_ca_certs(self, members: Mapping[M, RotationParticipant]) -> list[M]:
-        """Return the keys of the *members* whose certificates are from a superseded generation."""
+        """Return the IDs of the keystores or clients in *members* that still have a certificate
+        from the CA being replaced.
+        """
         replaced = self._superseded_generations()
         return sorted(key for key, member in members.items() if member.issued_by in replaced)
 
@@ -136,9 +139,10 @@ class CaRotationState:
 class CaRotationForecast:
     """The predicted effect of a rotation run on one CA.
 
-    ``steps`` has the stores that each step writes, and ``trusted`` the generations in truststores
-    after it. ``issuer`` is the generation that issues, and ``waits_for`` the clients that must be
-    renewed before the rotation can continue.
+    For each step (trust the new CA, issue certificates, drop the old CA), ``steps`` has the
+    keystores and truststores that it writes, and ``trusted`` the CA generations in truststores
+    afterwards. ``issuer`` is the CA generation that issues certificates. ``waits_for`` are the
+    clients that must be renewed before the rotation can continue.
     """
 
     steps: Mapping[RotationStep, frozenset[StoreRef]]
@@ -153,11 +157,12 @@ def simulate_ca_rotation(
     announce: bool,
     teach: Set[StoreRef] = frozenset(),
 ) -> CaRotationForecast:
-    """Simulate the three steps of a rotation run for one CA, without contacting a host.
+    """Simulate a rotation run for one CA without contacting a host: trust the new CA, issue
+    certificates, drop the old CA.
 
-    :param renew: stores that get a new certificate regardless of their current issuer.
-    :param teach: stores to write in the trust step in any case, such as those whose external CAs
-        change.
+    :param renew: keystores that get a new certificate regardless of their current issuer.
+    :param teach: truststores that the first step writes in any case, such as those whose external
+        CAs change.
     """
     if announce:
         now = replace(now, stages={**now.stages, max(now.stages) + 1: RotationStage.ANNOUNCED})

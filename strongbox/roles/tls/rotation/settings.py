@@ -114,8 +114,10 @@ class RotateSettings(RoleSettings):
 
     @property
     def recent_certs_skipped_note(self) -> str:
-        """A suffix for messages, saying that rotate=leaf or rotate=ca skipped recent items; empty
-        in other modes.
+        """Text to append to a message, saying that certificates or CAs younger than
+        ``rotate_again_after_minutes`` were not rotated.
+
+        Empty unless ``rotate`` is ``leaf`` or ``ca``.
         """
         if self.rotate not in (CertRotationMode.LEAF, CertRotationMode.CA):
             return ""

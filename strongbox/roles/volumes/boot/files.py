@@ -124,7 +124,9 @@ def _render_systemd_unit(path: str, more: str = "") -> ManagedFile:
 
 
 def _build_python_modules_zip(custody: BootUnwrapConfig) -> bytes:
-    """Return a reproducible, importable zip file of the modules that unwrap keys and check pins."""
+    """Return a reproducible, importable zip file of the modules that verify LUKS headers and unwrap
+    keys at boot.
+    """
     modules = (*custody.modules, *PIN_MODULES)
     members = {
         "/".join(module.split(".")[:depth]) + "/__init__.py": b""

@@ -60,7 +60,8 @@ def install_key_service_credential(service: files.BootUnlockConfig) -> Commands:
     Sealed by the TPM, it cannot be read from a copy of the host's disks. The host itself tests the
     credential first, because the key service may accept logins from hosts only.
 
-    + service: names the credential file on this machine; without it, the host keeps its own
+    + service: the boot unlock configuration, which names the credential file on the operator's
+    machine. If that file is absent, the host keeps the credential that it has.
     """
     path_states = get_path_states((service.sealed_credential_path, files.IDENTITY_DIGEST))
     # Earlier releases sealed the file's content even if it was empty.

@@ -80,12 +80,12 @@ class BootVolume:
 
 @dataclass(frozen=True)
 class KeyServiceConfig:
-    """The content of ``/etc/strongbox/key-service.json``.
+    """The configuration of the boot unlock service, read from ``/etc/strongbox/key-service.json``.
 
     :param volumes: the volumes, by device-mapper name.
-    :param custody: the module that unwraps keys, its scheme and its settings.
+    :param custody: the key service's Python module, scheme and settings, used to unwrap keys.
     :param retry_first_s: the first retry delay; it doubles with each failure.
-    :param pins: overrides the directory of the pins.
+    :param pins: overrides the directory with the trusted digests of the LUKS headers.
     :param declared: overrides the path of the host's list of volumes.
     """
 
@@ -204,8 +204,10 @@ def read_luks_metadata(device: str) -> Any:
 
 
 def authenticate_luks_header(metadata: Any, volume: BootVolume, config: KeyServiceConfig) -> None:
-    """Raise `KeyRequestRefusedError` unless the LUKS header matches its pin, or is from a release
-    that wrote no pins.
+    """Raise `KeyRequestRefusedError` unless the LUKS header matches the trusted digests stored on
+    the root disk.
+
+    A volume from an older release, which stored no digests, is accepted.
     """
     pin = importlib.import_module("strongbox.roles.volumes.pin")
     names = importlib.import_module("strongbox.roles.volumes.names")

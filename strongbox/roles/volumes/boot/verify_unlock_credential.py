@@ -1,8 +1,8 @@
-"""Tests that the key service accepts a host credential and would unwrap the host's keys.
+"""Tests that the key service accepts a host credential and would unwrap the host's LUKS keys.
 
-Runs on hosts (see `engine.bundler`) before the credential is sealed, and logs in as
-`unlock_key_server.py` will. Standard input is JSON, with the custody modules and the credential in
-base64.
+Runs on hosts (see `engine.bundler`) before systemd-creds seals the credential, and logs in as
+`unlock_key_server.py` will at boot. Standard input is JSON, with the key service's client modules
+and the credential in base64.
 """
 
 from __future__ import annotations

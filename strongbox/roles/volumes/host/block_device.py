@@ -246,8 +246,8 @@ class Disk:
         return observed
 
     def read_luks_header(self, probed: tuple[int, dict[str, str]] | None = None) -> LuksHeader:
-        """Return the device's LUKS2 header together with the host's pins, without running
-        cryptsetup.
+        """Return the device's LUKS2 header, and the trusted header digests stored on the host,
+        without running cryptsetup.
 
         :param probed: a fresh result of `run_blkid`, to avoid running blkid again.
         """
@@ -310,9 +310,11 @@ class Disk:
             end = at + len(piece)
 
     def _sample_for_zeros(self, seen: ObservedDisk, samples: int) -> ObservedDisk:
-        """Return *seen* with the format marker and the results of testing the disk for zeros.
+        """Test whether the disk is blank, and return its observed state *seen* with the results
+        added.
 
-        Reads the header area, the marker after it, evenly spaced blocks and the last 4 MiB.
+        Reads the LUKS header area, evenly spaced blocks and the last 4 MiB. Also reads the marker
+        that strongbox writes after the header area when it begins to format a disk.
         """
 
         def is_zero(begin: int, end: int, step: int, size: int) -> bool:
@@ -648,7 +650,9 @@ def inspect_mount_point(path: str, mapping: str = "") -> MountPoint:
 
 
 def main(steps: Mapping[str, Callable[..., None]]) -> None:
-    """Run the step that the first command-line argument names, and log its success to syslog."""
+    """Call the function in *steps* that the first command-line argument names, with the other
+    arguments, and log its success to syslog.
+    """
     os.environ["LC_ALL"] = "C"
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     try:

@@ -68,12 +68,14 @@ def inspect_and_require_unused_disk(disk: Disk) -> ObservedDisk:
 def format_disk(
     why: str, device: str, uuid: str, label: str, mapping: str, serial: str, low: str, high: str
 ) -> None:
-    """Format the disk as LUKS2 and pin its header. Stdin has the machine key in base64, then its
-    token as JSON.
+    """Format the disk as LUKS2, and store the new header's digests on the root disk as trusted.
 
-    :param why: ``empty``, ``interrupted`` (the header or marker shows an unfinished format) or
-        ``wipe`` (the operator confirmed *serial*).
-    :param low: with *high*, the allowed size in bytes.
+    Stdin has the key for the first keyslot in base64, then the LUKS2 token with its wrapped copy as
+    JSON.
+
+    :param why: why the disk may be formatted: it is ``empty``, an earlier format was
+        ``interrupted``, or the operator confirmed a ``wipe`` of the disk with this *serial*.
+    :param low: the smallest allowed disk size in bytes; *high* is the largest.
     """
     key, token = read_key_from_stdin(), read_stdin_line()
     disk = lock_disk(device)
@@ -205,8 +207,8 @@ def close_half_provisioned_volume(device: str, uuid: str, label: str, mapping: s
 
 
 def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
-    """Authenticate the LUKS header against its pin, and open the volume with the base64 key on
-    stdin.
+    """Verify the LUKS header against the trusted digests on the root disk, and open the volume with
+    the base64 key on stdin.
     """
     key, disk = read_key_from_stdin(), flock_disk_with_luks_uuid(device, uuid)
     if not find_open_dm_mapping(mapping):

@@ -63,9 +63,9 @@ def print_luks_headers(*devices: str) -> None:
 
 
 def print_luks_header_after_step(step: Callable[..., None]) -> Callable[..., None]:
-    """Wrap a step so that it prints the resulting LUKS header.
+    """Decorate a function that changes a LUKS header, so that it prints the resulting header.
 
-    This saves a separate process for reading the header, which would cost more than the step
+    This saves a separate process for reading the header, which would cost more than the change
     itself.
     """
 
@@ -138,7 +138,9 @@ def print_keyslots_opened_by_key(device: str, digest: str, *slots: str) -> None:
 
 
 def store_header_pin_from_stdin(device: str, digest: str, uuid: str) -> None:
-    """Read a pin as one line of JSON from stdin, and store it for the volume with this UUID."""
+    """Read the trusted digests of a LUKS header as one line of JSON from stdin, and store them for
+    the volume with this UUID.
+    """
     text = read_stdin_line().decode()
     lock_disk_if_header_matches(device, digest)
     write_header_pin(uuid, Pin.from_json(text))
@@ -207,11 +209,12 @@ def remove_keyslot(device: str, digest: str, slot: str, kept: str) -> None:
 
 
 def change_luks_token(device: str, digest: str, action: str, number: str, slot: str = "") -> None:
-    """Remove, write or stage the LUKS2 token with the given number.
+    """Remove or write the LUKS2 token with the given number.
 
-    For ``write`` and ``stage``, stdin has the token's JSON in one line, then the key of *slot*,
-    which must open that keyslot. So a token refers to a keyslot only after its key has opened it,
-    and staging a new key requires a working one.
+    The actions ``write`` and ``stage`` both read the token's JSON from one line of stdin, then a
+    key that must open keyslot *slot*. ``write`` thereby proves that the token's own keyslot works.
+    ``stage`` stores a new key that has no keyslot yet, and proves that the caller has an existing
+    key.
     """
     arguments, text = ["remove", "--token-id", number], b""
     if action == "remove":
@@ -248,9 +251,9 @@ def run_reencryption_step(
 ) -> None:
     """Begin or resume the re-encryption of a LUKS volume. Stdin has the key.
 
-    ``begin`` uses the key of *slot*, creates the new volume key, marks the re-encryption in the
-    header and adds the new key to the pin of volume *uuid*; no data is touched. ``go-on``
-    re-encrypts to the end, and may be killed at any time.
+    ``begin`` uses the key of keyslot *slot*, creates the new volume key, marks the re-encryption in
+    the header, and adds the new key's digest to the trusted digests of volume *uuid*; no data is
+    touched. ``go-on`` re-encrypts to the end, and may be killed at any time.
     """
     key = read_key_from_stdin()
     disk = lock_disk_if_header_matches(device, digest)

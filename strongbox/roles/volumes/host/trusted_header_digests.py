@@ -1,7 +1,8 @@
-"""Reads and writes pins, the trusted digests of a host's LUKS headers. Runs on hosts, as root.
+"""Reads and writes header pins: files with the trusted digests of a host's LUKS headers.
 
-The keys' creation dates are in a separate file. Earlier versions treat a pin with an unknown field
-as damaged, and a host's boot program is such a version until deploys/site.py replaces it.
+Runs on hosts, as root. The keys' creation dates are kept in a separate file, because older releases
+reject a pin with an unknown field, and a host's boot unlock program stays at its older release
+until deploys/site.py replaces it.
 """
 
 from __future__ import annotations
@@ -15,7 +16,9 @@ from strongbox.roles.volumes.pin import PIN_DIR, Pin
 
 
 def read_header_pins() -> dict[str, str]:
-    """Return the JSON text of each pin, including its keys' creation dates, by volume UUID."""
+    """Return, by volume UUID, the JSON text with the trusted digests of its LUKS header and its
+    keys' creation dates.
+    """
     paths = Path(PIN_DIR).iterdir() if Path(PIN_DIR).exists() else ()
     return {
         path.stem: _read_header_pin_with_key_dates(path) for path in paths if path.suffix == ".json"
@@ -35,7 +38,9 @@ def _read_header_pin_with_key_dates(path: Path) -> str:
 
 
 def write_header_pin(uuid: str, pin: Pin) -> None:
-    """Replace a volume's pin atomically, and sync it so that it survives a power failure."""
+    """Atomically replace the file with the trusted digests of a volume's LUKS header, and sync it
+    to survive a power failure.
+    """
     folder = Path(PIN_DIR)
     for path, mode in ((folder.parent, 0o755), (folder, 0o700)):
         if not path.exists():

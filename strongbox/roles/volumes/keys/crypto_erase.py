@@ -69,7 +69,9 @@ def check_safe_to_erase(volume: LuksVolume, found: LuksHeader) -> None:
 
 
 def is_volume_erased(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> bool:
-    """Return whether the volume's header and key backups are gone, and its pin is empty."""
+    """Return whether the volume's LUKS header and key backups are gone, and the host no longer
+    trusts any header digest for it.
+    """
     context = volume.make_encryption_context("header")
     remaining_backups = records.list_header_backups(context) or records.list_recovery_keys(context)
     # A header without its signature still has its keyslots. Only an erase empties the pin.
@@ -81,7 +83,8 @@ def crypto_erase_volume(life: KeyExecutor) -> str:
     """Erase the LUKS header with all keyslots, delete the key backups, and return a message for the
     operator.
 
-    If the disk was replaced, the key backups and the pin are its successor's, and are kept.
+    If another disk has replaced this one, the key backups and trusted header digests belong to the
+    new disk, and are kept.
     """
     header = fetch_luks_header(life.runner, life.volume)
     check_safe_to_erase(life.volume, header)
@@ -94,9 +97,10 @@ def crypto_erase_volume(life: KeyExecutor) -> str:
 
 
 def _is_disk_replaced(volume: LuksVolume, found: LuksHeader) -> bool:
-    """Return whether the pin belongs to a replacement of this disk.
+    """Return whether another disk has replaced this one, judging by the volume key digest that the
+    host trusts.
 
-    Both have the same UUID; only the volume key tells them apart.
+    Both disks have the same LUKS UUID; only the volume key tells them apart.
     """
     pin = parse_stored_header_pin(volume, found)
     if pin is None or not pin.volume_key:

@@ -40,13 +40,13 @@ _ROTATED = {
 
 
 def ensure_recovery_keys_and_backups(keys: VolumesHost, set_up: Mapping[str, VolumeAction]) -> None:
-    """Add any missing recovery key, its escrow and the header backup to each LUKS volume of the
-    host.
+    """Give each LUKS volume of the host a recovery key, a backup of that key and a header backup,
+    where missing.
 
     Call this once the volumes are open.
 
-    :param set_up: what this run does to each volume's header first, by volume name:
-        `VolumeAction.FORMAT` or `VolumeAction.REPAIR`.
+    :param set_up: by volume name, whether this run formats the volume or repairs its header
+        beforehand (`VolumeAction.FORMAT` or `VolumeAction.REPAIR`).
     """
     for volume in keys.luks_volumes:
         reconcile_volume_keys(
