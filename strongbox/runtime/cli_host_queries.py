@@ -98,8 +98,8 @@ class HostConnections:
 
 
 def _with_detected_takeover_phase(hosts: HostConnections) -> HostConnections:
-    """Return `hosts` with the cluster's takeover phase read from the servers, if it joins an
-    existing one.
+    """Return `hosts`, updated with how far the takeover of an existing Kafka cluster has got
+    according to the servers, if one is declared.
     """
     cluster = hosts.cluster
     if not cluster.joins:

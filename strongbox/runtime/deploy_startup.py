@@ -1,4 +1,6 @@
-"""Starts each deploy: locks the host and loads the declared cluster in its current phase."""
+"""Starts each deploy: locks the host, loads the declared cluster, and detects how far any KRaft
+migration or takeover has got.
+"""
 
 from __future__ import annotations
 

@@ -31,8 +31,8 @@ def collapse_host_ranges(names: Collection[str]) -> list[str]:
 
 
 def _find_numbered_ranges_from(names: list[str], at: int) -> Iterator[tuple[int, str]]:
-    """Yield the length and text of the consecutive range that starts at each number in
-    ``names[at]``.
+    """For each number in the host name ``names[at]``, yield how many names from there count it
+    upwards, and their range, such as ``(3, "kafka1..3")``.
     """
     first = names[at]
     for number in re.finditer(r"[0-9]+", first):

@@ -55,9 +55,9 @@ def format_step(
     reasons: Mapping[str, Sequence[str]],
     everyone: Collection[str] = (),
 ) -> str:
-    """Return one line with a step's name, its hosts, and the reasons for its changes.
+    """Return one line with a pyinfra operation's name, its hosts, and the reasons for its changes.
 
-    :param reasons: the step's messages by host, also of hosts on which it changes nothing.
+    :param reasons: the operation's messages by host, including hosts on which it changes nothing.
     """
     hosts = sort_naturally({*changed, *reasons})
     where = (
@@ -112,8 +112,8 @@ def format_grouped_output(
 
 
 def strip_done_marker(text: str) -> str:
-    """Remove ``done:`` from a completion message, which gives the text that announced the
-    change.
+    """Turn a message ``SUBJECT: done: CHANGE`` into ``SUBJECT: CHANGE``, the text that announced
+    the change.
     """
     return text.replace(": done: ", ": ", 1)
 

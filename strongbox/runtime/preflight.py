@@ -199,8 +199,8 @@ def _validate_options_and_inventory(state: Any) -> None:
 
 
 def _find_unreachable_leaving_hosts(state: Any, leaving: Sequence[str]) -> frozenset[str]:
-    """Return the hosts in `leaving` that are unreachable. They can be removed from the cluster
-    anyway.
+    """Return the unreachable hosts among the brokers that are being removed (`leaving`). They can
+    be removed from the cluster anyway.
     """
     unreachable = set()
     for host in map(state.inventory.get_host, leaving):

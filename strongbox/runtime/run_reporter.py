@@ -120,8 +120,8 @@ class RunReporter(BaseStateCallback, logging.Handler):
         self.waits = wait_reporter.WaitTracker()
 
     def start_reporting(self) -> None:
-        """Start tracking waits and print the run's heading. Call it once all hosts are
-        connected.
+        """Start tracking what hosts are waiting for, and print the run's heading. Call it once all
+        hosts are connected.
         """
         state.add_callback_handler(self.waits)  # type: ignore[no-untyped-call]
         if self.options["json_output"]:

@@ -22,8 +22,8 @@ WORK_S = 15.0
 
 
 class WaitTracker(BaseStateCallback):
-    """Tracks what each host is waiting for: a condition that a role recorded, or an unfinished step
-    or call.
+    """Tracks what each host is waiting for: a condition that a role has named, or a pyinfra
+    operation or host call that is still running.
     """
 
     def __init__(self) -> None:
@@ -70,9 +70,10 @@ class WaitTracker(BaseStateCallback):
     operation_host_error = operation_host_success  # type: ignore[assignment]
 
     def list_current_waits(self, with_work: bool = True) -> list[ActiveWait]:
-        """Return the most specific wait of each host, if it has lasted long enough to mention.
+        """Return what each host has been waiting for long enough to tell the operator. A named
+        condition takes precedence over a running operation.
 
-        :param with_work: include hosts that are busy without a named condition.
+        :param with_work: also include hosts that are merely busy with an operation or call.
         """
         now = time.monotonic()
         work = [*self.calls, *self.steps.values()] if with_work else []
@@ -83,7 +84,8 @@ class WaitTracker(BaseStateCallback):
         return [*by_host.values()]
 
     def take_waits_to_report(self, with_work: bool) -> list[ActiveWait]:
-        """Return the current waits that were not reported recently, and mark them as reported.
+        """Return what hosts are waiting for, unless the operator was told recently, and mark it as
+        reported.
 
         Hosts that begin the same wait one after another are reported together, not on a line each.
         """

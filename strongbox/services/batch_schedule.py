@@ -1,8 +1,9 @@
-"""Carries out the batches that `restart_order` has planned, one in each step of a run.
+"""Carries out a rolling restart in the batches of hosts that `restart_order` has planned, one batch
+per step (pyinfra operation).
 
 pyinfra fixes a run's steps before it changes anything, but topics can be created and the leader can
-move afterwards. So each batch is compared with the placement again when its step begins, and a few
-spare steps follow the planned ones.
+move afterwards. So each batch is compared with the replica placement again when its step begins,
+and a few spare steps follow the planned ones.
 """
 
 from __future__ import annotations
@@ -51,12 +52,15 @@ class BatchSchedule:
 
     @property
     def steps(self) -> range:
-        """The planned steps, the spare ones, and a last one that fails if any host is left."""
+        """The indexes of the restart operations: one per planned batch, spares in case batches are
+        replanned, and a last one that fails if any host is left.
+        """
         return range(len(self.planned) + SPARE_STEPS + 1)
 
     @property
     def parallelism(self) -> int:
-        """The `_parallel` for the operation of each step.
+        """The value of pyinfra's `_parallel` for a batch's restart operation: the number of all
+        hosts.
 
         By default pyinfra cuts all hosts of the run, in no particular order, into groups as large
         as its pool, and finishes one group before the next. That would split the batches.
@@ -68,9 +72,10 @@ class BatchSchedule:
         return f"extra batch {extra}" if extra > 0 else f"batch {step + 1} of {len(self.planned)}"
 
     def hosts_in_step(self, step: int) -> Sequence[str]:
-        """Return the hosts of a step; every host that asks gets the same answer.
+        """Return the hosts that restart together in the batch with index *step*; every caller gets
+        the same result.
 
-        :raises OperationError: in the last step, if hosts have not had their turn.
+        :raises OperationError: at the last index, if some hosts are still waiting to restart.
         """
         if not state.is_executing:
             return self.planned[step] if step < len(self.planned) else ()

@@ -35,7 +35,9 @@ _ASK_S, _FORMAT_S = 120, 300
 
 
 def password_reference(store: StoreFilePaths) -> str:
-    """Return the config provider reference to a store's password, for a properties file."""
+    """Return the config provider reference to a keystore's or truststore's password, for a
+    properties file.
+    """
     path = PurePosixPath(store.password)
     return f"${{dir:{path.parent}:{path.name}}}"
 
@@ -77,7 +79,7 @@ class ZookeeperAccess:
         return ",".join(sorted(self.servers)) + self.chroot
 
     def admin_command(self, step: str) -> str:
-        """Return the shell command, for root, that runs a step of
+        """Return the shell command, for root, that runs a subcommand of
         `services/host/zookeeper_admin.py`.
 
         It ends within two minutes.
@@ -149,7 +151,8 @@ class QuorumAccess:
         }
 
     def admin_command(self, step: str) -> str:
-        """Return the shell command, for root, that runs a step of `services/host/quorum_admin.py`.
+        """Return the shell command, for root, that runs a subcommand of
+        `services/host/quorum_admin.py`.
 
         It ends within two minutes.
         """

@@ -34,8 +34,10 @@ class KeyExchangePeer:
     :param serves: its listeners, each with the setting for its key exchange.
     :param hybrid: those of them that are declared hybrid.
     :param uses: the listeners that its service connects to.
-    :param clients: None if they were not tested.
-    :param installs: it lacks declared packages, which may bring a client or replace its Java.
+    :param clients: whether each of its TLS clients offers a hybrid group; None if they were not
+        tested.
+    :param installs: this run installs packages on it, which may add a TLS client or replace its
+        Java.
     :param in_run: the run may start or restart its service.
     """
 
@@ -51,13 +53,16 @@ class KeyExchangePeer:
 
 @dataclass(frozen=True)
 class HybridListeners:
-    """The cluster's hybrid listeners, grouped by how far they enforce it, each with its setting's
-    key.
+    """The listeners with hybrid (post-quantum) key exchange, grouped by how far they enforce it.
 
-    :param declared: declared hybrid.
-    :param enforced: hybrid-only in at least one running process.
-    :param tightened: declared hybrid, and still open in a process that the run will restart.
-    :param complete: enforced, and open only in processes that it locks out itself.
+    The first three fields map a listener to the name of the setting that controls its key exchange.
+
+    :param declared: those that the settings make hybrid-only.
+    :param enforced: those that are hybrid-only in at least one running process.
+    :param tightened: declared ones that still accept classical key exchange in a process that this
+        run may restart.
+    :param complete: enforced ones that accept classical key exchange only in processes that cannot
+        offer a hybrid group themselves.
     """
 
     declared: Mapping[str, str]

@@ -226,12 +226,12 @@ class ServiceFileRenderer:
     def render_unit_and_startup_digests(
         self, *files: ManagedFile
     ) -> tuple[list[ManagedFile], dict[str, str]]:
-        """Return the files with the service's unit added, and the digests that a current process
-        has recorded.
+        """Return the configuration files plus the systemd unit, and the digests of them that an
+        up-to-date process has recorded at its start.
 
         A process that recorded other digests at its start must restart. It also records a digest of
-        its stores. The unit is written last, so that what it records is never newer than what the
-        process reads.
+        its keystores and truststores. The unit is written last, so that what it records is never
+        newer than what the process reads.
 
         :param files: the files whose change needs a restart.
         """

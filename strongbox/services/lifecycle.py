@@ -68,9 +68,10 @@ _HOSTS = {"brokers": "hosts", "ensemble": "hosts", "controllers": "hosts"}
 
 
 def loop_with_barriers(turns: Iterable[T], reached: Callable[[T], str]) -> Iterator[T]:
-    """Yield each turn, and wait for all hosts after it. Every host must call this.
+    """Yield each item of *turns*, and make all hosts wait for each other before the next. Every
+    host must call this.
 
-    :param reached: describes the state after a turn, for the barrier's label.
+    :param reached: returns the text that labels the wait after an item, such as "Kafka is ready".
     """
     for turn in host.loop(turns):  # type: ignore[no-untyped-call]
         yield turn
@@ -100,7 +101,7 @@ def default_start_action(seen: ServiceState, outdated: bool) -> StartAction:
     """Decide whether to start a service, wait for it, or do nothing, from whether it runs and
     responds.
 
-    An unresponsive service that needs a restart is left for its turn in the rolling restart.
+    An unresponsive service that needs a restart is left to the rolling restart.
     """
     if seen.silent and not outdated:
         return StartAction.WAIT
@@ -137,9 +138,9 @@ class ServiceLifecycle(Generic[Node, Seen]):
     :param refuses: the health check: returns why the named host cannot be stopped now, if so.
     :param leader: returns the host whose restart causes an election; None if there is none, or it
         is unknown.
-    :param renews: it reloads its stores without a restart, and reports which ones it uses.
-    :param prepare: readies a node without data for its start, after the others or as one of the
-        first.
+    :param renews: it reloads its keystores without a restart, and reports which ones it uses.
+    :param prepare: prepares a node without data for its first start, whether it joins running nodes
+        or is among the first.
     :param without_data: describes the hosts that start after the others, for the operation's name.
     :param fills: returns what takes up a host's disks, and what to do about it.
     :param overfills: returns why a host's disks would fill up before it is in sync, if so.
@@ -170,8 +171,8 @@ class ServiceLifecycle(Generic[Node, Seen]):
         )
 
     def observe_fresh_if_change_due(self, node: Node, due: Callable[[Seen], bool]) -> Seen:
-        """Return the service's state on the current host, read again if the cached one calls for a
-        change.
+        """Return the service's state on the current host. If the cached state suggests that a
+        change is needed, probe the host again to be sure.
         """
         return read_cached_or_recheck(
             self.question(node), f"{self.title}'s state on {host.name}", due
@@ -184,7 +185,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
         return seen.running and seen.configuration != self.started_with(node)
 
     def needs_restart_to_load_keystores(self, seen: Seen, node: Node) -> bool:
-        """Return whether a service that normally reloads its stores would need a restart for new
+        """Return whether a service that normally reloads its keystores would need a restart for new
         ones.
 
         That is so if an earlier release started it, or its listeners differ from the declared ones.
@@ -263,7 +264,8 @@ class ServiceLifecycle(Generic[Node, Seen]):
         """Start the service on every host where it is stopped.
 
         :param later: hosts without data, which start once the others serve.
-        :param askable: says whether a host's service would accept the stores that are on its disk.
+        :param askable: says whether a host's service can be queried with the keystores that the
+            host had before this run.
         """
         for line in self.list_nearly_full_volumes(host.name, hosts) if host.name in hosts else ():
             host.log(line, logger.warning)
@@ -293,12 +295,12 @@ class ServiceLifecycle(Generic[Node, Seen]):
     ) -> None:
         """Restart each outdated host, the leader last, then have all hosts load new certificates.
 
-        Hosts restart one at a time, or in batches. One that systemd is starting gets a turn too, as
+        Hosts restart one at a time, or in batches. One that systemd is starting is included too, as
         it may come up with the former settings.
 
-        :param stores_due: says whether this run writes new stores on the named host.
+        :param stores_due: says whether this run writes new keystores on the named host.
         :param differs: returns how the certificates on a host's ports differ from those on disk,
-            after waiting for some time. Used for a service that does not report which stores it
+            after waiting for some time. Used for a service that does not report which keystores it
             uses.
         """
         states = self.observe_all(hosts)
@@ -332,9 +334,10 @@ class ServiceLifecycle(Generic[Node, Seen]):
     def get_restart_batch_schedule(
         self, hosts: Mapping[str, Node], of: Collection[str], work: str
     ) -> BatchSchedule | None:
-        """Return the batches for these hosts, or None if they take their turns one at a time.
+        """Return the schedule for restarting the hosts *of* in batches, or None if they restart one
+        at a time.
 
-        :param work: what the turns are for, as a run may have several kinds.
+        :param work: the reason for the restarts; a run keeps one schedule for each.
         """
         key = f"{self.title}: batches to {work} {', '.join(sorted(of))}"
         return once_per_run(key, lambda: self._plan_batches(hosts, of))
@@ -378,13 +381,16 @@ class ServiceLifecycle(Generic[Node, Seen]):
         return rounds if len(rounds.planned) < len(of) else None
 
     def restart_order(self, hosts: Mapping[str, Node], of: Collection[str]) -> list[str]:
-        """Return the hosts *of* in the order of their turns, as far as that is known now."""
+        """Return the hosts *of* in the order in which they will restart, as far as that is known
+        now.
+        """
         return [self.host_at_restart_position(hosts, of, turn) for turn in range(len(of))]
 
     def host_at_restart_position(
         self, hosts: Mapping[str, Node], of: Collection[str], turn: int
     ) -> str:
-        """Return which of the hosts *of* has this turn. Every host that asks gets the same result.
+        """Return which of the hosts *of* is at position *turn* of the rolling restart. Every host
+        that asks gets the same result.
 
         It is computed once for the plan and again during execution, as the leader may have moved.
         """
@@ -421,8 +427,8 @@ class ServiceLifecycle(Generic[Node, Seen]):
         stores_due: OfHost,
         differs: Differs = lambda *_: "",
     ) -> None:
-        """Have every host's service load the stores on disk; one at a time if that may need
-        restarts.
+        """Have every host's service load the keystores and truststores on disk; one at a time if
+        that may need restarts.
         """
         together = [sorted(hosts)] * bool(hosts)
         turns = together if self.renews else [[name] for name in self.restart_order(hosts, hosts)]
@@ -473,7 +479,7 @@ def ensure_service_started(
     A service that runs but does not serve is waited for too: an earlier run may have been killed
     while it waited, or have given up.
 
-    + askable: it would accept the stores that the host had before this run
+    + askable: it can be queried with the keystores that the host had before this run
     + after_others: its data folder is empty, and those of others are not
     + was_closed: its volumes were locked when the run was planned, and were assumed to hold data
     """
@@ -515,8 +521,8 @@ def restart_if_outdated(
 
     Refuses, before anything is stopped, if the health check fails.
 
-    + of: the hosts that are outdated, or may become so; only one of them has this turn
-    + turn: how many of them have had their turn
+    + of: the hosts that are outdated, or may become so; each call restarts at most one of them
+    + turn: the position in the rolling restart that this call handles, from 0
     """
     if of and service.host_at_restart_position(hosts, of, turn) != host.name:
         host.noop("another host restarts in this step")
@@ -598,7 +604,7 @@ def ensure_keystores_loaded(
     Kafka reports whether it does, or why not. For ZooKeeper only the ports show it: a server that
     presents old certificates is restarted, if the health check allows.
 
-    + stores_change: this run writes new stores on this host
+    + stores_change: this run writes new keystores or truststores on this host
     """
     node = hosts[host.name]
     seen = service.observe_fresh_if_change_due(node, lambda seen: not seen.has_current_keystores)

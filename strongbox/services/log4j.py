@@ -51,7 +51,9 @@ class RedactedLogConfig:
 
     @property
     def startup_digests(self) -> dict[str, str]:
-        """The digest that is recorded for a running process that redacts in every appender."""
+        """The digest that a running process has recorded if all its log appenders redact, under the
+        key ``redaction``.
+        """
         return {"redaction": self.digest}
 
     def option(self, path: str) -> str:

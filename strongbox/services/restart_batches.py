@@ -30,14 +30,16 @@ class ReplicaPlacement:
     leader: str | None = None
 
     def share_no_partitions(self, batch: Collection[str]) -> bool:
-        """Whether no two of these hosts are neighbours."""
+        """Whether no two of these hosts hold replicas of the same partition."""
         return all(self.neighbours[name].isdisjoint(batch) for name in batch)
 
 
 def divide_into_batches(
     names: Iterable[str], placement: ReplicaPlacement, most: int
 ) -> list[list[str]]:
-    """Return batches of at most *most* hosts, none of which holds two neighbours."""
+    """Return batches of at most *most* hosts, in which no two hosts hold replicas of the same
+    partition.
+    """
     names = sorted(names)
     racks: dict[str | None, list[str]] = {}
     for name in names:

@@ -3,7 +3,7 @@
 No other module decides that. Among the servers of one service:
 
 1. All that may be down start together. Those without data wait until the others serve.
-2. Then those that are due have their turns, one at a time.
+2. Then those that need a restart (or other work) take turns, one at a time.
 3. A server that a killed run left half done is finished before any other is begun.
 4. Then come those that do not serve, as the cluster already does without them.
 5. The leader is last, as its turn causes an election.
@@ -17,7 +17,7 @@ order then. During execution, restarts call `choose_next_servers_to_restart` aga
 may have moved.
 
 Brokers may take their turns in batches (`plan_restart_batches`). Rules 3 to 5 then order the
-batches, and `batches` decides which hosts may share one.
+batches, and `restart_batches` decides which hosts may share one.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class TurnCandidate(Generic[Name]):
 
     :param starts: this run has yet to make sure that it is up.
     :param waits: it has no data, and starts once the others serve.
-    :param due: it has yet to restart, or do whatever else the turns are for.
+    :param due: it has yet to restart, or to be patched, swap a disk or be crash-tested.
     :param begun: a killed run has left it half done.
     """
 
@@ -53,8 +53,8 @@ class TurnCandidate(Generic[Name]):
 
 
 def choose_next_servers_to_restart(servers: Iterable[TurnCandidate[Name]]) -> list[Name]:
-    """Return the names of the servers whose turn is next: several only for a start, and none at the
-    end.
+    """Return the names of the servers to start or restart next: several for a start, one for a
+    restart, and none when all are done.
     """
     servers = sorted(servers, key=_restart_order_sort_key)
     if starting := [server for server in servers if server.starts]:
@@ -70,7 +70,9 @@ def _restart_order_sort_key(server: TurnCandidate[Name]) -> tuple[bool, bool, bo
 
 
 def predict_restart_sequence(servers: Iterable[TurnCandidate[Name]]) -> Sequence[list[Name]]:
-    """Return the servers of each coming turn, assuming that nothing else changes meanwhile."""
+    """Return the groups of servers in the order in which they will start or restart, assuming that
+    nothing else changes meanwhile.
+    """
     turns, servers = [], list(servers)
     while names := choose_next_servers_to_restart(servers):
         turns.append(names)
@@ -81,14 +83,16 @@ def predict_restart_sequence(servers: Iterable[TurnCandidate[Name]]) -> Sequence
 
 
 def _mark_turn_done(server: TurnCandidate[Name]) -> TurnCandidate[Name]:
-    """Return a server's state after its turn."""
+    """Return a copy of the server with its pending start, or else its pending restart, marked as
+    done.
+    """
     return replace(server, starts=False) if server.starts else replace(server, due=False)
 
 
 def plan_restart_batches(
     servers: Iterable[TurnCandidate[str]], placement: ReplicaPlacement, most: int
 ) -> list[list[str]]:
-    """Return the turns of the servers that are due, with up to *most* of them in each.
+    """Return the servers that need a restart as ordered batches of at most *most*.
 
     No batch holds two replicas of a partition. The leader is alone in the last one.
     """
@@ -109,7 +113,9 @@ def replan_batches_if_stale(
     placement: ReplicaPlacement,
     most: int,
 ) -> list[list[str]]:
-    """Return the remaining batches: unchanged if the first is still right, else planned again."""
+    """Return the remaining restart batches, planned again if hosts in the next one now share a
+    partition or the leader would restart too early.
+    """
     remaining = {name for batch in batches for name in batch}
     is_leader_early = placement.leader in batches[0] and len(remaining) > 1
     if placement.share_no_partitions(batches[0]) and not is_leader_early:

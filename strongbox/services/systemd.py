@@ -16,11 +16,12 @@ _READ_CLOCK = "IFS=. read -r now _ </proc/uptime"  # the same, without a process
 
 
 def wait_for_keystore_reload_command(unit: str, digest: str, timeout_s: float) -> StringCommand:
-    """Return a command that waits until the process reports that it uses the stores on disk.
+    """Return a command that waits until the process reports that it uses the keystores and
+    truststores on disk.
 
     The command fails if the process reports that it refused them, or after the timeout.
 
-    :param digest: a shell command that prints one SHA-256 over the stores.
+    :param digest: a shell command that prints one SHA-256 over those files.
     """
     status_file = f"/run/strongbox-{unit}/stores"  # systemd recreates the folder at each start
     return WaitCommand(
@@ -38,11 +39,12 @@ def wait_for_keystore_reload_command(unit: str, digest: str, timeout_s: float) -
 
 
 def record_loaded_keystores_command(unit: str, digest: str) -> StringCommand:
-    """Return a command that records that the running process uses the stores now on disk.
+    """Return a command that records that the running process uses the keystores and truststores now
+    on disk.
 
     It writes as the service's user, who has the unit's name and owns the folder.
 
-    :param digest: a shell command that prints one SHA-256 over the stores.
+    :param digest: a shell command that prints one SHA-256 over those files.
     """
     path = f"/run/strongbox-{unit}/started-with"
     return StringCommand(

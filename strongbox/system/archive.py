@@ -133,8 +133,9 @@ class Archive:
 
     @property
     def old_zookeeper_jar(self) -> str:
-        """The path of ZooKeeper 3.8.4's jar, which remains if hosts downloaded an unknown archive
-        with it.
+        """The path at which the installed archive would have ZooKeeper 3.8.4's jar.
+
+        The jar is not replaced if hosts downloaded an archive that strongbox does not know.
         """
         return f"{self.libs_directory}/zookeeper-3.8.4.jar"
 

@@ -26,8 +26,8 @@ def admin_connection_by_broker(cluster: Cluster) -> dict[str, str]:
 
 
 def client_usage_log_paths(cluster: Cluster) -> dict[str, str]:
-    """Return the path of the file in which each broker and controller records its
-    clients, by name.
+    """Return the path of the file in which each broker and controller records which clients use it,
+    by host name.
     """
     host_site = get_host_context(cluster, next(iter(cluster.brokers)))
     return {

@@ -177,8 +177,8 @@ def load_declared_connectors(
 ) -> DeclaredConnectors:
     """Return the declared connectors, with their secrets read on the operator's machine.
 
-    The workers are queried to number each connector's secrets: unchanged secrets keep their number,
-    and changed ones get a number that no worker uses.
+    The workers are queried to give each connector's secrets a version number: unchanged secrets
+    keep their number, and changed ones get a number that no worker uses.
 
     :param stores: returns a host's certificates. A worker's truststores are the trust anchor for
         writers' signing keys.
@@ -300,10 +300,11 @@ def build_connector_configs(
 ) -> dict[str, dict[str, str]]:
     """Return the Kafka Connect configuration of each declared connector, by name.
 
-    :param numbers: the number of each connector's secrets. A caller that does not know them
-        compares with `plan.strip_secret_versions`.
-    :param signing: the connectors' signing keys, whether recorded yet or not.
-    :param proven: see `ApplicationEncryption`.
+    :param numbers: the version number of each connector's secrets, which is part of their path. A
+        caller that does not know them compares configurations with `plan.strip_secret_versions`.
+    :param signing: the connectors' signing keys, including new ones that readers do not accept yet.
+    :param proven: returns the CA's signed manifest, which must list the writers' public signing
+        keys.
     """
     environment, by_name = build_worker_context(cluster), {}
     for name, item in cluster.all_connectors.items():

@@ -144,7 +144,8 @@ class HostContext:
         return next(item for item in self.parts if isinstance(item, kind))
 
     def build_start_guard(self, *folders: str) -> UnitGuard | None:
-        """Return the start guard for a unit that needs these folders on encrypted volumes.
+        """Return the conditions that keep a systemd unit from starting unless these folders are on
+        encrypted volumes.
 
         The result is None if the host's volumes are unencrypted.
         """
@@ -161,7 +162,7 @@ class HostContext:
         return will_update_service_keystores(self.of.hosts[name].certificates)
 
     def has_usable_keystores(self, name: str) -> bool:
-        """Return whether a host's keystores are usable as they were before this run."""
+        """Return whether the keystores that a host had before this run are usable."""
         return has_usable_service_keystores(self.of.hosts[name].certificates)
 
     def find_served_cert_mismatch(self, name: str, patience_s: float) -> str:
@@ -325,7 +326,9 @@ class HostContext:
 
     @property
     def role_checks(self) -> list[RoleCheck]:
-        """The checks that the host's roles contribute to a verification."""
+        """The checks that the host's roles contribute to a verification (the security audit of the
+        running cluster).
+        """
         return [*self._collect_from_roles("role_checks")]
 
     @cached_property
@@ -340,8 +343,8 @@ class HostContext:
     def lists_cluster_assets(self) -> bool:
         """Whether this is the one host that also lists the cluster-wide cryptographic assets.
 
-        That is the first broker. `wiring.evidence` chooses another host if a verification cannot
-        inspect it.
+        That is the first broker. `wiring.verification_inputs` chooses another host if a
+        verification cannot inspect it.
         """
         return self.name == next(iter(self.cluster.brokers or self.cluster.nodes))
 

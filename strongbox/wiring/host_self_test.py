@@ -113,9 +113,11 @@ def journal_query_self_test(unit: str) -> SelfTest:
 
 
 def start_guard_self_test() -> SelfTest:
-    """Return the self-test that the start guard rejects an unencrypted folder.
+    """Return the self-test that the start guard, the script that keeps services off unencrypted
+    disks, rejects an unencrypted folder.
 
-    The test declares the tmpfs as a volume, so the guard must get as far as looking for its device.
+    The test lists its own tmpfs as an encrypted volume, so that the script gets as far as looking
+    for the block device.
     """
     text = (
         scripts.read_start_guard_script()
@@ -132,9 +134,10 @@ def start_guard_self_test() -> SelfTest:
 
 
 def device_mapper_self_test() -> SelfTest:
-    """Return the self-test that dmsetup runs as the start guard calls it to read a volume's cipher.
+    """Return the self-test that dmsetup runs the way the pre-start encryption check calls it to
+    read a volume's cipher.
 
-    The guard uses a systemd scope, because it runs under the unit's device policy.
+    That check uses a systemd scope, because it runs under the unit's device policy.
     """
     fix = "use a kernel with device-mapper; in a container, set volumes_unencrypted"
     return SelfTest("dmsetup", fix, "systemd-run --quiet --collect --scope dmsetup table")

@@ -1,7 +1,7 @@
 """Refuses a run that would lock a host out of a listener that requires hybrid key exchange.
 
-`services.key_exchange_plan` has the rules. A cluster that neither declares nor runs such a listener
-costs one probe, which is batched with the run's other probes.
+`services.hybrid_key_exchange_lockouts` has the rules. A cluster that neither declares nor runs such
+a listener costs one probe, which is batched with the run's other probes.
 """
 
 from __future__ import annotations

@@ -30,7 +30,9 @@ _WHAT = "whether common_java exists"
 
 
 class JavaChangeRole(HostRole):
-    """Refuses a run if a running service's common_java is missing and no new package has it."""
+    """Refuses a run if a service is running, the Java launcher set in ``common_java`` is missing,
+    and no package is about to be installed that may provide it.
+    """
 
     @property
     def host_queries(self) -> Iterable[HostQuery[Any]]:
@@ -48,7 +50,9 @@ class JavaChangeRole(HostRole):
 
     @property
     def _missing_java_probe(self) -> HostQuery[bool]:
-        """The probe for whether the service is running while common_java does not exist."""
+        """The probe for whether the service is running while the Java launcher set in
+        ``common_java`` does not exist.
+        """
         node = self.here.node
         return make_probe_query(
             java_probe.is_running_but_java_missing, node.unit, node.common.java, blank=False

@@ -40,9 +40,10 @@ class ApplicationEncryption:
     """The message encryption configuration of one application or connector.
 
     :param name: the application's principal.
-    :param coming: signing keys to treat as already recorded, by writer.
-    :param proven: returns the ``clients`` CA's manifest, which must list the writers' keys. Without
-        it, `library_settings` are unauthenticated and only fit to be compared.
+    :param coming: new signing keys, by writer, that count as accepted although they are not yet
+        published to readers.
+    :param proven: returns the ``clients`` CA's signed manifest, which must list the writers' keys.
+        Without it, `library_settings` are unauthenticated and only fit to be compared.
     """
 
     def __init__(
@@ -106,8 +107,8 @@ class ApplicationEncryption:
     def _require_keys_in_manifest(
         self, proven: CaManifest, accepted: Mapping[str, list[str]]
     ) -> None:
-        """Raise an error unless the signed manifest lists every accepted key, except
-        pending ones.
+        """Raise an error unless the CA's signed manifest lists each writer signing key that this
+        application accepts, except those about to be added.
         """
         for writer, keys in accepted.items():
             pending = self._coming.get(writer)
@@ -131,7 +132,9 @@ class ApplicationEncryption:
         return [name for name, keys in self._accepted_writer_keys().items() if not keys]
 
     def readers_with_bundles(self) -> list[str]:
-        """Return the other applications that read this one's topics and already have a bundle."""
+        """Return the other applications that read this one's topics and already have a client
+        bundle.
+        """
         names = {name for topic in self.writes for name in self._settings.topics[topic].readers}
         return sorted(
             name
@@ -196,8 +199,8 @@ def _full_vault_path(namespace: str, key: str) -> str:
 
 
 def read_bundle_location(folder: Path) -> str:
-    """Return the directory that the paths in a writer's bundle point to; empty without such a
-    bundle.
+    """Return the directory in which a producer's client bundle expects to be installed; empty if
+    there is no such bundle.
     """
     path = folder / MESSAGES
     text = decode_text(path.read_bytes(), "replace") if path.exists() else ""

@@ -90,7 +90,8 @@ def require_adopted_cluster(cluster: Cluster) -> AdoptedCluster:
 
 
 def infer_adoption_phase(cluster: Cluster, seen: Mapping[str, Mapping[str, str]]) -> Phase:
-    """Return the takeover phase that the hosts are configured for.
+    """Return the phase that the takeover of an existing cluster has reached, judging by the hosts'
+    configuration.
 
     If a killed run left hosts in different phases, the most advanced one counts.
 
@@ -129,7 +130,8 @@ def infer_adoption_phase(cluster: Cluster, seen: Mapping[str, Mapping[str, str]]
 
 
 def with_adoption_phase(cluster: Cluster, without: Collection[str] = ()) -> Cluster:
-    """Return the cluster in the takeover phase that its hosts are configured for.
+    """Return the declared cluster, set to the phase that the takeover of an existing cluster has
+    reached on its hosts.
 
     :param without: hosts that cannot be inspected.
     """
@@ -203,9 +205,10 @@ def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
 
 
 def _observe_partitions(ask: BrokerRelay, back: bool) -> ObservedAssignment:
-    """Return the brokers' partition state, after checking that no topic on their disks is hidden.
+    """Return the brokers' partition state, after checking that they list every topic that is on
+    their disks.
 
-    :param back: for a rollback, which only warns of hidden topics and leaves them in place.
+    :param back: for a rollback, which only warns of unlisted topics and leaves them in place.
     :raises ProtocolError: if a request fails, or the brokers hold topics that they do not list.
     """
     observed = fetch_assignment(ask)
@@ -242,7 +245,9 @@ def declared_controller_ids(cluster: Cluster) -> set[int]:
 
 
 def _find_voters_outside_inventory(cluster: Cluster, name: str) -> set[int]:
-    """Return the IDs of KRaft voters outside the inventory; empty except in the phase `SHARED`."""
+    """Return the IDs of KRaft voters outside the inventory; empty unless old and new controllers
+    currently share the quorum (`Phase.SHARED`).
+    """
     broker = get_host_context(cluster, name).broker
     if (
         require_adopted_cluster(cluster).takeover_phase is not Phase.SHARED
@@ -260,7 +265,8 @@ def _find_brokers_outside_inventory(
 ) -> dict[int, str]:
     """Return the address of each running broker that is not in the inventory, by broker ID.
 
-    A broker without our listener is found only in ZooKeeper, and its address is empty.
+    A broker without the listener that strongbox connects to is found only in ZooKeeper, and its
+    address is empty.
     """
     all_brokers = dict(addresses)
     if cluster.has_zookeeper:
@@ -275,12 +281,13 @@ def _find_brokers_outside_inventory(
 
 
 def _find_clients_blocking_takeover(cluster: Cluster, name: str, question: str) -> dict[str, Any]:
-    """Return the fields of `AdoptionStatus` that describe client activity within adopt_quiet_hours.
+    """Return the fields of `AdoptionStatus` that name the clients that hold up the takeover, from
+    the last ``adopt_quiet_hours``.
 
     These are the plaintext clients or, if there are none and the old ports are about to close, the
     requests that no ACL allows and the undeclared ACLs and users.
 
-    :param name: the broker that reads the ACLs, with *question* as its program's input.
+    :param name: the broker that reads the ACLs, using the connection details in *question*.
     """
     usage = {
         host: inventory.get_host(host).get_fact(ClientUsageFact, file=file, _ignore_errors=True)
@@ -339,7 +346,7 @@ def _find_clients_blocking_takeover(cluster: Cluster, name: str, question: str) 
 
 
 def _format_per_principal(said: Mapping[str, Sequence[str]]) -> list[str]:
-    """Return one ``principal: text`` line for each text of each principal."""
+    """Flatten messages grouped by Kafka principal into ``principal: message`` lines."""
     return [f"{who}: {text}" for who, texts in said.items() for text in texts]
 
 

@@ -60,8 +60,8 @@ def list_all_checks() -> list[Check]:
 def build_expected_hosts(
     cluster: Cluster, uninspected: Collection[str] = ()
 ) -> dict[str, ExpectedHost]:
-    """Return each host's expected state by inventory name, omitting controllers that are still
-    idle.
+    """Return each host's expected state by inventory name, omitting controllers that wait for a
+    migration to KRaft.
 
     :param uninspected: hosts that are down or left out.
     :raises SettingsError: if an archive or its digest cannot be found.
@@ -212,9 +212,10 @@ def _build_expected_host(
 
 
 def _find_compliance_shortfalls(node: DeclaredHost) -> dict[str, list[str]]:
-    """Return, by requirement code, the settings whose periods miss that requirement's own limit.
+    """Return the log retention and patch deadline settings that violate PCI DSS, by requirement,
+    such as ``PCI 10.5.1``.
 
-    The checks compare only with the declared periods, so they would not notice.
+    The checks compare hosts only with the declared periods, so they would not notice.
     """
     retention_days = {
         "audit_keep_days": node.audit.keep_days,
@@ -234,7 +235,9 @@ def _find_compliance_shortfalls(node: DeclaredHost) -> dict[str, list[str]]:
 
 
 def _load_external_root_cas(cluster: Cluster, node: DeclaredHost) -> dict[str, str]:
-    """Return the external CA's roots, in PEM, under the name of each CA that it replaces."""
+    """Return the external root certificates in PEM, keyed by the name of each cluster CA for which
+    an external CA is used.
+    """
     signed = [str(name) for name in certificate_profiles.CaName if node.tls.uses_external_ca(name)]
     roots: external_ca.Chain = ()
     if signed:
@@ -248,7 +251,9 @@ def _load_external_root_cas(cluster: Cluster, node: DeclaredHost) -> dict[str, s
 def _find_switched_off_checks(
     cluster: Cluster, node: DeclaredHost, here: HostContext
 ) -> dict[Check, list[str]]:
-    """Return the checks that weaker settings switch off on a host, with those settings."""
+    """Return the checks that are switched off on a host by settings that give up a protection, with
+    those settings.
+    """
     ids = {
         cluster.restore_former_keys_in_message(choice).partition(": ")[
             0
@@ -313,7 +318,8 @@ def _build_expected_broker(here: HostContext) -> ExpectedBroker | None:
 
 
 def _check_risk_acceptance_expiry(node: DeclaredHost, choices: Sequence[str]) -> RoleCheck:
-    """Return the check that no weaker setting is in use after its acceptance has expired.
+    """Return the check that no security-weakening setting is in use beyond the date until which its
+    risk was accepted.
 
     Every report has this check, so that the history shows a finding as fixed even when no accepted
     setting is left.
@@ -334,7 +340,9 @@ def _check_risk_acceptance_expiry(node: DeclaredHost, choices: Sequence[str]) ->
 
 
 def list_weaker_settings(node: DeclaredHost) -> list[str]:
-    """Return a line for each of a host's settings that is weaker than its default."""
+    """Return a line for each of a host's settings that gives up a protection that its default
+    provides.
+    """
     return [
         line
         for settings in vars(node).values()
@@ -387,7 +395,8 @@ def _describe_takeover_risks(name: str, here: HostContext) -> Iterator[str]:
 
 
 def _describe_weaker_fields(settings: Settings, where: str) -> Iterator[str]:
-    """Yield a line for each weaker field that is not at its default, including nested settings.
+    """Yield a line for each security-weakening setting that is not at its default, including nested
+    settings.
 
     :param where: the prefix of the setting's name.
     """

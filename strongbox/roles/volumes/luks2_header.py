@@ -81,7 +81,8 @@ class LuksHeader:
     :param claimed: the UUIDs in the copies, including damaged ones.
     :param digest: SHA-256 of both copies.
     :param image: SHA-256 of the header as a backup would have it, with its key material.
-    :param pins: the host's pins, by UUID; see `roles.volumes.pin`.
+    :param pins: the trusted header digests stored on the host, by LUKS UUID; see
+        `roles.volumes.pin`.
     :param declared: the lines of the host's list of volumes.
     """
 

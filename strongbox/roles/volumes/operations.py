@@ -79,7 +79,9 @@ def observe_volumes(volumes: VolumesHost) -> ObservedVolumes:
 def _plan_or_refuse_volumes(
     volumes: VolumesHost, looked: ObservedVolumes
 ) -> dict[str, StepsOrRefusal]:
-    """Return the steps or the refusal message for each volume of a host, by volume name."""
+    """Return the actions that get each volume of a host mounted, or the reason to leave it
+    untouched, by volume name.
+    """
     if looked.blind:
         return {
             item.name: [VolumeStep(VolumeAction.LOOK, VolumeStepReason.NO_PYTHON)]
@@ -106,8 +108,8 @@ def _plan_or_refuse_volumes(
 def _verify_header_and_add_pin_step(
     volumes: VolumesHost, volume: LuksVolume, disk: ObservedDisk, steps: list[VolumeStep]
 ) -> list[VolumeStep]:
-    """Authenticate a disk whose header has the volume's UUID, and return its steps, with a pinning
-    step if needed.
+    """Authenticate a disk whose header has the volume's UUID, and return its planned actions,
+    adding one that records the header's digests as trusted if the host has none.
 
     :raises OperatorError: if the header or the key backups are not authentic.
     """
@@ -124,7 +126,9 @@ def _verify_header_and_add_pin_step(
 def plan_volume_steps_or_abort(
     volumes: VolumesHost, looked: ObservedVolumes
 ) -> dict[str, list[VolumeStep]]:
-    """Return the steps for each volume, by name. Stop the run if any volume is refused."""
+    """Return the actions (such as format, open, mount) that each volume needs, by name. Stop the
+    run if any volume cannot be used safely.
+    """
     results = _plan_or_refuse_volumes(volumes, looked)
     refusals = [result for result in results.values() if isinstance(result, str)]
     if refusals:
@@ -136,9 +140,9 @@ Hosts = Mapping[str, VolumesHost]
 
 
 def check_all_volumes_unlocked(hosts: Hosts) -> None:
-    """Stop the run during planning if a volume of any host is closed or refused.
+    """Stop the run during planning if a volume of any host is locked or cannot be used safely.
 
-    Data on a closed volume must not be mistaken for lost data. All hosts are checked, even with
+    Data on a locked volume must not be mistaken for lost data. All hosts are checked, even with
     ``--limit``: what may start on one host depends on the data of the others.
     """
     # All hosts probe their own volumes in parallel first; the results are then combined.
@@ -160,8 +164,8 @@ def check_all_volumes_unlocked(hosts: Hosts) -> None:
 
 
 def had_locked_volume_at_planning(name: str, hosts: Hosts) -> bool:
-    """Return whether the named host had an existing but closed volume, or a refused one, when the
-    run was planned.
+    """Return whether the named host had an existing but locked volume, or one that cannot be used
+    safely, when the run was planned.
     """
     return any(
         isinstance(answer, str) or plan.needs_unlocking(answer)
@@ -181,7 +185,9 @@ def find_volume_deviations(name: str, hosts: Hosts) -> list[str]:
 
 
 def _get_cached_volume_plans(name: str, hosts: Hosts) -> dict[str, StepsOrRefusal]:
-    """Return the steps or the refusal for each volume of the named host, computed once per run."""
+    """Return the actions that get each volume of the named host mounted, or the reason to leave it
+    untouched, computed once per run.
+    """
     volumes = hosts[name]
     if volumes.settings.unencrypted:
         return {}
@@ -320,10 +326,10 @@ def _render_fstab_crypttab_blocks(
 def _drop_fstab_lines_of_new_volumes(
     volumes: VolumesHost, looked: ObservedVolumes, steps: Mapping[str, list[VolumeStep]]
 ) -> dict[str, list[str]]:
-    """Return the fstab and crypttab blocks that list a volume about to be set up, without those
-    lines.
+    """Return strongbox's fstab and crypttab lines without those of volumes about to be set up, for
+    each file that this changes.
 
-    The lines remain from a replaced disk, and match the new one too. After a reboot during the
+    Such lines remain from a replaced disk, and match the new one too. After a reboot during the
     setup, they would open and mount a volume that may still be formatted again.
     """
     new_sources = {
@@ -413,7 +419,7 @@ def _build_fstab_crypttab_command(path: str, lines: list[str]) -> StringCommand:
 
 
 def _build_host_step_command(name: str, *arguments: str, stdin: str = "") -> StringCommand:
-    """Return the command for a step of the host program. Pass secrets only as *stdin*, which no
-    process list or output shows.
+    """Return the command that runs one volume action, such as formatting or mounting, on the host.
+    Pass secrets only as *stdin*, which no process list or output shows.
     """
     return StringCommand(HostScript(name, arguments).command, _stdin=stdin)

@@ -36,14 +36,14 @@ _REENCRYPTION = re.compile(r"online-reencrypt-v[2-9]")
 
 
 class HeaderMismatchError(ValueError):
-    """A LUKS header does not match its pin, or is one that strongbox would never write. The message
-    says what differs.
+    """A LUKS header does not match its pin (the trusted digests stored on the host), or is one that
+    strongbox would never write. The message says what differs.
     """
 
 
 @dataclass(frozen=True, order=True)
 class PinEntry:
-    """A pin's record of one trusted machine key, recovery key or header backup.
+    """The digests by which a host trusts one machine key, recovery key or LUKS header backup.
 
     :param digest: the digest of the wrapped key in the token, or of the file in the key backups.
     :param fingerprint: identifies the content, and survives rewrapping. A key gets one once
@@ -73,12 +73,15 @@ class Pin:
     :param next_volume_key: the same for the new key of a re-encryption.
     :param layout: digest of the data segment, the size of the keyslot area and the persistent
         flags.
-    :param epochs: by purpose, the newest epoch that had a keyslot. No older key may be current.
-    :param adopted: digest of the header with its key material when it was adopted.
+    :param epochs: for the machine key and the recovery key, the newest epoch (rotation counter)
+        that had a keyslot. No older key may be current.
+    :param adopted: digest of the header with its key material when a volume that already existed
+        was first pinned.
     :param reencrypted: a re-encryption has removed the recovery key's keyslot, and it has not been
         added again.
     :param created: the day (UTC) on which each key was generated, by `PinEntry.stable_key_id` or by
-        the digest of a volume key. An adopted key has none. Hosts store these beside the pin.
+        the digest of a volume key. A key that predates the first pin has none. Hosts store these
+        beside the pin.
     """
 
     volume_key: str = ""
@@ -98,7 +101,9 @@ class Pin:
 
     @classmethod
     def from_json(cls, text: str) -> Pin:
-        """Parse a pin from JSON. Damaged text gives the empty pin, which matches no header."""
+        """Parse a pin (the trusted digests of a LUKS header) from JSON. Damaged text gives the
+        empty pin, which matches no header.
+        """
         try:
             data = json.loads(text)
             if data.pop("format") != _PIN_FORMAT:
@@ -114,27 +119,33 @@ class Pin:
         return [item for item in self.entries if item.purpose == purpose]
 
     def get_newest_epoch(self, purpose: str) -> int:
-        """Return the highest pinned epoch for the purpose, or 0."""
+        """Return the highest epoch (rotation counter) among the trusted machine keys, recovery keys
+        or header backups, as *purpose* selects; 0 if there is none.
+        """
         return max((item.epoch for item in self.list_entries(purpose)), default=0)
 
     def get_backed_up_header_digests(self) -> set[str]:
-        """Return the digests of the headers in the pinned backups."""
+        """Return the digests of the LUKS headers whose backups the host trusts."""
         return {item.fingerprint for item in self.list_entries(BACKUP)}
 
     def with_entries(self, *entries: PinEntry) -> Pin:
-        """Return a copy of the pin with these entries added. Each replaces any entry of the same
-        purpose and epoch.
+        """Return a copy that also trusts these keys or header backups. Each replaces any entry of
+        the same kind and epoch (rotation counter).
         """
         merged = {(item.purpose, item.epoch): item for item in (*self.entries, *entries)}
         return replace(self, entries=tuple(sorted(merged.values())))
 
     def with_keys_dated_today(self, *identities: str) -> Pin:
-        """Return a copy of the pin that records today as the creation date of these keys."""
+        """Return a copy of these trusted header digests that records today as the creation date of
+        the given keys.
+        """
         today = datetime.datetime.now(datetime.timezone.utc).date().isoformat()  # noqa: UP017
         return replace(self, created={**self.created, **dict.fromkeys(identities, today)})
 
     def with_key_creation_dates_from(self, other: Pin) -> Pin:
-        """Return a copy of the pin with the creation dates that *other* has for this pin's keys."""
+        """Return a copy of these trusted header digests, with each key's creation date taken from
+        *other*.
+        """
         own = {
             self.volume_key,
             self.next_volume_key,
@@ -147,7 +158,8 @@ class Pin:
 
 
 def compute_key_fingerprint(key: bytes, uuid: str, purpose: str, epoch: int) -> str:
-    """Return an HMAC that binds a key to its volume, purpose and epoch.
+    """Return an HMAC that binds a key to its volume, purpose (machine or recovery key) and epoch
+    (rotation counter).
 
     It does not help to guess the key, which has at least 256 random bits.
     """
@@ -160,14 +172,14 @@ def make_pin_entry_for_token(token: Token) -> PinEntry:
 
 
 def must_be_pinned(declared: Iterable[str], mapping: str) -> bool:
-    """Return whether the host's volume list (the lines of `DECLARED`) says that the volume has had
-    a pin.
+    """Return whether the host's volume list (the lines of `DECLARED`) says that trusted digests
+    were stored for the volume's LUKS header, and so must exist.
     """
     return f"pinned {mapping}" in declared
 
 
 def pin_of(metadata: Mapping[str, Any]) -> Pin:
-    """Compute the pin that accepts this LUKS header as it is.
+    """Compute the pin (set of trusted digests) that matches this LUKS header as it is now.
 
     :raises HeaderMismatchError: for a header that strongbox would never write.
     """
@@ -188,8 +200,8 @@ def pin_of(metadata: Mapping[str, Any]) -> Pin:
 
 
 def check_header(metadata: Mapping[str, Any], pin: Pin) -> Pin:
-    """Authenticate a LUKS header against its pin, and return the pin advanced to the header's
-    state.
+    """Authenticate a LUKS header against its pin (trusted digests), and return the pin updated for
+    the key changes that the header has completed.
 
     Keyslots and tokens of other programs are not pinned: no run uses them, and checks report them.
 
@@ -225,8 +237,11 @@ def check_header(metadata: Mapping[str, Any], pin: Pin) -> Pin:
 
 
 def check_no_swap_or_rollback(found: Pin, known: Pin) -> None:
-    """Raise `HeaderMismatchError` unless pin *found* has the volume key and layout of pin *known*,
-    and no older keys.
+    """Raise `HeaderMismatchError` if a LUKS header has another volume key or layout than the
+    trusted one, or predates a key rotation.
+
+    :param found: the digests of the header on disk.
+    :param known: the trusted digests.
     """
     before, after = known.volume_key, known.next_volume_key
     if not before:
@@ -251,8 +266,8 @@ def check_no_swap_or_rollback(found: Pin, known: Pin) -> None:
 
 
 def _digest_volume_keys_and_layout(metadata: Mapping[str, Any], keys: ObservedVolumeKeys) -> Pin:
-    """Validate the header's ciphers and keyslots, and return a pin with only its volume keys and
-    layout.
+    """Validate the header's ciphers and keyslots, and return the digests of its volume keys and
+    data layout as a `Pin`.
     """
     segments, config = metadata["segments"], metadata["config"]
     required = config.get("requirements", {}).get("mandatory", [])

@@ -322,8 +322,8 @@ class VolumeStep:
 
 
 def is_new_volume_setup(steps: Sequence[VolumeStep]) -> bool:
-    """Return whether the steps set up a new volume, which has no data that other roles need for
-    planning.
+    """Return whether the planned actions set up a new volume. It holds no data, so other roles can
+    plan before it is mounted.
     """
     setup = {VolumeAction.FORMAT, VolumeAction.MAKE_FILESYSTEM, VolumeAction.FINISH}
     return any(step.action in setup for step in steps)
@@ -344,7 +344,8 @@ def plan_host_volumes(
     verified_ebs: frozenset[str] = frozenset(),
     confirmed: str = "",
 ) -> dict[str, list[VolumeStep] | VolumeRefusal]:
-    """Return the steps or a refusal for each volume of a host, by volume name.
+    """Return the actions that get each volume of a host mounted, or the reason to leave it
+    untouched, by volume name.
 
     :param seen: the disks' state, by volume name. A missing entry means that the disk could not be
         inspected.
@@ -414,8 +415,8 @@ def _find_first_refusal(
 
 
 def _list_device_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
-    """Return the candidate refusals for a device that is unreadable, absent, read-only, or of the
-    wrong kind or size.
+    """Return a (condition, reason, detail) entry for each way a device can be unusable: unreadable,
+    absent, read-only, or of the wrong kind or size.
     """
     settings, gib = volume.settings, seen.size / GIB
     kind, smallest = settings.filesystem, SMALLEST[settings.filesystem]
@@ -438,7 +439,9 @@ def _list_device_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
 
 
 def _list_mount_point_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
-    """Return the candidate refusals for a mount point or mapping name that is unusable or taken."""
+    """Return a (condition, reason, detail) entry for each way a mount point or device-mapper name
+    can be unusable or taken.
+    """
     point, opened = seen.mount_point, seen.mapping or _CLOSED
     is_ours = volume.is_luks and opened.has_luks_uuid(volume.uuid) and opened.on == (seen.kernel,)
     on = ", ".join(opened.on) or "a device that no longer exists"
@@ -545,8 +548,8 @@ def _plan_format_and_mount_steps(why: VolumeStepReason) -> list[VolumeStep]:
 def _plan_new_disk(
     volume: DesiredVolume, seen: ObservedDisk, confirmed: str
 ) -> list[VolumeStep] | VolumeRefusal:
-    """Return the setup steps or a refusal for a disk that is not this volume yet, and may hold
-    other data.
+    """Return the actions that set up a volume on a disk that may hold other data, or the reason to
+    leave the disk untouched.
     """
     header_gone = (seen.mapping, VolumeRefusalReason.HEADER_GONE, "")
     if refusal := _find_first_refusal(
@@ -565,8 +568,8 @@ def _plan_new_disk(
 
 
 def _list_disk_in_use_problems(seen: ObservedDisk) -> Reasons:
-    """Return the candidate refusals for a disk that is in use, or listed in fstab, crypttab or
-    mdstat.
+    """Return a (condition, reason, detail) entry for each sign that a disk is in use, including a
+    line in fstab, crypttab or mdstat.
     """
     return (
         (seen.mounted, VolumeRefusalReason.MOUNTED, ", ".join(seen.mounted)),
@@ -578,8 +581,8 @@ def _list_disk_in_use_problems(seen: ObservedDisk) -> Reasons:
 
 
 def _list_existing_data_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
-    """Return the candidate refusals for existing content on the disk. Only a blank disk triggers
-    none.
+    """Return a (condition, reason, detail) entry for each sign of existing data on a disk. Only for
+    a blank disk is no condition true.
     """
     device, luks, type_ = volume.settings.device, seen.luks or LuksSummary(""), seen.type
     is_unread = type_ == "crypto_LUKS" and not seen.luks

@@ -48,8 +48,8 @@ _NO_KEYS = replace(VOLUME_KEYS, serves=("PCI 3.6.1.2",))
 
 
 class VolumesRole(HostRole):
-    """The volumes role on a host: its packages, start guard, probes, checks and inventory
-    entries.
+    """What encrypted volumes add to a host: packages, probes, checks, cryptographic inventory
+    entries, and the script that keeps services from starting without them.
     """
 
     checks = (VOLUMES, VOLUME_KEYS, EBS_KEYS, KEYS_TESTED)

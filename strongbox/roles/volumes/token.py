@@ -112,7 +112,10 @@ def parse_luks_token(data: Mapping[str, Any], number: int = 0) -> Token | None:
 
 @dataclass(frozen=True)
 class ObservedVolumeKeys:
-    """The state of a volume's keys according to its LUKS header, key backups and pin.
+    """The state of a volume's keys according to its LUKS header, key backups and pin (the host's
+    trusted header digests).
+
+    An epoch is a key's rotation counter; a purpose is machine key or recovery key.
 
     :param tokens: the valid strongbox tokens.
     :param damaged: the error for each malformed strongbox token, by token id.
@@ -149,8 +152,8 @@ class ObservedVolumeKeys:
         return sorted(matching, key=lambda token: (-token.epoch, token.id))
 
     def bound(self, purpose: Purpose) -> list[Token]:
-        """Return the tokens of this purpose that are not staged and whose keyslot exists, the
-        newest first.
+        """Return the tokens of the machine key or recovery key that are in use (not just announcing
+        a key) and whose keyslot exists, the newest first.
         """
         unstaged = [token for token in self.list_tokens(purpose) if not token.staged]
         return [token for token in unstaged if token.slot in self.keyslots]
@@ -173,7 +176,9 @@ class ObservedVolumeKeys:
         return frozenset(self.keyslots - {token.slot for token in self.tokens})
 
     def get_highest_epoch(self, purpose: Purpose) -> int:
-        """Return the highest epoch that a key of this purpose is known to have had."""
+        """Return the highest epoch (rotation counter) that the machine key or the recovery key is
+        known to have had.
+        """
         epochs = [token.epoch for token in self.list_tokens(purpose)]
         if purpose is Purpose.RECOVERY:
             epochs += self.escrowed
@@ -183,7 +188,8 @@ class ObservedVolumeKeys:
 
     @property
     def never_had_recovery_key(self) -> bool:
-        """Whether neither the header nor the pin shows that this disk ever had a recovery key.
+        """Whether neither the header nor the host's record of trusted keys shows that this disk
+        ever had a recovery key.
 
         A recovery key in the key backups then belongs to the volume's previous disk, or to a run
         that was killed before announcing it, and is not added to this disk. A re-encryption removes

@@ -45,7 +45,8 @@ def start_stopped(
 ) -> None:
     """Start the stopped ZooKeeper servers, those with data first. Call on every host.
 
-    :param brokers_have_data: called only if no server has data.
+    :param brokers_have_data: returns whether any broker has partitions, which an empty ensemble
+        would not know. Called only if no server has data.
     """
     observed, states = _observe_ensemble(ensemble, closed)
     has_data = {name: item.has_data for name, item in observed.items()}

@@ -64,14 +64,16 @@ def render_zookeeper_files(host: ZookeeperHost) -> list[ManagedDirectory | Manag
 
 
 def expected_startup_config_digests(host: ZookeeperHost) -> dict[str, str]:
-    """Return the digests that an up-to-date server recorded at its start; see
-    `ServiceFileRenderer.render_unit_and_startup_digests`.
+    """Return the configuration file digests that a server has recorded at its start if it needs no
+    restart; see `ServiceFileRenderer.render_unit_and_startup_digests`.
     """
     return _render_service_files(host)[1]
 
 
 def _render_service_files(host: ZookeeperHost) -> tuple[list[ManagedFile], dict[str, str]]:
-    """Return the files whose change needs a restart, and the digests to be recorded at a start."""
+    """Return the files whose change needs a restart, and their digests, which the server records
+    when it starts.
+    """
     template_vars = {"store_type": store_type(host.store), "writable": [host.layout.root]}
     rendered = ServiceFileRenderer(host, _TEMPLATES, template_vars)
     myid = f"{host.settings.id}\n".encode()

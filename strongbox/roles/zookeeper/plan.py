@@ -164,7 +164,8 @@ def _may_be_synced_voter(
 def find_undeclared_server_refusal(
     states: Mapping[str, ServerState], target: str, verb: str = "restarted"
 ) -> NodeRefusal | None:
-    """Return a refusal if the ensemble has voters or a leader outside *states*; else None.
+    """Return a reason not to proceed if the ensemble has voters or a leader other than the declared
+    servers in *states*; else None.
 
     Those servers would carry on without the changed ones, splitting the ensemble in two.
     """
@@ -241,7 +242,8 @@ def select_zookeepers_to_start_last(
     brokers_have_data: bool = False,
     size: int | None = None,
 ) -> list[str] | NodeRefusal:
-    """Return the empty servers that start only once the others serve, or a refusal to start.
+    """Return the servers without data that must wait until the others serve, or the reason why
+    starting is unsafe.
 
     The others may already be running and still lack a majority. One server alone cannot serve, so
     servers are started together until there is a majority. While the ensemble serves, an empty

@@ -1,7 +1,7 @@
 """Queries and changes the KRaft controller quorum.
 
-Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `engine.bundler`. QUESTION
-is JSON, see `services.kafka_node.QuorumAccess`. STEP is one of:
+Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `engine.bundler`. QUESTION is
+JSON, see `services.broker_controller_common.QuorumAccess`. STEP is one of:
 
 - ``look``: print one line of JSON. ``answers`` says whether this host's controller, if it has one,
   responds and takes part. ``quorum`` is the active controller's view of the nodes that follow it,
@@ -58,8 +58,8 @@ _UNKNOWN_CONTROLLER_ID = 136  # the error code for a controller that is not regi
 
 
 def fetch_quorum_details(ask: Transport) -> ObservedQuorum:
-    """Return the quorum's state with the cluster-wide `MIN_ISR`, metadata versions and departed
-    controllers.
+    """Return the quorum's state with the cluster-wide ``min.insync.replicas``, the metadata
+    versions, and the controllers that have left but are still registered.
     """
     quorum_state = fetch_quorum(ask)
     settings = parse_config_entries(ask(describe_configs_request(BROKER, "", setting=MIN_ISR)))

@@ -29,10 +29,11 @@ _MOST_READ = 1 << 16
 class ServiceState:
     """The observed state of a systemd service on a host.
 
-    :param started_with: digests by name, as recorded by its ExecStartPre and by the process since.
+    :param started_with: digests of the configuration and keystores that it has loaded, by name, as
+        recorded by its ExecStartPre and later by the process.
     :param stores: the digest of the keystores and truststores on disk.
     :param silent: it is running, but does not respond.
-    :param askable: the host has the stores that are needed to query it.
+    :param askable: the host has the keystore and truststore that are needed to query it.
     :param full: the percentage used of each nearly full mount point of its data.
     :param under_way: systemd is starting or stopping it right now, as in a crash loop.
     """
@@ -49,8 +50,8 @@ class ServiceState:
 
     @property
     def configuration(self) -> dict[str, str]:
-        """The digests that the process started with, except of the stores, which it may have
-        reloaded.
+        """The digests of the configuration that the process started with. Keystores and truststores
+        are left out, as it may have reloaded them.
         """
         return {
             key: value for key, value in self.started_with.items() if key not in (STORES, RENEWED)
@@ -58,7 +59,7 @@ class ServiceState:
 
     @property
     def has_current_keystores(self) -> bool:
-        """Whether the process uses the stores on disk, or will once it starts.
+        """Whether the process uses the keystores and truststores on disk, or will once it starts.
 
         This is known even for an unresponsive process, which may resume at any moment.
         """
@@ -110,8 +111,9 @@ def _parse_systemd_time(shown: str) -> float:
 
 
 def read_startup_digests(unit: str) -> dict[str, str]:
-    """Return the digests, by name, that the unit recorded at its start and the process has recorded
-    since.
+    """Return the digests of the configuration and keystores that the service has loaded, by name.
+
+    The unit records them at its start, and the process adds to them later.
     """
     texts = (read_runtime_file(unit, name) for name in ("started-with", "stores"))
     return dict(re.findall(r"^([a-z]+) ([0-9a-f]{64})$", "\n".join(texts), re.MULTILINE))
@@ -131,7 +133,7 @@ def read_runtime_file(unit: str, name: str) -> str:
 
 
 def compute_keystores_digest(stores: list[str]) -> str:
-    """Return one SHA-256 over the store files, as the unit's shell computes it
+    """Return one SHA-256 over the keystore and truststore files, as the unit's shell computes it
     (`services.java_service`).
 
     If a file is missing or is a link, the digest matches none that a unit has started with.

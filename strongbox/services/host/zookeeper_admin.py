@@ -1,7 +1,7 @@
 """Reads the state of a cluster's migration to KRaft from ZooKeeper, and removes it for a rollback.
 
-Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `engine.bundler`. QUESTION
-is JSON, see `services.kafka_node.ZookeeperAccess`. STEP is one of:
+Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `engine.bundler`. QUESTION is
+JSON, see `services.broker_controller_common.ZookeeperAccess`. STEP is one of:
 
 - ``look``: print one line of JSON. It says whether KRaft controllers have ``left`` any state in
   ZooKeeper, whether they have ``copied`` the metadata, whether one of them ``decides`` (is the

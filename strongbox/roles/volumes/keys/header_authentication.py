@@ -1,9 +1,10 @@
 """Decides whether a volume's LUKS header and key backups are authentic. Contacts no host or key
 service.
 
-If the host has a pin (see `roles.volumes.pin`), both must match it. A volume without one is
-adopted: an earlier release set it up, or its disk was moved to this host. Adoption pins only keys
-that already open a keyslot, so it never gives anyone a key.
+If the host has a header pin (the trusted digests of that header; see `roles.volumes.pin`), both
+must match it. A volume without one is adopted (given its first pin): an earlier release set it up,
+or its disk was moved to this host. Adoption pins only keys that already open a keyslot, so it never
+gives anyone a key.
 """
 
 from __future__ import annotations
@@ -42,11 +43,12 @@ class NotAuthenticError(OperatorError):
 
 @dataclass(frozen=True)
 class PinAdoptionPlan:
-    """The checks and cleanup that are required before a volume gets its first pin.
+    """The checks and cleanup that are required before a LUKS header's digests are first pinned as
+    trusted.
 
     :param backup: the header backup to compare the header with; None if they are identical, if
         there is none, or if the operator has confirmed the header.
-    :param tokens: staged tokens whose keys have no keyslot; they are removed.
+    :param tokens: LUKS tokens that announce a key that never got a keyslot; they are removed.
     :param records: key backups that do not belong to the header; they are set aside.
     :param prove: whether each key must first be tested against its keyslot.
     """
@@ -61,10 +63,10 @@ class PinAdoptionPlan:
 class HeaderAssessment:
     """The result of authenticating a volume's LUKS header and key backups.
 
-    :param pin: the pin that the host should now have.
-    :param adoption: the preparatory work, if the volume needs its first pin.
-    :param changed: pinned recovery keys whose file differs, as after a rewrap. Each is checked
-        before it is used.
+    :param pin: the trusted header digests that the host should now store.
+    :param adoption: the preparatory work, if the volume has no trusted digests yet.
+    :param changed: recovery key backups whose file no longer has the trusted digest, as after a
+        rewrap. Each is checked before it is used.
     """
 
     pin: Pin
@@ -73,7 +75,9 @@ class HeaderAssessment:
 
 
 def parse_stored_header_pin(volume: LuksVolume, found: LuksHeader) -> Pin | None:
-    """Return the pin that the host stores for the volume, or None if it has none."""
+    """Return the header pin (trusted LUKS header digests) that the host stores for the volume, or
+    None if it has none.
+    """
     text = found.pins.get(volume.uuid)
     return None if text is None else Pin.from_json(text)
 
@@ -113,7 +117,7 @@ def _make_forged_backup_error(head: KeyBackupMetadata, why: str) -> KeyBackupErr
 
 
 def _check_epochs_plausible(heads: list[KeyBackupMetadata], pin: Pin) -> None:
-    """Raise `KeyBackupError` for a key backup with an implausibly high epoch.
+    """Raise `KeyBackupError` for a key backup with an implausibly high epoch (rotation counter).
 
     The next epoch follows the highest one found, so a forged backup could otherwise exhaust them.
     """
@@ -127,8 +131,8 @@ def _check_epochs_plausible(heads: list[KeyBackupMetadata], pin: Pin) -> None:
 def assess_header_trust(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
 ) -> HeaderAssessment:
-    """Authenticate a volume's LUKS header and key backups, and return the pin that the host should
-    have.
+    """Authenticate a volume's LUKS header and key backups, and return the header pin (trusted
+    digests) that the host should store.
 
     :raises NotAuthenticError, KeyBackupError: if the header or a key backup is not authentic.
     """
@@ -143,8 +147,8 @@ def assess_header_trust(
 
 
 def needs_first_header_pin(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> bool:
-    """Authenticate a volume's header before it is opened, and return whether it has to be adopted
-    (pinned) first.
+    """Authenticate a volume's header before it is opened, and return whether its digests have yet
+    to be pinned (recorded as trusted).
 
     Unlike `assess_header_trust`, this ignores a damaged key backup of a pinned volume, which must
     not keep it closed.
@@ -161,7 +165,8 @@ def needs_first_header_pin(volume: LuksVolume, found: LuksHeader, records: KeyBa
 
 
 def check_volume_never_used(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> None:
-    """Raise `NotAuthenticError` if a volume that is labelled as unfinished may hold data.
+    """Raise `NotAuthenticError` if a volume whose LUKS label says that its setup never finished may
+    hold data.
 
     Anyone with access to the disk can set that label, which makes a run format the volume again.
     """
@@ -189,7 +194,8 @@ def make_replaced_backup_error(path: Path) -> NotAuthenticError:
 def make_header_mismatch_error(
     volume: LuksVolume, error: HeaderMismatchError, fix: str = ""
 ) -> NotAuthenticError:
-    """Return the operator's error for a LUKS header that does not match its pin.
+    """Return the operator's error for a LUKS header that does not match the trusted digests stored
+    on its host.
 
     :param fix: appended to the suggested restore command.
     """
@@ -211,8 +217,10 @@ def _format_restore_command(volume: LuksVolume) -> str:
 def validate_header_and_compute_pin(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
 ) -> Pin:
-    """Return a pin computed from the header itself, after the checks that no operator confirmation
-    can override.
+    """Check a LUKS header, and return the digests to pin as trusted for it.
+
+    It raises `NotAuthenticError`, even if the operator confirmed the header, for one that strongbox
+    would never write, or that labels a used volume as unfinished.
     """
     try:
         pin = pin_of(found.metadata)
@@ -228,8 +236,8 @@ def validate_header_and_compute_pin(
 def _authenticate_header_by_pin(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
 ) -> HeaderAssessment | None:
-    """Authenticate the header and key backups against the host's pin. Return None if the volume has
-    no pin.
+    """Authenticate a LUKS header and its key backups against the trusted digests on the host.
+    Return None if there are none.
     """
     stored = parse_stored_header_pin(volume, found)
     if stored is None:
@@ -273,7 +281,9 @@ def _authenticate_header_by_pin(
 def _plan_first_header_pin(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore, confirmed: bool = False
 ) -> HeaderAssessment:
-    """Return the first pin for a volume, and the work that is needed before it is stored."""
+    """Return the digests to trust for a LUKS header that has none yet, and the checks and cleanup
+    needed before they are stored.
+    """
     pin, keys = validate_header_and_compute_pin(volume, found, records), found.keyslots_and_tokens
     backups, recoveries = (
         list_header_backups(volume, records),

@@ -35,8 +35,8 @@ if TYPE_CHECKING:
 def describe_header_pin_update(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
 ) -> list[str]:
-    """Return one line for each change that `update_header_pin` would make to the volume's pin,
-    tokens or key backups.
+    """Return one line for each change that `update_header_pin` would make to the volume's trusted
+    header digests, LUKS tokens or key backups.
 
     :raises NotAuthenticError, KeyBackupError: if the header or a key backup is not authentic.
     """
@@ -59,8 +59,8 @@ def describe_header_pin_update(
 
 
 def update_header_pin(life: KeyExecutor, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
-    """Authenticate the LUKS header and store its updated pin. Return the header with that pin, and
-    messages for the operator.
+    """Authenticate the LUKS header and store its updated pin (the host's file of its trusted
+    digests). Return the header with that pin, and messages for the operator.
 
     :raises OperatorError, CustodyError: on failure, which leaves the pin unchanged.
     """
@@ -78,8 +78,8 @@ def update_header_pin(life: KeyExecutor, found: LuksHeader) -> tuple[LuksHeader,
 
 
 def make_pin_entry_with_fingerprint(life: KeyExecutor, pin: Pin, token: Token) -> PinEntry:
-    """Return the pin entry, with the key's fingerprint, for a key that has just opened
-    its keyslot.
+    """Return the record, with digest and fingerprint, that marks a key as trusted after it has
+    opened its keyslot.
     """
     entry = pin.find_entry(token.purpose, token.epoch) or make_pin_entry_for_token(token)
     if entry.fingerprint:
@@ -94,8 +94,8 @@ def make_pin_entry_with_fingerprint(life: KeyExecutor, pin: Pin, token: Token) -
 def _verify_changed_key_backup(
     life: KeyExecutor, found: LuksHeader, pin: Pin, head: KeyBackupMetadata
 ) -> PinEntry:
-    """Verify that a changed key backup still holds the volume's recovery key, and return its
-    updated pin entry.
+    """Verify that a changed key backup still holds the volume's recovery key, and return the record
+    that trusts its new digest.
     """
     entry = pin.find_entry(Purpose.RECOVERY, head.epoch)
     assert entry is not None
@@ -122,8 +122,8 @@ def _verify_changed_key_backup(
 def _create_first_header_pin(
     life: KeyExecutor, found: LuksHeader, pin: Pin, adoption: PinAdoptionPlan
 ) -> tuple[LuksHeader, list[str]]:
-    """Verify a header that has no trusted pin, discard keys that cannot be authenticated, and store
-    a pin for it.
+    """Verify a LUKS header that has no pin (trusted digests on the host), discard keys that cannot
+    be authenticated, and store a pin for it.
 
     Return the header with its pin, and messages for the operator.
     """
@@ -188,7 +188,8 @@ def _check_header_against_backup(
 
 
 def _test_token_keys_on_keyslots(life: KeyExecutor, found: LuksHeader, pin: Pin) -> list[PinEntry]:
-    """Test each available key against its keyslot, and return the keys' fingerprinted pin entries.
+    """Test each available key against its keyslot, and return a record of each key's trusted digest
+    and fingerprint.
 
     :raises HeaderMismatchError: if a token's key does not open its keyslot.
     """

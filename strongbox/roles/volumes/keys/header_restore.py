@@ -101,8 +101,10 @@ def _has_authentic_header_copy(
 def _get_pinned_header_backup(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
 ) -> KeyBackupMetadata:
-    """Return the newest header backup. Raise an error if the host has pinned another one, unless
-    the operator confirmed it.
+    """Return the newest LUKS header backup.
+
+    Raise an error if it is not among the backups whose digests the host trusts, unless the operator
+    confirmed it.
     """
     newest, pin = (
         header_authentication.list_header_backups(volume, records)[0],
@@ -172,7 +174,11 @@ def _restore_from_backup(life: KeyExecutor, found: LuksHeader, is_authentic: boo
 def _build_pin_for_restored_header(
     life: KeyExecutor, found: LuksHeader, backup: HeaderCopy, head: KeyBackupMetadata
 ) -> Pin:
-    """Return the pin for a restored header, which may date from before an interrupted rotation."""
+    """Return the trusted digests to store for a LUKS header that is restored from a backup.
+
+    The backup may predate an interrupted key rotation, so the recovery keys and header backups that
+    were trusted before stay trusted.
+    """
     former = life.get_stored_header_pin(found)
     try:
         pin = pin_of(backup.metadata)

@@ -136,9 +136,10 @@ def plan_volume_keys(
     rotate: frozenset[Purpose],
     before: VolumeAction | None = None,
 ) -> tuple[ObservedVolumeKeys, KeyGoal, list[plan.KeyStep]]:
-    """Return a volume's observed key state, the goal, and the steps that lead to it.
+    """Return a LUKS volume's current keys, its desired keys, and the key changes that lead there.
 
-    :param before: what this run does to the header before these steps.
+    :param before: FORMAT or REPAIR if this run does that to the header first; the plan then starts
+        from the predicted result.
     :raises OperatorError: if the keys must not be changed.
     """
     if before is VolumeAction.FORMAT:

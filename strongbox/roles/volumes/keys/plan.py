@@ -47,8 +47,8 @@ def compute_target_key_epochs(
     kill: frozenset[int] = frozenset(),
     extra: frozenset[int] = frozenset(),
 ) -> KeyGoal:
-    """Return the key epochs that the volume must reach, which includes finishing an interrupted
-    rotation.
+    """Return the key epochs (rotation counters) that the volume must reach, which includes
+    finishing an interrupted rotation.
 
     A requested rotation always ends with a key that this run generates: anyone can make a header
     look as if a rotation had begun, and the person who began it may be the reason for this one.
@@ -116,7 +116,8 @@ class KeyStep:
 
 
 def plan_next_key_step(seen: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | None:
-    """Return the next step towards the goal, or None if the goal is reached.
+    """Return the next change to a volume's keyslots, tokens or key backups, or None if its keys are
+    as desired.
 
     :raises OperatorError: if a key that the step needs is not available.
     """
@@ -129,8 +130,8 @@ def plan_next_key_step(seen: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | Non
 def _plan_step_towards_epoch(
     seen: ObservedVolumeKeys, purpose: Purpose, epoch: int
 ) -> KeyStep | None:
-    """Return the next step towards a key of this purpose and epoch, or None once it has its keyslot
-    and token.
+    """Return the next step in adding a machine or recovery key of the given epoch (rotation
+    counter), or None once it has its keyslot and token.
     """
     current = seen.get_current_token(purpose)
     if current is not None and current.epoch >= epoch:
@@ -265,8 +266,9 @@ def simulate_key_step(seen: ObservedVolumeKeys, step: KeyStep) -> ObservedVolume
 
 
 def compute_next_backup_epoch(seen: ObservedVolumeKeys) -> int:
-    """Return the epoch for the next header backup: above all earlier ones, and at least the machine
-    key's.
+    """Return the sequence number (epoch) for the next LUKS header backup.
+
+    It is above those of all earlier backups, and at least the machine key's rotation counter.
     """
     machine = seen.get_current_token(Purpose.VOLUME)
     newest = max([*seen.backups, seen.announced.get(BACKUP, 0)])
@@ -274,8 +276,8 @@ def compute_next_backup_epoch(seen: ObservedVolumeKeys) -> int:
 
 
 def plan_all_key_steps(seen: ObservedVolumeKeys, goal: KeyGoal) -> Iterator[KeyStep]:
-    """Yield all steps to the goal, for display. At execution, `plan_next_key_step` chooses each
-    one again.
+    """Yield all key changes that a volume needs to reach its desired keys, for display. At
+    execution, `plan_next_key_step` chooses each one again.
     """
     while (step := plan_next_key_step(seen, goal)) is not None:
         yield step

@@ -1,4 +1,6 @@
-"""Executes the key management steps of `plan` on one LUKS volume, through any script runner."""
+"""Executes planned changes to one LUKS volume's keyslots, tokens and key backups by running scripts
+on its host.
+"""
 
 from __future__ import annotations
 
@@ -92,7 +94,9 @@ def predict_keys_after_format(volume: LuksVolume, records: KeyBackupStore) -> Ob
 def _add_key_backup_state(
     seen: ObservedVolumeKeys, volume: LuksVolume, records: KeyBackupStore, pin: Pin
 ) -> ObservedVolumeKeys:
-    """Return *seen* with the epochs and digests from the volume's key backups and pin."""
+    """Return the key state *seen*, completed with which recovery keys and header backups exist and
+    which of them the host trusts.
+    """
     backups = header_authentication.list_header_backups(volume, records)
     escrowed = frozenset(
         item.epoch for item in header_authentication.list_recovery_key_backups(volume, records)
@@ -140,7 +144,8 @@ def check_device_has_volume_uuid(volume: LuksVolume, found: LuksHeader) -> None:
 
 @dataclass(frozen=True)
 class KeyExecutor:
-    """Carries out key changes on one LUKS volume, and updates its pin and key backups.
+    """Carries out key changes on one LUKS volume, and updates its trusted header digests and key
+    backups.
 
     :param warn: called with a message when a step has to skip a test.
     """
@@ -156,13 +161,13 @@ class KeyExecutor:
         return header, assess_volume_keys(self.volume, header, self.records)
 
     def run_key_steps_until_done(self, goal: KeyGoal | None = None) -> Iterator[KeyStep]:
-        """Execute key management steps until the goal is reached, and yield each one when it is
-        done.
+        """Change the volume's keyslots, tokens and key backups until they are as desired, and yield
+        each step when it is done.
 
         After a failure at any point, the volume still has a recoverable key, and the same call
         resumes the work.
 
-        :param goal: by default, add only what the volume lacks.
+        :param goal: the desired keys; by default, add only what the volume lacks.
         :raises OperatorError, CustodyError: if a step fails.
         """
         header = fetch_luks_header(self.runner, self.volume)
@@ -185,16 +190,16 @@ class KeyExecutor:
             yield step
 
     def fetch_and_pin_header(self) -> list[str]:
-        """Read and authenticate the LUKS header, update its pin, and return messages for the
-        operator.
+        """Read and authenticate the LUKS header, update its trusted digests on the host, and return
+        messages for the operator.
         """
         header = fetch_luks_header(self.runner, self.volume)
         check_device_has_volume_uuid(self.volume, header)
         return header_pin_update.update_header_pin(self, header)[1]
 
     def authenticate_and_pin_header(self, found: LuksHeader) -> LuksHeader:
-        """Authenticate a header that was just read, update its pin, and return the header with the
-        new pin.
+        """Authenticate a LUKS header that was just read, update its trusted digests on the host,
+        and return the header with them.
         """
         return header_pin_update.update_header_pin(self, found)[0]
 
@@ -202,7 +207,9 @@ class KeyExecutor:
         return header_authentication.parse_stored_header_pin(self.volume, found) or Pin()
 
     def write_header_pin_to_host(self, found: LuksHeader, pin: Pin) -> LuksHeader:
-        """Write the pin to the host if it has changed, and return the header with that pin."""
+        """Write the header pin (the trusted digests of the LUKS header) to the host if it has
+        changed, and return the header with that pin.
+        """
         if pin == header_authentication.parse_stored_header_pin(self.volume, found):
             return found
         self.run_host_script("keys-pin", found, self.volume.uuid, text=(pin.to_json(),))
@@ -215,7 +222,7 @@ class KeyExecutor:
 
     def unwrap_verified_key(self, found: LuksHeader, token: Token) -> bytes:
         """Unwrap the key of a LUKS token, and reject a backed-up recovery key that does not match
-        its pinned fingerprint.
+        the trusted fingerprint stored on the host.
         """
         key, entry = (
             self.unwrap_token_key(token),
@@ -276,8 +283,8 @@ class KeyExecutor:
         return image
 
     def test_keys_before_header_backup(self, found: LuksHeader) -> Pin:
-        """Test both keys against their keyslots, and return the pin with the recovery key's
-        fingerprint added.
+        """Test the machine key and the recovery key against their keyslots, and return the trusted
+        header digests with the recovery key's fingerprint added.
 
         A header that these keys do not open must not replace a good backup.
         """
@@ -296,7 +303,9 @@ class KeyExecutor:
         return pin
 
     def store_header_backup(self, found: LuksHeader, pin: Pin, epoch: int) -> LuksHeader:
-        """Pin and store a backup of the LUKS header, and return the header with its new pin."""
+        """Back up the LUKS header and record the backup as trusted on the host. Return the header
+        with its updated trusted digests.
+        """
 
         def pin_backup(head: KeyBackupMetadata, digest: str) -> None:
             nonlocal found
@@ -316,7 +325,9 @@ class KeyExecutor:
     def _execute_step(
         self, step: KeyStep, found: LuksHeader, seen: ObservedVolumeKeys
     ) -> LuksHeader:
-        """Execute one key management step, and return the resulting header with its pin."""
+        """Make one planned change to the keyslots, tokens or key backups, and return the resulting
+        LUKS header with its trusted digests.
+        """
         token = step.token
         match step.change:
             case KeyChange.ESCROW:
@@ -376,8 +387,8 @@ class KeyExecutor:
         return found
 
     def _write_staged_token(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
-        """Announce the next key in a LUKS token. A machine key is generated, wrapped and pinned
-        here.
+        """Write a LUKS token that announces a new key before it is added to a keyslot. A machine
+        key is generated, wrapped and recorded as trusted here.
 
         :param by: the token of an existing key, which authorizes the change.
         """
@@ -467,8 +478,8 @@ class KeyExecutor:
         text: tuple[str, ...] = (),
         keys: tuple[Token, ...] = (),
     ) -> Sequence[str]:
-        """Run a key script on the host, and return its output lines. It refuses any header other
-        than *found*.
+        """Run a key script on the host, and return its output lines. The script refuses to run if
+        the LUKS header on disk is no longer *found*.
 
         :param text: lines for its stdin.
         :param keys: tokens whose unwrapped keys follow on stdin. The error names them if a key is
@@ -511,8 +522,8 @@ class KeyExecutor:
 
 
 def _strip_unpredictable_fields(seen: ObservedVolumeKeys) -> ObservedVolumeKeys:
-    """Return the key state without the digests, wrapped keys and pin data that the plan cannot
-    predict.
+    """Return a volume's key state without what cannot be predicted (digests, wrapped keys, the
+    host's trust records), to compare it with a simulated state.
     """
     tokens = tuple(replace(token, wrapped=None) for token in seen.tokens)
     backup = "" if seen.backup != seen.image else "current"

@@ -19,22 +19,24 @@ _HOST = Path(__file__).parents[1] / "host"
 
 
 def get_host_program_source_for_step(name: str) -> str:
-    """Return the source of the host program that implements the named step."""
+    """Return the source of the program that performs the named volume or key action on a host."""
     return bundler.bundle_program(
         _HOST / ("luks_keyslots.py" if name.startswith("keys-") else "format_and_mount.py")
     )
 
 
 def read_start_guard_script() -> bytes:
-    """Return the start guard: a shell script that is installed on the host and needs no Python."""
+    """Return the shell script that keeps a service from starting without its encrypted volumes. It
+    is installed on the host and needs no Python.
+    """
     return Path(__file__).with_name("guard.sh").read_bytes()
 
 
 @dataclass(frozen=True)
 class HostScript:
-    """One call of a host program's step, with its arguments and standard input.
+    """One volume or key action to run on a host, with its arguments and standard input.
 
-    :param name: the name of a step in ``roles/volumes/host``.
+    :param name: the name of the action in ``roles/volumes/host``.
     :param stdin: the input lines. They can contain keys, so they are never shown.
     """
 
@@ -44,7 +46,7 @@ class HostScript:
 
     @property
     def command(self) -> str:
-        """The POSIX shell command that runs the step."""
+        """The POSIX shell command that runs this volume or key action on the host."""
         return shlex.join(
             [
                 "python3",

@@ -50,9 +50,10 @@ def probe_zookeeper(
 ) -> ObservedZookeeper:
     """Return the state of this host's ZooKeeper server.
 
-    :param stores: the keystore and the truststore, which is also their order by name.
+    :param stores: the paths of the keystore and the truststore, in that order.
     :param configuration: the path of zoo.cfg.
-    :param asked: the server's host name and port, and the path of the stores' password, if any.
+    :param asked: the server's host name and port, and the path of the keystore password file, if
+        any.
     """
     unit_fields = read_common_service_state(unit, [data], stores)
     answer = query_zookeeper_status(*asked, *stores) if unit_fields["running"] else ""
