@@ -447,8 +447,8 @@ class Disk:
         return os.open(self.path, os.O_RDONLY)
 
     def close(self) -> None:
-        if "file" in vars(self):
-            os.close(vars(self).pop("file"))
+        if "read_only_fd" in vars(self):
+            os.close(vars(self).pop("read_only_fd"))
 
     def read(self, at: int, size: int) -> bytes:
         """Return *size* bytes from offset *at*, or fewer at the end of the disk."""
