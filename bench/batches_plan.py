@@ -14,7 +14,7 @@ import time
 from bench.figures import options, table
 from strongbox.roles.kafka.facts import ClusterState
 from strongbox.roles.kafka.host.partition_state import encode_as_compressed_json
-from strongbox.roles.kafka.replica_placement_checks import (
+from strongbox.roles.kafka.replica_placement_analysis import (
     explain_unsafe_restart_batch,
     find_restart_batch_conflicts,
 )

@@ -6,7 +6,7 @@ Adapt this example. STRONGBOX_CLUSTER and AWS_REGION select the cluster. Credent
 
 import os as _os
 
-from strongbox.roles.ebs import discover as _discover
+from strongbox.roles.ebs import ec2_host_discovery
 from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.aws_resource_types import VolumeRef
 
@@ -32,11 +32,11 @@ _NUMBERED = {
 # A read-only client: loading the inventory must not change anything.
 _aws = EbsAwsClient(_REGION, dry=True)
 _account, _partition = _aws.get_caller_account()
-_found = _discover.discover_cluster_hosts(_aws, _CLUSTER)
+_found = ec2_host_discovery.discover_cluster_hosts(_aws, _CLUSTER)
 _disks = _aws.list_volumes(_CLUSTER)
 
 
-def _host(item: _discover.DiscoveredHost) -> tuple[str, dict[str, object]]:
+def _host(item: ec2_host_discovery.DiscoveredHost) -> tuple[str, dict[str, object]]:
     sizes = _VOLUMES[item.role]
     identifier, base = _NUMBERED.get(item.role, ("", 0))
     return (
@@ -54,7 +54,7 @@ def _host(item: _discover.DiscoveredHost) -> tuple[str, dict[str, object]]:
             "ebs_key_administrators": [f"arn:{_partition}:iam::{_account}:role/security"],
             "ebs_key_users": [f"arn:{_partition}:iam::{_account}:role/kafka-provisioner"],
             "ebs_volumes": {name: {"size_gib": size} for name, size in sizes.items()},
-            "volumes_layout": _discover.build_volumes_layout(
+            "volumes_layout": ec2_host_discovery.build_volumes_layout(
                 sizes, lambda name: _disks.get(VolumeRef(_CLUSTER, item.dns, name), [])
             ),
         },

@@ -45,7 +45,7 @@ from strongbox.roles.tls.pki import ca_lifecycle, ca_passphrase, cluster_cas, ke
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.runtime.output_format import format_count, format_step
-from strongbox.runtime.process_security import disable_core_dumps
+from strongbox.runtime.secret_leak_prevention import disable_core_dumps
 
 
 def _print_version(context: click.Context, _: click.Parameter, asked: bool) -> None:

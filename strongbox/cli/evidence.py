@@ -25,7 +25,7 @@ from strongbox.inventory.cluster import FORMER_KEYS
 from strongbox.inventory.loader import read_cluster
 
 if TYPE_CHECKING:
-    from strongbox.roles.evidence.history import ReportHistory
+    from strongbox.roles.evidence.report_history import ReportHistory
 
 _YEAR = datetime.timedelta(days=365)
 _day = click.DateTime(["%Y-%m-%d"])
@@ -65,7 +65,7 @@ def evidence(
     """
     from strongbox.cli.evidence_git_history import GitHistoryError, find_setting_commits
     from strongbox.operator_io import atomic_write
-    from strongbox.roles.evidence.history import ReportHistory
+    from strongbox.roles.evidence.report_history import ReportHistory
     from strongbox.roles.evidence.stored_reports import load_stored_reports
 
     cluster = read_cluster(inventory)
@@ -122,7 +122,7 @@ def evidence(
 
 
 def _print_compliance_history(history: ReportHistory) -> None:
-    from strongbox.roles.evidence.history import format_failure_duration
+    from strongbox.roles.evidence.report_history import format_failure_duration
 
     console = Console(
         highlight=False, markup=False, emoji=False, soft_wrap=True,

@@ -17,10 +17,10 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
-from strongbox.roles.access.commands import build_acl_copy_arguments, reconcile_command
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import DesiredAccess, revocation_acls
 from strongbox.roles.access.revocation_list import RevocationListError
+from strongbox.roles.access.shell_commands import build_acl_copy_arguments, reconcile_command
 from strongbox.roles.connect import rest_access
 from strongbox.roles.kafka.external_principals import ExternalApplication
 from strongbox.roles.kafka.scram_passwords import ScramUser

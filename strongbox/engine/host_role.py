@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from strongbox.compliance.check_types import Check, RoleCheck
 from strongbox.compliance.crypto_assets import Asset
 from strongbox.engine.fact_cache import HostQuery
-from strongbox.engine.listener import Listener
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.tls_port_spec import Listener
 
 if TYPE_CHECKING:  # the only type of a higher layer that roles refer to
     from strongbox.wiring.host_context import HostContext

@@ -29,7 +29,7 @@ from strongbox.inventory.loader import WRONG_FOLDER_HINT, read_cluster_and_inven
 from strongbox.roles.adoption.plan import PROPERTIES
 from strongbox.runtime import output_format
 from strongbox.runtime.preflight import find_lax_host_key_checking
-from strongbox.runtime.process_security import remove_passphrase_from_env
+from strongbox.runtime.secret_leak_prevention import remove_passphrase_from_env
 from strongbox.wiring.migration_status import server_properties_path
 from strongbox.wiring.takeover_status import infer_adoption_phase
 

@@ -29,7 +29,7 @@ from strongbox.inventory.loader import cluster_from_inventory
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.runtime import deploy_detection, output_format, run_reporter
-from strongbox.runtime.process_security import disable_core_dumps, remove_passphrase_from_env
+from strongbox.runtime.secret_leak_prevention import disable_core_dumps, remove_passphrase_from_env
 from strongbox.runtime.ssh import client, known_hosts
 from strongbox.runtime.terminal import print_message
 from strongbox.wiring import (

@@ -37,8 +37,8 @@ from strongbox.engine.plan import (
     empty_volumes_error_message,
 )
 from strongbox.engine.wait_status import track_wait_status
-from strongbox.services.batch_schedule import BatchSchedule
 from strongbox.services.java_service import RENEWED, JavaServiceHost, keystores_digest_command
+from strongbox.services.restart_batch_schedule import BatchSchedule
 from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.restart_order import (
     TurnCandidate,

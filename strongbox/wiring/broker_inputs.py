@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from strongbox.engine.listener import LOGIN, Listener
+from strongbox.engine.tls_port_spec import LOGIN, Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.roles.kafka.layout import USER, BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.operations import KAFKA
-from strongbox.roles.kafka.releases import find_open_kafka_cves
 from strongbox.roles.kafka.settings import ClientListener, KafkaSettings
+from strongbox.roles.kafka.supported_releases import find_open_kafka_cves
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import StoreSpec

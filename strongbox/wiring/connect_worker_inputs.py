@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from strongbox.engine.listener import Listener
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.roles.access import revocation_list
 from strongbox.roles.access.revocation_list import RevocationListError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from strongbox.engine.listener import Listener
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.roles.controller.files import STORE, USER, ControllerHost, ControllerLayout
 from strongbox.roles.controller.operations import CONTROLLER

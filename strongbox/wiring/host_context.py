@@ -13,7 +13,6 @@ from strongbox.compliance.crypto_assets import AssetListing, collect_assets
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.listener import Listener
 from strongbox.engine.operations import (
     is_host_in_limit,
     make_paths_probe,
@@ -21,6 +20,7 @@ from strongbox.engine.operations import (
     require_available_packages,
 )
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.roles.access.oidc_check import OidcApplicationsRole
 from strongbox.roles.access.role import AccessRole
@@ -30,32 +30,32 @@ from strongbox.roles.common.base_roles import BaseSoftwareRole, ServiceRole
 from strongbox.roles.common.deploy import HostPrerequisites
 from strongbox.roles.common.os_restriction_precheck import HostPolicyRole
 from strongbox.roles.connect.files import ConnectHost
-from strongbox.roles.connect.role import RestApiCheckRole
+from strongbox.roles.connect.rest_api_check_role import RestApiCheckRole
 from strongbox.roles.connectors.role import ConnectorsHost, ConnectorsRole
 from strongbox.roles.controller.files import ControllerHost
-from strongbox.roles.controller.role import MetadataLagRole
+from strongbox.roles.controller.metadata_lag_check_role import MetadataLagRole
 from strongbox.roles.ebs.host_config import EbsHost, VolumeMount
 from strongbox.roles.evidence import stored_reports
-from strongbox.roles.evidence.role import KeyAgeCheckRole, SshAssetsRole
+from strongbox.roles.evidence.key_age_and_ssh_roles import KeyAgeCheckRole, SshAssetsRole
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.role import HardeningRole
+from strongbox.roles.kafka.cli_wrapper_role import KafkaCliWrapperRole
 from strongbox.roles.kafka.crypto_assets import LoginAssetsRole
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.rack_check import RackCheckRole
-from strongbox.roles.kafka.role import KafkaCliWrapperRole
 from strongbox.roles.kafka.shell_commands import build_broker_connection_json
-from strongbox.roles.messages.role import MessageEncryptionRole
+from strongbox.roles.messages.encryption_check_role import MessageEncryptionRole
 from strongbox.roles.metrics.role import MetricsRole
-from strongbox.roles.patches.role import PatchCheckRole
+from strongbox.roles.patches.overdue_check_role import PatchCheckRole
 from strongbox.roles.redaction.files import Redactor
-from strongbox.roles.redaction.role import LogRetentionRole
+from strongbox.roles.redaction.log_retention_check_role import LogRetentionRole
+from strongbox.roles.tls.certificate_checks_role import CertificatesRole
 from strongbox.roles.tls.crypto_assets import CertificateAssetsRole
 from strongbox.roles.tls.facts import find_served_cert_mismatch
 from strongbox.roles.tls.keystore_planning import (
     has_usable_service_keystores,
     will_update_service_keystores,
 )
-from strongbox.roles.tls.role import CertificatesRole
 from strongbox.roles.tls.rotation.hosts_and_clients import RotationHosts
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
@@ -76,7 +76,7 @@ from strongbox.wiring import (
     zookeeper_inputs,
 )
 from strongbox.wiring.hybrid_key_exchange_precheck import HybridKeyExchangeRole
-from strongbox.wiring.java_change import JavaChangeRole
+from strongbox.wiring.java_change_precheck import JavaChangeRole
 
 Managed = Sequence[ManagedDirectory | ManagedFile]
 T = TypeVar("T")

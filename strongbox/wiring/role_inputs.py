@@ -23,7 +23,9 @@ from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.kafka.adopted_cluster_settings import AdoptedCluster
 from strongbox.roles.kafka.external_principals import ExternalApplication
 from strongbox.roles.kafka.layout import CHROOT
-from strongbox.roles.kafka.releases import (
+from strongbox.roles.kafka.scram_passwords import ScramUser
+from strongbox.roles.kafka.settings import ClientListener
+from strongbox.roles.kafka.supported_releases import (
     KAFKA_3,
     KAFKA_4,
     MIN_MIGRATION_VERSION,
@@ -33,8 +35,6 @@ from strongbox.roles.kafka.releases import (
     find_version_too_old_for_kraft,
     is_release_identifiable,
 )
-from strongbox.roles.kafka.scram_passwords import ScramUser
-from strongbox.roles.kafka.settings import ClientListener
 from strongbox.roles.messages.files import topics_written_by
 from strongbox.roles.metrics.files import exporter_directory_paths, resolve_exporter_archive
 from strongbox.roles.redaction.files import Redactor

@@ -26,7 +26,7 @@ from strongbox.inventory.loader import read_cluster
 from strongbox.roles.ebs import aws_client
 from strongbox.roles.kafka import files as kafka
 from strongbox.roles.zookeeper import files as zookeeper
-from strongbox.runtime.process_security import exit_forked_process
+from strongbox.runtime.secret_leak_prevention import exit_forked_process
 from strongbox.services import lifecycle
 from strongbox.wiring import role_inputs
 from tests.unit.tls_support import FastAge

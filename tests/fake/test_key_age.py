@@ -13,7 +13,7 @@ from strongbox.roles.audit.crypto_assets import SiemAssetsRole
 from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.messages.role import MessageEncryptionRole
+from strongbox.roles.messages.encryption_check_role import MessageEncryptionRole
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import encode_pem_keystore
 from strongbox.wiring import get_host_context

@@ -10,10 +10,11 @@ from tests.fake.conftest import ended
 DEPLOY = """
 from pyinfra import host, state
 from strongbox.engine.connect_and_lock import connect_and_lock_hosts
-from strongbox.wiring import java_change, get_host_context
+from strongbox.wiring import java_change_precheck, get_host_context
 
 connect_and_lock_hosts()
-part = get_host_context(state.strongbox_cluster, host.name).get_role(java_change.JavaChangeRole)
+context = get_host_context(state.strongbox_cluster, host.name)
+part = context.get_role(java_change_precheck.JavaChangeRole)
 for check in part.prechecks:
     check()
 part.install()

@@ -56,8 +56,8 @@ from strongbox.engine.settings import CommonSettings
 from strongbox.operator_io.secret_source import Secret
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import make_tls_client_context, open_transport
-from strongbox.roles.access.commands import reconcile_command
 from strongbox.roles.access.plan import DesiredAccess, Topic, revocation_acls
+from strongbox.roles.access.shell_commands import reconcile_command
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.event_parser import parse_event
 from strongbox.roles.audit.host.hash_chain import verify_export_chains
@@ -65,7 +65,7 @@ from strongbox.roles.clients import client_bundle
 from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.evidence.host import collect_state, port_scan
-from strongbox.roles.kafka import config_check, external_principals, releases
+from strongbox.roles.kafka import config_precheck, external_principals, supported_releases
 from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.host import scram_users
 from strongbox.roles.kafka.layout import (
@@ -196,7 +196,7 @@ def libs(request: pytest.FixtureRequest) -> Path:
 class Ours:
     """What a host compiles for a broker of that release."""
 
-    release: releases.KafkaRelease
+    release: supported_releases.KafkaRelease
     log: RedactedLogConfig
     classpath: str
     main: Sequence[str]
@@ -204,7 +204,11 @@ class Ours:
 
 @pytest.fixture(scope="module")
 def ours(libs: Path) -> Ours:
-    release = releases.KAFKA_3 if any(libs.glob("zookeeper-*.jar")) else releases.KAFKA_4
+    release = (
+        supported_releases.KAFKA_3
+        if any(libs.glob("zookeeper-*.jar"))
+        else supported_releases.KAFKA_4
+    )
     redactor = Redactor(load_redaction_rules(), release.log4j)
     folder = compiled(redactor, libs)
     log = redactor.make_log4j_config("kafka", RedactionSettings())
@@ -380,7 +384,7 @@ def _with_controller(java: Java, of: Any, brokers: Sequence[BrokerHost]) -> Brok
     Path(controller.layout.audit).mkdir(parents=True)
     nodes = [
         replace(
-            item, ensemble=None, release=releases.KAFKA_4,
+            item, ensemble=None, release=supported_releases.KAFKA_4,
             brokers=[f"{NAME}:{other.settings.internal_port}" for other in brokers],
             quorum=QuorumAccess(
                 servers, item.stores.internal, item.settings.broker_id, listeners=listeners
@@ -850,7 +854,7 @@ def test_kafka_itself_tells_what_it_refuses(
     broker: Running, libs: Path, config: dict[str, str], why: str
 ) -> None:
     node = replace(broker.declaring(config=config).node, software=str(libs.parent))
-    asked = config_check.make_config_check_probe(node)
+    asked = config_precheck.make_config_check_probe(node)
     # Here the broker's user is not there.
     command = re.sub(r"setpriv .* sh -c", "sh -c", str(asked.fact().command(**asked.arguments)))
     said = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=True)

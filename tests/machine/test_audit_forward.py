@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.engine import bundler
-from strongbox.roles.audit.host import forward
+from strongbox.roles.audit.host import siem_forwarder
 from strongbox.roles.tls.pki import certificate_profiles, keystores
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from tests.machine import siem
@@ -61,7 +61,7 @@ class Trial:
             "rules": [],
         }
         (folder / "config").write_text(json.dumps(self.config))
-        (folder / "forward.py").write_text(bundler.bundle_program(Path(forward.__file__)))
+        (folder / "forward.py").write_text(bundler.bundle_program(Path(siem_forwarder.__file__)))
 
     def identity(self, name, spec):
         """Shown from now on, by whoever reads it again."""
@@ -126,7 +126,9 @@ def test_all_records_arrive_whoever_is_killed_meanwhile(trial):
     trial.forward()
     trial.all_arrive()
     again = sum(trial.arrived().values()) - trial.written
-    assert trial.kind == "syslog" or again <= 2 * forward._WINDOW  # those without an answer yet
+    assert (
+        trial.kind == "syslog" or again <= 2 * siem_forwarder._WINDOW
+    )  # those without an answer yet
 
 
 def test_nothing_is_sent_to_a_receiver_whose_certificate_is_another_s(trial):
@@ -219,7 +221,7 @@ def test_a_ca_without_key_usage_is_accepted_with_the_defaults_of_python_3_13(tri
 
     def connects():
         config = trial.config | {"trusted": str(trial.folder / "plain-ca")}
-        with suppress(ConnectionRefusedError), forward.open_siem_session(config):
+        with suppress(ConnectionRefusedError), siem_forwarder.open_siem_session(config):
             return True
 
     monkeypatch.setattr(ssl, "create_default_context", strict)

@@ -27,7 +27,7 @@ from strongbox.protocol import kafka_api
 from strongbox.protocol.codec import encode_value
 from strongbox.protocol.connection import open_transport
 from strongbox.roles.audit.host import search
-from strongbox.roles.kafka import releases
+from strongbox.roles.kafka import supported_releases
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
 from tests.machine.software import jars
@@ -376,7 +376,9 @@ def test_changes_are_marked_and_routine_requests_are_not_logged(varied):
 
 def test_a_reset_of_a_share_groups_offsets_is_logged(ours, tmp_path):
     # Kafka 3 has no share groups. Both requests need no more than READ.
-    request = "OffsetCommit" if ours.release is releases.KAFKA_3 else "AlterShareGroupOffsets"
+    request = (
+        "OffsetCommit" if ours.release is supported_releases.KAFKA_3 else "AlterShareGroupOffsets"
+    )
     records = recorded(ours, tmp_path / "kafka/audit", f"shop a {request} READ orders")
     assert named(records) == {(request, "orders", True)}
 

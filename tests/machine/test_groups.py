@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 from lab.dist.__main__ import KAFKA_4
-from strongbox.roles.kafka import releases
+from strongbox.roles.kafka import supported_releases
 from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from tests.examples import takes_long
@@ -18,7 +18,7 @@ PROGRAM = Path(__file__).parents[1] / "data/GroupsBehind.java"
 @takes_long
 def test_a_group_that_shares_a_topic_is_behind(tmp_path):
     libs = jars(KAFKA_4)
-    redactor = Redactor(load_redaction_rules(), releases.KAFKA_4.log4j)
+    redactor = Redactor(load_redaction_rules(), supported_releases.KAFKA_4.log4j)
     classes = redactor.directory.replace("/opt", compiled(redactor, libs))
     with running(libs, tmp_path) as broker:
         said = subprocess.run(

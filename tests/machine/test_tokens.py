@@ -31,7 +31,7 @@ from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.standalone.oauth import authenticate_with_token
 from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.layout import BrokerHost, BrokerLayout, ListenerStores
-from strongbox.roles.kafka.releases import KafkaRelease
+from strongbox.roles.kafka.supported_releases import KafkaRelease
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.wiring import build_oauth_client_config
 from tests.examples import takes_long

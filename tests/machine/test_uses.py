@@ -17,9 +17,9 @@ from strongbox.roles.access.client_usage_log import (
     parse_usage_log,
     suggest_acl_entry,
 )
-from strongbox.roles.access.commands import reconcile_command
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.settings import PrincipalAcls
+from strongbox.roles.access.shell_commands import reconcile_command
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
 from tests.machine.test_access import Java, Ours, ours

@@ -25,8 +25,8 @@ from strongbox.engine.operations import (
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.access import client_usage_log
 from strongbox.roles.access.client_usage_log import UsageLog
-from strongbox.roles.access.commands import reconcile_command
 from strongbox.roles.access.plan import PARTS, DesiredAccess
+from strongbox.roles.access.shell_commands import reconcile_command
 
 _MAX_CHANGES_SHOWN = 50
 _LABELS = {"rights": "ACLs"}

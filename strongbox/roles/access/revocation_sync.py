@@ -23,10 +23,10 @@ from strongbox.engine.operations import (
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
-from strongbox.roles.access.commands import reconcile_command
 from strongbox.roles.access.operations import query_acls_quotas_scram_users
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocation_list import RevocationList, RevocationListError
+from strongbox.roles.access.shell_commands import reconcile_command
 
 
 @dataclass(frozen=True)

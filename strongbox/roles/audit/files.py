@@ -24,7 +24,7 @@ from strongbox.services.java_service import load_role_templates
 
 UNIT = "host-audit"
 PROGRAMS = {
-    "forward": "/usr/local/lib/strongbox-audit.py",
+    "siem_forwarder": "/usr/local/lib/strongbox-audit.py",
     "retention": "/usr/local/lib/strongbox-audit-keep.py",
 }
 CONFIG = f"/etc/strongbox/{UNIT}.json"
@@ -134,7 +134,7 @@ def render_audit_files(host: AuditHost) -> list[ManagedFile]:
         "config": CONFIG,
         "receiver": host.settings.siem,
     }
-    template_vars |= {"program": PROGRAMS["forward"], "keeper": PROGRAMS["retention"]}
+    template_vars |= {"program": PROGRAMS["siem_forwarder"], "keeper": PROGRAMS["retention"]}
     managed = [
         ManagedFile(path, bundle_program(_HERE / f"host/{name}.py").encode(), "root", "root", "644")
         for name, path in PROGRAMS.items()

@@ -21,7 +21,7 @@ from strongbox.services.jvm_options import port_listening_command
 from strongbox.services.lifecycle import ServiceLifecycle
 
 Workers = Mapping[str, ConnectHost]
-_READY = Path(__file__).parent / "host/ready.py"
+_READY = Path(__file__).parent / "host/readiness_check.py"
 _READY_S = 30
 
 

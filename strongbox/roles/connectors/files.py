@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from strongbox.roles.connectors import implied_access
+from strongbox.roles.connectors import implied_acls_and_clients
 from strongbox.roles.connectors.plugins import PluginArchive as PluginArchive
 from strongbox.roles.connectors.settings import Connector
 
@@ -56,7 +56,7 @@ class WorkerContext:
             **self.ssl_store_properties(name),
         }
         properties: dict[str, str] = {}
-        for prefix, bootstrap in implied_access.embedded_kafka_clients(item).items():
+        for prefix, bootstrap in implied_acls_and_clients.embedded_kafka_clients(item).items():
             servers = item.settings.get(bootstrap, ",".join(self.brokers))
             is_this_cluster = bootstrap not in item.secrets and broker_hosts & {
                 *map(_hostname_from_address, servers.split(","))
@@ -134,10 +134,14 @@ def connector_acls(name: str, item: Connector, group: str) -> list[str]:
     syntax.
     """
     if item.is_sink:
-        return [f"Read group connect-{name}", *implied_access.implied_acls(item), *item.may]
+        return [
+            f"Read group connect-{name}",
+            *implied_acls_and_clients.implied_acls(item),
+            *item.may,
+        ]
     return [
         *(f"Write, Describe transactional-id {group}-{name}-{task}" for task in range(item.tasks)),
         f"Read, Write, Create, Describe, DescribeConfigs topic {offsets_topic_name(group, name)}",
-        *implied_access.implied_acls(item),
+        *implied_acls_and_clients.implied_acls(item),
         *item.may,
     ]

@@ -16,7 +16,7 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from strongbox.roles.connectors.host.unpack import JAR, ZIP, detect_archive_layout
+from strongbox.roles.connectors.host.unpack_plugin import JAR, ZIP, detect_archive_layout
 
 # What plugins are compiled against. Other packages occur in code that a worker never runs.
 _KAFKA = tuple(f"org/apache/kafka/{name}/" for name in ("common", "clients", "connect"))

@@ -25,7 +25,7 @@ from strongbox.roles.connectors.host.kafka_jar_probes import (
     find_classes_in_jars,
     probe_kafka_libs_folder,
 )
-from strongbox.roles.connectors.host.unpack import detect_archive_layout
+from strongbox.roles.connectors.host.unpack_plugin import detect_archive_layout
 from strongbox.roles.connectors.missing_kafka_classes import find_missing_kafka_classes
 from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
 from strongbox.system.archive import Archive

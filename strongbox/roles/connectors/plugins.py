@@ -67,7 +67,7 @@ class PluginArchive(Archive):
     @property
     @override
     def unpack_command(self) -> str:
-        unpack = bundler.bundled_program_command(_HERE / "host/unpack.py", _UNPACKS_S)
+        unpack = bundler.bundled_program_command(_HERE / "host/unpack_plugin.py", _UNPACKS_S)
         return f'{unpack} "$work/archive" "$work/dist"{" jar" * self.is_jar}'
 
     @property

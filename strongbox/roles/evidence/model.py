@@ -17,8 +17,8 @@ from strongbox.compliance.check_types import PassEvidence as PassEvidence
 from strongbox.compliance.check_types import RoleCheck as RoleCheck
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.cryptoperiods import Cryptoperiods
-from strongbox.engine.listener import Listener
 from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.tls_port_spec import Listener
 
 
 class CheckOutcome(StrEnum):

@@ -11,7 +11,7 @@ from typing import Any
 from pydantic import BaseModel, ValidationError
 
 from strongbox.compliance.crypto_assets import Algorithm, AssetListing, KeyExchange, ProtocolAsset
-from strongbox.engine.listener import Listener
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
 from strongbox.roles.evidence.model import ExpectedHost
 

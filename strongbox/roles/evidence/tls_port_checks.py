@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from strongbox.compliance.check_types import count_with_noun
-from strongbox.engine.listener import LOGIN, Listener
+from strongbox.engine.tls_port_spec import LOGIN, Listener
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
 from strongbox.roles.evidence.check_definition import (
     CheckFunction,

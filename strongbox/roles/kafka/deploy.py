@@ -12,7 +12,7 @@ from strongbox.compat.arguments import accepts_former_args
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import is_host_in_limit, once_per_run, require_fact
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.kafka import config_check, plan
+from strongbox.roles.kafka import config_precheck, plan
 from strongbox.roles.kafka.facts import ObservedBroker
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import (
@@ -98,7 +98,7 @@ def _check_config_would_start(seen: ObservedBroker, node: BrokerHost) -> None:
     if not KAFKA.needs_restart(seen, node):
         return
     if reason := require_fact(
-        get_cached_or_query(config_check.make_config_check_probe(node)),
+        get_cached_or_query(config_precheck.make_config_check_probe(node)),
         "the result of Kafka's configuration test",
     ):
         raise OperationError(

@@ -88,7 +88,7 @@ def render_server_properties(host: BrokerHost) -> bytes:
     return _make_template_renderer(host).render_template("server.properties")
 
 
-def expected_config_digests(host: BrokerHost) -> dict[str, str]:
+def expected_start_digests(host: BrokerHost) -> dict[str, str]:
     """Return the digests of the declared configuration. A running broker that recorded other
     digests at its start needs a restart.
     """

@@ -9,8 +9,8 @@ from cryptography import x509
 
 from strongbox.engine.plan import ManagedDirectory
 from strongbox.roles.kafka.cli_tools import KRAFT_TOOLS, CliTool
-from strongbox.roles.kafka.releases import KAFKA_3, KafkaRelease
 from strongbox.roles.kafka.settings import KafkaSettings
+from strongbox.roles.kafka.supported_releases import KAFKA_3, KafkaRelease
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from strongbox.services.java_service import JavaServiceHost, ServiceFolders, StoreFilePaths
 

@@ -26,7 +26,7 @@ from strongbox.engine.operations import (
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.kafka import plan, replica_placement_checks, scram_passwords
+from strongbox.roles.kafka import plan, replica_placement_analysis, scram_passwords
 from strongbox.roles.kafka.facts import (
     ClusterReport,
     ClusterState,
@@ -34,7 +34,7 @@ from strongbox.roles.kafka.facts import (
     ObservedBroker,
     make_broker_probe,
 )
-from strongbox.roles.kafka.files import expected_config_digests, render_broker_files
+from strongbox.roles.kafka.files import expected_start_digests, render_broker_files
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.shell_commands import (
     build_broker_connection_json,
@@ -47,7 +47,7 @@ from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.systemd import UPTIME
 
 Brokers = Mapping[str, BrokerHost]
-_REFILL, _REFILL_S = Path(__file__).parent / "host/resync_estimate.py", 120
+_REFILL, _REFILL_S = Path(__file__).parent / "host/resync_disk_space.py", 120
 _GIB = 1 << 30
 _MAX_QUERY_HOSTS = 3  # each of these hosts tries all brokers
 
@@ -313,7 +313,7 @@ def _fetch_replica_placement(brokers: Brokers) -> ReplicaPlacement | None:
     node = next(iter(brokers.values()))
     leader = report.controller if _is_a_broker_the_controller(brokers) else None
     return ReplicaPlacement(
-        replica_placement_checks.find_restart_batch_conflicts(
+        replica_placement_analysis.find_restart_batch_conflicts(
             report.partitions, ids, node.settings.effective_min_isr
         ),
         racks={name: node.settings.broker_rack for name, node in brokers.items()},
@@ -334,7 +334,7 @@ def _explain_unsafe_batch_stop(batch: Sequence[str], brokers: Brokers) -> str:
             "    Fix the cause and run again: the next run continues with these brokers."
         )
     ids = {name: brokers[name].settings.broker_id for name in batch}
-    return replica_placement_checks.explain_unsafe_restart_batch(
+    return replica_placement_analysis.explain_unsafe_restart_batch(
         report.partitions, ids, brokers[host.name].settings.effective_min_isr
     )
 
@@ -455,7 +455,7 @@ def _find_resync_space_problem(name: str, brokers: Brokers) -> str:
 KAFKA: ServiceLifecycle[BrokerHost, ObservedBroker] = ServiceLifecycle(
     "Kafka",
     wanted=render_broker_files,
-    started_with=expected_config_digests,
+    started_with=expected_start_digests,
     question=make_broker_probe,
     ready=build_in_sync_check_command,
     refuses=_explain_unsafe_restart,

@@ -16,7 +16,7 @@ from strongbox.engine.host_role import HostRole
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka.facts import ClusterReport
 from strongbox.roles.kafka.operations import fetch_cluster_partition_state
-from strongbox.roles.kafka.replica_placement_checks import find_rack_violations
+from strongbox.roles.kafka.replica_placement_analysis import find_rack_violations
 
 RACKS = Check(
     "kafka.racks",

@@ -12,7 +12,7 @@ from strongbox.engine.connect_and_lock import get_run_options
 from strongbox.engine.operations import Commands
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import ca_directory_verification
-from strongbox.roles.tls.ca_directory_signing import sign_ca_directory_if_unsigned
+from strongbox.roles.tls.ca_manifest_signing import sign_ca_directory_if_unsigned
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.keystore_diff import ObservedStore

@@ -9,7 +9,7 @@ from enum import StrEnum
 
 from cryptography import x509
 
-from strongbox.engine.listener import Listener
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.roles.tls.facts import PortHandshake, describe_served_cert_mismatch
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by, renewal_due_time
 from strongbox.roles.tls.pki.certificate_profiles import get_common_name

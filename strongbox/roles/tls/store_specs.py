@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from strongbox.engine.listener import Listener
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.pki.certificate_profiles import LeafSpec
 from strongbox.roles.tls.pki.keystores import StorePaths, StoreType

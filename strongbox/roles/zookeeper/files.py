@@ -63,7 +63,7 @@ def render_zookeeper_files(host: ZookeeperHost) -> list[ManagedDirectory | Manag
     return [*host.layout.directories(), *_render_service_files(host)[0]]
 
 
-def expected_startup_config_digests(host: ZookeeperHost) -> dict[str, str]:
+def expected_start_digests(host: ZookeeperHost) -> dict[str, str]:
     """Return the configuration file digests that a server has recorded at its start if it needs no
     restart; see `ServiceFileRenderer.render_unit_and_startup_digests`.
     """

@@ -9,7 +9,7 @@ from strongbox.roles.zookeeper import plan
 from strongbox.roles.zookeeper.facts import ObservedZookeeper, make_zookeeper_probe
 from strongbox.roles.zookeeper.files import (
     ZookeeperHost,
-    expected_startup_config_digests,
+    expected_start_digests,
     readiness_check_command,
     render_zookeeper_files,
 )
@@ -62,7 +62,7 @@ def _find_leader_host(ensemble: Ensemble) -> str | None:
 ZOOKEEPER: ServiceLifecycle[ZookeeperHost, ObservedZookeeper] = ServiceLifecycle(
     "ZooKeeper",
     wanted=render_zookeeper_files,
-    started_with=expected_startup_config_digests,
+    started_with=expected_start_digests,
     question=make_zookeeper_probe,
     ready=readiness_check_command,
     refuses=lambda name, ensemble: "".join(find_zookeeper_stop_blockers([name], ensemble)),

@@ -9,7 +9,7 @@ import pytest
 
 from lab.load import read_properties
 from strongbox.cli import common
-from strongbox.engine.listener import LOGIN
+from strongbox.engine.tls_port_spec import LOGIN
 from strongbox.roles.clients.standalone.client_properties import parse_client_properties
 from strongbox.roles.tls.pki import issued_client_certs, keystores
 from strongbox.wiring import authentication_problems, broker_inputs, verification_inputs

@@ -18,9 +18,9 @@ import pytest
 
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.engine import bundler
-from strongbox.engine.listener import Listener
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.protocol import tls_hello
-from strongbox.roles.evidence import port_tls_inventory, role, stored_reports
+from strongbox.roles.evidence import key_age_and_ssh_roles, port_tls_inventory, stored_reports
 from strongbox.roles.evidence.host import cipher_suites, port_scan
 from strongbox.roles.evidence.model import HostInspection
 from strongbox.roles.evidence.report import VerificationReport, store_report
@@ -302,9 +302,9 @@ def test_ssh_is_listed_as_classical(monkeypatch, tmp_path):
         transport.start_client()
         connector = SimpleNamespace(client=SimpleNamespace(get_transport=lambda: transport))
         hosts = {"kafka1": SimpleNamespace(connector=connector)}
-        monkeypatch.setattr(role, "inventory", SimpleNamespace(get_host=hosts.get))
+        monkeypatch.setattr(key_age_and_ssh_roles, "inventory", SimpleNamespace(get_host=hosts.get))
         listing = AssetListing(
-            tuple(role.SshAssetsRole(SimpleNamespace(name="kafka1")).crypto_assets)
+            tuple(key_age_and_ssh_roles.SshAssetsRole(SimpleNamespace(name="kafka1")).crypto_assets)
         )
     found = report(listing)
     assert found.inventory.quantum_vulnerable_assets == {

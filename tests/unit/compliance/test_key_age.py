@@ -29,7 +29,7 @@ from strongbox.roles.evidence import evaluate
 from strongbox.roles.evidence.key_age import KEY_AGE, check_key_ages, render_rotation_due_metrics
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.evidence.report import print_report, store_report
-from strongbox.roles.messages.role import MessageEncryptionRole
+from strongbox.roles.messages.encryption_check_role import MessageEncryptionRole
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.pki import (
     ca_lifecycle,

@@ -8,7 +8,7 @@ from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 from strongbox.roles.kafka.plan import PartitionStatus
-from strongbox.roles.kafka.replica_placement_checks import (
+from strongbox.roles.kafka.replica_placement_analysis import (
     explain_unsafe_restart_batch,
     find_restart_batch_conflicts,
 )

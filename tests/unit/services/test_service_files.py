@@ -50,7 +50,7 @@ class Service(NamedTuple):
 
 SERVICES = {
     "zookeeper": Service(
-        zookeeper_files.expected_startup_config_digests,
+        zookeeper_files.expected_start_digests,
         zookeeper_files.render_zookeeper_files,
         zookeeper,
         "zookeeper",
@@ -65,7 +65,7 @@ SERVICES = {
         ],
     ),
     "kafka": Service(
-        kafka_files.expected_config_digests,
+        kafka_files.expected_start_digests,
         kafka_files.render_broker_files,
         broker,
         "kafka",

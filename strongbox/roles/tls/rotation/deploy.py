@@ -16,7 +16,7 @@ from pyinfra import host, logger
 
 from strongbox.engine.operations import barrier, once_per_run
 from strongbox.roles.tls import ca_directory_verification
-from strongbox.roles.tls.ca_directory_signing import (
+from strongbox.roles.tls.ca_manifest_signing import (
     drop_retired_cas_from_manifests,
     sign_ca_directory_if_unsigned,
 )

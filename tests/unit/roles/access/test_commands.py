@@ -6,9 +6,9 @@ import pytest
 
 from strongbox.engine.operations import NoResponseError
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access.commands import build_acl_copy_arguments
 from strongbox.roles.access.operations import query_acls_quotas_scram_users
 from strongbox.roles.access.plan import revocation_acls
+from strongbox.roles.access.shell_commands import build_acl_copy_arguments
 
 
 def allowed(kind, name, operation, principal="User:orders", host="*", pattern="LITERAL"):

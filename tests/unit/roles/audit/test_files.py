@@ -123,7 +123,7 @@ def test_the_forwarder_sees_only_its_part_of_the_service_folder(service, setting
     assert re.findall(r"^Bind\w*Paths=(.*)", unit, re.MULTILINE) == visible
 
 
-@pytest.mark.parametrize("name", ["log_status", "forward", "retention", "search"])
+@pytest.mark.parametrize("name", ["log_status", "siem_forwarder", "retention", "search"])
 def test_no_two_modules_of_a_program_define_the_same_name(name):
     body = ast.parse(bundle_program(Path(files.__file__).parent / f"host/{name}.py")).body
     names = [node.name for node in body if isinstance(node, ast.FunctionDef | ast.ClassDef)]

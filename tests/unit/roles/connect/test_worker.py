@@ -11,7 +11,7 @@ from typing import ClassVar
 import pytest
 
 from strongbox.engine import bundler
-from strongbox.roles.connect.host import ready, worker_probes
+from strongbox.roles.connect.host import readiness_check, worker_probes
 from strongbox.roles.tls.pki import certificate_profiles, keystores
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
@@ -132,7 +132,9 @@ def test_the_program_that_waits_for_a_worker_tells_by_its_end(asked, monkeypatch
 
     def ends(status):
         monkeypatch.setattr(Answers, "said", {"/health": (status, b"")})
-        command = bundler.bundled_program_command(Path(ready.__file__), 30, server, *identity)
+        command = bundler.bundled_program_command(
+            Path(readiness_check.__file__), 30, server, *identity
+        )
         return subprocess.run(["sh", "-c", command], capture_output=True, check=False).returncode
 
     assert ends(200) == 0

@@ -17,7 +17,7 @@ from strongbox.roles.controller.files import (
 )
 from strongbox.roles.controller.settings import ControllerSettings, problems
 from strongbox.roles.kafka.files import render_broker_files, render_server_properties
-from strongbox.roles.kafka.releases import KAFKA_4
+from strongbox.roles.kafka.supported_releases import KAFKA_4
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess

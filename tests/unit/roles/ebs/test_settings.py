@@ -1,6 +1,6 @@
 import pytest
 
-from strongbox.roles.ebs import discover
+from strongbox.roles.ebs import ec2_host_discovery
 from strongbox.roles.ebs.aws_resource_types import Ec2Instance
 from strongbox.roles.ebs.errors import AwsError
 from strongbox.roles.ebs.settings import EbsSettings, problems
@@ -72,7 +72,7 @@ def tagged(name, role="broker", number="1"):
 
 
 def test_hosts_by_tags():
-    found = discover.hosts_from_instances("payments", [
+    found = ec2_host_discovery.hosts_from_instances("payments", [
         tagged("i-2", number="10"), tagged("i-1", "zookeeper"), tagged("i-3", "controller"),
         tagged("i-4", "worker"),
     ])  # fmt: skip
@@ -95,7 +95,7 @@ def test_hosts_by_tags():
 )
 def test_hosts_that_are_tagged_wrongly(instances, said):
     with pytest.raises(AwsError) as caught:
-        discover.hosts_from_instances("payments", instances)
+        ec2_host_discovery.hosts_from_instances("payments", instances)
     assert said in str(caught.value)
 
 
@@ -106,16 +106,23 @@ def test_which_volume_is_in_place():
 
     old = replace(DISK, id="vol-00000001", stage=ReencryptionStage.REPLACED)
     new = replace(DISK, id="vol-00000002")
-    assert discover.find_active_volume_id([]) is discover.find_active_volume_id([old]) is None
     assert (
-        discover.find_active_volume_id([old, replace(new, stage=ReencryptionStage.COPY)]) == new.id
+        ec2_host_discovery.find_active_volume_id([])
+        is ec2_host_discovery.find_active_volume_id([old])
+        is None
     )
     assert (
-        discover.find_active_volume_id([old, replace(new, stage=ReencryptionStage.SWAPPED)])
+        ec2_host_discovery.find_active_volume_id([old, replace(new, stage=ReencryptionStage.COPY)])
         == new.id
     )
     assert (
-        discover.find_active_volume_id(
+        ec2_host_discovery.find_active_volume_id(
+            [old, replace(new, stage=ReencryptionStage.SWAPPED)]
+        )
+        == new.id
+    )
+    assert (
+        ec2_host_discovery.find_active_volume_id(
             [
                 replace(old, stage=ReencryptionStage.CURRENT),
                 replace(new, stage=ReencryptionStage.COPY),
@@ -124,7 +131,7 @@ def test_which_volume_is_in_place():
         == old.id
     )
     tagged = {"main": [old, new], "data1": [], "data2": []}
-    found = discover.build_volumes_layout(
+    found = ec2_host_discovery.build_volumes_layout(
         {"main": 100, "data1": 1, "data2": 1}, tagged.__getitem__, filesystem="ext4"
     )
     assert found["main"] == {

@@ -17,8 +17,8 @@ from hypothesis import strategies as st
 from strongbox.cli import main
 from strongbox.cli.evidence_git_history import GitHistoryError, find_setting_commits
 from strongbox.inventory.cluster import FORMER_KEYS
-from strongbox.roles.evidence.history import ReportHistory, format_failure_duration
 from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.roles.evidence.report_history import ReportHistory, format_failure_duration
 from strongbox.roles.evidence.stored_reports import (
     StoredAnswer,
     StoredCheck,

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.engine.listener import LOGIN, Listener
+from strongbox.engine.tls_port_spec import LOGIN, Listener
 from strongbox.roles.evidence import evaluate
 from strongbox.roles.evidence.model import CheckOutcome, HostInspection, KeyStore
 from strongbox.roles.tls.pki import certificate_profiles

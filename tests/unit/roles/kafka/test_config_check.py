@@ -1,7 +1,7 @@
 import pytest
 
 from strongbox.engine.facts import END
-from strongbox.roles.kafka.config_check import ConfigCheckFact
+from strongbox.roles.kafka.config_precheck import ConfigCheckFact
 
 NOISE = ["[0.004s][info][gc] Using G1", "log4j:WARN No appenders could be found for logger"]
 

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from strongbox.engine.settings import CommonSettings, SettingsError
 from strongbox.roles.kafka import files
 from strongbox.roles.kafka.cli_tools import TOOLS
-from strongbox.roles.kafka.files import expected_config_digests, render_broker_files
+from strongbox.roles.kafka.files import expected_start_digests, render_broker_files
 from strongbox.roles.kafka.layout import CHROOT, BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.kafka.shell_commands import listeners_ready_command
@@ -204,7 +204,7 @@ def test_where_a_company_s_certificates_are_taken():
     authority = base64.b64encode(COMPANY.public_bytes(Encoding.DER))
     assert listed.content == b"COMPANY %s\nCOMPANY billing CN=billing\n" % authority
     # Others come and go without a restart.
-    assert expected_config_digests(declared(orders="CN=orders")) == expected_config_digests(of)
+    assert expected_start_digests(declared(orders="CN=orders")) == expected_start_digests(of)
     assert file(declared(), "applications").content == b"COMPANY %s\n" % authority
     # A broker that still has the listener lets nobody in any more.
     assert file(host(), "applications").content == b""
@@ -240,7 +240,7 @@ def test_a_listener_takes_tokens_of_one_provider():
         b"STAFF billing 9c1e\nSTAFF @example.com preferred_username\n"
     )
     # Others come and go without a restart.
-    assert expected_config_digests(declared()) == expected_config_digests(of)
+    assert expected_start_digests(declared()) == expected_start_digests(of)
     # Who has an address is no application, also where no people come in.
     assert file(declared(), "applications").content == b"STAFF @ preferred_username\n"
 
@@ -323,7 +323,7 @@ def test_renewed_stores_for_zookeeper_need_no_restart():
 def test_what_only_the_tools_use_needs_no_restart():
     more = replace(host(), brokers=[*host().brokers, "kafka4.example.test:9093"])
     assert render_broker_files(more) != render_broker_files(host())
-    assert expected_config_digests(more) == expected_config_digests(host())
+    assert expected_start_digests(more) == expected_start_digests(host())
     # Nor does the order in which an inventory lists hosts.
     ensemble = host().ensemble
     shuffled = replace(host(), ensemble=replace(ensemble, servers=sorted(ensemble.servers)))

@@ -23,7 +23,7 @@ from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.settings import CommonSettings
 from strongbox.roles.kafka import deploy, operations
 from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker
-from strongbox.roles.kafka.files import expected_config_digests
+from strongbox.roles.kafka.files import expected_start_digests
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import KAFKA, find_unsafe_broker_changes
 from strongbox.roles.kafka.plan import PartitionStatus
@@ -63,7 +63,7 @@ def observed(node: BrokerHost, **more: Any) -> ObservedBroker:
     """A broker that is as declared, with data, and answers."""
     values: dict[str, Any] = {
         "running": True, "enabled": True, "has_data": True, "stores": STORES,
-        "started_with": {**expected_config_digests(node), "stores": STORES},
+        "started_with": {**expected_start_digests(node), "stores": STORES},
         "broker_id": node.settings.broker_id, "internal_port": node.settings.internal_port,
     }  # fmt: skip
     return ObservedBroker(**{**values, **more})
@@ -539,7 +539,7 @@ def test_new_stores_are_taken_over_without_a_restart(nodes: dict[str, BrokerHost
 def test_a_broker_of_which_nobody_knows_what_it_uses_is_looked_at_again(
     nodes: dict[str, BrokerHost],
 ) -> None:
-    started = {"started_with": expected_config_digests(nodes[NAMES[0]])}
+    started = {"started_with": expected_start_digests(nodes[NAMES[0]])}
     assert len(taken_over(nodes, stores=STORES, seen_as=started)) == 1
     # What the process says counts, and not what was there when it started.
     started["started_with"] |= {"stores": STORES, "renewed": "e" * 64}
@@ -570,7 +570,7 @@ def test_who_would_need_a_restart_for_new_stores(
     nodes: dict[str, BrokerHost], config: str, renewed: dict[str, str], needs: bool
 ) -> None:
     node = nodes[NAMES[0]]
-    started = {**expected_config_digests(node), "stores": STORES, **renewed}
+    started = {**expected_start_digests(node), "stores": STORES, **renewed}
     seen = observed(node, started_with=started | ({"config": config} if config else {}))
     assert KAFKA.needs_restart_to_load_keystores(seen, node) is needs
 

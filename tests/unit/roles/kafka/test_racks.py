@@ -8,11 +8,11 @@ from pyinfra import state
 from strongbox.compliance.check_types import InspectionError
 from strongbox.engine.facts import END
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.ebs import discover
+from strongbox.roles.ebs import ec2_host_discovery
 from strongbox.roles.ebs.aws_resource_types import Ec2Instance
 from strongbox.roles.kafka import operations
 from strongbox.roles.kafka.facts import ClusterReport, ClusterState
-from strongbox.roles.kafka.files import expected_config_digests, render_server_properties
+from strongbox.roles.kafka.files import expected_start_digests, render_server_properties
 from strongbox.roles.kafka.host import partition_state
 from strongbox.roles.kafka.plan import PartitionStatus
 from strongbox.roles.kafka.rack_check import evaluate_rack_placement
@@ -28,13 +28,13 @@ def test_moving_the_rack_out_of_kafka_config_restarts_nothing(more):
     before = broker(1, kafka_config={"broker.rack": "a"} | more)
     after = broker(1, kafka_rack="a", kafka_config=more, kafka_restart_batch=4)
     assert b"\nbroker.rack=a\n" in render_server_properties(after)
-    assert expected_config_digests(after) == expected_config_digests(before)
+    assert expected_start_digests(after) == expected_start_digests(before)
 
 
 def test_a_rack_in_kafka_config_survives_an_inventory_that_adds_the_zone():
     own = {"broker.rack": "euc1-az2"}
     after = broker(1, kafka_rack="eu-central-1a", kafka_config=own)
-    assert expected_config_digests(after) == expected_config_digests(broker(1, kafka_config=own))
+    assert expected_start_digests(after) == expected_start_digests(broker(1, kafka_config=own))
     assert after.settings.broker_rack == "euc1-az2"
 
 
@@ -56,8 +56,8 @@ def test_racks_are_set_on_all_brokers_or_on_none():
 
 
 def test_an_instance_is_discovered_with_its_zone():
-    tags = {discover.ROLE: "broker", discover.NUMBER: "1"}
-    (found,) = discover.hosts_from_instances(
+    tags = {ec2_host_discovery.ROLE: "broker", ec2_host_discovery.NUMBER: "1"}
+    (found,) = ec2_host_discovery.hosts_from_instances(
         "c", [Ec2Instance("i-1", "running", "eu-central-1b", tags=tags)]
     )
     assert found.zone == "eu-central-1b"

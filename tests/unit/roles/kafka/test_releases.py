@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.roles.kafka.releases import (
+from strongbox.roles.kafka.supported_releases import (
     KAFKA_3,
     KAFKA_4,
     detect_kafka_release,

@@ -7,7 +7,7 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
-from strongbox.roles.kafka.host import resync_estimate
+from strongbox.roles.kafka.host import resync_disk_space
 from strongbox.roles.kafka.operations import KAFKA
 from strongbox.services.broker_controller_common import keystore_credential_paths
 from strongbox.services.lifecycle import ensure_service_started
@@ -26,7 +26,7 @@ def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatc
     answers = {test_partition_state.DESCRIBE_LOG_DIRS: log_dirs_answer(*names, old=True)}
     (tmp_path / "b" / "here-0").mkdir(parents=True)
     disk = SimpleNamespace(f_bavail=3, f_frsize=4096)
-    monkeypatch.setattr(resync_estimate.os, "statvfs", lambda _: disk)
+    monkeypatch.setattr(resync_disk_space.os, "statvfs", lambda _: disk)
     with (
         test_partition_state.broker(stores, answers) as port,
         test_partition_state.nobody() as (_, down),
@@ -40,7 +40,7 @@ def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatc
         answers[test_partition_state.METADATA] = cluster_answer(known)
         question = {"broker": 1, "servers": [f"localhost:{down}", f"localhost:{port}"],
                     **keystore_credential_paths(stores.internal)}  # fmt: skip
-        resync_estimate.main(question, str(tmp_path), str(tmp_path / "b"))  # both are on one disk
+        resync_disk_space.main(question, str(tmp_path), str(tmp_path / "b"))  # both are on one disk
     told = json.loads(capsys.readouterr().out)
     assert told == {"free": 3 * 4096, "topics": {"orders": 1 << 40}}
 

@@ -8,12 +8,12 @@ from pyrage import x25519
 
 from strongbox.roles.evidence.evaluate import evaluate_check
 from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.roles.messages.encryption_check_role import MESSAGES
 from strongbox.roles.messages.evidence import (
     evaluate_message_encryption,
     find_wrongly_encrypted_records,
 )
 from strongbox.roles.messages.facts import NULL, NewestMessages
-from strongbox.roles.messages.role import MESSAGES
 from tests.unit.roles.messages.test_bundles import ORDERS, site
 
 __all__ = ["site"]

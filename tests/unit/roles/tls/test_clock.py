@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.roles.tls import role
+from strongbox.roles.tls import certificate_checks_role
 
 
 @pytest.mark.parametrize(
@@ -17,5 +17,8 @@ from strongbox.roles.tls import role
     ],
 )
 def test_a_clock_that_is_certainly_off_is_found(monkeypatch, ahead, wrong):
-    monkeypatch.setattr(role, "get_cached_or_query", lambda *_: ahead)
-    assert role.CertificatesRole(SimpleNamespace(name="kafka1"))._check_clock_skew() == wrong
+    monkeypatch.setattr(certificate_checks_role, "get_cached_or_query", lambda *_: ahead)
+    assert (
+        certificate_checks_role.CertificatesRole(SimpleNamespace(name="kafka1"))._check_clock_skew()
+        == wrong
+    )

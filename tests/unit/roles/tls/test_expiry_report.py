@@ -3,7 +3,7 @@ import datetime
 
 import pytest
 
-from strongbox.engine.listener import Listener
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.facts import PortHandshake
 from strongbox.roles.tls.keystore_diff import ObservedStore

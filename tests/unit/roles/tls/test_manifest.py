@@ -12,7 +12,7 @@ import pytest
 
 from strongbox.operator_io import atomic_write
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls import ca_directory_verification, role
+from strongbox.roles.tls import ca_directory_verification, certificate_checks_role
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import (
     ca_lifecycle,
@@ -56,7 +56,7 @@ NO_PASSPHRASE = CaKeyring(lambda: pytest.fail("the passphrase was read"))
 def folder(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda _: None)
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
-    monkeypatch.setattr(role, "get_renewal_reference_time", lambda: NOW)
+    monkeypatch.setattr(certificate_checks_role, "get_renewal_reference_time", lambda: NOW)
     return ca_lifecycle.create_initial_cas(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder
 
 
@@ -86,7 +86,7 @@ class Host:
         )
 
     def verify(self):
-        return role.find_unauthenticated_ca_files(self.certificates, self.seen)
+        return certificate_checks_role.find_unauthenticated_ca_files(self.certificates, self.seen)
 
     def refuses(self, reason):
         with pytest.raises(CaError, match=reason):

@@ -11,7 +11,7 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from strongbox.engine.listener import Listener
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.roles.tls.facts import PortHandshakes, describe_served_cert_mismatch
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys

@@ -8,7 +8,7 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.roles.zookeeper import deploy
-from strongbox.roles.zookeeper.files import expected_startup_config_digests
+from strongbox.roles.zookeeper.files import expected_start_digests
 from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.services import lifecycle
@@ -37,7 +37,7 @@ def said(name, **other):
         enabled=True,
         stores="f" * 64,
         started_with={
-            **expected_startup_config_digests(ENSEMBLE[name]),
+            **expected_start_digests(ENSEMBLE[name]),
             "stores": "0" * 64,
             **other,
         },

@@ -43,8 +43,8 @@ class ConfigCheckFact(SentinelFact[str]):
             'case $said in *"Found log director"*) ;; *) printf "%s\\n" "$said" ;; esac'
         )
         return StringCommand(
-            # The run may install either. wiring/java_change.py refuses a Java that it does not
-            # install.
+            # The run may install either. wiring/java_change_precheck.py refuses a Java that it does
+            # not install.
             f"[ ! -d {software}/libs ] || ! command -v {node.common.java} >/dev/null ||",
             f"TMPDIR={folder} setpriv --reuid={USER} --regid={USER}",
             "--init-groups --no-new-privs --bounding-set=-all --inh-caps=-all sh -c",
