@@ -70,6 +70,14 @@ class _MemberAlias:
         return getattr(owner if instance is None else instance, self.current)
 
 
+def forward_former_overrides(base: type, subclass: type) -> None:
+    """Make members that a subclass overrides under their former names take effect."""
+    for former, alias in vars(base).items():
+        is_overridden = isinstance(alias, _MemberAlias) and former in vars(subclass)
+        if is_overridden and alias.current not in vars(subclass):
+            setattr(subclass, alias.current, _MemberAlias(former))
+
+
 def do_nothing(*_: object, **__: object) -> None:
     """Stand in for a former step of a deploy whose work another step now does."""
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from strongbox.compat.importer import forward_former_overrides
 from strongbox.compliance.check_types import Check, RoleCheck
 from strongbox.compliance.crypto_assets import Asset
 from strongbox.engine.fact_cache import HostQuery
@@ -29,6 +30,10 @@ class HostRole:
     """
 
     checks: ClassVar[Sequence[Check]] = ()
+
+    def __init_subclass__(cls) -> None:
+        # A role written for an earlier release would otherwise lose its checks silently.
+        forward_former_overrides(HostRole, cls)
 
     def __init__(self, here: HostContext) -> None:
         self.here = here

@@ -11,6 +11,7 @@ import pytest
 from strongbox.cli import drift_check, main, reference_pages
 from strongbox.compat.former_names import MODULES, NAMES
 from strongbox.engine import operations
+from strongbox.engine.host_role import HostRole
 from strongbox.roles.redaction.rules import RedactionRule
 from strongbox.wiring.verification_inputs import list_all_checks
 
@@ -126,6 +127,18 @@ def test_a_wildcard_import_has_former_and_current_names():
     imported = {}
     exec("from strongbox.roles.common.operations import *", imported)
     assert imported["once"] is imported["once_per_run"] is operations.once_per_run
+
+
+def test_a_role_of_an_earlier_release_keeps_its_checks():
+    class Own(HostRole):
+        claims = ("a check",)
+
+        @property
+        def obstacles(self):
+            return ("a precheck",)
+
+    role = Own(None)
+    assert (role.role_checks, role.prechecks) == (("a check",), ("a precheck",))
 
 
 def test_a_former_member_name_follows_overrides():
