@@ -113,7 +113,7 @@ class CryptoInventory:
     @property
     def ignored_key_date_warnings(self) -> list[str]:
         """A warning for each key creation date in the settings that is ignored: it matches no key,
-        or the key's date is already known.
+        or the key's date is recorded or must come from its key service.
 
         Empty if some keys could not be listed, as the date might belong to one of them.
         """

@@ -532,8 +532,8 @@ def _outcome_cap_for_partial_report(course: CheckHistory, report: StoredReport) 
     """Return the best cluster-wide outcome that the history may record for a check from this
     report.
 
-    If the report omits hosts, that is "unknown", unless the check already passed or was switched
-    off earlier that day.
+    If the report omits hosts, that is "unknown", unless the check's latest outcome is from the same
+    day and is "passed" or "switched off".
     """
     if not report.left_out:
         return CheckOutcome.HOLDS

@@ -123,8 +123,8 @@ def select_next_reassignments(
     busy = Counter[tuple[str, int]]()
 
     def load(name: TopicPartition, brokers: Sequence[int]) -> dict[tuple[str, int], int]:
-        """Return the throttled bandwidth that moving one partition takes on each broker; 1,000,000
-        is all that a broker may use.
+        """Return the load that moving one partition puts on each broker, judged by its size or its
+        write rate; 1,000,000 is a broker's allowed load.
         """
         size = partitions[name].size if name in partitions else 0
         write_rate = (written or {}).get(name, 0)
