@@ -15,7 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from lab.dist.__main__ import KAFKA_4
-from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from tests.machine.software import compiled, jars
 

@@ -13,7 +13,7 @@ from typing import Any
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from lab.state import USER, Lab
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.tls.keystore_planning import build_desired_stores
 from strongbox.roles.tls.operations import MODE as STORE_MODE

@@ -19,7 +19,7 @@ from lab.nspawn import Nspawn
 from lab.state import MOST_DATA_DISKS, Host, Lab, LabError, Plan, console_lines, plan_hosts
 from lab.uml import Uml
 from strongbox.operator_io import atomic_write
-from strongbox.runtime.output_format import format_count
+from strongbox.operator_io.text import count_with_noun
 
 # A host that says nothing for so long while it boots hangs; how long it takes is the machine's.
 SILENT_S = 240.0
@@ -110,7 +110,8 @@ def up(lab: Lab, asked: Callable[[], Plan], say: Say) -> None:
         network.create(lab)
         began = time.monotonic()
         if down:
-            say(f"starting {format_count(len(down), 'host')} in network namespace {lab.namespace}")
+            hosts_down = count_with_noun(len(down), "host")
+            say(f"starting {hosts_down} in network namespace {lab.namespace}")
         for host in wanted:
             if host in down:
                 drive.create(host)
@@ -121,7 +122,7 @@ def up(lab: Lab, asked: Callable[[], Plan], say: Say) -> None:
         if plan.pace is None and down:
             pace = _pace(drive, len(down), time.monotonic() - began)
             lab.write_plan(replace(plan, pace=pace))
-    say(f"{format_count(len(wanted), 'host')} answer: {' '.join(host.name for host in wanted)}")
+    say(f"{count_with_noun(len(wanted), 'host')} answer: {' '.join(host.name for host in wanted)}")
 
 
 def _pace(drive: HostDriver, booted: int, seconds: float) -> float:
@@ -154,7 +155,7 @@ def down(lab: Lab, say: Say) -> None:
     with lab.lock(say):
         hosts = lab.leftovers()
         if hosts:
-            say(f"stopping {format_count(len(hosts), 'host')}")
+            say(f"stopping {count_with_noun(len(hosts), 'host')}")
             with ThreadPoolExecutor(len(hosts)) as pool:
                 list(pool.map(lambda host: _destroy(lab, host), hosts))
         if others := network.users(lab):

@@ -17,9 +17,9 @@ from pathlib import Path
 from lab import classes, fetch, image
 from lab.dist import __main__ as dist
 from lab.state import NSPAWN, UML, alone
-from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
-from strongbox.system.archive import ZOOKEEPER, Archive, resolve_archive
+from strongbox.system.archive_spec import ZOOKEEPER, Archive, resolve_archive
 
 _JAVA = "/usr/bin/java"
 _SCRIPT = """

@@ -3,9 +3,9 @@
 import gc
 import sys
 
-from strongbox.compat import importer
+from strongbox.compat import former_name_importer
 
-sys.meta_path.insert(0, importer.Finder())
+sys.meta_path.insert(0, former_name_importer.Finder())
 # Nearly all objects of a run live until its end. Collecting garbage after every 700 new objects,
 # Python's default, takes a fifth of each command's start-up time.
 gc.set_threshold(50_000)

@@ -36,8 +36,9 @@ _RUNNERS = {
 }  # fmt: skip
 _OPERATOR_ONLY = ("cli/", "compat/", "inventory/", "project/", "version.py")
 _SCANNED_ANYWAY = re.compile(
-    r"cli/(\w+_query|adopt_compatibility|drift_check|evidence_git_history|revocation)\.py"
-    r"|compat/arguments\.py"
+    r"cli/(\w+_query|adopt_compatibility|drift_check|evidence_git_history)\.py"
+    r"|cli/(connectors_rest_calls|principal_revocation)\.py"
+    r"|compat/former_argument_names\.py"
 )
 _DIRECTIVE = r"(?m)^([A-Z]+[a-z][A-Za-z]*)="
 _UNKNOWN = "\0"

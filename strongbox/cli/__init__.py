@@ -12,14 +12,14 @@ import click
 from rich.console import Console
 
 from strongbox import version
-from strongbox.cli import drift_check, search
-from strongbox.cli.access import access
-from strongbox.cli.adopt import adopt
-from strongbox.cli.audit import audit
+from strongbox.cli import drift_check, manual_search
+from strongbox.cli.access_listing import access
+from strongbox.cli.adopt_inspection import adopt
+from strongbox.cli.audit_search_and_verify import audit
 from strongbox.cli.ca_policy import ca_policy
-from strongbox.cli.ca_sign import ca_sign
-from strongbox.cli.certs import certs as certs_command
-from strongbox.cli.certs import revoke
+from strongbox.cli.ca_sign_manifest import ca_sign
+from strongbox.cli.certs_list_and_revoke import certs as certs_command
+from strongbox.cli.certs_list_and_revoke import revoke
 from strongbox.cli.client import client
 from strongbox.cli.common import (
     EXIT_FINDINGS,
@@ -34,18 +34,19 @@ from strongbox.cli.common import (
 )
 from strongbox.cli.connectors import connectors
 from strongbox.cli.custody import custody as custody_commands
-from strongbox.cli.evidence import evidence as evidence_command
+from strongbox.cli.evidence_period_summary import evidence as evidence_command
 from strongbox.cli.manual import show_manual
 from strongbox.cli.messages import messages as messages_commands
 from strongbox.cli.metrics import metrics
-from strongbox.cli.mirror import mirror
+from strongbox.cli.mirror_setup import mirror
 from strongbox.cli.new_project import new
+from strongbox.operator_io.text import count_with_noun
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.roles.tls.pki import ca_lifecycle, ca_passphrase, cluster_cas, keystores
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.runtime.output_format import format_count, format_step
-from strongbox.runtime.secret_leak_prevention import disable_core_dumps
+from strongbox.runtime.core_dump_and_env_protection import disable_core_dumps
+from strongbox.runtime.run_output_lines import format_step
 
 
 def _print_version(context: click.Context, _: click.Parameter, asked: bool) -> None:
@@ -123,7 +124,7 @@ def drift(inventory: str, deploy: str, quiet: bool) -> None:
     for change in drifts:
         if change.operation not in dry_run_output:  # pyinfra's own output format omits the step
             click.echo(format_step(change.operation, change.hosts, {}))
-    click.echo(f"drift: {format_count(len(drifts), 'step')} would change something")
+    click.echo(f"drift: {count_with_noun(len(drifts), 'step')} would change something")
     sys.exit(EXIT_FINDINGS)
 
 
@@ -177,9 +178,9 @@ def settings(markdown: bool, words: Sequence[str]) -> None:
         item for row in rows if row.has_name(" ".join(words)) for item in row.flatten()
     ]
     matches = exact_matches or sorted(
-        search.filter_by_words(rows, words, lambda row: row.search_text),
+        manual_search.filter_by_words(rows, words, lambda row: row.search_text),
         key=lambda row: (
-            not any(search.compile_search_pattern(word).search(row.key) for word in words)
+            not any(manual_search.compile_search_pattern(word).search(row.key) for word in words)
         ),
     )
     if not matches:
@@ -188,7 +189,7 @@ def settings(markdown: bool, words: Sequence[str]) -> None:
     click.echo(
         "\n\n".join(
             [
-                format_count(len(matches), "setting"),
+                count_with_noun(len(matches), "setting"),
                 *(row.format_for_terminal(width) for row in matches),
             ]
         )
@@ -217,7 +218,7 @@ def commands(markdown: bool, words: Sequence[str]) -> None:
         *command_reference.list_deploy_help(),
         *command_reference.list_command_help(main)[1:],
     ]
-    matches = search.filter_by_words(entries, words, lambda entry: entry.search_text)
+    matches = manual_search.filter_by_words(entries, words, lambda entry: entry.search_text)
     if not matches:
         raise _no_match_error("command", words)
     Console().print(
@@ -252,7 +253,7 @@ def _print_matching_rows(
     if markdown:
         _print_markdown_page(page, words)
         return
-    matches = [row for row in rows if words == (row[0],)] or search.filter_by_words(
+    matches = [row for row in rows if words == (row[0],)] or manual_search.filter_by_words(
         rows, words, " ".join
     )
     if not matches:

@@ -15,7 +15,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import BundleClient, ClientCertIssuer, ScramLogin
 from strongbox.roles.clients.oauth_config import OAuthClientConfig
-from strongbox.roles.kafka.scram_passwords import MECHANISMS, read_scram_password
+from strongbox.roles.kafka.scram_user_settings import MECHANISMS, read_scram_password
 from strongbox.roles.tls.keystore_diff import summarize_certificate
 from strongbox.roles.tls.pki import issued_client_certs
 from strongbox.roles.tls.pki.certificate_profiles import CaName

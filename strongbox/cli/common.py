@@ -16,7 +16,7 @@ from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.evidence.report import escape_unprintable
-from strongbox.runtime.secret_leak_prevention import remove_passphrase_from_env
+from strongbox.runtime.core_dump_and_env_protection import remove_passphrase_from_env
 
 EXIT_OK, EXIT_UNKNOWN, EXIT_FINDINGS = 0, 1, 2
 _INVENTORY = "strongbox.inventory"

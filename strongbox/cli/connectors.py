@@ -47,7 +47,7 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
       strongbox connectors -i inventories/prod.py
       strongbox connectors -i inventories/prod.py restart shop-db
     """
-    from strongbox.cli import connectors_query
+    from strongbox.cli import connectors_rest_calls
     from strongbox.roles.evidence.report import escape_unprintable
 
     if do and not names:
@@ -55,10 +55,10 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
             f"name the connectors to {do}: `strongbox connectors -i INVENTORY` lists them"
         )
     if do:
-        connectors_query.run_connector_action(inventory, do, names)
+        connectors_rest_calls.run_connector_action(inventory, do, names)
         click.echo(f"{do}: {', '.join(names)}")
         return
-    statuses = connectors_query.run_connector_action(inventory, "look")["connectors"]
+    statuses = connectors_rest_calls.run_connector_action(inventory, "look")["connectors"]
     if as_json:
         click.echo(json.dumps(statuses, indent=2))
     else:

@@ -22,11 +22,11 @@ from strongbox.cli.common import (
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
-from strongbox.roles.custody import age_identity, kms_policy, recovery_key
+from strongbox.roles.custody import age_identity, kms_policy, recovery_key_format
 from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
 from strongbox.roles.custody.kms_policy import KmsKeyPrincipals
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError, KeyContext
-from strongbox.roles.custody.recovery_key import RecoveryKeyError
+from strongbox.roles.custody.recovery_key_format import RecoveryKeyError
 
 _ACCOUNT = "arn:aws:iam::ACCOUNT:role/"
 
@@ -173,7 +173,7 @@ def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print
             + ": `strongbox custody show -i INVENTORY` lists the key backups"
         )
     try:
-        key = recovery_key.parse_recovery_key(
+        key = recovery_key_format.parse_recovery_key(
             backend.unwrap(matches[0].wrapped, context).decode("ascii", "replace")
         )
     except RecoveryKeyError:

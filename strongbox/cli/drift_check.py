@@ -15,8 +15,11 @@ from typing import NoReturn
 
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.loader import read_cluster
-from strongbox.runtime.output_format import format_duration
-from strongbox.runtime.secret_leak_prevention import exit_forked_process, remove_passphrase_from_env
+from strongbox.runtime.core_dump_and_env_protection import (
+    exit_forked_process,
+    remove_passphrase_from_env,
+)
+from strongbox.runtime.run_output_lines import format_duration
 from strongbox.runtime.terminal import show_progress
 
 _TICK_S = 1.0

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli import search
+from strongbox.cli import manual_search
 from strongbox.cli.common import EXIT_UNKNOWN, CliError
 
 _MANUAL = Path(__file__).parents[1] / "docs"
@@ -172,7 +172,7 @@ def _search_pages(pages: Mapping[str, Path], words: Sequence[str]) -> str:
         for item in _split_into_passages(name, _read_text(path))
     ]
     by_page: dict[str, list[_Passage]] = {}
-    for item in search.filter_by_words(passages, words, lambda item: item.text):
+    for item in manual_search.filter_by_words(passages, words, lambda item: item.text):
         by_page.setdefault(item.page, []).append(item)
     ranked = sorted(
         by_page, key=lambda page: (-sum(it.is_heading for it in by_page[page]), -len(by_page[page]))
@@ -191,7 +191,7 @@ def _search_pages(pages: Mapping[str, Path], words: Sequence[str]) -> str:
 
 def _excerpt_around_word(text: str, word: str) -> str:
     """Return a line's worth of `text` around the first occurrence of `word`, cut between words."""
-    match = search.compile_search_pattern(word).search(text)
+    match = manual_search.compile_search_pattern(word).search(text)
     at = match.start() if match else text.lower().find(word.lower())
     start = text.rfind(" ", 0, max(0, min(at - _WIDTH // 3, len(text) - _WIDTH))) + 1
     end = text.find(" ", start + _WIDTH - _WIDTH // 8)

@@ -24,10 +24,10 @@ from strongbox.roles.messages.kms_vault_policies import (
     build_message_vault_policies,
 )
 from strongbox.roles.messages.settings import MessagesSettings, validate_message_key_name
-from strongbox.roles.tls.pki import issued_client_certs, signed_ca_manifest
+from strongbox.roles.tls.pki import issued_client_certs, signed_directory_manifest
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.issued_client_certs import RecordedBundleOptions
-from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest
+from strongbox.roles.tls.pki.signed_directory_manifest import CaManifest
 from strongbox.wiring.message_encryption_config import (
     ApplicationEncryption,
     find_volume_setting_using_key,
@@ -120,7 +120,7 @@ def _load_clients_manifest(cluster: Cluster) -> CaManifest:
     try:
         loaded = issuer.load_verified_ca_manifest(CaName.CLIENTS)
     except SecretError:
-        loaded = signed_ca_manifest.load_manifest_covering_ca_dir(
+        loaded = signed_directory_manifest.load_manifest_covering_ca_dir(
             issuer.authorities, CaName.CLIENTS, issuer.now
         )
         click.echo(

@@ -1,7 +1,7 @@
 """The module paths and names of earlier releases, each with its current one.
 
-Only `importer` reads this table. Paths are relative to the package ``strongbox``. A few internal
-helpers of the audit role map to their successors, which take other arguments.
+Only `former_name_importer` reads this table. Paths are relative to the package ``strongbox``. A few
+internal helpers of the audit role map to their successors, which take other arguments.
 """
 
 #: A name in the same module, or ``MODULE:NAME``; a function and its first argument; or None for a
@@ -11,12 +11,18 @@ Target = str | tuple[str, str] | None
 #: The current path of each moved module, by its former path.
 MODULES = {
     "certs": "cli.certs_query",
-    "certs_cli": "cli.certs",
+    "certs_cli": "cli.certs_list_and_revoke",
     "certs_report": "cli.certs_report",
+    "cli.access": "cli.access_listing",
+    "cli.adopt": "cli.adopt_inspection",
+    "cli.audit": "cli.audit_search_and_verify",
+    "cli.certs": "cli.certs_list_and_revoke",
     "cli.command": "cli.common",
+    "cli.evidence": "cli.evidence_period_summary",
     "cli.folder": "cli.new_project",
     "cli.message_disable": "cli.messages_disable_key",
     "cli.message_keys": "cli.messages_key_usage",
+    "cli.mirror": "cli.mirror_setup",
     "cli.mirror_copied": "cli.mirror_progress",
     "cli.reference": "cli.reference_pages",
     "cluster": "inventory.cluster",
@@ -29,12 +35,12 @@ MODULES = {
     "declared.services": "inventory.service_catalog",
     "drift": "cli.drift_check",
     "evidence": "wiring.verification_inputs",
-    "former_names": "compat.importer",
+    "former_names": "compat.former_name_importer",
     "hosts": "runtime.cli_host_queries",
     "preflight": "runtime.preflight",
-    "process": "runtime.secret_leak_prevention",
+    "process": "runtime.core_dump_and_env_protection",
     "reference": "cli.reference_pages",
-    "revoke": "cli.revocation",
+    "revoke": "cli.principal_revocation",
     "roles.access.change": "roles.access.host.reconcile",
     "roles.access.commands": "roles.access.shell_commands",
     "roles.access.part": "roles.access.role",
@@ -49,9 +55,9 @@ MODULES = {
     "roles.audit.host.trail": "roles.audit.host.log_files",
     "roles.audit.part": "roles.audit.role",
     "roles.audit.records": "roles.audit.event_format",
-    "roles.common.archive": "system.archive",
+    "roles.common.archive": "system.archive_spec",
     "roles.common.ask_quorum": "services.host.quorum_admin",
-    "roles.common.ask_zookeeper": "services.host.zookeeper_admin",
+    "roles.common.ask_zookeeper": "services.host.zookeeper_migration_state",
     "roles.common.asking": "engine.probes",
     "roles.common.brokers": "protocol.any_server_query",
     "roles.common.claims": "compliance.check_types",
@@ -60,7 +66,7 @@ MODULES = {
     "roles.common.facts": "engine.facts",
     "roles.common.faults": "services.cve_advisories",
     "roles.common.files": "operator_io.atomic_write",
-    "roles.common.former": "compat.arguments",
+    "roles.common.former": "compat.former_argument_names",
     "roles.common.frames": "protocol.kafka_api",
     "roles.common.guard": "services.java_service",
     "roles.common.host.answers": "engine.host.probe_dispatcher",
@@ -70,10 +76,10 @@ MODULES = {
     "roles.common.host.system": "engine.host.probe_helpers",
     "roles.common.host.texts": "engine.host.text_file_probes",
     "roles.common.host_settings": "engine.settings",
-    "roles.common.java_classes": "roles.redaction.files",
+    "roles.common.java_classes": "roles.redaction.redactor_sources",
     "roles.common.java_host": "services.java_service",
     "roles.common.java_service": "services.java_service",
-    "roles.common.jvm": "services.jvm_options",
+    "roles.common.jvm": "services.jvm_option_validation",
     "roles.common.kafka_configs": "services.kafka_config_validation",
     "roles.common.kafka_node": "services.broker_controller_common",
     "roles.common.lifecycle": "services.lifecycle",
@@ -82,16 +88,16 @@ MODULES = {
     "roles.common.packages": "system.package_managers",
     "roles.common.part": "engine.host_role",
     "roles.common.peer": "protocol.connection",
-    "roles.common.plan": "engine.plan",
+    "roles.common.plan": "engine.file_plan",
     "roles.common.programs": "engine.bundler",
     "roles.common.readings": "engine.fact_cache",
     "roles.common.redact": "operator_io.mask_secrets",
-    "roles.common.redacted_log": "services.log4j",
+    "roles.common.redacted_log": "services.log4j_redaction",
     "roles.common.relay": "roles.moves.host.kafka_request_relay",
     "roles.common.rules": "roles.common.os_restriction_precheck",
     "roles.common.scram": "protocol.scram",
     "roles.common.secret_source": "operator_io.secret_source",
-    "roles.common.service": "services.systemd",
+    "roles.common.service": "services.systemd_commands",
     "roles.common.session": "engine.connect_and_lock",
     "roles.common.settings": "engine.settings",
     "roles.common.software": "roles.common.base_roles",
@@ -103,6 +109,8 @@ MODULES = {
     "roles.connect.host.ready": "roles.connect.host.readiness_check",
     "roles.connect.host.worker": "roles.connect.host.worker_probes",
     "roles.connect.part": "roles.connect.rest_api_check_role",
+    "roles.connect.plan": "roles.connect.restart_safety",
+    "roles.connectors.files": "roles.connectors.config_and_acls",
     "roles.connectors.host.change": "roles.connectors.host.reconcile",
     "roles.connectors.host.keep": "roles.connectors.host.secret_files",
     "roles.connectors.host.rest": "roles.connectors.host.retrying_rest_client",
@@ -110,19 +118,24 @@ MODULES = {
     "roles.controller.evidence": "roles.controller.operations",
     "roles.controller.host.controller": "roles.controller.host.controller_probes",
     "roles.controller.part": "roles.controller.metadata_lag_check_role",
+    "roles.controller.plan": "roles.controller.restart_safety",
     "roles.custody.build": "roles.custody.settings",
+    "roles.custody.checks": "roles.custody.backend_validation_and_tls",
     "roles.custody.custodian": "roles.custody.backend_base",
     "roles.custody.identity": "roles.custody.age_identity",
+    "roles.custody.kms": "roles.custody.kms_requests",
     "roles.custody.kms_errors": "roles.custody.aws_kms",
+    "roles.custody.kms_host": "roles.custody.kms_unwrap_on_host",
     "roles.custody.quiet_logs": "roles.custody.mute_aws_logs",
     "roles.custody.record_file": "roles.custody.key_backup_file",
     "roles.custody.records": "roles.custody.key_backups",
-    "roles.custody.recovery": "roles.custody.recovery_key",
+    "roles.custody.recovery": "roles.custody.recovery_key_format",
     "roles.custody.regions": "roles.custody.aws_regions",
     "roles.custody.succession": "roles.custody.backend_base",
     "roles.custody.tried": "roles.custody.recovery_drill_log",
     "roles.ebs.aws": "roles.ebs.aws_client",
     "roles.ebs.discover": "roles.ebs.ec2_host_discovery",
+    "roles.ebs.errors": "roles.ebs.aws_error_messages",
     "roles.ebs.host": "roles.ebs.host_config",
     "roles.ebs.model": "roles.ebs.aws_resource_types",
     "roles.ebs.policy": "roles.ebs.kms_key_policy",
@@ -132,37 +145,38 @@ MODULES = {
     "roles.evidence.history": "roles.evidence.report_history",
     "roles.evidence.host_checks": "roles.evidence.evaluate",
     "roles.evidence.judge": "roles.evidence.evaluate",
-    "roles.evidence.kept": "roles.evidence.stored_reports",
+    "roles.evidence.kept": "roles.evidence.stored_report_reader",
     "roles.evidence.probes": "roles.evidence.host",
-    "roles.evidence.probes.ask": "roles.evidence.host.port_scan",
+    "roles.evidence.probes.ask": "roles.evidence.host.peer_tls_port_scan",
     "roles.evidence.probes.look": "roles.evidence.host.collect_state",
     "roles.evidence.probes.prove": "roles.evidence.host.canary_search",
     "roles.evidence.proof": "roles.evidence.canary_crash_proof",
     "roles.evidence.requirements": "roles.evidence.compliance_controls",
     "roles.evidence.system_checks": "roles.hardening.evidence",
     "roles.evidence.wire_checks": "roles.evidence.tls_port_checks",
-    "roles.hardening.heap": "roles.hardening.heap_dump_plan",
+    "roles.hardening.heap": "roles.hardening.heap_dump_destination",
     "roles.hardening.host.clock": "roles.hardening.host.ntp_source_probe",
-    "roles.hardening.host.heap": "roles.hardening.host.heap_dump_probe",
+    "roles.hardening.host.heap": "roles.hardening.host.heap_dump_readiness_probe",
     "roles.hardening.host.kernel": "roles.hardening.host.kernel_probe",
     "roles.hardening.host.loose": "roles.hardening.host.permissions_probe",
     "roles.hardening.part": "roles.hardening.role",
     "roles.kafka.acls": "roles.access.shell_commands",
-    "roles.kafka.applications": "roles.kafka.external_principals",
+    "roles.kafka.applications": "roles.kafka.principal_mapping",
     "roles.kafka.ask_brokers": "roles.kafka.host.partition_state",
     "roles.kafka.commands": "roles.kafka.shell_commands",
     "roles.kafka.host.broker": "roles.kafka.host.broker_probe",
-    "roles.kafka.joined": "roles.kafka.adopted_cluster_settings",
+    "roles.kafka.joined": "roles.kafka.cluster_to_join_settings",
     "roles.kafka.largest": "roles.kafka.host.topic_sizes",
     "roles.kafka.part": "roles.kafka.cli_wrapper_role",
-    "roles.kafka.principals": "roles.redaction.files",
+    "roles.kafka.plan": "roles.kafka.restart_safety",
+    "roles.kafka.principals": "roles.redaction.redactor_sources",
     "roles.kafka.provider": "roles.kafka.oidc_settings",
     "roles.kafka.refill": "roles.kafka.host.resync_disk_space",
     "roles.kafka.releases": "roles.kafka.supported_releases",
     "roles.kafka.set_users": "roles.kafka.host.scram_users",
-    "roles.kafka.tools": "roles.kafka.cli_tools",
+    "roles.kafka.tools": "roles.kafka.cli_tool_list",
     "roles.kafka.trial": "roles.kafka.config_precheck",
-    "roles.kafka.users": "roles.kafka.scram_passwords",
+    "roles.kafka.users": "roles.kafka.scram_user_settings",
     "roles.messages.disabling": "roles.messages.key_disabling",
     "roles.messages.part": "roles.messages.encryption_check_role",
     "roles.messages.policy": "roles.messages.kms_vault_policies",
@@ -176,6 +190,9 @@ MODULES = {
     "roles.moves.work": "roles.moves.executor",
     "roles.patches.host.updates": "roles.patches.host.pending_updates",
     "roles.patches.part": "roles.patches.overdue_check_role",
+    "roles.patches.plan": "roles.patches.pending_update_age",
+    "roles.redaction.evidence": "roles.redaction.log_retention_evidence",
+    "roles.redaction.files": "roles.redaction.redactor_sources",
     "roles.redaction.host.logs": "roles.redaction.host.log_retention_probe",
     "roles.redaction.part": "roles.redaction.log_retention_check_role",
     "roles.tls.authority": "roles.tls.pki.cluster_cas",
@@ -226,24 +243,25 @@ MODULES = {
     "roles.volumes.part": "roles.volumes.role",
     "roles.zookeeper.host.member": "roles.zookeeper.host.server_probe",
     "roles.zookeeper.members": "roles.zookeeper.unsafe_changes",
+    "roles.zookeeper.plan": "roles.zookeeper.restart_safety",
     "running": "runtime",
     "running.access": "cli.access_query",
     "running.adopt": "cli.adopt_query",
-    "running.asked": "runtime.deploy_detection",
+    "running.asked": "runtime.deploys_on_command_line",
     "running.audit": "cli.audit_query",
     "running.certs": "cli.certs_query",
     "running.commits": "cli.evidence_git_history",
-    "running.connectors": "cli.connectors_query",
+    "running.connectors": "cli.connectors_rest_calls",
     "running.drift": "cli.drift_check",
     "running.hosts": "runtime.cli_host_queries",
     "running.joining": "cli.adopt_compatibility",
     "running.known_hosts": "runtime.ssh.known_hosts",
-    "running.lines": "runtime.output_format",
+    "running.lines": "runtime.run_output_lines",
     "running.openssh": "runtime.ssh.client",
     "running.output": "runtime.run_reporter",
     "running.preflight": "runtime.preflight",
-    "running.process": "runtime.secret_leak_prevention",
-    "running.revoke": "cli.revocation",
+    "running.process": "runtime.core_dump_and_env_protection",
+    "running.revoke": "cli.principal_revocation",
     "running.session": "runtime.deploy_startup",
     "running.ssh_config": "runtime.ssh.config",
     "running.terminal": "runtime.terminal",
@@ -261,13 +279,13 @@ MODULES = {
     "site.migration": "wiring.migration_status",
     "site.moves": "wiring.desired_placement",
     "site.obstacles": "wiring.prechecks",
-    "site.parts": "wiring.role_inputs",
+    "site.parts": "wiring.shared_role_inputs",
     "site.service": "wiring.host_context",
     "site.zookeeper": "wiring.zookeeper_inputs",
 }
 #: For each current module, its former names. ``CLASS.NAME`` is a method or property.
 NAMES: dict[str, dict[str, Target]] = {
-    "cli.access": {"show_used": "print_acl_usage", "table": "build_principals_table"},
+    "cli.access_listing": {"show_used": "print_acl_usage", "table": "build_principals_table"},
     "cli.access_query": {
         "Holder": "PrincipalAccess", "Used": "UsageReport", "WayIn": "AuthMethod",
         "from_any": "query_broker_access", "look": "list_principals", "used": "fetch_usage_report",
@@ -298,7 +316,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "IN_STEP": "EXIT_OK", "OneLine": "CliError", "declared": "load_cluster_for_cli",
         "table": "build_table", "told": "replace_inventory_placeholder",
     },
-    "cli.connectors_query": {"ask": "run_connector_action"},
+    "cli.connectors_rest_calls": {"ask": "run_connector_action"},
     "cli.drift_check": {
         "DriftUnknown": "DriftUnknownError", "compare": "dry_run_deploy", "detect": "detect_drift",
         "parse_plan": "parse_dry_run_changes",
@@ -309,7 +327,7 @@ NAMES: dict[str, dict[str, Target]] = {
     "cli.messages": {"run_apart": "run_module_and_exit", "to_do": "list_signing_key_setup_steps"},
     "cli.messages_disable_key": {"disable": "disable_message_key"},
     "cli.messages_key_usage": {"reason": "format_client_error", "report": "report_key_usage"},
-    "cli.mirror": {"RIGHTS": "MIRROR_ACLS"},
+    "cli.mirror_setup": {"RIGHTS": "MIRROR_ACLS"},
     "cli.mirror_progress": {
         "ClusterClient.hidden": "count_open_transaction_offsets",
         "ClusterClient.numbers": "list_partitions", "ClusterClient.parts": "fetch_offset_ranges",
@@ -328,11 +346,11 @@ NAMES: dict[str, dict[str, Target]] = {
         "markdown": "render_settings_page", "refusals": "list_disk_refusal_reasons",
         "refusals_markdown": "render_disk_refusals_page", "rows": "list_setting_rows",
     },
-    "cli.revocation": {
+    "cli.principal_revocation": {
         "Revoked": "RevocationResult", "advice": "list_credential_reissue_steps",
         "check": "check_revocable", "revoke": "revoke_principal",
     },
-    "compat.arguments": {"formerly": "accepts_former_args"},
+    "compat.former_argument_names": {"formerly": "accepts_former_args"},
     "compliance.check_types": {
         "CouldNotLook": "InspectionError", "Judgement": "CheckResult",
         "RoleCheck.judged": "evaluate", "RoleClaim": "RoleCheck",
@@ -393,7 +411,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "showing_changes": "should_print_changes", "stop_run": "fail_operation",
         "system": "host_distro", "write_command": "write_file_command",
     },
-    "engine.plan": {
+    "engine.file_plan": {
         "Change": "PathChange", "Kind": "PathKind", "Observed": "PathState",
         "Phase": "ProcedurePhase", "Refusal": "NodeRefusal", "Start": "StartAction",
         "Step": "PathChange", "Takeover": "TakeoverPhase",
@@ -581,19 +599,19 @@ NAMES: dict[str, dict[str, Target]] = {
     "roles.audit.host.journal_recorder": {
         "Chain": "roles.audit.host.hash_chain_writer:HashChainWriter",
         "after": "entries_after_cursor",
-        "compiled": "roles.audit.host.journal_entries:compile_redaction_rule",
+        "compiled": "roles.audit.host.journal_to_events:compile_redaction_rule",
         "entry_of": "strip_cursor_sequence_numbers",
-        "event": "roles.audit.host.journal_entries:build_base_ocsf_event",
+        "event": "roles.audit.host.journal_to_events:build_base_ocsf_event",
         "follow": "follow_journal", "gathered": "batch_journal_events",
-        "number": "roles.audit.host.journal_entries:entry_field_as_int",
-        "person_of": "roles.audit.host.journal_entries:sender_attributes",
-        "program_of": "roles.audit.host.journal_entries:sender_program",
-        "record": "roles.audit.host.journal_entries:entry_to_event",
+        "number": "roles.audit.host.journal_to_events:entry_field_as_int",
+        "person_of": "roles.audit.host.journal_to_events:sender_attributes",
+        "program_of": "roles.audit.host.journal_to_events:sender_program",
+        "record": "roles.audit.host.journal_to_events:entry_to_event",
         "record_journal": "copy_journal_to_audit_log",
-        "redacted": "roles.audit.host.journal_entries:redact_journal_text",
-        "short": "roles.audit.host.journal_entries:redact_escape_and_truncate",
-        "sudo": "roles.audit.host.sudo:sudo_entries_to_events",
-        "text": "roles.audit.host.journal_entries:entry_field_as_text",
+        "redacted": "roles.audit.host.journal_to_events:redact_journal_text",
+        "short": "roles.audit.host.journal_to_events:redact_escape_and_truncate",
+        "sudo": "roles.audit.host.sudo_events:sudo_entries_to_events",
+        "text": "roles.audit.host.journal_to_events:entry_field_as_text",
     },
     "roles.audit.host.log_files": {
         "Place": "LogOffset", "Places": "DeliveryOffsets", "begun": "log_file_start_time",
@@ -611,11 +629,11 @@ NAMES: dict[str, dict[str, Target]] = {
         "Found": "AuditSearchResult", "Server": "roles.audit.host.hash_chain:ChainSummary",
         "Wanted": "EventFilter", "check": "roles.audit.host.hash_chain:verify_export_chains",
         "check_folders": "verify_folder_hash_chains", "files": "list_log_files",
-        "lines": "read_log_lines", "names": "roles.audit.host.event_parser:event_actor_names",
-        "person": "roles.audit.host.event_parser:event_operator",
-        "read": "roles.audit.host.event_parser:parse_event", "search": "search_audit_logs",
+        "lines": "read_log_lines", "names": "roles.audit.host.event_fields:event_actor_names",
+        "person": "roles.audit.host.event_fields:event_operator",
+        "read": "roles.audit.host.event_fields:parse_event", "search": "search_audit_logs",
         "select": "filter_events",
-        "things": "roles.audit.host.event_parser:event_resources_and_operations",
+        "things": "roles.audit.host.event_fields:event_resources_and_operations",
     },
     "roles.audit.host.siem_forwarder": {
         "AuditForwarder.forever": "run_with_reconnects", "AuditForwarder.once": "connect_and_send",
@@ -734,13 +752,15 @@ NAMES: dict[str, dict[str, Target]] = {
         "refuses": "is_rejected_by_rest_api", "unwell": "find_unhealthy_workers",
         "worker": "probe_worker",
     },
-    "roles.connect.plan": {"Reason": "WorkerRefusalReason", "gate": "find_worker_restart_refusal"},
+    "roles.connect.restart_safety": {
+        "Reason": "WorkerRefusalReason", "gate": "find_worker_restart_refusal",
+    },
     "roles.connect.rest_api_check_role": {
         "RestApiCheckRole.claims": "role_checks", "RestPort": "RestApiCheckRole",
     },
     "roles.connect.settings": {"ConnectSettings.key": "full_key"},
     "roles.connectors.deploy": {"declare": "apply_declared_connectors"},
-    "roles.connectors.files": {
+    "roles.connectors.config_and_acls": {
         "WorkerContext.config": "render_connector_config", "WorkerContext.folder": "secrets_folder",
         "Workers": "WorkerContext", "offsets": "offsets_topic_name", "rights": "connector_acls",
     },
@@ -798,7 +818,7 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "roles.controller.deploy": {
         "dismiss": "stop_and_wipe_controllers", "let_vote": "prepare_quorum_for_new_voters",
-        "refuse_left_out": "compat.importer:do_nothing",
+        "refuse_left_out": "compat.former_name_importer:do_nothing",
         "restart_of_active": "make_leader_restart_step", "roll": "roll_controllers",
         "settle_min_isr": "set_min_isr_and_unregister_old", "start_down": "start_stopped",
         "take_over": "reload_certificates", "take_votes": "remove_quorum_voters",
@@ -828,7 +848,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "voters_may_change": "enable_dynamic_quorum", "votes": "require_quorum_status",
         "votes_taken": "remove_voters",
     },
-    "roles.controller.plan": {
+    "roles.controller.restart_safety": {
         "Reason": "QuorumRefusalReason", "behind": "find_lagging_broker_refusal",
         "gate": "find_quorum_loss_refusal", "later": "select_controllers_to_start_last",
         "left": "find_departed_controllers", "removed": "advise_on_undeclared_voters",
@@ -864,7 +884,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "Succession": "MigratingCustody", "certificates": "read_pem_certificates_file",
         "modules": "list_boot_unwrap_modules", "secret": "read_secret_from_file_or_command",
     },
-    "roles.custody.checks": {
+    "roles.custody.backend_validation_and_tls": {
         "ciphertext": "decode_ciphertext", "damaged": "damaged_key_error",
         "key": "check_key_length", "other_key": "unknown_wrapping_key_error",
         "scheme": "check_wrapping_scheme", "text": "read_credential_file",
@@ -904,11 +924,11 @@ NAMES: dict[str, dict[str, Target]] = {
         "integer": "ttlv_integer", "server": "parse_kmip_server", "structure": "ttlv_structure",
         "text": "ttlv_text",
     },
-    "roles.custody.kms": {
+    "roles.custody.kms_requests": {
         "Kms": "KmsCustodyBase", "as_option": "format_kms_cli_options",
         "refusal": "translate_kms_error",
     },
-    "roles.custody.kms_host": {
+    "roles.custody.kms_unwrap_on_host": {
         "Credentials": "AwsCredentials", "HostKms": "HostKmsCustody",
         "instance_role": "fetch_instance_credentials", "signature_headers": "sign_kms_request",
     },
@@ -920,7 +940,7 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "roles.custody.mute_aws_logs": {"quiet": "mute_aws_logging"},
     "roles.custody.recovery_drill_log": {"days": "read_drill_dates", "note": "record_drill_date"},
-    "roles.custody.recovery_key": {
+    "roles.custody.recovery_key_format": {
         "from_bytes": "encode_recovery_key", "generate": "generate_recovery_key",
         "parse": "parse_recovery_key",
     },
@@ -974,7 +994,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "layout": "build_volumes_layout", "not_made": "placeholder_volume_id",
         "present": "find_active_volume_id",
     },
-    "roles.ebs.errors": {
+    "roles.ebs.aws_error_messages": {
         "code_of": "aws_error_code", "error_of": "make_aws_error", "explain": "explain_aws_error",
         "may_pass": "is_temporary_aws_error",
     },
@@ -1082,7 +1102,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "unused_stores": "explain_unloaded_keystores", "versions": "read_software_versions",
         "walk": "walk_with_stat", "written_outside": "find_files_written_outside_roots",
     },
-    "roles.evidence.host.port_scan": {
+    "roles.evidence.host.peer_tls_port_scan": {
         "Absent": "PortUnreachableError", "PATIENCE_S": "SCAN_TIMEOUT_S", "ask": "scan_port",
         "exchange": "find_preferred_tls_group", "greet": "try_client_hello",
         "greeting": "protocol.tls_hello:build_client_hello", "plain": "try_plaintext_access",
@@ -1140,7 +1160,7 @@ NAMES: dict[str, dict[str, Target]] = {
     "roles.evidence.settings": {
         "Accepted": "AcceptedRisk", "AcceptedRisk.has_ended": "has_expired",
     },
-    "roles.evidence.stored_reports": {
+    "roles.evidence.stored_report_reader": {
         "Filed": "ReportArchive", "Kept": "StoredReport", "KeptAnswer": "StoredAnswer",
         "KeptClaim": "StoredCheck", "filed": "load_stored_reports",
         "latest": "find_latest_check_evidence",
@@ -1170,14 +1190,14 @@ NAMES: dict[str, dict[str, Target]] = {
     "roles.hardening.files": {
         "not_restarted": "render_needrestart_override", "wanted": "render_hardening_files",
     },
-    "roles.hardening.heap_dump_plan": {
+    "roles.hardening.heap_dump_destination": {
         "NoDump": "operator_io.errors:OperatorError",
-        "Process": "roles.hardening.host.heap_dump_probe:HeapDumpState",
-        "Seen": "roles.hardening.host.heap_dump_probe:HeapDumpState",
+        "Process": "roles.hardening.host.heap_dump_readiness_probe:HeapDumpState",
+        "Seen": "roles.hardening.host.heap_dump_readiness_probe:HeapDumpState",
         "check": "check_heap_dump_possible", "folder": "get_heap_dump_dir",
         "named": "find_heap_dump_host", "path": "get_heap_dump_path",
     },
-    "roles.hardening.host.heap_dump_probe": {
+    "roles.hardening.host.heap_dump_readiness_probe": {
         "Process": "HeapDumpState", "heap": "probe_heap_dump_state",
     },
     "roles.hardening.host.kernel_probe": {
@@ -1205,25 +1225,25 @@ NAMES: dict[str, dict[str, Target]] = {
         "Hardening": "HardeningRole", "HardeningRole.claims": "role_checks",
         "HardeningRole.obstacles": "prechecks", "HardeningRole.questions": "host_queries",
     },
-    "roles.kafka.adopted_cluster_settings": {
+    "roles.kafka.cluster_to_join_settings": {
         "AdoptedCluster.in_phase": "copy_with_phase", "AdoptedCluster.phase": "takeover_phase",
         "AdoptedCluster.taken": "used_node_ids", "Joined": "AdoptedCluster",
     },
-    "roles.kafka.cli_tools": {"OF_CONTROLLERS": "KRAFT_TOOLS", "Tool": "CliTool"},
+    "roles.kafka.cli_tool_list": {"OF_CONTROLLERS": "KRAFT_TOOLS", "Tool": "CliTool"},
     "roles.kafka.cli_wrapper_role": {"Command": "KafkaCliWrapperRole"},
     "roles.kafka.config_precheck": {
         "Verdict": "ConfigCheckFact", "question": "make_config_check_probe",
     },
     "roles.kafka.deploy": {
         "all_serve": "is_cluster_serving", "are_configured": "is_any_broker_configured",
-        "have_data": "has_any_data", "install": "compat.importer:do_nothing",
-        "refuse_restarts": "compat.importer:do_nothing",
+        "have_data": "has_any_data", "install": "compat.former_name_importer:do_nothing",
+        "refuse_restarts": "compat.former_name_importer:do_nothing",
         "refuse_what_never_can": "check_broker_restartable", "roll": "roll_brokers",
         "set_passwords": "set_scram_passwords", "start_down": "start_stopped_brokers",
         "take_over": "reload_certificates", "tell_faults": "warn_of_cves_and_broker_config",
         "use_stores": "reload_on_current_host",
     },
-    "roles.kafka.external_principals": {
+    "roles.kafka.principal_mapping": {
         "Application": "ExternalApplication",
         "ExternalApplication.shown": "subjects_or_token_claims",
         "listed": "render_principal_mapping",
@@ -1236,8 +1256,8 @@ NAMES: dict[str, dict[str, Target]] = {
     "roles.kafka.files": {
         "CHROOT": "roles.kafka.layout:CHROOT", "Layout": "roles.kafka.layout:BrokerLayout",
         "Listener": None, "Store": "services.java_service:StoreFilePaths",
-        "Stores": "roles.kafka.layout:ListenerStores", "TOOLS": "roles.kafka.cli_tools:TOOLS",
-        "Tool": "roles.kafka.cli_tools:CliTool", "UNIT": "roles.kafka.layout:UNIT",
+        "Stores": "roles.kafka.layout:ListenerStores", "TOOLS": "roles.kafka.cli_tool_list:TOOLS",
+        "Tool": "roles.kafka.cli_tool_list:CliTool", "UNIT": "roles.kafka.layout:UNIT",
         "USER": "roles.kafka.layout:USER", "answers_command": None,
         "ask_command": "roles.kafka.shell_commands:partition_state_command",
         "command": "render_sudo_cli_wrapper",
@@ -1287,7 +1307,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "come_up": "start_and_wait", "gate": "require_safe_to_stop",
         "in_run": "engine.operations:is_host_in_limit",
         "in_sync_command": "build_in_sync_check_command",
-        "installed_principals": "compat.importer:do_nothing",
+        "installed_principals": "compat.former_name_importer:do_nothing",
         "planned_refusals": "check_restarts_possible",
         "restart": ("services.lifecycle:restart_if_outdated", "KAFKA"),
         "restart_at_once": ("services.lifecycle:restart_without_health_check", "KAFKA"),
@@ -1295,18 +1315,18 @@ NAMES: dict[str, dict[str, Target]] = {
         "start": ("services.lifecycle:ensure_service_started", "KAFKA"),
         "take_over_stores": ("services.lifecycle:ensure_keystores_loaded", "KAFKA"),
     },
-    "roles.kafka.plan": {
+    "roles.kafka.restart_safety": {
         "Blocked": "BlockingPartition", "BlockingPartition.may_pass": "is_temporary",
         "Partition": "PartitionStatus", "Reason": "BlockReason",
         "all_serve": "are_partitions_available", "blocked": "find_blocking_partitions",
         "counted_on": "find_partitions_with_isr_member",
-        "empty_after_all": "engine.plan:empty_volumes_error_message", "first_wave": None,
+        "empty_after_all": "engine.file_plan:empty_volumes_error_message", "first_wave": None,
         "kept": "format_topic_size_and_retention", "later": "select_brokers_to_start_last",
         "left_out": None, "lost": "format_empty_broker_start_error", "not_asked": None,
         "other_id": None, "other_port": None, "refusal": "format_restart_refusal",
         "rolling_order": None, "unknown": None,
     },
-    "roles.kafka.scram_passwords": {
+    "roles.kafka.scram_user_settings": {
         "SHORTEST": "MIN_PASSWORD_LENGTH", "ScramUser.source": "password_source",
         "User": "ScramUser", "check_names": "check_principal_names",
         "password": "read_scram_password", "passwords": "read_scram_passwords",
@@ -1470,12 +1490,14 @@ NAMES: dict[str, dict[str, Target]] = {
     "roles.patches.overdue_check_role": {
         "PatchCheckRole.claims": "role_checks", "Patches": "PatchCheckRole",
     },
-    "roles.patches.plan": {"missing": "group_updates_by_date", "told": "format_pending_updates"},
+    "roles.patches.pending_update_age": {
+        "missing": "group_updates_by_date", "told": "format_pending_updates",
+    },
     "roles.redaction.deploy": {"install": "install_log_redactor"},
-    "roles.redaction.evidence": {
+    "roles.redaction.log_retention_evidence": {
         "reach": "describe_log_start_dates", "too_short": "find_short_log_retention",
     },
-    "roles.redaction.files": {
+    "roles.redaction.redactor_sources": {
         "PINNED": "LOGGER_LEVEL_LIMITS", "Redactor.archive": "build_source_archive",
         "Redactor.digest": "sources_and_rules_digest",
         "Redactor.install_command": "build_install_command", "Redactor.log_of": "make_log4j_config",
@@ -1504,6 +1526,7 @@ NAMES: dict[str, dict[str, Target]] = {
     "roles.tls.deploy": {
         "MODE": "roles.tls.operations:MODE", "Reading": "roles.tls.keystore_planning:HostStorePlan",
         "ZERO": "roles.tls.keystore_planning:ZERO",
+        "question": "roles.tls.facts:make_keystores_probe",
         "decided": "roles.tls.keystore_planning:plan_host_keystore_actions",
         "differs_from_disk": "roles.tls.facts:find_served_cert_mismatch",
         "distribute_stores": "deploy_key_and_trust_stores",
@@ -1745,15 +1768,17 @@ NAMES: dict[str, dict[str, Target]] = {
         "removed": "uninstall_unlock_service", "sealing": "build_systemd_creds_seal_command",
     },
     "roles.volumes.boot.unlock_key_server": {
-        "Config": "KeyServiceConfig", "Credentials": "roles.custody.kms_host:AwsCredentials",
+        "Config": "KeyServiceConfig",
+        "Credentials": "roles.custody.kms_unwrap_on_host:AwsCredentials",
         "Gone": "ClientDisconnectedError", "InstanceRole": None,
         "KEY_BYTES": "roles.custody.protocol:KEY_BYTES", "Refused": "KeyRequestRefusedError",
-        "SCHEME": "roles.custody.kms:SCHEME", "TOKEN_TYPE": "roles.volumes.names:TOKEN_TYPE",
+        "SCHEME": "roles.custody.kms_requests:SCHEME",
+        "TOKEN_TYPE": "roles.volumes.names:TOKEN_TYPE",
         "Unavailable": "KeyUnavailableError", "Volume": "BootVolume", "Wrapped": None,
         "asked_for": "get_requested_dm_name", "decrypt": None,
         "exchange": "roles.custody.https:send_http_request", "keep_off_swap": "lock_process_memory",
         "log": "log_to_journal", "persist": "retry_with_backoff", "region_and_endpoint": None,
-        "signature_headers": "roles.custody.kms_host:sign_kms_request",
+        "signature_headers": "roles.custody.kms_unwrap_on_host:sign_kms_request",
         "sparingly": "call_unless_recently_rejected", "tokens": "read_wrapped_machine_keys",
         "unwrap": None, "unwrapping": "make_key_unwrapper", "why": None, "wrapped_keys": None,
     },
@@ -1952,11 +1977,11 @@ NAMES: dict[str, dict[str, Target]] = {
         "states_of": "derive_server_states",
         "take_over_stores": ("services.lifecycle:ensure_keystores_loaded", "ZOOKEEPER"),
     },
-    "roles.zookeeper.plan": {
-        "Reason": "EnsembleRefusalReason", "Refusal": "engine.plan:NodeRefusal",
-        "Role": "ServerMode", "Start": "engine.plan:StartAction",
+    "roles.zookeeper.restart_safety": {
+        "Reason": "EnsembleRefusalReason", "Refusal": "engine.file_plan:NodeRefusal",
+        "Role": "ServerMode", "Start": "engine.file_plan:StartAction",
         "gate": "find_quorum_risk_of_stopping", "larger_ensemble": "find_undeclared_server_refusal",
-        "later": "select_zookeepers_to_start_last", "majority": "engine.plan:majority_size",
+        "later": "select_zookeepers_to_start_last", "majority": "engine.file_plan:majority_size",
         "parse": "parse_server_state", "rolling_order": None, "start_waves": None,
         "to_start": "choose_start_action",
     },
@@ -1970,14 +1995,15 @@ NAMES: dict[str, dict[str, Target]] = {
         "HostConnections.ask_first": "query_first_available", "Hosts": "HostConnections",
         "Unanswered": "engine.operations:NoResponseError", "opened": "open_inventory_connections",
     },
-    "runtime.deploy_detection": {
+    "runtime.deploys_on_command_line": {
         "deploys": "identify_deploys", "is_deploy": "is_deploy_invocation",
         "named": "parse_deploy_name",
     },
     "runtime.deploy_startup": {"begin": "begin_deploy", "cluster": "get_cluster_in_current_phase"},
-    "runtime.output_format": {
+    "runtime.run_output_lines": {
         "LOST": "CONNECTION_LOST", "announced": "strip_done_marker", "brief": "shorten_error",
-        "called": "format_host_list", "counted": "format_count", "duration": "format_duration",
+        "called": "format_host_list",
+        "counted": "operator_io.text:count_with_noun", "duration": "format_duration",
         "ended": "format_abort_message", "failures": "format_step_failures",
         "in_order": "runtime.host_list_abbreviation:sort_naturally",
         "is_step": "is_non_barrier_step", "outcome": "format_run_summary",
@@ -1993,7 +2019,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "RunReporter.plan": "show_plan_and_confirm", "RunReporter.stopped": "print_abort_message",
         "Said": "LinesByOperation", "install": "install_run_output",
     },
-    "runtime.secret_leak_prevention": {
+    "runtime.core_dump_and_env_protection": {
         "end": "exit_forked_process", "no_core_dumps": "disable_core_dumps",
         "take_passphrase": "remove_passphrase_from_env",
     },
@@ -2042,7 +2068,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "started_with": "read_startup_digests", "stores_digest": "compute_keystores_digest",
         "unit_state": "read_unit_properties",
     },
-    "services.host.zookeeper_admin": {
+    "services.host.zookeeper_migration_state": {
         "ClusterZnodes.below": "list_children", "ClusterZnodes.copied": "is_metadata_migrated",
         "ClusterZnodes.decides": "has_kraft_controller", "ClusterZnodes.read": "read_json",
         "Nodes": "ClusterZnodes", "identify": "read_cluster_id", "leave": "delete_kraft_znodes",
@@ -2058,7 +2084,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "Store": "StoreFilePaths", "stores_digest_command": "keystores_digest_command",
         "templates": "load_role_templates", "unmounted": "fail_as_unmounted_command",
     },
-    "services.jvm_options": {
+    "services.jvm_option_validation": {
         "heap": "make_heap_validator", "listens_command": "port_listening_command",
         "options": "validate_jvm_options",
     },
@@ -2089,24 +2115,24 @@ NAMES: dict[str, dict[str, Target]] = {
         "start": "ensure_service_started", "take_over_stores": "ensure_keystores_loaded",
         "turn_by_turn": "loop_with_barriers", "waits_or_starts": "default_start_action",
     },
-    "services.log4j": {
+    "services.log4j_redaction": {
         "Log4j2": "RedactedLog4j2Config", "RedactedLog": "RedactedLogConfig",
         "RedactedLog4j2Config.levels": "parse_logger_levels",
         "RedactedLogConfig.levels": "parse_logger_levels",
         "RedactedLogConfig.started_with": "startup_digests",
     },
-    "services.restart_batch_schedule": {"BatchSchedule.gate": "require_safe_to_stop"},
+    "services.restart_batch_executor": {"BatchSchedule.gate": "require_safe_to_stop"},
     "services.restart_order": {
         "Server": "TurnCandidate", "foretold": "predict_restart_sequence",
         "next_turn": "choose_next_servers_to_restart",
     },
-    "services.systemd": {
+    "services.systemd_commands": {
         "BESIDE_S": "HELPER_START_TIMEOUT_S", "Service": "services.host.service_state:ServiceState",
         "parse_service": None, "record_stores_command": "record_loaded_keystores_command",
         "renewed_command": "wait_for_keystore_reload_command", "service_script": None,
         "start_commands": "start_unit_commands",
     },
-    "system.archive": {
+    "system.archive_spec": {
         "Archive.base": "install_base_dir", "Archive.held": "installed_marker_path",
         "Archive.jars": "packed_zookeeper_jars", "Archive.libs": "libs_directory",
         "Archive.old_jar": "old_zookeeper_jar",
@@ -2130,21 +2156,21 @@ NAMES: dict[str, dict[str, Target]] = {
     "version": {"order": "version_sort_key", "running": "get_running_version"},
     "wiring": {
         "HostSite": "wiring.host_context:HostContext",
-        "audit_problems": "wiring.role_inputs:siem_file_problems",
-        "bearer": "wiring.role_inputs:build_oauth_client_config",
-        "compression": "wiring.role_inputs:choose_bundle_compression",
+        "audit_problems": "wiring.shared_role_inputs:siem_file_problems",
+        "bearer": "wiring.shared_role_inputs:build_oauth_client_config",
+        "compression": "wiring.shared_role_inputs:choose_bundle_compression",
         "ebs_hosts": "wiring.host_context:build_ebs_hosts",
         "exporters": "wiring.host_context:metrics_scrape_targets",
         "fleet": "wiring.host_context:build_rotation_hosts",
         "hardened": "wiring.host_context:hardening_by_host",
         "in_turn": "wiring.host_context:hosts_in_restart_order",
-        "name_problem": "wiring.role_inputs:principal_clash_problem",
-        "outside": "wiring.role_inputs:external_auth_apps_by_listener",
-        "rule_problems": "wiring.role_inputs:redaction_rule_problems",
+        "name_problem": "wiring.shared_role_inputs:principal_clash_problem",
+        "outside": "wiring.shared_role_inputs:external_auth_apps_by_listener",
+        "rule_problems": "wiring.shared_role_inputs:redaction_rule_problems",
         "servers": "wiring.host_context:listener_addresses",
         "site": "wiring.host_context:get_host_context",
         "spared": "wiring.host_context:make_safe_to_stop_check",
-        "user_problems": "wiring.role_inputs:authentication_problems",
+        "user_problems": "wiring.shared_role_inputs:authentication_problems",
         "volume_keys": "wiring.host_context:volumes_by_host",
     },
     "wiring.access": {
@@ -2203,7 +2229,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "standing": "observe_migration_status",
     },
     "wiring.prechecks": {"refuse_obstacles": "run_prechecks"},
-    "wiring.role_inputs": {
+    "wiring.shared_role_inputs": {
         "addresses": "service_addresses", "archive": "resolve_node_archive",
         "as_zookeeper_client": "zookeeper_client_keystore_base",
         "audit_problems": "siem_file_problems", "bearer": "build_oauth_client_config",
@@ -2230,7 +2256,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "claims": "list_all_checks", "command": "parse_unit_java_command",
         "crash_problems": "crash_test_problems", "crashing": "build_crash_test_brokers",
         "evidence": "build_expected_hosts",
-        "levels": "services.log4j:RedactedLogConfig.parse_logger_levels",
+        "levels": "services.log4j_redaction:RedactedLogConfig.parse_logger_levels",
         "properties": "protocol.java_properties:parse_java_properties",
         "weaker": "list_weaker_settings",
     },

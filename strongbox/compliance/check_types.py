@@ -97,8 +97,3 @@ def disabled_check(check: Check, setting: str) -> RoleCheck:
     :param setting: its name and state, such as ``audit_siem is not set``.
     """
     return RoleCheck(check, tuple, off=setting)
-
-
-def count_with_noun(count: int, noun: str, plural: str = "") -> str:
-    """Return a number with its noun: ``1 host``, ``2 hosts``."""
-    return f"{count} {noun if count == 1 else plural or f'{noun}s'}"

@@ -29,7 +29,7 @@ from strongbox.roles.volumes.keys.operations import verify_volumes_can_reopen
 from strongbox.roles.volumes.operations import ensure_volumes_mounted
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.services.lifecycle import ensure_service_started, loop_with_barriers
-from strongbox.services.restart_batch_schedule import BatchSchedule
+from strongbox.services.restart_batch_executor import BatchSchedule
 from strongbox.wiring import (
     HostContext,
     get_host_context,

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from strongbox.compat.importer import forward_former_overrides
+from strongbox.compat.former_name_importer import forward_former_overrides
 from strongbox.compliance.check_types import Check, RoleCheck
 from strongbox.compliance.crypto_assets import Asset
 from strongbox.engine.fact_cache import HostQuery
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.tls_port_spec import Listener
 
 if TYPE_CHECKING:  # the only type of a higher layer that roles refer to

@@ -29,7 +29,7 @@ from pyinfra.api.operation import operation
 from pyinfra.api.output import format_text
 from pyinfra.context import ctx_inventory
 
-from strongbox.compat.arguments import accepts_former_args
+from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import (
     HostQuery,
     cached_probe_results,
@@ -41,9 +41,7 @@ from strongbox.engine.fact_cache import (
     query_uncached,
 )
 from strongbox.engine.facts import Missing, MissingPrerequisites, UnavailablePackages
-from strongbox.engine.host.path_probes import probe_paths
-from strongbox.engine.host.text_file_probes import probe_properties_file, read_files_masking_secrets
-from strongbox.engine.plan import (
+from strongbox.engine.file_plan import (
     ManagedDirectory,
     ManagedFile,
     PathChange,
@@ -52,8 +50,10 @@ from strongbox.engine.plan import (
     PlanError,
     plan_path_changes,
 )
+from strongbox.engine.host.path_probes import probe_paths
+from strongbox.engine.host.text_file_probes import probe_properties_file, read_files_masking_secrets
 from strongbox.operator_io.mask_secrets import mask_config_secrets
-from strongbox.system.archive import ZOOKEEPER, Archive, ArchiveError, verify_local_archive
+from strongbox.system.archive_spec import ZOOKEEPER, Archive, ArchiveError, verify_local_archive
 from strongbox.system.distros import Distro, explain_unsupported_hosts, find_distro
 
 T = TypeVar("T")

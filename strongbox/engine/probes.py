@@ -23,7 +23,7 @@ from typing_extensions import override
 
 from strongbox.engine import bundler
 from strongbox.engine.facts import END, lines_before_sentinel, quote_shell_words
-from strongbox.system.archive import SOFTWARE
+from strongbox.system.archive_spec import SOFTWARE
 
 T = TypeVar("T")
 _PROGRAM = Path(__file__).parent / "host/probe_dispatcher.py"

@@ -32,8 +32,7 @@ from strongbox.roles.adoption.settings import AdoptSettings
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.connect.files import PRINCIPAL, worker_acls, worker_group_id
 from strongbox.roles.connect.settings import ConnectSettings
-from strongbox.roles.connectors import files as connectors
-from strongbox.roles.connectors import mirrors
+from strongbox.roles.connectors import config_and_acls, mirrors
 from strongbox.roles.connectors.settings import Connector, ConnectorsSettings
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.custody.settings import CustodySettings
@@ -41,7 +40,7 @@ from strongbox.roles.ebs import settings as ebs_settings
 from strongbox.roles.ebs.settings import EbsSettings
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.hardening.settings import HardeningSettings
-from strongbox.roles.kafka.adopted_cluster_settings import AdoptedCluster
+from strongbox.roles.kafka.cluster_to_join_settings import AdoptedCluster
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.messages.settings import MessagesSettings
 from strongbox.roles.metrics.settings import MetricsSettings
@@ -269,7 +268,7 @@ class Cluster:
                     consumes=[topic, *item.mirrors]
                 )
         for name, connector in self.all_connectors.items():
-            more = connectors.connector_acls(name, connector, worker_group_id(self.name))
+            more = config_and_acls.connector_acls(name, connector, worker_group_id(self.name))
             rights[name] = rights.get(name, PrincipalAcls(groups=())).with_more_acls(
                 connector.produces, connector.consumes, more
             )

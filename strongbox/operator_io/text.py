@@ -49,3 +49,8 @@ def strip_invisible(text: str) -> str:
     while text != before:
         before, text = text, text.strip().strip(_UNSEEN)
     return text
+
+
+def count_with_noun(count: int, noun: str, plural: str = "") -> str:
+    """Return a number with its noun: ``1 host``, ``2 hosts``."""
+    return f"{count} {noun if count == 1 else plural or f'{noun}s'}"

@@ -27,9 +27,9 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
 from strongbox.inventory.loader import WRONG_FOLDER_HINT, read_cluster_and_inventory
 from strongbox.roles.adoption.plan import PROPERTIES
-from strongbox.runtime import output_format
+from strongbox.runtime import run_output_lines
+from strongbox.runtime.core_dump_and_env_protection import remove_passphrase_from_env
 from strongbox.runtime.preflight import find_lax_host_key_checking
-from strongbox.runtime.secret_leak_prevention import remove_passphrase_from_env
 from strongbox.wiring.migration_status import server_properties_path
 from strongbox.wiring.takeover_status import infer_adoption_phase
 
@@ -60,7 +60,7 @@ class HostConnections:
             raise NoResponseError(str(error)) from None
         except (SSHException, EOFError, OSError) as error:
             reason = str(error) or "closed by the host or the network"
-            raise NoResponseError(f"{output_format.CONNECTION_LOST} ({reason})") from None
+            raise NoResponseError(f"{run_output_lines.CONNECTION_LOST} ({reason})") from None
 
     def query_first_available(
         self, names: Iterable[str], question: Callable[[Any], T]

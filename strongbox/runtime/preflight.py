@@ -28,8 +28,11 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import cluster_from_inventory
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
-from strongbox.runtime import deploy_detection, output_format, run_reporter
-from strongbox.runtime.secret_leak_prevention import disable_core_dumps, remove_passphrase_from_env
+from strongbox.runtime import deploys_on_command_line, run_output_lines, run_reporter
+from strongbox.runtime.core_dump_and_env_protection import (
+    disable_core_dumps,
+    remove_passphrase_from_env,
+)
 from strongbox.runtime.ssh import client, known_hosts
 from strongbox.runtime.terminal import print_message
 from strongbox.wiring import (
@@ -79,7 +82,7 @@ def install_pyinfra_hooks() -> None:
         context.with_resource(
             set_operator_deploy_tag(Path(operations[0]).name if operations else "")
         )
-        deploys = deploy_detection.identify_deploys(operations)
+        deploys = deploys_on_command_line.identify_deploys(operations)
         if any(deploys) or any(group in state.inventory.groups for group in GROUPS):
             _validate_options_and_inventory(state)
         if reporter and state.should_raise_failed_hosts:
@@ -133,8 +136,11 @@ def _validate_options_and_inventory(state: Any) -> None:
             raise PreflightError(
                 f"--{option.replace('_', '-')} cannot be used here: {reason}; leave it out"
             )
-    deploys = deploy_detection.identify_deploys(params["operations"])
-    if deploy_detection.parse_deploy_name(params["operations"]) and len(params["operations"]) > 1:
+    deploys = deploys_on_command_line.identify_deploys(params["operations"])
+    if (
+        deploys_on_command_line.parse_deploy_name(params["operations"])
+        and len(params["operations"]) > 1
+    ):
         raise PreflightError(
             f"nothing may follow {params['operations'][0]}, a deploy given by its module name: "
             "run one deploy at a time, and pass settings with --data KEY=VALUE"
@@ -153,7 +159,7 @@ def _validate_options_and_inventory(state: Any) -> None:
     # a deploy would stop at its next barrier. A verification continues, and reports the host.
     if _VERIFICATION in deploys:
         state.should_raise_failed_hosts = lambda _: False
-    elif deploy_detection.is_deploy_invocation(params["operations"]):
+    elif deploys_on_command_line.is_deploy_invocation(params["operations"]):
         state.should_raise_failed_hosts = None
     cluster, problems = None, []
     try:
@@ -221,13 +227,15 @@ def _format_unreachable_error(state: Any, told: run_reporter.RunReporter | None)
     """
     names = sorted(host.name for host in state.failed_hosts)
     causes = {name: told.causes.get(name, ()) if told else () for name in names}
-    deploys = deploy_detection.identify_deploys(click.get_current_context().params["operations"])
+    deploys = deploys_on_command_line.identify_deploys(
+        click.get_current_context().params["operations"]
+    )
     remedy = "".join(
         f". To skip hosts that stay down: --data {setting}={','.join(names)}"
         for setting, deploy in _MAY_LEAVE_OUT.items()
         if deploys == [deploy]
     )
-    return f"{output_format.format_abort_message(causes, 'cannot be reached', False)}{remedy}"
+    return f"{run_output_lines.format_abort_message(causes, 'cannot be reached', False)}{remedy}"
 
 
 def _find_skipped_host_problems(cluster: Cluster, state: Any, deploys: Sequence[str]) -> list[str]:

@@ -31,7 +31,13 @@ from pyinfra_cli import prints
 from strongbox import version
 from strongbox.engine import pyinfra_patches
 from strongbox.engine.connect_and_lock import hosts_changed_by_operation
-from strongbox.runtime import confirmation_prompt, deploy_detection, output_format, wait_reporter
+from strongbox.operator_io.text import count_with_noun
+from strongbox.runtime import (
+    confirmation_prompt,
+    deploys_on_command_line,
+    run_output_lines,
+    wait_reporter,
+)
 from strongbox.runtime.terminal import (
     discard_unwritable_stderr,
     erase_previous_line,
@@ -59,7 +65,7 @@ def install_run_output() -> RunReporter | None:
     """
     context = click.get_current_context(silent=True)
     options = context.params if context else {}
-    if not deploy_detection.is_deploy_invocation(options.get("operations") or ()):
+    if not deploys_on_command_line.is_deploy_invocation(options.get("operations") or ()):
         return None
     if not pyinfra_patches.can_replace_console_output():
         return None
@@ -127,7 +133,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         if self.options["json_output"]:
             return
         deploys = ", ".join(self.options["operations"])
-        hosts = output_format.format_count(len(self._list_host_names()), "host")
+        hosts = count_with_noun(len(self._list_host_names()), "host")
         print_message(f"{deploys} on {hosts}, by strongbox {version.get_running_version()}")
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -155,13 +161,13 @@ class RunReporter(BaseStateCallback, logging.Handler):
             is_follow_up = record.funcName == "log_error_or_warning"
             for error_lines in (store.setdefault(name, []) for store in error_stores):
                 if not (is_follow_up and error_lines):
-                    error_lines.append(output_format.shorten_error(text))
+                    error_lines.append(run_output_lines.shorten_error(text))
             if _is_connection_lost(state.inventory.get_host(name)):
-                self.causes[name].append(output_format.CONNECTION_LOST)
+                self.causes[name].append(run_output_lines.CONNECTION_LOST)
             if len(error_stores) > 1:
                 return
         if record.levelno >= logging.WARNING:
-            text = output_format.shorten_error(text)
+            text = run_output_lines.shorten_error(text)
             message = f"{name}: {text}" if name and not text.startswith(f"{name}:") else text
             print_message(message, "red" if record.levelno >= logging.ERROR else "yellow")
             if state.is_executing:
@@ -176,7 +182,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
             self.announced.add((name, text))
         # A function command can take hours, so print its messages at once, unless they were
         # announced.
-        elif (name, output_format.strip_done_marker(text)) not in self.announced:
+        elif (name, run_output_lines.strip_done_marker(text)) not in self.announced:
             print_message(f"{name}: {text}" if name else text.removeprefix("--> "))
 
     def _split_host_prefix(self, message: str) -> tuple[str, str]:
@@ -229,16 +235,18 @@ class RunReporter(BaseStateCallback, logging.Handler):
         name = prints.pretty_op_name(state.op_meta[operation])
         details = self.details.pop(operation, {})
         reasons = self.reasons[operation]
-        if not output_format.is_non_barrier_step(name) or not (changed or details or reasons):
+        if not run_output_lines.is_non_barrier_step(name) or not (changed or details or reasons):
             return
         self.changes += bool(changed)
         self.passed += self.warnings
         self.warnings.clear()
         print_wrapped_step(
-            output_format.format_step(name, {*changed, *details}, reasons, self._list_host_names()),
+            run_output_lines.format_step(
+                name, {*changed, *details}, reasons, self._list_host_names()
+            ),
             name,
         )
-        for line in output_format.format_grouped_output(details, self._list_host_names()):
+        for line in run_output_lines.format_grouped_output(details, self._list_host_names()):
             print_message(line, {"+": "green", "-": "red", "@": "cyan"}.get(line[:1]))
 
     def _list_host_names(self) -> list[str]:
@@ -246,12 +254,12 @@ class RunReporter(BaseStateCallback, logging.Handler):
 
     def _list_step_names(self) -> list[str]:
         names = map(prints.pretty_op_name, state.op_meta.values())
-        return [name for name in names if output_format.is_non_barrier_step(name)]
+        return [name for name in names if run_output_lines.is_non_barrier_step(name)]
 
     def _print_summary(self, verb: str, seconds: float | None = None) -> None:
         hosts = len(self._list_host_names())
         print_message(
-            output_format.format_run_summary(
+            run_output_lines.format_run_summary(
                 self.changes, len(self._list_step_names()), hosts, verb, seconds
             ),
             "green",
@@ -259,7 +267,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
 
     def operation_start(self, _state: Any, operation: str) -> None:  # type: ignore[override]
         self.running, self.step_began = operation, time.monotonic()
-        self.position += output_format.is_non_barrier_step(
+        self.position += run_output_lines.is_non_barrier_step(
             prints.pretty_op_name(state.op_meta[operation])
         )
 
@@ -294,7 +302,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
     def print_failures(self) -> None:
         """Print the host failures that have occurred since the last call."""
         for operation, errors_by_host in self.errors.items():
-            for line in output_format.format_step_failures(
+            for line in run_output_lines.format_step_failures(
                 prints.pretty_op_name(state.op_meta[operation]), errors_by_host
             ):
                 print_message(line, "red")
@@ -333,7 +341,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
     def _format_abort_message(self, hosts: Iterable[str], what: str) -> str:
         """Return a message that says which `hosts` ended the run, why, and how to continue."""
         causes = {name: self.causes.get(name, ()) for name in hosts}
-        return output_format.format_abort_message(causes, what, state.is_executing)
+        return run_output_lines.format_abort_message(causes, what, state.is_executing)
 
     def show_progress_until_stopped(self, stop: Any, _queue: Any) -> None:
         """Show the run's progress and waits every second until `stop` is set, in place of pyinfra's
@@ -353,12 +361,12 @@ class RunReporter(BaseStateCallback, logging.Handler):
             stop.wait(timeout=_TICK_S)
 
     def _format_step_progress(self) -> str:
-        return output_format.format_step_progress(
+        return run_output_lines.format_step_progress(
             self.position, len(self._list_step_names()), len(self.waits.left)
         )
 
     def _format_progress_line(self) -> str:
-        since = output_format.format_duration(time.monotonic() - self.step_began)
+        since = run_output_lines.format_duration(time.monotonic() - self.step_began)
         waiting = "; ".join(wait_reporter.format_waits(self.waits.list_current_waits()))
         if not self.running:
             return waiting or f"inspecting hosts, {since}"

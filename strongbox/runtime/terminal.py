@@ -10,7 +10,7 @@ from io import TextIOWrapper
 import click
 
 from strongbox.operator_io.mask_secrets import mask_tokens_and_urls
-from strongbox.runtime.output_format import wrap_line
+from strongbox.runtime.run_output_lines import wrap_line
 
 _DEFAULT_COLUMNS = 80
 

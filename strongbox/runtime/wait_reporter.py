@@ -13,7 +13,7 @@ from pyinfra_cli import prints
 
 from strongbox.engine import pyinfra_patches
 from strongbox.engine.wait_status import WAITS, ActiveWait
-from strongbox.runtime import output_format
+from strongbox.runtime import run_output_lines
 
 #: A wait is reported after this long, and again at this interval.
 FIRST_S, AGAIN_S = 5.0, 60.0
@@ -108,7 +108,7 @@ def format_waits(waits: Iterable[ActiveWait]) -> list[str]:
     for wait in waits:
         by_condition.setdefault(wait.condition, []).append(wait)
     return [
-        output_format.format_waiting_message(
+        run_output_lines.format_waiting_message(
             [wait.host for wait in group],
             condition,
             time.monotonic() - min(it.began for it in group),

@@ -80,7 +80,7 @@ class ZookeeperAccess:
 
     def admin_command(self, step: str) -> str:
         """Return the shell command, for root, that runs a subcommand of
-        `services/host/zookeeper_admin.py`.
+        `services/host/zookeeper_migration_state.py`.
 
         It ends within two minutes.
         """

@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
-from strongbox.services.host.key_exchange_probe import ClientHybridSupport, ProcessKeyExchange
+from strongbox.services.host.hybrid_support_probe import ClientHybridSupport, ProcessKeyExchange
 from strongbox.system.distros import HYBRID_JAVA
 
 KeyExchange = Literal["any", "hybrid"]

@@ -16,13 +16,13 @@ from typing import Annotated, Any, ClassVar, Protocol
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from pydantic import AfterValidator, Field
 
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import CommonSettings, RoleSettings
 from strongbox.services.host.service_state import RENEWED as RENEWED
 from strongbox.services.host.service_state import STORES as STORES
-from strongbox.services.jvm_options import UNIT_TEMPLATES, validate_jvm_options
-from strongbox.services.log4j import RedactedLogConfig
-from strongbox.system.archive import validate_archive_source, validate_digest_setting
+from strongbox.services.jvm_option_validation import UNIT_TEMPLATES, validate_jvm_options
+from strongbox.services.log4j_redaction import RedactedLogConfig
+from strongbox.system.archive_spec import validate_archive_source, validate_digest_setting
 
 
 class StoreFilePaths(Protocol):

@@ -17,8 +17,15 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat.arguments import accepts_former_args
+from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, query_uncached
+from strongbox.engine.file_plan import (
+    ManagedDirectory,
+    ManagedFile,
+    ProcedurePhase,
+    StartAction,
+    empty_volumes_error_message,
+)
 from strongbox.engine.operations import (
     Commands,
     barrier,
@@ -29,23 +36,16 @@ from strongbox.engine.operations import (
     report_change,
     require_fact,
 )
-from strongbox.engine.plan import (
-    ManagedDirectory,
-    ManagedFile,
-    ProcedurePhase,
-    StartAction,
-    empty_volumes_error_message,
-)
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.services.java_service import RENEWED, JavaServiceHost, keystores_digest_command
-from strongbox.services.restart_batch_schedule import BatchSchedule
+from strongbox.services.restart_batch_executor import BatchSchedule
 from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.restart_order import (
     TurnCandidate,
     choose_next_servers_to_restart,
     predict_restart_sequence,
 )
-from strongbox.services.systemd import (
+from strongbox.services.systemd_commands import (
     ServiceState,
     daemon_reload_command,
     record_loaded_keystores_command,

@@ -13,7 +13,7 @@ from strongbox.roles.kafka.supported_releases import find_open_kafka_cves
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import StoreSpec
-from strongbox.wiring import role_inputs
+from strongbox.wiring import shared_role_inputs
 
 unit, life = USER, KAFKA
 
@@ -24,7 +24,7 @@ def host(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
     base_dir, disks = node.common.base_dir, node.volumes
     layout = BrokerLayout(base_dir)
     volumes = [disks.mount_point(name, base_dir) for name in disks.log_dir_volume_names]
-    quorum = role_inputs.build_quorum_config(
+    quorum = shared_role_inputs.build_quorum_config(
         cluster, node, f"{layout.tls}/internal", node.kafka.broker_id
     )
     phase, joins = (
@@ -33,29 +33,32 @@ def host(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
     )
     others = joins.brokers.values() if joins else ()
     return BrokerHost(
-        **role_inputs.java_service_arguments(
+        **shared_role_inputs.java_service_arguments(
             cluster, node, layout, *(f"{mount}/kafka" for mount in volumes)
         ),
-        brokers=[*role_inputs.service_addresses(cluster, "kafka", "inter_broker_port"), *others],
+        brokers=[
+            *shared_role_inputs.service_addresses(cluster, "kafka", "inter_broker_port"),
+            *others,
+        ],
         stores=ListenerStores(
-            internal=role_inputs.node_keystore_paths(node, f"{layout.tls}/internal"),
-            client=role_inputs.node_keystore_paths(node, f"{layout.tls}/client"),
+            internal=shared_role_inputs.node_keystore_paths(node, f"{layout.tls}/internal"),
+            client=shared_role_inputs.node_keystore_paths(node, f"{layout.tls}/client"),
             added={
-                item.name: role_inputs.node_keystore_paths(
+                item.name: shared_role_inputs.node_keystore_paths(
                     node, f"{layout.tls}/{item.keystore_name}"
                 )
                 for item in node.kafka.client_listeners[1:]
             },
         ),
-        release=role_inputs.node_kafka_release(node),
+        release=shared_role_inputs.node_kafka_release(node),
         data_volumes=volumes,
         quorum=quorum if phase >= MigrationPhase.HYBRID else None,
-        ensemble=role_inputs.build_ensemble_config(cluster, node)
+        ensemble=shared_role_inputs.build_ensemble_config(cluster, node)
         if phase <= MigrationPhase.HYBRID
         else None,
         has_controllers=quorum is not None,
-        authorities=role_inputs.load_external_issuers,
-        faults=find_open_kafka_cves(role_inputs.resolve_node_archive(node)),
+        authorities=shared_role_inputs.load_external_issuers,
+        faults=find_open_kafka_cves(shared_role_inputs.resolve_node_archive(node)),
     )
 
 
@@ -75,7 +78,7 @@ def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
         for item in settings.client_listeners
     }
     zookeeper = {
-        role_inputs.zookeeper_client_keystore_base(node): StoreSpec(
+        shared_role_inputs.zookeeper_client_keystore_base(node): StoreSpec(
             certificate_profiles.zookeeper_client_cert_spec(cluster.name), shown_as="zookeeper"
         )
     } if cluster.zookeepers else {}  # fmt: skip

@@ -16,7 +16,7 @@ from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from strongbox.roles.tls.store_specs import StoreSpec
-from strongbox.wiring import connectors, role_inputs
+from strongbox.wiring import connectors, shared_role_inputs
 
 unit, life = USER, CONNECT
 
@@ -31,12 +31,14 @@ def host(cluster: Cluster, node: DeclaredHost) -> ConnectHost:
         plugins.append(converter.base)
     worker = replace(connectors.build_connect_worker(cluster, node), plugins=plugins)
     return ConnectHost(
-        **role_inputs.java_service_arguments(cluster, node, WorkerLayout(node.common.base_dir)),
+        **shared_role_inputs.java_service_arguments(
+            cluster, node, WorkerLayout(node.common.base_dir)
+        ),
         worker=worker,
         brokers=connectors.worker_bootstrap_servers(cluster),
         copies=cluster.kafka.default_replication_factor,
         rest=build_store_paths(worker.keystore_base_path(REST), StoreType.PKCS12),
-        kafka=role_inputs.node_keystore_paths(node, worker.keystore_base_path(KAFKA)),
+        kafka=shared_role_inputs.node_keystore_paths(node, worker.keystore_base_path(KAFKA)),
         others=[
             connectors.build_connect_worker(cluster, item).server
             for name, item in cluster.connect_workers.items()

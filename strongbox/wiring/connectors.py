@@ -15,7 +15,7 @@ from strongbox.operator_io.text import decode_text
 from strongbox.roles.clients.client_bundle import SIGNING_KEY, ClientCertIssuer
 from strongbox.roles.connect.files import USER, ConnectWorker
 from strongbox.roles.connectors import mirrors
-from strongbox.roles.connectors.files import WorkerContext
+from strongbox.roles.connectors.config_and_acls import WorkerContext
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
 from strongbox.roles.connectors.operations import (
     DeclaredConnectors,
@@ -31,10 +31,10 @@ from strongbox.roles.tls.deploy import load_authenticated_ca_manifest, open_mani
 from strongbox.roles.tls.operations import get_shared_ca_keyring
 from strongbox.roles.tls.pki import issued_client_certs
 from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest
+from strongbox.roles.tls.pki.signed_directory_manifest import CaManifest
 from strongbox.roles.tls.store_specs import HostCertificates
-from strongbox.system.archive import ArchiveError, resolve_archive
-from strongbox.wiring import role_inputs
+from strongbox.system.archive_spec import ArchiveError, resolve_archive
+from strongbox.wiring import shared_role_inputs
 from strongbox.wiring.message_encryption_config import (
     ApplicationEncryption,
     register_writer_signing_key,
@@ -86,7 +86,7 @@ def encryption_converter_to_compile(
     if any(item.has_encryption_converter for item in resolve_plugin_archives(cluster).values()):
         return None
     return EncryptionConverter(
-        node.common.java, role_inputs.resolve_node_archive(node).libs_directory
+        node.common.java, shared_role_inputs.resolve_node_archive(node).libs_directory
     )
 
 
@@ -156,7 +156,7 @@ def build_worker_context(cluster: Cluster) -> WorkerContext:
     node = cluster.nodes[name]
 
     def stores(connector: str) -> tuple[str, str]:
-        store_paths = role_inputs.node_keystore_paths(
+        store_paths = shared_role_inputs.node_keystore_paths(
             node, first.keystore_base_path(f"connector-{connector}")
         )
         return store_paths.keystore, store_paths.truststore

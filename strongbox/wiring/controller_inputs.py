@@ -16,7 +16,7 @@ from strongbox.roles.controller.settings import (
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import StoreSpec
-from strongbox.wiring import role_inputs
+from strongbox.wiring import shared_role_inputs
 
 unit, life = USER, CONTROLLER
 
@@ -28,13 +28,17 @@ def _store_base_path(node: DeclaredHost) -> str:
 def host(cluster: Cluster, node: DeclaredHost) -> ControllerHost:
     """Return the controller role's input for one host."""
     settings = _controller_settings(node)
-    quorum = role_inputs.build_quorum_config(cluster, node, _store_base_path(node), settings.id)
+    quorum = shared_role_inputs.build_quorum_config(
+        cluster, node, _store_base_path(node), settings.id
+    )
     assert quorum is not None
     return ControllerHost(
-        **role_inputs.java_service_arguments(cluster, node, ControllerLayout(node.common.base_dir)),
+        **shared_role_inputs.java_service_arguments(
+            cluster, node, ControllerLayout(node.common.base_dir)
+        ),
         quorum=quorum,
         declared=[_controller_settings(item).id for item in cluster.controllers.values()],
-        ensemble=role_inputs.build_ensemble_config(cluster, node)
+        ensemble=shared_role_inputs.build_ensemble_config(cluster, node)
         if cluster.migration_phase < MigrationPhase.FINAL
         else None,
         **_inherited_broker_settings(cluster),
@@ -62,7 +66,7 @@ def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
         return own
     # During a migration to KRaft, controllers write to the brokers' znodes.
     client = StoreSpec(certificate_profiles.zookeeper_client_cert_spec(cluster.name))
-    return own | {role_inputs.zookeeper_client_keystore_base(node): client}
+    return own | {shared_role_inputs.zookeeper_client_keystore_base(node): client}
 
 
 def _controller_settings(node: DeclaredHost) -> ControllerSettings:

@@ -12,6 +12,7 @@ from strongbox.compliance.check_types import RoleCheck
 from strongbox.compliance.crypto_assets import AssetListing, collect_assets
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import (
     is_host_in_limit,
@@ -19,10 +20,9 @@ from strongbox.engine.operations import (
     make_prerequisites_query,
     require_available_packages,
 )
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
-from strongbox.roles.access.oidc_check import OidcApplicationsRole
+from strongbox.roles.access.app_vs_user_token_check import OidcApplicationsRole
 from strongbox.roles.access.role import AccessRole
 from strongbox.roles.audit.crypto_assets import SiemAssetsRole
 from strongbox.roles.audit.role import AuditRole
@@ -35,8 +35,8 @@ from strongbox.roles.connectors.role import ConnectorsHost, ConnectorsRole
 from strongbox.roles.controller.files import ControllerHost
 from strongbox.roles.controller.metadata_lag_check_role import MetadataLagRole
 from strongbox.roles.ebs.host_config import EbsHost, VolumeMount
-from strongbox.roles.evidence import stored_reports
-from strongbox.roles.evidence.key_age_and_ssh_roles import KeyAgeCheckRole, SshAssetsRole
+from strongbox.roles.evidence import stored_report_reader
+from strongbox.roles.evidence.key_age_check_and_ssh_assets import KeyAgeCheckRole, SshAssetsRole
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.role import HardeningRole
 from strongbox.roles.kafka.cli_wrapper_role import KafkaCliWrapperRole
@@ -47,8 +47,8 @@ from strongbox.roles.kafka.shell_commands import build_broker_connection_json
 from strongbox.roles.messages.encryption_check_role import MessageEncryptionRole
 from strongbox.roles.metrics.role import MetricsRole
 from strongbox.roles.patches.overdue_check_role import PatchCheckRole
-from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.log_retention_check_role import LogRetentionRole
+from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.tls.certificate_checks_role import CertificatesRole
 from strongbox.roles.tls.crypto_assets import CertificateAssetsRole
 from strongbox.roles.tls.facts import find_served_cert_mismatch
@@ -66,13 +66,13 @@ from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.services.broker_controller_common import ZookeeperAccess
 from strongbox.services.java_service import UnitGuard
 from strongbox.services.lifecycle import ServiceLifecycle
-from strongbox.system.archive import Archive
+from strongbox.system.archive_spec import Archive
 from strongbox.wiring import (
     broker_inputs,
     connect_worker_inputs,
     connectors,
     controller_inputs,
-    role_inputs,
+    shared_role_inputs,
     zookeeper_inputs,
 )
 from strongbox.wiring.hybrid_key_exchange_precheck import HybridKeyExchangeRole
@@ -149,7 +149,7 @@ class HostContext:
 
         The result is None if the host's volumes are unencrypted.
         """
-        return role_inputs.build_start_guard(self.cluster, self.node, folders)
+        return shared_role_inputs.build_start_guard(self.cluster, self.node, folders)
 
     # Queries that the services' roles make about any host, by its name.
 
@@ -186,11 +186,11 @@ class HostContext:
 
     @property
     def archive(self) -> Archive:
-        return role_inputs.resolve_node_archive(self.node)
+        return shared_role_inputs.resolve_node_archive(self.node)
 
     @property
     def redactor(self) -> Redactor:
-        return role_inputs.build_log_redactor(self.node)
+        return shared_role_inputs.build_log_redactor(self.node)
 
     @property
     def boot_unlock_config(self) -> BootUnlockConfig | None:
@@ -247,7 +247,9 @@ class HostContext:
         """How the first broker reaches ZooKeeper to query a migration; None on all other hosts."""
         is_querying_host = self.is_first_broker and self.cluster.has_zookeeper
         return (
-            role_inputs.build_ensemble_config(self.cluster, self.node) if is_querying_host else None
+            shared_role_inputs.build_ensemble_config(self.cluster, self.node)
+            if is_querying_host
+            else None
         )
 
     @cached_property
@@ -372,7 +374,7 @@ class HostContext:
         failed.
         """
         folder = Path(self.cluster.evidence_dir) / self.cluster.name
-        return stored_reports.find_latest_check_evidence(folder, self.name, claim)
+        return stored_report_reader.find_latest_check_evidence(folder, self.name, claim)
 
     @property
     def connectors(self) -> ConnectorsHost | None:
@@ -450,9 +452,9 @@ class _ClusterContext:
         if periods.dates:
             reports = Path(self.cluster.evidence_dir) / self.cluster.name
             periods = periods.drop_dates_after_first_report(
-                stored_reports.load_key_first_seen_dates(reports)
+                stored_report_reader.load_key_first_seen_dates(reports)
             )
-        hosts = self.map_nodes(role_inputs.build_volumes_host).items()
+        hosts = self.map_nodes(shared_role_inputs.build_volumes_host).items()
         return {name: replace(host, cryptoperiods=periods) for name, host in hosts}
 
     @cached_property

@@ -15,19 +15,19 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine import bundler
+from strongbox.engine.file_plan import PathKind
 from strongbox.engine.operations import Commands, barrier, get_path_states, report_change
-from strongbox.engine.plan import PathKind
-from strongbox.roles.common.host import self_test
-from strongbox.roles.common.host.self_test import TRIAL_UNIT, SelfTest
+from strongbox.roles.common.host import os_feature_trials
+from strongbox.roles.common.host.os_feature_trials import TRIAL_UNIT, SelfTest
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.metrics.role import MetricsRole
 from strongbox.roles.volumes import scripts
+from strongbox.roles.volumes.header_digest_check import DECLARED
 from strongbox.roles.volumes.host.block_device import ONLY_THIS_KEY, WITH_FILES
 from strongbox.roles.volumes.host.format_and_mount import FORMAT, KEY, STORE_TOKEN
-from strongbox.roles.volumes.pin import DECLARED
-from strongbox.services import jvm_options
+from strongbox.services import jvm_option_validation
 from strongbox.services.java_service import load_role_templates
-from strongbox.wiring.host import journal_self_test
+from strongbox.wiring.host import journalctl_query_check
 from strongbox.wiring.host_context import HostContext
 
 #: Programs that none of our packages installs, and that a minimal image may lack.
@@ -60,7 +60,7 @@ def execute_self_tests(trials: Sequence[SelfTest]) -> Commands:
     report_change(f"try {', '.join(item.what for item in trials)}")
     payload = json.dumps([asdict(item) for item in trials])
     yield StringCommand(
-        bundler.bundled_program_command(Path(self_test.__file__), _LIMIT_S), _stdin=payload
+        bundler.bundled_program_command(Path(os_feature_trials.__file__), _LIMIT_S), _stdin=payload
     )
 
 
@@ -96,7 +96,7 @@ def required_programs_self_test(names: Sequence[str]) -> SelfTest:
 def java_sandbox_self_test(unit: str, java: str) -> SelfTest:
     """Return the self-test that Java starts inside the service's systemd sandbox."""
     folder = f"/run/{TRIAL_UNIT}"
-    template = load_role_templates(jvm_options.UNIT_TEMPLATES).get_template("sandbox.j2")
+    template = load_role_templates(jvm_option_validation.UNIT_TEMPLATES).get_template("sandbox.j2")
     service = (
         f"User={unit}\nRuntimeDirectory={TRIAL_UNIT}\n"
         f"ExecStart=/bin/sh -c 'exec {java} -Xmx32m -XX:-UsePerfData -version'\n"
@@ -108,7 +108,7 @@ def java_sandbox_self_test(unit: str, java: str) -> SelfTest:
 
 def journal_query_self_test(unit: str) -> SelfTest:
     """Return the self-test that journalctl accepts the audit log's query."""
-    script = bundler.bundled_program_command(Path(journal_self_test.__file__), _LIMIT_S, unit)
+    script = bundler.bundled_program_command(Path(journalctl_query_check.__file__), _LIMIT_S, unit)
     return SelfTest("the audit log's journal query", _DEFAULT_FIX, script)
 
 

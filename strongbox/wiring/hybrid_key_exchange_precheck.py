@@ -36,8 +36,8 @@ from strongbox.engine.operations import (
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.roles.controller.files import STORE as CONTROLLER
 from strongbox.services import hybrid_key_exchange_lockouts
-from strongbox.services.host import key_exchange_probe
-from strongbox.services.host.key_exchange_probe import ClientHybridSupport, ProcessKeyExchange
+from strongbox.services.host import hybrid_support_probe
+from strongbox.services.host.hybrid_support_probe import ClientHybridSupport, ProcessKeyExchange
 from strongbox.services.hybrid_key_exchange_lockouts import HybridListeners, KeyExchangePeer
 
 if TYPE_CHECKING:
@@ -145,13 +145,13 @@ def _has_hybrid_listener(cluster: Cluster) -> bool:
 
 def _service_key_exchange_probe(node: DeclaredHost) -> HostQuery[ProcessKeyExchange]:
     return make_probe_query(
-        key_exchange_probe.probe_process_key_exchange, node.unit, blank=ProcessKeyExchange()
+        hybrid_support_probe.probe_process_key_exchange, node.unit, blank=ProcessKeyExchange()
     )
 
 
 def _client_key_exchange_probe(node: DeclaredHost) -> HostQuery[ClientHybridSupport]:
     return make_probe_query(
-        key_exchange_probe.probe_clients_for_hybrid_kex,
+        hybrid_support_probe.probe_clients_for_hybrid_kex,
         node.common.java,
         blank=ClientHybridSupport(),
     )

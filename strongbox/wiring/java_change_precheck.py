@@ -24,7 +24,7 @@ from strongbox.engine.operations import (
     report_change,
     require_fact,
 )
-from strongbox.services.host import java_probe
+from strongbox.services.host import java_switch_probe
 
 _WHAT = "whether common_java exists"
 
@@ -55,7 +55,7 @@ class JavaChangeRole(HostRole):
         """
         node = self.here.node
         return make_probe_query(
-            java_probe.is_running_but_java_missing, node.unit, node.common.java, blank=False
+            java_switch_probe.is_running_but_java_missing, node.unit, node.common.java, blank=False
         )
 
     def _require_java_or_packages(self) -> None:

@@ -24,9 +24,9 @@ from strongbox.roles.clients.client_bundle import (
 )
 from strongbox.roles.messages import files, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
-from strongbox.roles.tls.pki import issued_client_certs, signed_ca_manifest
+from strongbox.roles.tls.pki import issued_client_certs, signed_directory_manifest
 from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest
+from strongbox.roles.tls.pki.signed_directory_manifest import CaManifest
 
 _ENCRYPT = {"value.serializer": "strongbox.messages.EncryptingSerializer"}
 _DECRYPT = {
@@ -118,7 +118,7 @@ class ApplicationEncryption:
             for key in keys:
                 if key != pending_public:
                     proven.require_entries_signed(
-                        signed_ca_manifest.make_message_writer_key_entry(writer, key)
+                        signed_directory_manifest.make_message_writer_key_entry(writer, key)
                     )
 
     def list_public_signing_keys(self) -> list[str]:
@@ -165,7 +165,7 @@ def register_writer_signing_key(
 
     :param is_new: this run has generated the key, so its date is known.
     """
-    entry = signed_ca_manifest.make_message_writer_key_entry(
+    entry = signed_directory_manifest.make_message_writer_key_entry(
         writer, signing_keys.derive_public_signing_key(writer, private)
     )
     issuer.sign(CaName.CLIENTS, entry)

@@ -22,8 +22,8 @@ from strongbox.roles.migration.plan import (
 )
 from strongbox.services.java_service import JavaServiceHost
 from strongbox.services.lifecycle import ServiceLifecycle
-from strongbox.services.systemd import ServiceState
-from strongbox.wiring import role_inputs
+from strongbox.services.systemd_commands import ServiceState
+from strongbox.wiring import shared_role_inputs
 from strongbox.wiring.host_context import CONTROLLER, KAFKA, find_service_wiring, get_host_context
 
 Node = TypeVar("Node", bound=JavaServiceHost)
@@ -56,7 +56,7 @@ def refuse_zookeeper_removal(cluster: Cluster) -> None:
     # One broker is enough, as all brokers are configured before any of them restarts.
     inspected = [*cluster.controllers, *list(cluster.brokers)[:1]]
     # Kafka 4 cannot finalise a migration: none of its controllers would become the active one.
-    can_finalise = role_inputs.node_kafka_release(
+    can_finalise = shared_role_inputs.node_kafka_release(
         next(iter(cluster.controllers.values()))
     ).zookeeper
     is_finalising = can_finalise and cluster.any_host.migrate.finalise == cluster.name
@@ -109,7 +109,7 @@ def observe_migration_status(
         *_find_unready_hosts(CONTROLLER.life, host_site.controllers),
         *_find_unready_hosts(KAFKA.life, host_site.brokers),
     ]
-    ask = role_inputs.build_ensemble_config(cluster, node).admin_command("look")
+    ask = shared_role_inputs.build_ensemble_config(cluster, node).admin_command("look")
     return MigrationStatus(
         name=cluster.name,
         phase=cluster.migration_phase,

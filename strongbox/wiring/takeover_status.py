@@ -47,7 +47,7 @@ from strongbox.roles.adoption.plan import (
     find_durability_warnings,
 )
 from strongbox.roles.controller.operations import require_quorum_status
-from strongbox.roles.kafka.adopted_cluster_settings import AdoptedCluster
+from strongbox.roles.kafka.cluster_to_join_settings import AdoptedCluster
 from strongbox.roles.migration.facts import ZookeeperMigrationFact
 from strongbox.roles.migration.operations import unwrap_migration_state_or_raise
 from strongbox.roles.moves.admin_client import (
@@ -61,7 +61,7 @@ from strongbox.roles.moves.executor import FAILURE_DETECTION_S, retry_broker_req
 from strongbox.roles.moves.operations import make_kafka_request_relay
 from strongbox.roles.moves.plan import TopicPartition
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
-from strongbox.wiring import role_inputs
+from strongbox.wiring import shared_role_inputs
 from strongbox.wiring.access import (
     admin_connection_by_broker,
     client_usage_log_paths,
@@ -271,7 +271,7 @@ def _find_brokers_outside_inventory(
     all_brokers = dict(addresses)
     if cluster.has_zookeeper:
         name, node = next(iter(cluster.brokers.items()))
-        ask = role_inputs.build_ensemble_config(cluster, node).admin_command("look")
+        ask = shared_role_inputs.build_ensemble_config(cluster, node).admin_command("look")
         zookeeper_state = unwrap_migration_state_or_raise(
             inventory.get_host(name).get_fact(ZookeeperMigrationFact, ask=ask)
         )

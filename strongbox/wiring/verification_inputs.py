@@ -11,12 +11,12 @@ from functools import partial
 from cryptography import x509
 from pyinfra import inventory
 
-from strongbox.engine.plan import ManagedFile
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.probes import ProbeError
 from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.inventory.cluster import FORMER_KEYS, Cluster, DeclaredHost
 from strongbox.protocol.java_properties import parse_java_properties
-from strongbox.roles.evidence import canary_crash_proof, evaluate, switched_off_checks
+from strongbox.roles.evidence import canary_crash_proof, checks_lost_to_weak_settings, evaluate
 from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
 from strongbox.roles.evidence.model import (
     Check,
@@ -257,13 +257,15 @@ def _find_switched_off_checks(
     ids = {
         cluster.restore_former_keys_in_message(choice).partition(": ")[
             0
-        ]: switched_off_checks.SWITCHED_OFF.get(parse_setting_name(choice), ())
+        ]: checks_lost_to_weak_settings.SWITCHED_OFF.get(parse_setting_name(choice), ())
         for choice in list_weaker_settings(node)
     }
     if _takeover_plaintext_ports(here):
-        ids["kafka_joins (a port without TLS)"] = switched_off_checks.BY_PLAINTEXT_PORT
+        ids["kafka_joins (a port without TLS)"] = checks_lost_to_weak_settings.BY_PLAINTEXT_PORT
     if _has_plaintext_zookeeper(here):
-        ids["kafka_joins (ZooKeeper without TLS)"] = switched_off_checks.BY_PLAINTEXT_ZOOKEEPER
+        ids["kafka_joins (ZooKeeper without TLS)"] = (
+            checks_lost_to_weak_settings.BY_PLAINTEXT_ZOOKEEPER
+        )
     # A role can cite fewer requirements for a check on this host.
     checks = {
         check.id: check

@@ -12,7 +12,7 @@ from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.roles.zookeeper import files
 from strongbox.roles.zookeeper.files import ZookeeperHost, ZookeeperLayout
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
-from strongbox.wiring import role_inputs
+from strongbox.wiring import shared_role_inputs
 
 unit, life = files.USER, ZOOKEEPER
 
@@ -34,9 +34,11 @@ def _ensemble_members(cluster: Cluster) -> Mapping[int, str]:
 def host(cluster: Cluster, node: DeclaredHost) -> ZookeeperHost:
     """Return the zookeeper role's input for one server."""
     return ZookeeperHost(
-        **role_inputs.java_service_arguments(cluster, node, ZookeeperLayout(node.common.base_dir)),
+        **shared_role_inputs.java_service_arguments(
+            cluster, node, ZookeeperLayout(node.common.base_dir)
+        ),
         members=_ensemble_members(cluster),
-        store=role_inputs.node_keystore_paths(node, _store_base_path(node)),
+        store=shared_role_inputs.node_keystore_paths(node, _store_base_path(node)),
     )
 
 

@@ -26,9 +26,9 @@ from strongbox.inventory.loader import read_cluster
 from strongbox.roles.ebs import aws_client
 from strongbox.roles.kafka import files as kafka
 from strongbox.roles.zookeeper import files as zookeeper
-from strongbox.runtime.secret_leak_prevention import exit_forked_process
+from strongbox.runtime.core_dump_and_env_protection import exit_forked_process
 from strongbox.services import lifecycle
-from strongbox.wiring import role_inputs
+from strongbox.wiring import shared_role_inputs
 from tests.unit.tls_support import FastAge
 
 ROLES = Path(strongbox.roles.__file__).parent
@@ -97,7 +97,7 @@ if __name__ == "__main__":
     arguments.all_global_arguments()
     with suppress(SettingsError):  # the example names nobody yet who could unlock volumes
         read_cluster("inventories/onprem.py")
-    role_inputs._load_redaction_rules(None)
+    shared_role_inputs._load_redaction_rules(None)
     for name in ("kafka/host/partition_state", "access/host/reconcile"):
         bundler.bundle_program(ROLES / f"{name}.py")
     gc.freeze()  # what is here already is not looked through in each fork

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from strongbox.engine.facts import END
-from strongbox.engine.plan import PathKind, PathState
+from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport, StoreReport
 from strongbox.roles.tls.operations import MODE

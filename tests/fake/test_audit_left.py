@@ -1,6 +1,6 @@
 """What a run removes of former audit settings, on recorded hosts."""
 
-from strongbox.engine.plan import PathKind, PathState
+from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.roles.audit.files import TRUSTED
 from tests.answers import answer
 from tests.fake.conftest import ended

@@ -10,7 +10,7 @@ import pyrage
 import pytest
 
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import ca_lifecycle, keystores, signed_ca_manifest
+from strongbox.roles.tls.pki import ca_lifecycle, keystores, signed_directory_manifest
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring, CaMissingError, RotationStage
 from tests.fake.conftest import ended, forked_run
@@ -196,10 +196,10 @@ def test_a_rotation_lists_what_it_carries_over_and_says_when_it_creates_no_ca(ho
     host.run(0, passphrase=WORDS)
     keyring, clients = CaKeyring(lambda: PASSPHRASE), CaName.CLIENTS
     key = signing_keys.generate_signing_key()
-    entry = signed_ca_manifest.make_message_writer_key_entry(
+    entry = signed_directory_manifest.make_message_writer_key_entry(
         "orders", signing_keys.derive_public_signing_key("orders", key)
     )
-    signed_ca_manifest.add_manifest_entries(
+    signed_directory_manifest.add_manifest_entries(
         ca_directory.load(host.ca), clients, keyring, NOW, entry
     )
     signing_keys.add_accepted_public_key(host.ca / "issued", "orders", key)

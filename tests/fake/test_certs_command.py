@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import main
-from strongbox.cli.certs import certs
+from strongbox.cli.certs_list_and_revoke import certs
 from strongbox.engine.facts import END
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import revocation_acls

@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.engine.plan import PathKind, PathState
+from strongbox.engine.file_plan import PathKind, PathState
 from tests import answers
 from tests.fake.conftest import ended
 from tests.fake.test_access import answer
@@ -76,8 +76,8 @@ def test_a_plugin_that_cannot_run_is_named_first(
         "kafka_archive_sha512": "0" * 128,
         "connect_plugins": {"sink": plugin},
         "fake_responses": {
-            "kafka_jar_probes.probe_kafka_libs_folder": answers.answer(libs),
-            "kafka_jar_probes.find_classes_in_jars": answers.answer(had),
+            "kafka_release_probes.probe_kafka_libs_folder": answers.answer(libs),
+            "kafka_release_probes.find_classes_in_jars": answers.answer(had),
             "path_probes.probe_paths": answers.answer({held: PathState(PathKind.ABSENT)}),
         },
     }

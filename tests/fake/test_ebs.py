@@ -16,7 +16,7 @@ import pytest
 from werkzeug.serving import make_server
 
 from strongbox.engine.facts import END
-from strongbox.engine.plan import PathKind, PathState
+from strongbox.engine.file_plan import PathKind, PathState
 from tests.answers import answer
 from tests.fake.conftest import Inventory, ended, forked_run
 

@@ -15,7 +15,7 @@ import pyrage
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from strongbox.roles.tls.pki import ca_lifecycle, keystores, private_keys, signed_ca_manifest
+from strongbox.roles.tls.pki import ca_lifecycle, keystores, private_keys, signed_directory_manifest
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from tests import signing_ca
@@ -141,7 +141,7 @@ def host(tmp_path, monkeypatch, ready):
     (tmp_path / "passphrase").write_text(WORDS)
     made.external.mkdir()
     (made.external / "trusted.pem").write_bytes(pem(ROOT.root))
-    clients = signed_ca_manifest.read_ca_manifest(authorities, CaName.CLIENTS, NOW)
+    clients = signed_directory_manifest.read_ca_manifest(authorities, CaName.CLIENTS, NOW)
     clients.sign_and_write(
         clients.required_entries,
         map(CaKeyring(lambda: PASSPHRASE).get_private_key, clients.generations_that_must_sign),

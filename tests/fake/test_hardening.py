@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 from strongbox.engine.facts import END
-from strongbox.engine.plan import ManagedFile, PathKind, PathState
+from strongbox.engine.file_plan import ManagedFile, PathKind, PathState
 from strongbox.roles.common.host.os_restrictions import HostRestrictions
 from strongbox.roles.hardening.files import render_hardening_files
-from strongbox.roles.hardening.host.heap_dump_probe import HeapDumpState
+from strongbox.roles.hardening.host.heap_dump_readiness_probe import HeapDumpState
 from strongbox.roles.hardening.host.kernel_probe import KernelState, SwapArea
 from strongbox.roles.hardening.plan import UNITS, get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
@@ -71,7 +71,9 @@ def test_a_container_is_left_alone_when_the_inventory_says_so(inventory, pyinfra
 def test_a_heap_dump_is_refused_without_a_host_and_off_the_encrypted_volume(inventory, pyinfra):
     assert "is not a host of this cluster" in pyinfra(inventory, DUMP, "-y").stderr
     seen = HeapDumpState(7, 2, dump=False, free_kib=9, process_kib=1, exposed="plain folder")
-    inventory.everywhere(fake_responses={"heap_dump_probe.probe_heap_dump_state": answer(seen)})
+    inventory.everywhere(
+        fake_responses={"heap_dump_readiness_probe.probe_heap_dump_state": answer(seen)}
+    )
     result = pyinfra(inventory, DUMP, "-y", "--data", "hardening_heap_dump=kafka1.fake.test")
     ended(result, 1, "would not be encrypted: plain folder")
 

@@ -1,7 +1,7 @@
 """A run asks all hosts before a listener becomes hybrid-only, and tests what it installs."""
 
 from strongbox.engine.facts import END
-from strongbox.services.host.key_exchange_probe import ClientHybridSupport, ProcessKeyExchange
+from strongbox.services.host.hybrid_support_probe import ClientHybridSupport, ProcessKeyExchange
 from tests.answers import answer
 from tests.fake.conftest import ended
 
@@ -22,10 +22,10 @@ ALL = ClientHybridSupport(True, True, True)
 def run(inventory, pyinfra, tmp_path, *options, missing=(), exchange="hybrid", **clients):
     for name in (f"{kind}{number}" for kind in ("zk", "kafka") for number in (1, 2, 3)):
         inventory.data(name)["fake_responses"] = {
-            "key_exchange_probe.probe_process_key_exchange": answer(
+            "hybrid_support_probe.probe_process_key_exchange": answer(
                 ProcessKeyExchange(running=True)
             ),
-            "key_exchange_probe.probe_clients_for_hybrid_kex": answer(clients.get(name, ALL)),
+            "hybrid_support_probe.probe_clients_for_hybrid_kex": answer(clients.get(name, ALL)),
             "dpkg-query": [*missing, END],
         }
     inventory.everywhere(kafka_client_key_exchange=exchange)

@@ -3,7 +3,7 @@
 import sys
 
 from strongbox.engine.facts import END
-from strongbox.services.host.java_probe import is_running_but_java_missing
+from strongbox.services.host.java_switch_probe import is_running_but_java_missing
 from tests.answers import answer
 from tests.fake.conftest import ended
 
@@ -25,7 +25,7 @@ MISSING = "zk2: /usr/bin/java (common_java) does not exist"
 def run(inventory, pyinfra, tmp_path, option, *missing):
     for name in (f"{kind}{number}" for kind in ("zk", "kafka") for number in (1, 2, 3)):
         inventory.data(name)["fake_responses"] = {
-            "java_probe.is_running_but_java_missing": answer(name == "zk2"),
+            "java_switch_probe.is_running_but_java_missing": answer(name == "zk2"),
             "dpkg-query": [*missing, END],
         }
     (tmp_path / "step.py").write_text(DEPLOY)

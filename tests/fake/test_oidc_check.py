@@ -4,7 +4,7 @@ application."""
 import json
 
 from strongbox.engine.facts import END
-from strongbox.roles.access.oidc_check import check_application_token_rules
+from strongbox.roles.access.app_vs_user_token_check import check_application_token_rules
 from tests.answers import answer
 from tests.fake.conftest import ended
 from tests.fake.test_known_faults import INSTALL

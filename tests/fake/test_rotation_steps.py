@@ -26,7 +26,7 @@ from strongbox.roles.tls.rotation.deploy import (
 )
 from strongbox.roles.tls.rotation.plan import SIEM, CaRotationForecast, RotationStep
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.services.systemd import ServiceState
+from strongbox.services.systemd_commands import ServiceState
 from tests.fake.recorded_certificates import NOW, Recorded
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 from tests.unit.tls_support import CLUSTER, make_authority

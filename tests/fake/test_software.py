@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongbox.engine.plan import PathKind, PathState
-from strongbox.system.archive import Archive
+from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.system.archive_spec import Archive
 from tests.answers import answer
 
 ARCHIVE = Archive("https://mirror.example/kafka.tgz", "0" * 128)

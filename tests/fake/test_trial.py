@@ -1,6 +1,6 @@
 """Which hosts are tried, and that a failed trial stops all of them."""
 
-from strongbox.engine.plan import PathKind, PathState
+from strongbox.engine.file_plan import PathKind, PathState
 from tests.answers import answer
 from tests.fake.conftest import ended
 

@@ -21,7 +21,8 @@ from pyinfra import host, state
 from pyinfra.api.operation import operation
 from pyinfra.facts.server import Command
 from strongbox.services.lifecycle import poll_until_no_problem
-from strongbox.services.systemd import wait_for_keystore_reload_command, start_unit_commands
+from strongbox.services.systemd_commands import wait_for_keystore_reload_command
+from strongbox.services.systemd_commands import start_unit_commands
 from strongbox.engine.connect_and_lock import connect_and_lock_hosts
 from strongbox.runtime import wait_reporter
 

@@ -20,7 +20,7 @@ import pytest
 from lab import network
 from lab.dist.__main__ import KAFKA_3
 from lab.state import PROJECT
-from strongbox.cli.mirror import MIRROR_ACLS
+from strongbox.cli.mirror_setup import MIRROR_ACLS
 from strongbox.roles.custody import age_identity
 from tests.examples import takes_long
 from tests.lab.clients import bundles

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import MASK, extract_example_secrets, load_redaction_rules
 from tests.examples import takes_long
 from tests.lab.conftest import Cluster

@@ -11,9 +11,9 @@ from typing import Any
 
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor, LuksVolume
-from strongbox.roles.volumes.pin import pin_of
 from strongbox.roles.volumes.scripts import HostScript, ScriptResult, encode_key_for_stdin
 from strongbox.roles.volumes.token import Token
 from tests.machine.disks import Disk, etc_of, on_own_host

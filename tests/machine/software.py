@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from lab.dist.__main__ import Release, unpack
-from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.redactor_sources import Redactor
 
 
 @cache

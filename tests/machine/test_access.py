@@ -59,13 +59,13 @@ from strongbox.protocol.connection import make_tls_client_context, open_transpor
 from strongbox.roles.access.plan import DesiredAccess, Topic, revocation_acls
 from strongbox.roles.access.shell_commands import reconcile_command
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.event_parser import parse_event
+from strongbox.roles.audit.host.event_fields import parse_event
 from strongbox.roles.audit.host.hash_chain import verify_export_chains
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost
 from strongbox.roles.controller.settings import ControllerSettings
-from strongbox.roles.evidence.host import collect_state, port_scan
-from strongbox.roles.kafka import config_precheck, external_principals, supported_releases
+from strongbox.roles.evidence.host import collect_state, peer_tls_port_scan
+from strongbox.roles.kafka import config_precheck, principal_mapping, supported_releases
 from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.host import scram_users
 from strongbox.roles.kafka.layout import (
@@ -81,7 +81,7 @@ from strongbox.roles.kafka.shell_commands import (
     scram_users_command,
 )
 from strongbox.roles.metrics import monitoring_config
-from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.tls.pki import certificate_profiles, private_keys
@@ -100,8 +100,8 @@ from strongbox.roles.tls.pki.keystores import (
 from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.services.broker_controller_common import CONTROLLER, QuorumAccess
 from strongbox.services.java_service import AuditOptions, keystores_digest_command
-from strongbox.services.log4j import RedactedLogConfig
-from strongbox.services.systemd import wait_for_keystore_reload_command
+from strongbox.services.log4j_redaction import RedactedLogConfig
+from strongbox.services.systemd_commands import wait_for_keystore_reload_command
 from strongbox.wiring.access import desired_access_state
 from tests import signing_ca
 from tests.examples import THOROUGH, examples, takes_long
@@ -254,7 +254,7 @@ def write_trust(store: StorePaths, trusted: Sequence[x509.Certificate]) -> None:
 
 def listed(node: BrokerHost, *issuers: Signer) -> bytes:
     certificates = [item.certificate for item in issuers]
-    return external_principals.render_principal_mapping(
+    return principal_mapping.render_principal_mapping(
         node.settings.external_apps_by_listener, {"COMPANY": certificates}
     )
 
@@ -629,7 +629,7 @@ def signed(
 
 def let_in(broker: Running, port: int, identity: Path) -> bool:
     target = {"name": NAME, "port": port, "protocol": "kafka"}
-    answer = port_scan.try_tls_handshake(target, make_tls_client_context(str(identity)))
+    answer = peer_tls_port_scan.try_tls_handshake(target, make_tls_client_context(str(identity)))
     assert answer["let_in"] is not None, answer
     return bool(answer["let_in"])
 
@@ -775,7 +775,7 @@ _TEXT = st.text(st.sampled_from('aA ,=+<>#;"\\é\n'), min_size=1, max_size=4)
 # These take no such text.
 _NARROW = {NameOID.JURISDICTION_COUNTRY_NAME, NameOID.SERIAL_NUMBER, NameOID.DN_QUALIFIER}
 _KINDS = st.sampled_from([
-    *(kind for kind in external_principals.ATTRIBUTES if kind not in _NARROW), NameOID.COMMON_NAME,
+    *(kind for kind in principal_mapping.ATTRIBUTES if kind not in _NARROW), NameOID.COMMON_NAME,
     x509.ObjectIdentifier("2.5.4.99"),
 ])  # fmt: skip
 # These are IA5String: a certificate with other than ASCII in them is malformed.
@@ -823,12 +823,12 @@ def test_a_subject_is_who_is_listed_with_the_same_and_nobody_else(
     who_is: Any, parts: Any, others: Any
 ) -> None:
     subject = named(parts)
-    text = subject.rfc4514_string(external_principals.ATTRIBUTES)
+    text = subject.rfc4514_string(principal_mapping.ATTRIBUTES)
     try:
-        item = external_principals.ExternalApplication(subject=[text])
+        item = principal_mapping.ExternalApplication(subject=[text])
     except ValidationError:
         return
-    lines = external_principals.render_principal_mapping(
+    lines = principal_mapping.render_principal_mapping(
         {"COMPANY": {"billing": item}, "OTHER": {"orders": item}},
         {"COMPANY": [COMPANY.certificate], "OTHER": [OTHER.certificate]},
     )

@@ -16,7 +16,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from strongbox.cli.mirror_progress import PartitionRange, _make_connect_rest_offset
 from strongbox.engine import bundler
 from strongbox.roles.connectors import mirrors
-from strongbox.roles.connectors.files import WorkerContext
+from strongbox.roles.connectors.config_and_acls import WorkerContext
 from strongbox.roles.connectors.host import reconcile, retrying_rest_client
 from strongbox.roles.connectors.plan import ConnectorStep, DesiredConnectors
 from strongbox.roles.connectors.settings import ConnectorsSettings

@@ -17,7 +17,7 @@ DEPLOY = """
 from io import BytesIO
 from pyinfra.operations import files, server
 from strongbox.engine.operations import ensure_files_and_folders
-from strongbox.engine.plan import ManagedFile
+from strongbox.engine.file_plan import ManagedFile
 
 if {how!r} == "file":
     file = ManagedFile("{disk}/x", bytes(9999), "root", "root", "600")

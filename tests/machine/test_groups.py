@@ -5,7 +5,7 @@ from pathlib import Path
 
 from lab.dist.__main__ import KAFKA_4
 from strongbox.roles.kafka import supported_releases
-from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from tests.examples import takes_long
 from tests.machine.conftest import running

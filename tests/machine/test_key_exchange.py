@@ -5,7 +5,7 @@ import datetime
 import pytest
 
 from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.services.host import key_exchange_probe
+from strongbox.services.host import hybrid_support_probe
 from tests.machine.test_access import CLUSTER, NAME, Java, libs, make_cluster, ours, stored
 from tests.speed import HANGS_S, JAVA
 
@@ -29,7 +29,7 @@ class Configure {
 
 def configure(ours, folder, factory):
     """Return the exit code, the output and what a run would learn about the process."""
-    if key_exchange_probe.probe_clients_for_hybrid_kex(JAVA[0]).java:
+    if hybrid_support_probe.probe_clients_for_hybrid_kex(JAVA[0]).java:
         pytest.skip("needs a Java without hybrid key exchange")
     authorities = make_cluster(datetime.datetime.now(datetime.UTC))
     store = stored(

@@ -7,8 +7,8 @@ from pathlib import Path
 from strongbox.cli.mirror_progress import PartitionRange, _encode_offset_sync
 from tests.examples import takes_long
 from tests.speed import JAVA
-from tests.unit.cli.test_mirror import mirrored as mirrored
-from tests.unit.cli.test_mirror import site as site
+from tests.unit.cli.test_mirror_setup import mirrored as mirrored
+from tests.unit.cli.test_mirror_setup import site as site
 
 pytestmark = takes_long
 DATA = Path(__file__).parents[1] / "data"

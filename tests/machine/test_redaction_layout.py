@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, unpack
-from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import MASK, load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.services.log4j import RedactedLogConfig
+from strongbox.services.log4j_redaction import RedactedLogConfig
 from tests.examples import takes_long
 from tests.speed import JAVA
 

@@ -15,7 +15,7 @@ from strongbox.roles.access.settings import _CONFIG_REFUSED as REFUSED_OF_TOPICS
 from strongbox.roles.kafka.settings import _CONFIG_REFUSED
 from strongbox.roles.kafka.supported_releases import KafkaRelease, detect_kafka_release
 from strongbox.services.kafka_config_validation import find_config_problem, load_config_definitions
-from strongbox.system.archive import resolve_archive
+from strongbox.system.archive_spec import resolve_archive
 from tests.examples import takes_long
 from tests.machine.software import jars
 from tests.speed import JAVA

@@ -17,8 +17,8 @@ from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
+from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
-from strongbox.roles.volumes.pin import Pin
 from strongbox.roles.volumes.token import Purpose
 from tests.cbom import validated
 from tests.examples import takes_long
@@ -33,8 +33,8 @@ from tests.unit.compliance.test_crypto_assets import AES_128, AES_256, server
 from tests.unit.compliance.test_key_age import THEN, judged, rotation
 from tests.unit.conftest import platform as platform
 from tests.unit.custody_support import kmip_settings
-from tests.unit.roles.evidence.test_port_scan import identities as identities
-from tests.unit.roles.evidence.test_port_scan import listener
+from tests.unit.roles.evidence.test_peer_tls_port_scan import identities as identities
+from tests.unit.roles.evidence.test_peer_tls_port_scan import listener
 
 pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 DUE = ("deploys/rotate_volume_keys.py", "--data", "volumes_rotate=due")

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody import recovery_key
+from strongbox.roles.custody import recovery_key_format
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
@@ -713,7 +713,8 @@ def test_a_recovery_key_that_was_swapped_before_adoption_is_never_enrolled(host)
     host.site()
     assert not opens(host.device, STRANGERS)
     assert opens(
-        host.device, recovery_key.parse_recovery_key(host.key(Purpose.RECOVERY).decode()).passphrase
+        host.device,
+        recovery_key_format.parse_recovery_key(host.key(Purpose.RECOVERY).decode()).passphrase,
     )
 
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.roles.connect.rest_access import RestAccessList
-from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.tls.pki import certificate_profiles, keystores

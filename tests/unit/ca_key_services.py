@@ -7,7 +7,7 @@ import pytest
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable
 from strongbox.roles.tls.key_services.settings import get_key_service_client
-from strongbox.roles.tls.pki import ca_lifecycle, certificate_profiles, signed_ca_manifest
+from strongbox.roles.tls.pki import ca_lifecycle, certificate_profiles, signed_directory_manifest
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring, RotationStage
 from strongbox.roles.tls.settings import TlsSettings
@@ -103,7 +103,7 @@ class Ca:
             )
 
     def manifest(self):
-        return signed_ca_manifest.load_manifest_covering_ca_dir(load(self.folder), NAME, NOW)
+        return signed_directory_manifest.load_manifest_covering_ca_dir(load(self.folder), NAME, NOW)
 
     def check(self):
         return check_ca_keys_not_exportable(self.settings, CLUSTER)

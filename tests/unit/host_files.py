@@ -1,7 +1,7 @@
 """Files that a role writes to a host, as its tests read them."""
 
-from strongbox.engine.plan import ManagedFile
-from strongbox.services.log4j import RedactedLogConfig
+from strongbox.engine.file_plan import ManagedFile
+from strongbox.services.log4j_redaction import RedactedLogConfig
 
 LOG = RedactedLogConfig(
     "zookeeper", "/opt/strongbox/redaction/0123456789abcdef", "0" * 64, {"a.b": "WARN"}, 50, 5

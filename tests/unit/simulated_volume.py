@@ -12,9 +12,9 @@ from typing import Any
 
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import CustodyError, KeyContext, WrappedKey
+from strongbox.roles.volumes.header_digest_check import CIPHER, pin_of
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor, LuksVolume
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_copy
-from strongbox.roles.volumes.pin import CIPHER, pin_of
 from strongbox.roles.volumes.scripts import CHANGED, WRONG_KEY, ScriptResult
 from strongbox.roles.volumes.token import Token
 

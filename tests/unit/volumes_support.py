@@ -4,10 +4,10 @@ import json
 from dataclasses import replace
 
 from strongbox.roles.custody.protocol import WrappedKey
+from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.host.block_device import MountPoint, ObservedDisk, OpenMapping
 from strongbox.roles.volumes.luks2_header import HeaderCopy, LuksHeader, LuksSummary
 from strongbox.roles.volumes.names import luks_uuid
-from strongbox.roles.volumes.pin import pin_of
 from strongbox.roles.volumes.plan import (
     MOUNT_OPTIONS,
     DesiredVolume,

@@ -12,7 +12,7 @@ from functools import cache
 from io import BufferedReader
 from typing import Any
 
-from strongbox.engine.plan import PathKind, PathState
+from strongbox.engine.file_plan import PathKind, PathState
 
 _ACLS = ("system.posix_acl_access", "system.posix_acl_default")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from strongbox.engine.plan import TakeoverPhase
+from strongbox.engine.file_plan import TakeoverPhase
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.kafka_api import MIN_ISR, OF_TOPIC, ConfigEntry
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from strongbox.engine.operations import ensure_files_and_folders
 from strongbox.roles.audit.files import UNIT, AuditHost, render_audit_files
 from strongbox.roles.audit.operations import ensure_forwarder_running, remove_unused_tls_files
-from strongbox.services.systemd import daemon_reload_command
+from strongbox.services.systemd_commands import daemon_reload_command
 
 
 def install(node: AuditHost) -> None:

@@ -38,7 +38,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.audit.host.event_parser import (
+from strongbox.roles.audit.host.event_fields import (
     EventLoss,
     event_hostname,
     event_operator,

@@ -9,12 +9,12 @@ from strongbox.compliance.check_types import (
     CheckResult,
     InspectionError,
     PassEvidence,
-    count_with_noun,
 )
 from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import require_fact
 from strongbox.operator_io.secret_source import SecretError, run_secret_command
+from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.checkpoints import Checkpoint, checkpoints_by_log, format_checkpoint
 from strongbox.roles.audit.files import CONFIG, AuditHost

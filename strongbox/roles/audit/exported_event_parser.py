@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.audit.host.event_parser import AuditEvent, Fields, is_event
+from strongbox.roles.audit.host.event_fields import AuditEvent, Fields, is_event
 
 ORIGINAL_FIELDS = "_raw in Splunk, SyslogMessage in Sentinel, event.original in Elastic"
 # Tried before other fields, which may hold text from within an event.

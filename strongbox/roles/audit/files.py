@@ -14,7 +14,7 @@ from pathlib import Path
 from cryptography import x509
 
 from strongbox.engine.bundler import bundle_program
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import SecretError, read_secret_file
 from strongbox.roles.audit.settings import AuditSettings

@@ -39,7 +39,7 @@ from strongbox.roles.tls.pki import (
     certificate_profiles,
     cluster_cas,
     issued_client_certs,
-    signed_ca_manifest,
+    signed_directory_manifest,
 )
 from strongbox.roles.tls.pki import keystores as pki_keystores
 from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf, LeafSpec
@@ -47,7 +47,7 @@ from strongbox.roles.tls.pki.cluster_cas import CaKeyring, CertificateAuthority,
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, RecordedBundleOptions
 from strongbox.roles.tls.pki.keystores import StoreError
 from strongbox.roles.tls.pki.private_keys import KeyType
-from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest, Entries
+from strongbox.roles.tls.pki.signed_directory_manifest import CaManifest, Entries
 from strongbox.roles.tls.settings import LONGEST_LEAF, TlsSettings
 
 KEYSTORE, TRUSTSTORE = "keystore.pem", "truststore.pem"
@@ -208,7 +208,9 @@ class ClientCertIssuer:
         """Return the signed manifest of a CA's directory, authenticated with the CA passphrase if
         that is available.
         """
-        found = signed_ca_manifest.load_manifest_covering_ca_dir(self.authorities, name, self.now)
+        found = signed_directory_manifest.load_manifest_covering_ca_dir(
+            self.authorities, name, self.now
+        )
         return found if self.unanchored else found.authenticate(self.keyring)
 
     def trusted_certificates(self, name: CaName) -> tuple[x509.Certificate, ...]:
@@ -220,7 +222,7 @@ class ClientCertIssuer:
 
     def sign(self, name: CaName, entries: Entries) -> None:
         """Add entries to the signed manifest that protects a CA's directory against tampering."""
-        signed_ca_manifest.add_manifest_entries(
+        signed_directory_manifest.add_manifest_entries(
             self.authorities, name, self.keyring, self.now, entries
         )
 
@@ -230,7 +232,7 @@ class ClientCertIssuer:
 
         The client's private key is written there, and anyone could have changed an unsigned record.
         """
-        entry = signed_ca_manifest.make_bundle_folder_entry(identity, identity.told.out)
+        entry = signed_directory_manifest.make_bundle_folder_entry(identity, identity.told.out)
         if entry and self.load_verified_ca_manifest(identity.ca_name).describe_unsigned_entries(
             entry
         ):
@@ -254,7 +256,7 @@ class ClientCertIssuer:
         if not self.unanchored:
             self.sign(
                 identity.ca_name,
-                signed_ca_manifest.make_bundle_folder_entry(identity, identity.told.out),
+                signed_directory_manifest.make_bundle_folder_entry(identity, identity.told.out),
             )
         if renewed := issued_client_certs.has_issued_cert_record(folder, *who):
             write()

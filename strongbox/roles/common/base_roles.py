@@ -10,10 +10,10 @@ from typing import Any
 
 from strongbox.compliance.check_types import Check, PassEvidence, RoleCheck
 from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import host_distro
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
-from strongbox.system import archive
+from strongbox.system import archive_spec
 
 SPACE = Check(
     "volumes.space",
@@ -42,7 +42,7 @@ class BaseSoftwareRole(HostRole):
             kafka.libs_directory,
             kafka.old_zookeeper_jar,
             *self.software_folders,
-            *map(archive.checksum_list_path, self.here.software_folders),
+            *map(archive_spec.checksum_list_path, self.here.software_folders),
         )
 
 

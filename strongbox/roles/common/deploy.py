@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.operations import (
     ensure_archive_installed,
     ensure_files_and_folders,
     ensure_packages_and_accounts,
 )
-from strongbox.engine.plan import ManagedDirectory
-from strongbox.system.archive import Archive
+from strongbox.system.archive_spec import Archive
 
 
 @dataclass(frozen=True)

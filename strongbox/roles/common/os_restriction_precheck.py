@@ -14,7 +14,7 @@ from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_pro
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import host_error, require_fact
 from strongbox.roles.common.host.os_restrictions import HostRestrictions, probe_host_restrictions
-from strongbox.system.archive import SOFTWARE
+from strongbox.system.archive_spec import SOFTWARE
 
 #: A folder with programs that services read, in addition to the declared ones.
 _PROGRAMS = "/usr/local/lib"

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.connect.rest_access import LIST, RestAccessList
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.services.broker_controller_common import PROVIDER, TLS13
@@ -18,7 +18,7 @@ from strongbox.services.java_service import (
     load_role_templates,
     store_type,
 )
-from strongbox.system.archive import SOFTWARE
+from strongbox.system.archive_spec import SOFTWARE
 
 USER = ConnectSettings.unit
 #: The Kafka principal that all workers share.

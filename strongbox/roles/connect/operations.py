@@ -8,16 +8,16 @@ from pathlib import Path
 from pyinfra import inventory
 
 from strongbox.engine import bundler
+from strongbox.engine.file_plan import NodeRefusal
 from strongbox.engine.operations import require_fact
-from strongbox.engine.plan import NodeRefusal
-from strongbox.roles.connect import plan
+from strongbox.roles.connect import restart_safety
 from strongbox.roles.connect.facts import (
     ObservedWorker,
     make_other_workers_health_probe,
     make_worker_probe,
 )
 from strongbox.roles.connect.files import ConnectHost, expected_start_digests, render_worker_files
-from strongbox.services.jvm_options import port_listening_command
+from strongbox.services.jvm_option_validation import port_listening_command
 from strongbox.services.lifecycle import ServiceLifecycle
 
 Workers = Mapping[str, ConnectHost]
@@ -35,7 +35,7 @@ def ready_command(node: ConnectHost) -> str:
 
 def _find_restart_refusal(name: str, workers: Workers) -> NodeRefusal | None:
     unhealthy = make_other_workers_health_probe(workers[name]).run_on(inventory.get_host(name))
-    return plan.find_worker_restart_refusal(
+    return restart_safety.find_worker_restart_refusal(
         name, require_fact(unhealthy, "whether the other workers are healthy")
     )
 

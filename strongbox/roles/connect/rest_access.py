@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
-from strongbox.engine.plan import ManagedFile
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.roles.connect.settings import ConnectSettings
 
 SUFFIX = "@operators"

@@ -10,7 +10,7 @@ from pydantic import AfterValidator, BeforeValidator, Field
 from typing_extensions import override
 
 from strongbox.engine.settings import Names, Port, find_differing_settings
-from strongbox.services import jvm_options, kafka_config_validation
+from strongbox.services import jvm_option_validation, kafka_config_validation
 from strongbox.services.java_service import ServiceSettings
 
 _LEAST_HEAP_MIB = 256
@@ -76,7 +76,9 @@ class ConnectSettings(ServiceSettings):
         description="Operators, as NAME@operators, who may only read from the REST API. A failed "
         "task's error, which they can read, can quote a message.",
     )
-    heap: Annotated[str, AfterValidator(jvm_options.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
+    heap: Annotated[
+        str, AfterValidator(jvm_option_validation.make_heap_validator(_LEAST_HEAP_MIB))
+    ] = Field(
         default="1g",
         description="JVM heap size, such as 512m or 2g. All connectors on a worker share it.",
     )

@@ -10,6 +10,7 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine.fact_cache import make_probe_query
+from strongbox.engine.file_plan import PathKind
 from strongbox.engine.operations import (
     Commands,
     get_path_states,
@@ -18,17 +19,16 @@ from strongbox.engine.operations import (
     report_change,
     require_fact,
 )
-from strongbox.engine.plan import PathKind
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.connect.files import USER
-from strongbox.roles.connectors.host.kafka_jar_probes import (
+from strongbox.roles.connectors.host.kafka_release_probes import (
     find_classes_in_jars,
     probe_kafka_libs_folder,
 )
 from strongbox.roles.connectors.host.unpack_plugin import detect_archive_layout
 from strongbox.roles.connectors.missing_kafka_classes import find_missing_kafka_classes
 from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
-from strongbox.system.archive import Archive
+from strongbox.system.archive_spec import Archive
 
 _UNIT = f"/etc/systemd/system/{USER}.service"
 

@@ -18,7 +18,7 @@ from typing_extensions import override
 
 from strongbox.engine import bundler
 from strongbox.roles.connect.files import PLUGINS
-from strongbox.system.archive import Archive
+from strongbox.system.archive_spec import Archive
 
 _HERE = Path(__file__).parent
 _UNPACKS_S = 600

@@ -12,11 +12,11 @@ from strongbox.compliance.check_types import (
     CheckResult,
     PassEvidence,
     RoleCheck,
-    count_with_noun,
 )
+from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import ensure_archive_installed
-from strongbox.engine.plan import ManagedDirectory
+from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.connect.files import USER, ConnectWorker
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
 from strongbox.roles.connectors.operations import fetch_drift_and_secret_findings

@@ -17,7 +17,7 @@ from strongbox.operator_io.secret_source import Secret, SecretError, parse_comma
 from strongbox.operator_io.text import decode_text, strip_invisible
 from strongbox.roles.connectors.secret_detection import embeds_secret, is_plaintext_secret
 from strongbox.services import kafka_config_validation
-from strongbox.system.archive import validate_archive_source, validate_digest_setting
+from strongbox.system.archive_spec import validate_archive_source, validate_digest_setting
 
 # The client properties that a connector may override; the same list as in OwnIdentity.java.
 CLIENT_OVERRIDES = (

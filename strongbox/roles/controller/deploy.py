@@ -8,10 +8,10 @@ from functools import partial
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.compat.arguments import accepts_former_args
+from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.engine.file_plan import NodeRefusal
 from strongbox.engine.operations import Commands, barrier, is_host_in_limit
-from strongbox.engine.plan import NodeRefusal
-from strongbox.roles.controller import plan
+from strongbox.roles.controller import restart_safety
 from strongbox.roles.controller.facts import ObservedController
 from strongbox.roles.controller.operations import (
     CONTROLLER,
@@ -186,7 +186,7 @@ def start_stopped(
         or any(item.running and not item.askable for item in observed.values())
         or all(item.has_data for item in observed.values())
     )
-    start_last = plan.select_controllers_to_start_last(
+    start_last = restart_safety.select_controllers_to_start_last(
         observed,
         quorum_serves,
         # During a migration, ZooKeeper's state decides whether the controllers may start empty.
@@ -210,9 +210,11 @@ def _find_unsafe_changes(
     node = next(iter(controllers.values()))
     quorum = None if node.quorum.with_others else first_quorum_status(seen.values())
     if quorum and (
-        remedy := plan.advise_on_undeclared_voters(quorum, node.declared, node.quorum.votes)
+        remedy := restart_safety.advise_on_undeclared_voters(
+            quorum, node.declared, node.quorum.votes
+        )
     ):
-        problems.append(f"{plan.QuorumRefusalReason.STRANGER.value}: {remedy}")
+        problems.append(f"{restart_safety.QuorumRefusalReason.STRANGER.value}: {remedy}")
     port_changes: dict[tuple[int, int], list[str]] = {}
     for name in filter(is_host_in_limit, sorted(seen)):
         observed, settings = seen[name], controllers[name].settings

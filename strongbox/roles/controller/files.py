@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.services.broker_controller_common import (
     BROKER_PRINCIPAL,

@@ -10,10 +10,10 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.file_plan import NodeRefusal
 from strongbox.engine.operations import Commands, report_change
-from strongbox.engine.plan import NodeRefusal
 from strongbox.protocol.kafka_api import MIN_ISR, ObservedQuorum
-from strongbox.roles.controller import plan
+from strongbox.roles.controller import restart_safety
 from strongbox.roles.controller.facts import (
     ObservedController,
     make_controller_probe,
@@ -25,7 +25,7 @@ from strongbox.roles.controller.files import (
     render_controller_files,
 )
 from strongbox.services.broker_controller_common import QuorumAccess
-from strongbox.services.jvm_options import port_listening_command
+from strongbox.services.jvm_option_validation import port_listening_command
 from strongbox.services.lifecycle import ServiceLifecycle, poll_until_no_problem
 
 Controllers = Mapping[str, ControllerHost]
@@ -107,12 +107,14 @@ def _find_stop_refusal(
     )
     others = status.voters if status and node.quorum.with_others else ()
     declared = {*node.declared, *(item.id for item in others)}
-    refusal = plan.find_quorum_loss_refusal(
+    refusal = restart_safety.find_quorum_loss_refusal(
         status, name, node.settings.id, declared, node.quorum.votes
     )
     ids = [item.settings.id for item in controllers.values()]
     return refusal or (
-        plan.find_lagging_broker_refusal(status, name, ids) if status and restarts else None
+        restart_safety.find_lagging_broker_refusal(status, name, ids)
+        if status and restarts
+        else None
     )
 
 
@@ -260,7 +262,7 @@ def unregister_old_controllers(controllers: Controllers) -> Commands:
     node = controllers[host.name]
 
     def find_departed(seen: ObservedController) -> list[int]:
-        return plan.find_departed_controllers(
+        return restart_safety.find_departed_controllers(
             seen.quorum, node.declared, node.settings.old_controller_ids
         )
 
@@ -271,7 +273,7 @@ def unregister_old_controllers(controllers: Controllers) -> Commands:
     if (
         state.is_executing
         and seen.quorum
-        and (command := plan.finalise_upgrade_command(seen.quorum))
+        and (command := restart_safety.finalise_upgrade_command(seen.quorum))
     ):
         host.log(
             "metadata.version is not finalised, so the cluster still works as with an older Kafka. "

@@ -10,7 +10,7 @@ from pydantic import AfterValidator, Field, PrivateAttr
 from typing_extensions import override
 
 from strongbox.engine.settings import Port, find_differing_settings, find_duplicate_values
-from strongbox.services import jvm_options
+from strongbox.services import jvm_option_validation
 from strongbox.services.broker_controller_common import CONTROLLER
 from strongbox.services.hybrid_key_exchange_lockouts import KeyExchange
 from strongbox.services.java_service import ServiceSettings
@@ -63,9 +63,9 @@ class ControllerSettings(ServiceSettings):
         description="Key exchange of the controller listener: `hybrid` accepts only hybrid ML-KEM "
         "groups. See `strongbox help key-exchange`.",
     )
-    heap: Annotated[str, AfterValidator(jvm_options.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
-        default="512m", description="JVM heap size, such as 512m or 2g."
-    )
+    heap: Annotated[
+        str, AfterValidator(jvm_option_validation.make_heap_validator(_LEAST_HEAP_MIB))
+    ] = Field(default="512m", description="JVM heap size, such as 512m or 2g.")
     start_timeout_s: Annotated[int, Field(ge=10, le=3600)] = Field(
         default=120,
         description="Timeout in seconds for a controller to become ready after a start. It is six "

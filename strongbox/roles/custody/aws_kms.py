@@ -21,9 +21,9 @@ from strongbox.roles.custody.backend_base import (
     CustodyBackendSettings,
     list_boot_unwrap_modules,
 )
-from strongbox.roles.custody.kms import EXPIRED as EXPIRED  # re-exported
-from strongbox.roles.custody.kms import SCHEME, KmsCustodyBase, translate_kms_error
-from strongbox.roles.custody.kms import UNKNOWN_CREDENTIALS as UNKNOWN_CREDENTIALS
+from strongbox.roles.custody.kms_requests import EXPIRED as EXPIRED  # re-exported
+from strongbox.roles.custody.kms_requests import SCHEME, KmsCustodyBase, translate_kms_error
+from strongbox.roles.custody.kms_requests import UNKNOWN_CREDENTIALS as UNKNOWN_CREDENTIALS
 from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError, KeyContext
 
@@ -84,7 +84,7 @@ class AwsKmsSettings(CustodyBackendSettings):
         keys = [self.kms_key, *self.kms_old_keys]
         return BootUnwrapConfig(
             scheme=SCHEME,
-            modules=list_boot_unwrap_modules("kms_host", "kms", "https"),
+            modules=list_boot_unwrap_modules("kms_unwrap_on_host", "kms_requests", "https"),
             settings={
                 "kms_keys": keys,
                 "kms_endpoints": {key: self._kms_endpoints_for_host(key, imds) for key in keys},

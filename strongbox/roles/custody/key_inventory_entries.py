@@ -14,7 +14,7 @@ from functools import cache
 
 from strongbox.compliance.crypto_assets import AES_256, AES_256_GCM, Algorithm, KeyAsset, KeyKind
 from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.kms import format_kms_cli_options
+from strongbox.roles.custody.kms_requests import format_kms_cli_options
 from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.custody.vault.client import VaultClient, VaultError

@@ -23,6 +23,14 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from strongbox.roles.ebs.aws_error_messages import (
+    DENIED,
+    AwsError,
+    DryRunError,
+    aws_error_code,
+    is_temporary_aws_error,
+    make_aws_error,
+)
 from strongbox.roles.ebs.aws_resource_types import (
     CLUSTER,
     COPY_OF,
@@ -36,14 +44,6 @@ from strongbox.roles.ebs.aws_resource_types import (
     ReencryptionStage,
     VolumeRef,
     make_idempotency_token,
-)
-from strongbox.roles.ebs.errors import (
-    DENIED,
-    AwsError,
-    DryRunError,
-    aws_error_code,
-    is_temporary_aws_error,
-    make_aws_error,
 )
 from strongbox.roles.ebs.kms_key_policy import policy_to_json
 from strongbox.roles.ebs.plan import DEFAULT_ROTATION_DAYS

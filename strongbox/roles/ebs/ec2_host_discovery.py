@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.aws_error_messages import AwsError
 from strongbox.roles.ebs.aws_resource_types import (
     EbsDisk,
     Ec2Instance,
     ReencryptionStage,
     ebs_device_path,
 )
-from strongbox.roles.ebs.errors import AwsError
 from strongbox.roles.ebs.settings import TAG_PREFIX
 
 ROLE, NUMBER = f"{TAG_PREFIX}role", f"{TAG_PREFIX}number"

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.ebs.aws_resource_types import VolumeRef
 from strongbox.roles.ebs.settings import EbsSettings
 

@@ -11,13 +11,13 @@ from functools import partial
 
 from strongbox.roles.custody.kms_policy import Policy
 from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.aws_error_messages import AwsError
 from strongbox.roles.ebs.aws_resource_types import (
     EbsDisk,
     Ec2Instance,
     ReencryptionStage,
     VolumeRef,
 )
-from strongbox.roles.ebs.errors import AwsError
 from strongbox.roles.ebs.host_config import EbsHost
 from strongbox.roles.ebs.kms_key_policy import build_ebs_key_policy, policy_to_json
 from strongbox.roles.ebs.plan import (

@@ -8,7 +8,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict
 from typing import Any, TypeVar
 
-from strongbox.compliance.check_types import PassEvidence, count_with_noun
+from strongbox.compliance.check_types import PassEvidence
+from strongbox.operator_io.text import count_with_noun
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.protocol.zookeeper_api import READ

@@ -35,7 +35,7 @@ from strongbox.roles.evidence.model import (
     InspectionError,
 )
 from strongbox.services.restart_order import TurnCandidate, predict_restart_sequence
-from strongbox.services.systemd import UPTIME
+from strongbox.services.systemd_commands import UPTIME
 
 _MESSAGES = 200
 _LISTEN_S, _READ_S = 1800, 300  # timeouts; a slow host needs a long time to start Java

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any, NamedTuple, TypeVar
 
-from strongbox.compliance.check_types import count_with_noun
 from strongbox.compliance.crypto_assets import (
     Algorithm,
     Asset,
@@ -18,7 +17,7 @@ from strongbox.compliance.crypto_assets import (
     ProtocolAsset,
 )
 from strongbox.compliance.cryptoperiods import DATES_SETTING, Cryptoperiods
-from strongbox.operator_io.text import abbreviate
+from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.evidence.key_age import FirstListed
 
 T = TypeVar("T")

@@ -17,14 +17,14 @@ from rich.console import Console
 
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.engine.connect_and_lock import get_run_options
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.operations import (
     get_path_states,
     is_host_in_limit,
     once_per_run,
     write_file_command,
 )
-from strongbox.engine.plan import ManagedFile
-from strongbox.roles.evidence import canary_crash_proof, evaluate, port_tls_inventory
+from strongbox.roles.evidence import canary_crash_proof, evaluate, tls_port_crypto_assets
 from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
 from strongbox.roles.evidence.facts import (
     EvidenceProbeFact,
@@ -41,7 +41,7 @@ from strongbox.roles.evidence.model import (
     InspectionError,
 )
 from strongbox.roles.evidence.report import VerificationReport, print_report, store_report
-from strongbox.roles.evidence.stored_reports import load_key_first_seen_dates
+from strongbox.roles.evidence.stored_report_reader import load_key_first_seen_dates
 
 Hosts = Mapping[str, ExpectedHost]
 
@@ -184,8 +184,10 @@ def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
             name, [item.path for item in declared.managed]
         )
         wire = validate_probe_response(
-            "port_scan",
-            _run_probe_program_on_host(name, "port_scan", build_port_scan_query(declared, targets)),
+            "peer_tls_port_scan",
+            _run_probe_program_on_host(
+                name, "peer_tls_port_scan", build_port_scan_query(declared, targets)
+            ),
             len(targets),
         )
         return HostInspection(host_state, wire, answers, assets=assets)
@@ -197,11 +199,11 @@ def _scan_ports_for_tls_inventory(declared: ExpectedHost) -> AssetListing:
     """Return the inventory entries for the TLS versions and cipher suites of the host's ports."""
     try:
         response = _run_probe_program_on_host(
-            declared.name, "cipher_suites", port_tls_inventory.build_cipher_scan_query(declared)
+            declared.name, "cipher_suites", tls_port_crypto_assets.build_cipher_scan_query(declared)
         )
     except InspectionError as error:
         response = {"error": str(error)}
-    return port_tls_inventory.list_tls_inventory_entries(declared, response)
+    return tls_port_crypto_assets.list_tls_inventory_entries(declared, response)
 
 
 def _read_remote_path_states(name: str, paths: Sequence[str]) -> Mapping[str, Any]:

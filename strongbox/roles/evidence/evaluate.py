@@ -36,7 +36,7 @@ CLEAN, COULD_NOT_TELL, FINDINGS = 0, 1, 2
 
 @dataclass(frozen=True)
 class ScanTarget:
-    """A port of another host, with the tests that `host/port_scan.py` is to run against it.
+    """A port of another host, with the tests that `host/peer_tls_port_scan.py` runs against it.
 
     :param only_13: the port must accept only TLS 1.3.
     :param refusals: whether to also try the connections that the port must reject.

@@ -14,11 +14,11 @@ from typing_extensions import TypedDict, override
 
 from strongbox.engine import bundler
 from strongbox.engine.facts import END, SentinelFact
-from strongbox.engine.plan import ManagedDirectory
+from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.evaluate import ScanTarget
 from strongbox.roles.evidence.model import ExpectedHost, InspectionError
-from strongbox.system.archive import SOFTWARE, checksum_list_path
+from strongbox.system.archive_spec import SOFTWARE, checksum_list_path
 
 _PROBES = Path(__file__).parent / "host"
 _AS_DECLARED = (
@@ -35,14 +35,14 @@ class _HostStateResponse(TypedDict):
 
 
 class _PortScanResponse(TypedDict):
-    """The part of the response of `host/port_scan.py` that a report needs."""
+    """The part of the response of `host/peer_tls_port_scan.py` that a report needs."""
 
     answers: list[dict[str, Any]]
 
 
 _RESPONSE_SCHEMAS: dict[str, TypeAdapter[Any]] = {
     "collect_state": TypeAdapter(_HostStateResponse),
-    "port_scan": TypeAdapter(_PortScanResponse),
+    "peer_tls_port_scan": TypeAdapter(_PortScanResponse),
 }
 
 
@@ -63,7 +63,7 @@ def validate_probe_response(
             f"the host's response is invalid: {where}: {problem['msg']}; run again, and if it "
             "persists, report it as a bug in strongbox"
         ) from None
-    if program == "port_scan" and len(said["answers"]) != answers:
+    if program == "peer_tls_port_scan" and len(said["answers"]) != answers:
         raise InspectionError(
             f"the host reported on {len(said['answers'])} ports instead of {answers}; run again, "
             "and if it persists, report it as a bug in strongbox"
@@ -103,7 +103,7 @@ def build_host_state_query(declared: ExpectedHost) -> dict[str, Any]:
 
 
 def build_port_scan_query(declared: ExpectedHost, targets: Sequence[ScanTarget]) -> dict[str, Any]:
-    """Return the input for `host/port_scan.py`: the host's keystores and the ports to scan."""
+    """Return the input for `host/peer_tls_port_scan.py`: the host's keystores and target ports."""
     return {
         "identities": {name: asdict(item) for name, item in declared.identities.items()},
         "targets": [asdict(item) for item in targets],

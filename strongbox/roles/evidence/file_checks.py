@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from strongbox.compliance.check_types import PassEvidence
-from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.roles.evidence.check_definition import (
     CheckFunction,
     ObservedHost,
@@ -14,7 +14,7 @@ from strongbox.roles.evidence.check_definition import (
     unwrap_probe_value_or_raise,
 )
 from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
-from strongbox.system.archive import SOFTWARE
+from strongbox.system.archive_spec import SOFTWARE
 
 Managed = ManagedDirectory | ManagedFile
 

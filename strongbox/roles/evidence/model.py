@@ -17,7 +17,7 @@ from strongbox.compliance.check_types import PassEvidence as PassEvidence
 from strongbox.compliance.check_types import RoleCheck as RoleCheck
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.cryptoperiods import Cryptoperiods
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.tls_port_spec import Listener
 
 
@@ -156,7 +156,7 @@ class HostInspection:
 
     :param host: the response of `roles/evidence/host/collect_state.py`, with the state of the
         declared paths under ``paths``.
-    :param wire: the response of `roles/evidence/host/port_scan.py`, in the order of the scanned
+    :param wire: the response of `host/peer_tls_port_scan.py`, in the order of the scanned
         ports.
     :param answers: the results of the checks that other roles contribute.
     :param problem: why the host could not be inspected.

@@ -17,10 +17,10 @@ from rich.table import Table
 from rich.text import Text
 
 from strongbox import version
-from strongbox.compliance.check_types import count_with_noun
 from strongbox.compliance.crypto_assets import AssetListing
-from strongbox.engine.plan import PathState
+from strongbox.engine.file_plan import PathState
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.evidence.cbom import render_cbom
 from strongbox.roles.evidence.compliance_controls import (
     RequirementCoverage,
@@ -38,7 +38,7 @@ from strongbox.roles.evidence.model import (
     parse_setting_name,
     worst_outcome,
 )
-from strongbox.roles.evidence.stored_reports import CBOM, SUMS
+from strongbox.roles.evidence.stored_report_reader import CBOM, SUMS
 
 _OUTCOME_LABELS = {
     CheckOutcome.HOLDS: "passed",

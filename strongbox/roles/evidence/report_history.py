@@ -11,11 +11,11 @@ from functools import cached_property
 from itertools import groupby
 from typing import NamedTuple
 
-from strongbox.compliance.check_types import count_with_noun
 from strongbox.engine.setting_aliases import replace_setting_names
+from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.evidence.model import CheckOutcome, parse_setting_name, worst_outcome
 from strongbox.roles.evidence.report import render_html_page
-from strongbox.roles.evidence.stored_reports import StoredAnswer, StoredCheck, StoredReport
+from strongbox.roles.evidence.stored_report_reader import StoredAnswer, StoredCheck, StoredReport
 
 _DAY = datetime.timedelta(days=1)
 

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
-from strongbox.compliance.check_types import count_with_noun
 from strongbox.engine.tls_port_spec import LOGIN, Listener
+from strongbox.operator_io.text import count_with_noun
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
 from strongbox.roles.evidence.check_definition import (
     CheckFunction,
@@ -41,7 +41,7 @@ _STAYS_CLASSICAL = (
 class ScannedPort:
     """A declared port with the results of the other hosts' scans of it.
 
-    :param answers: the scan results by scanning host; see `roles/evidence/host/port_scan.py`.
+    :param answers: the scan results by scanning host; see `host/peer_tls_port_scan.py`.
     :param now: the time of the evaluation.
     """
 

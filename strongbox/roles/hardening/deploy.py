@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from pyinfra import host
 
 from strongbox.engine.operations import ensure_files_and_folders, host_distro
-from strongbox.roles.hardening import heap_dump_plan
+from strongbox.roles.hardening import heap_dump_destination
 from strongbox.roles.hardening.files import (
     HardenedHost,
     render_hardening_files,
@@ -58,5 +58,5 @@ def dump_heap(hosts: Mapping[str, HardenedHost], spared: Callable[[], None]) -> 
         availability.
     """
     node = hosts[host.name]
-    if host.name == heap_dump_plan.find_heap_dump_host(hosts, node.settings.heap_dump):
+    if host.name == heap_dump_destination.find_heap_dump_host(hosts, node.settings.heap_dump):
         write_heap_dump(name=f"Hardening: heap dump of {node.unit}", node=node, spared=spared)

@@ -14,11 +14,14 @@ from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.operations import host_distro
 from strongbox.roles.hardening import plan
 from strongbox.roles.hardening.files import HardenedHost
-from strongbox.roles.hardening.host.heap_dump_probe import HeapDumpState, probe_heap_dump_state
+from strongbox.roles.hardening.host.heap_dump_readiness_probe import (
+    HeapDumpState,
+    probe_heap_dump_state,
+)
 from strongbox.roles.hardening.host.kernel_probe import KernelState, probe_kernel_state
 from strongbox.roles.hardening.host.permissions_probe import find_wrong_permission_files
 from strongbox.roles.hardening.settings import HardeningSettings
-from strongbox.system.archive import SOFTWARE
+from strongbox.system.archive_spec import SOFTWARE
 
 
 def make_kernel_probe(settings: HardeningSettings, name: str = "") -> HostQuery[KernelState]:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.hardening.plan import get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.system.distros import Distro

@@ -15,6 +15,7 @@ from strongbox.engine.fact_cache import (
     query_fresh_before_change,
 )
 from strongbox.engine.facts import quote_shell_words
+from strongbox.engine.file_plan import PathKind
 from strongbox.engine.operations import (
     Commands,
     get_path_states,
@@ -26,9 +27,8 @@ from strongbox.engine.operations import (
     should_print_changes,
     show_diff,
 )
-from strongbox.engine.plan import PathKind
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.hardening import heap_dump_plan, plan
+from strongbox.roles.hardening import heap_dump_destination, plan
 from strongbox.roles.hardening.facts import (
     ACCESSIBLE_TO_OTHERS,
     CHANGEABLE,
@@ -44,7 +44,7 @@ from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host.kernel_probe import KernelState
 from strongbox.roles.hardening.plan import KernelHardeningSteps
 from strongbox.roles.hardening.settings import HardeningSettings
-from strongbox.system.archive import LISTING, SOFTWARE, checksum_list_path
+from strongbox.system.archive_spec import LISTING, SOFTWARE, checksum_list_path
 
 _DIE = 'die() { echo "$(uname -n): $1" >&2; exit 1; }; '
 
@@ -264,7 +264,7 @@ def write_heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
 
     + spared: raises an error if pausing the service would harm the cluster's availability
     """
-    folder = heap_dump_plan.get_heap_dump_dir(node)
+    folder = heap_dump_destination.get_heap_dump_dir(node)
     dump_state = require_fact(
         query_fresh_before_change(make_heap_dump_probe(node, folder)), "the state of the service"
     )
@@ -274,7 +274,7 @@ def write_heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
         )
         return
     try:
-        heap_dump_plan.check_heap_dump_possible(node, dump_state)
+        heap_dump_destination.check_heap_dump_possible(node, dump_state)
     except OperatorError as error:
         raise host_error(str(error)) from None
     if state.is_executing:
@@ -288,21 +288,24 @@ def write_heap_dump(node: HardenedHost, spared: Callable[[], None]) -> Commands:
             raise host_error(f"{why}:\n    {error}") from None
     minutes = node.settings.heap_dump_minutes
     report_change(
-        f"write the heap of {node.unit} to {heap_dump_plan.get_heap_dump_path(node)}, for "
+        f"write the heap of {node.unit} to {heap_dump_destination.get_heap_dump_path(node)}, for "
         f"{minutes} minutes"
     )
     manager, (debugger,) = (
         host_distro().manager,
-        host_distro().resolve_package_names([heap_dump_plan.PACKAGE]),
+        host_distro().resolve_package_names([heap_dump_destination.PACKAGE]),
     )
     arguments = [
         node.unit,
         node.root,
-        heap_dump_plan.get_heap_dump_path(node),
+        heap_dump_destination.get_heap_dump_path(node),
         str(minutes),
         node.java,
     ]
     arguments += [manager.install([debugger]), manager.remove(debugger)]
     yield StringCommand(
-        "sh -c", QuoteString(heap_dump_plan.SCRIPT), "heap-dump", *quote_shell_words(arguments)
+        "sh -c",
+        QuoteString(heap_dump_destination.SCRIPT),
+        "heap-dump",
+        *quote_shell_words(arguments),
     )

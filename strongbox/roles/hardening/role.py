@@ -8,9 +8,9 @@ from typing import Any
 
 from strongbox.compliance.check_types import Check, RoleCheck, disabled_check
 from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import host_distro
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.hardening import evidence
 from strongbox.roles.hardening.facts import make_kernel_probe, make_permissions_probe
 from strongbox.roles.hardening.files import (
@@ -113,7 +113,7 @@ class HardeningRole(HostRole):
             )
         else:
             yield disabled_check(TIME, "hardening_time_servers is not set")
-        if settings.kernel_unprotected:  # see `roles.evidence.switched_off_checks`
+        if settings.kernel_unprotected:  # see `roles.evidence.checks_lost_to_weak_settings`
             return
         coverage = "units, kexec and systemd-coredump"
         yield RoleCheck(DUMPS, partial(evidence.find_memory_dump_risks, *host_args), coverage)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import ensure_files_and_folders, host_distro
-from strongbox.engine.plan import ManagedFile
 from strongbox.roles.kafka.files import render_sudo_cli_wrapper
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from strongbox.compliance.crypto_assets import Algorithm, Asset, KeyAsset
 from strongbox.engine.host_role import HostRole
-from strongbox.roles.kafka.scram_passwords import MECHANISMS
+from strongbox.roles.kafka.scram_user_settings import MECHANISMS
 
 
 class LoginAssetsRole(HostRole):

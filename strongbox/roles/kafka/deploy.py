@@ -8,11 +8,11 @@ from functools import partial
 from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.compat.arguments import accepts_former_args
+from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import is_host_in_limit, once_per_run, require_fact
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.kafka import config_precheck, plan
+from strongbox.roles.kafka import config_precheck, restart_safety
 from strongbox.roles.kafka.facts import ObservedBroker
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import (
@@ -115,7 +115,7 @@ def is_cluster_serving(brokers: Brokers, stores_usable: OfHost) -> bool:
     partitions = (
         fetch_cluster_partition_state(query_host, brokers).partitions if query_host else None
     )
-    return partitions is not None and plan.are_partitions_available(
+    return partitions is not None and restart_safety.are_partitions_available(
         partitions, next(iter(brokers.values())).settings.effective_min_isr
     )
 
@@ -128,7 +128,7 @@ def start_stopped_brokers(
     complete = all(len(brokers) == len(item.brokers) for item in brokers.values())
     KAFKA.start_stopped(
         brokers,
-        plan.select_brokers_to_start_last(observed, complete),
+        restart_safety.select_brokers_to_start_last(observed, complete),
         closed,
         askable=lambda name: stores_usable(name) and not stores_due(name),
     )

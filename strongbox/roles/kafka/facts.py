@@ -22,7 +22,7 @@ from strongbox.roles.kafka.host.broker_probe import (
     read_cluster_join_date,
 )
 from strongbox.roles.kafka.layout import BrokerHost
-from strongbox.roles.kafka.plan import PartitionStatus
+from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.kafka.shell_commands import largest_topics_command, partition_state_command
 
 

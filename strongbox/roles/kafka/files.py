@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.clients.application_token_rules import render_listener_token_rules
-from strongbox.roles.kafka import external_principals
+from strongbox.roles.kafka import principal_mapping
 from strongbox.roles.kafka.layout import CLI, BrokerHost, broker_directories
 from strongbox.roles.kafka.oidc_settings import MECHANISM
-from strongbox.roles.kafka.scram_passwords import MECHANISMS
+from strongbox.roles.kafka.scram_user_settings import MECHANISMS
 from strongbox.roles.kafka.settings import ClientListener
 from strongbox.services.broker_controller_common import (
     BROKER_PRINCIPAL,
@@ -48,8 +48,8 @@ def render_broker_files(host: BrokerHost) -> list[ManagedDirectory | ManagedFile
         for listener in host.settings.client_listeners
         if listener.provider
     }
-    principal_mapping = (
-        external_principals.render_principal_mapping(
+    mapping_text = (
+        principal_mapping.render_principal_mapping(
             host.settings.external_apps_by_listener, issuers, people
         )
         + "".join(
@@ -69,7 +69,7 @@ def render_broker_files(host: BrokerHost) -> list[ManagedDirectory | ManagedFile
             CLI, rendered.render_template("kafka-cli", tools=host.cli_tools), "root", "root", "755"
         ),
         # A running broker rereads this file, even if it still has a listener that was removed.
-        ManagedFile(host.principal_mapping_path, principal_mapping, "root", host.layout.service),
+        ManagedFile(host.principal_mapping_path, mapping_text, "root", host.layout.service),
         *_render_service_files(rendered)[0],
     ]
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from cryptography import x509
 
-from strongbox.engine.plan import ManagedDirectory
-from strongbox.roles.kafka.cli_tools import KRAFT_TOOLS, CliTool
+from strongbox.engine.file_plan import ManagedDirectory
+from strongbox.roles.kafka.cli_tool_list import KRAFT_TOOLS, CliTool
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.kafka.supported_releases import KAFKA_3, KafkaRelease
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess

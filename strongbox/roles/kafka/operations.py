@@ -13,7 +13,7 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat.arguments import accepts_former_args
+from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.engine import bundler
 from strongbox.engine.operations import (
     Commands,
@@ -26,7 +26,7 @@ from strongbox.engine.operations import (
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.kafka import plan, replica_placement_analysis, scram_passwords
+from strongbox.roles.kafka import replica_placement_analysis, restart_safety, scram_user_settings
 from strongbox.roles.kafka.facts import (
     ClusterReport,
     ClusterState,
@@ -44,7 +44,7 @@ from strongbox.roles.kafka.shell_commands import (
 )
 from strongbox.services.lifecycle import BatchRestartHooks, ServiceLifecycle
 from strongbox.services.restart_batches import ReplicaPlacement
-from strongbox.services.systemd import UPTIME
+from strongbox.services.systemd_commands import UPTIME
 
 Brokers = Mapping[str, BrokerHost]
 _REFILL, _REFILL_S = Path(__file__).parent / "host/resync_disk_space.py", 120
@@ -176,10 +176,10 @@ def _wait_until_out_of_isrs(node: BrokerHost, brokers: Brokers) -> Commands:
             f"whether it is still in the ISR of any partition: {report.problem}\n"
             "    Start the brokers that have data first, then run again."
         )
-    still_in_isr = plan.find_partitions_with_isr_member(report.partitions, broker)
+    still_in_isr = restart_safety.find_partitions_with_isr_member(report.partitions, broker)
     if sole_replica := [item for item in still_in_isr if item.isr <= {broker}]:
         raise OperationError(
-            plan.format_empty_broker_start_error(
+            restart_safety.format_empty_broker_start_error(
                 sole_replica, host.name, has_quorum=node.is_kraft_mode
             )
         )
@@ -218,10 +218,12 @@ def _fetch_partitions_via_any_host(name: str, brokers: Brokers) -> ClusterReport
 
 
 def _partitions_blocking_restart(
-    broker: str, partitions: Sequence[plan.PartitionStatus], brokers: Brokers
-) -> list[plan.BlockingPartition]:
+    broker: str, partitions: Sequence[restart_safety.PartitionStatus], brokers: Brokers
+) -> list[restart_safety.BlockingPartition]:
     settings = brokers[broker].settings
-    return plan.find_blocking_partitions(partitions, settings.broker_id, settings.effective_min_isr)
+    return restart_safety.find_blocking_partitions(
+        partitions, settings.broker_id, settings.effective_min_isr
+    )
 
 
 def _explain_unsafe_restart(name: str, brokers: Brokers) -> str:
@@ -241,7 +243,7 @@ def _explain_unsafe_restart(name: str, brokers: Brokers) -> str:
             "    To restart it anyway: --data kafka_allow_unsafe_restart=True"
         )
     blocking = _partitions_blocking_restart(name, report.partitions, brokers)
-    return plan.format_restart_refusal(blocking, name) if blocking else ""
+    return restart_safety.format_restart_refusal(blocking, name) if blocking else ""
 
 
 def _is_a_broker_the_controller(brokers: Brokers) -> bool:
@@ -378,9 +380,8 @@ def check_restarts_possible(
             if not item.is_temporary
         ]
         if never_safe and not brokers[name].settings.allow_unsafe_restart:
-            raise OperationError(
-                f"{plan.format_restart_refusal(never_safe, name)}\n    Nothing was changed."
-            )
+            refusal = restart_safety.format_restart_refusal(never_safe, name)
+            raise OperationError(f"{refusal}\n    Nothing was changed.")
 
 
 @operation()
@@ -394,7 +395,7 @@ def sync_scram_users(node: BrokerHost) -> Commands:
     settings = node.settings
     try:
         declared = once_per_run(
-            "passwords of users", lambda: scram_passwords.read_scram_passwords(settings.users)
+            "passwords of users", lambda: scram_user_settings.read_scram_passwords(settings.users)
         )
     except SecretError as error:
         raise OperationError(str(error)) from None
@@ -421,7 +422,9 @@ def _describe_largest_topics(name: str, brokers: Brokers) -> str:
     """Return the end of a disk usage warning that names the broker's largest topics, if known."""
     broker_host = inventory.get_host(name)
     largest = broker_host.get_fact(LargestTopics, node=brokers[name], _ignore_errors=True)
-    topics = "; ".join(plan.format_topic_size_and_retention(*item) for item in largest or ())
+    topics = "; ".join(
+        restart_safety.format_topic_size_and_retention(*item) for item in largest or ()
+    )
     return f", mostly with {topics}: see `strongbox help operations`" if topics else ""
 
 

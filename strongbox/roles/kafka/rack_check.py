@@ -10,10 +10,9 @@ from strongbox.compliance.check_types import (
     InspectionError,
     PassEvidence,
     RoleCheck,
-    count_with_noun,
 )
 from strongbox.engine.host_role import HostRole
-from strongbox.operator_io.text import abbreviate
+from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.kafka.facts import ClusterReport
 from strongbox.roles.kafka.operations import fetch_cluster_partition_state
 from strongbox.roles.kafka.replica_placement_analysis import find_rack_violations

@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.kafka import plan
-from strongbox.roles.kafka.plan import PartitionStatus
+from strongbox.roles.kafka import restart_safety
+from strongbox.roles.kafka.restart_safety import PartitionStatus
 
 
 def _brokers_with_replica(partition: PartitionStatus) -> frozenset[int]:
@@ -32,7 +32,7 @@ def find_restart_batch_conflicts(
         holders = _brokers_with_replica(partition)
         for broker in holders:
             shared[broker] |= holders
-        if plan.has_too_few_replicas(partition, default_min_isr):
+        if restart_safety.has_too_few_replicas(partition, default_min_isr):
             alone |= holders
     return {
         name: {
@@ -69,10 +69,12 @@ def explain_unsafe_restart_batch(
     for partition, (broker,) in affected:
         by_broker[broker].append(partition)
     for name, broker in batch.items():
-        if blocking := plan.find_blocking_partitions(by_broker[broker], broker, default_min_isr):
+        if blocking := restart_safety.find_blocking_partitions(
+            by_broker[broker], broker, default_min_isr
+        ):
             return (
-                f"{plan.format_restart_refusal(blocking, name)}\n    This holds up its whole "
-                f"batch: {names}. With that setting, brokers restart one at a time."
+                f"{restart_safety.format_restart_refusal(blocking, name)}\n    This holds up its "
+                f"whole batch: {names}. With that setting, brokers restart one at a time."
             )
     return ""
 

@@ -10,7 +10,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
-from strongbox.engine.plan import TakeoverPhase
+from strongbox.engine.file_plan import TakeoverPhase
 from strongbox.engine.settings import (
     HOSTNAME,
     WEAKER,
@@ -22,12 +22,12 @@ from strongbox.engine.settings import (
 )
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.clients import application_token_rules
-from strongbox.roles.kafka.adopted_cluster_settings import AdoptedCluster
-from strongbox.roles.kafka.external_principals import Applications, ExternalApplication
+from strongbox.roles.kafka.cluster_to_join_settings import AdoptedCluster
 from strongbox.roles.kafka.oidc_settings import Domains, OidcProvider
+from strongbox.roles.kafka.principal_mapping import Applications, ExternalApplication
 from strongbox.roles.kafka.rack_settings import report_brokers_without_rack, validate_rack_name
-from strongbox.roles.kafka.scram_passwords import ScramUser, check_principal_names
-from strongbox.services import jvm_options, kafka_config_validation
+from strongbox.roles.kafka.scram_user_settings import ScramUser, check_principal_names
+from strongbox.services import jvm_option_validation, kafka_config_validation
 from strongbox.services.broker_controller_common import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
 from strongbox.services.hybrid_key_exchange_lockouts import KeyExchange
 from strongbox.services.java_service import ServiceSettings
@@ -368,9 +368,9 @@ class KafkaSettings(ServiceSettings):
         description=f"Super users in addition to the brokers and {ADMIN_PRINCIPAL}. They bypass "
         "ACLs. Write NAME@operators for the operator certificate NAME.",
     )
-    heap: Annotated[str, AfterValidator(jvm_options.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
-        default="1g", description="JVM heap size, such as 1g or 6g."
-    )
+    heap: Annotated[
+        str, AfterValidator(jvm_option_validation.make_heap_validator(_LEAST_HEAP_MIB))
+    ] = Field(default="1g", description="JVM heap size, such as 1g or 6g.")
     default_replication_factor: Annotated[int, Field(ge=1, le=100)] = Field(
         default=3, description="Replication factor of new topics and of Kafka's internal topics."
     )

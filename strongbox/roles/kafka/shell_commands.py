@@ -10,7 +10,7 @@ from strongbox.engine import bundler
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.services.broker_controller_common import keystore_credential_paths
 from strongbox.services.java_service import StoreFilePaths
-from strongbox.services.jvm_options import port_listening_command
+from strongbox.services.jvm_option_validation import port_listening_command
 
 _ANSWER_S, _ASK_S = 5, 120
 _LOGINS_S = 900  # a hundred logins take only seconds

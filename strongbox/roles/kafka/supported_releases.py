@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from strongbox.roles.kafka.cli_tools import TOOLS, TOOLS_4, CliTool
+from strongbox.roles.kafka.cli_tool_list import TOOLS, TOOLS_4, CliTool
 from strongbox.services import kafka_config_validation
 from strongbox.services.cve_advisories import list_unmitigated_cves
-from strongbox.system.archive import Archive, ArchiveError
+from strongbox.system.archive_spec import Archive, ArchiveError
 
 
 @dataclass(frozen=True)

@@ -10,10 +10,10 @@ import hashlib
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
-from strongbox.compliance.check_types import CheckResult, PassEvidence, count_with_noun
+from strongbox.compliance.check_types import CheckResult, PassEvidence
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.operations import require_fact
-from strongbox.operator_io.text import abbreviate
+from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.messages.facts import NULL, NewestMessages
 from strongbox.roles.messages.settings import MessagesSettings
 

@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.serialization import (
 from strongbox.compliance.crypto_assets import make_asset_id
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import decode_text
-from strongbox.roles.tls.pki.producer_signing_keys import (
+from strongbox.roles.tls.pki.producer_public_keys import (
     SigningKeyError,
     encode_writer_public_key,
     load_writer_public_keys,

@@ -15,7 +15,7 @@ from strongbox.roles.metrics.operations import (
     ensure_exporter_running,
     remove_exporter_config,
 )
-from strongbox.services.systemd import daemon_reload_command
+from strongbox.services.systemd_commands import daemon_reload_command
 
 
 def set_up_metrics(node: MetricsHost | None, root: str) -> None:

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.metrics.settings import MetricsSettings
 from strongbox.services.java_service import load_role_templates
-from strongbox.system.archive import Archive, resolve_archive
+from strongbox.system.archive_spec import Archive, resolve_archive
 from strongbox.system.distros import PackageNeed
 
 PACKAGES = (PackageNeed.EXPORTER, PackageNeed.BUS)

@@ -10,6 +10,7 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
+from strongbox.engine.file_plan import PathKind
 from strongbox.engine.operations import (
     Commands,
     get_path_states,
@@ -20,10 +21,9 @@ from strongbox.engine.operations import (
     report_change,
     require_fact,
 )
-from strongbox.engine.plan import PathKind
 from strongbox.roles.metrics.files import PACKAGES, PATHS, PLAINTEXT_UNIT, UNIT, MetricsHost
 from strongbox.roles.metrics.host.exporter_probe import ExporterState, probe_exporter
-from strongbox.services.systemd import HELPER_START_TIMEOUT_S, start_unit_commands
+from strongbox.services.systemd_commands import HELPER_START_TIMEOUT_S, start_unit_commands
 
 _LISTENS = "grep -qsi ':{port:04X} 0*:0000 0A ' /proc/net/tcp /proc/net/tcp6"
 

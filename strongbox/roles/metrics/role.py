@@ -10,13 +10,13 @@ from pyinfra import logger
 
 from strongbox.compliance.check_types import Check, InspectionError, RoleCheck
 from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import (
     make_prerequisites_query,
     once_per_run,
     require_available_packages,
 )
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.roles.metrics import deploy, files
 from strongbox.roles.metrics.files import MetricsHost

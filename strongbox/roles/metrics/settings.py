@@ -7,7 +7,7 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field
 
 from strongbox.engine.settings import Port, RoleSettings
-from strongbox.system.archive import validate_archive_source, validate_digest_setting
+from strongbox.system.archive_spec import validate_archive_source, validate_digest_setting
 
 
 class MetricsSettings(RoleSettings):

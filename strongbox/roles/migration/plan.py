@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from strongbox.engine import plan
+from strongbox.engine import file_plan
 
 
-class MigrationPhase(plan.ProcedurePhase):
+class MigrationPhase(file_plan.ProcedurePhase):
     """A phase of the migration from ZooKeeper to KRaft. All but the last can be rolled back."""
 
     ZOOKEEPER = (

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from strongbox.compliance.check_types import InspectionError
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.operations import host_distro, require_fact
-from strongbox.roles.patches import plan
+from strongbox.roles.patches import pending_update_age
 from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
 
 
@@ -39,7 +39,7 @@ class OverdueUpdatesCheck:
         reported.
         """
         today = datetime.datetime.now(datetime.UTC).date()
-        return plan.group_updates_by_date(
+        return pending_update_age.group_updates_by_date(
             self.get_pending_updates().security_packages, self.before(), today
         )
 
@@ -53,9 +53,8 @@ class OverdueUpdatesCheck:
             datetime.datetime.now(datetime.UTC).date(),
         )
         if any((today - day).days > self.days for day in pending):
-            return [
-                f"not installed within {self.days} days: {plan.format_pending_updates(pending)}"
-            ]
+            updates = pending_update_age.format_pending_updates(pending)
+            return [f"not installed within {self.days} days: {updates}"]
         if problem := self.get_pending_updates().problem:
             raise InspectionError(
                 f"the list of pending updates may be incomplete: {problem}; check that the host "
@@ -65,6 +64,6 @@ class OverdueUpdatesCheck:
 
     def describe_pending_updates(self) -> str:
         return (
-            plan.format_pending_updates(self.group_updates_by_first_seen())
+            pending_update_age.format_pending_updates(self.group_updates_by_first_seen())
             or "no security update is missing"
         )

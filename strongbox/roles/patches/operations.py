@@ -29,7 +29,7 @@ from strongbox.engine.operations import (
 )
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
-from strongbox.services.restart_batch_schedule import BatchSchedule
+from strongbox.services.restart_batch_executor import BatchSchedule
 
 _BOOTS_S, _AGAIN_S = 1800.0, 3.0  # large machines test their memory before they boot
 

@@ -5,8 +5,8 @@ It runs after the software is installed, whose log4j it extends, and before the 
 
 from __future__ import annotations
 
-from strongbox.roles.redaction.files import Redactor
 from strongbox.roles.redaction.operations import ensure_redactor_installed
+from strongbox.roles.redaction.redactor_sources import Redactor
 
 
 def install_log_redactor(redactor: Redactor, java: str, libs: str) -> None:

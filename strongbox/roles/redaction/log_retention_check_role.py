@@ -7,7 +7,7 @@ from functools import partial
 
 from strongbox.compliance.check_types import Check, RoleCheck, disabled_check
 from strongbox.engine.host_role import HostRole
-from strongbox.roles.redaction import evidence
+from strongbox.roles.redaction import log_retention_evidence
 
 LOGS_RETAINED = Check(
     "logs.kept",
@@ -28,8 +28,8 @@ class LogRetentionRole(HostRole):
             log_location = self.here.name, self.here.service_role_input.layout.logs
             yield RoleCheck(
                 LOGS_RETAINED,
-                partial(evidence.find_short_log_retention, *log_location, settings),
-                partial(evidence.describe_log_start_dates, *log_location),
+                partial(log_retention_evidence.find_short_log_retention, *log_location, settings),
+                partial(log_retention_evidence.describe_log_start_dates, *log_location),
             )
         else:
             yield disabled_check(LOGS_RETAINED, "redaction_log_days is not set")

@@ -8,9 +8,9 @@ from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.file_plan import PathKind
 from strongbox.engine.operations import Commands, get_path_states, report_change
-from strongbox.engine.plan import PathKind
-from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.redactor_sources import Redactor
 
 
 @operation()

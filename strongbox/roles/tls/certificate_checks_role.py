@@ -13,15 +13,15 @@ from strongbox.compliance.check_types import (
     CheckResult,
     PassEvidence,
     RoleCheck,
-    count_with_noun,
 )
 from strongbox.engine.connect_and_lock import get_run_options
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
+from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import once_per_run, require_fact
-from strongbox.engine.plan import PathKind
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import ca_directory_verification
+from strongbox.operator_io.text import count_with_noun
+from strongbox.roles.tls import ca_directory_authentication
 from strongbox.roles.tls.ca_key_storage_check import CA_KEYS, check_ca_keys_not_exportable
 from strongbox.roles.tls.facts import CLOCK, make_keystores_probe
 from strongbox.roles.tls.keystore_planning import (
@@ -51,7 +51,7 @@ _MAX_CLOCK_OFFSET_S = 5  # close enough to order events on different hosts
 
 
 def find_unauthenticated_ca_files(
-    certificates: HostCertificates, seen: ca_directory_verification.ObservedStoresByPath
+    certificates: HostCertificates, seen: ca_directory_authentication.ObservedStoresByPath
 ) -> list[str]:
     """Verify the signed CA directory on the operator's machine against the CAs that a host trusts,
     and return a finding for whatever fails.
@@ -60,7 +60,7 @@ def find_unauthenticated_ca_files(
         certificates.settings.authority_dir, certificates.cluster
     )
     try:
-        manifests = ca_directory_verification.load_manifests_with_anchors(
+        manifests = ca_directory_authentication.load_manifests_with_anchors(
             certificates, seen, authorities, get_renewal_reference_time()
         )
         unproven = [

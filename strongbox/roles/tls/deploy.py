@@ -7,14 +7,13 @@ from collections.abc import Collection, Mapping
 from pyinfra import logger
 from pyinfra.api.operation import operation
 
-from strongbox.compat.arguments import accepts_former_args
+from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.engine.connect_and_lock import get_run_options
 from strongbox.engine.operations import Commands
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import ca_directory_verification
-from strongbox.roles.tls.ca_manifest_signing import sign_ca_directory_if_unsigned
+from strongbox.roles.tls import ca_directory_authentication
+from strongbox.roles.tls.ca_directory_signing import sign_ca_directory_if_unsigned
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
-from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.keystore_planning import (
     CertificateError,
@@ -32,12 +31,10 @@ from strongbox.roles.tls.operations import (
 from strongbox.roles.tls.pki import cluster_cas
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas
-from strongbox.roles.tls.pki.signed_ca_manifest import CaManifest
+from strongbox.roles.tls.pki.signed_directory_manifest import CaManifest
 from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates
-
-question = make_keystores_probe  # its former name
 
 
 def deploy_key_and_trust_stores(certificates: HostCertificates) -> None:
@@ -91,7 +88,7 @@ def require_ca_dir_matches_host(
 
 def _authenticate_ca_manifests(
     certificates: HostCertificates,
-    seen: ca_directory_verification.ObservedStoresByPath,
+    seen: ca_directory_authentication.ObservedStoresByPath,
     authorities: ClusterCas,
 ) -> list[CaManifest]:
     """Verify that the signed manifests of the host's CAs are genuine, and return them.
@@ -100,7 +97,7 @@ def _authenticate_ca_manifests(
     run only warns about it.
     """
     try:
-        manifests = ca_directory_verification.load_manifests_with_anchors(
+        manifests = ca_directory_authentication.load_manifests_with_anchors(
             certificates, seen, authorities, get_renewal_reference_time()
         )
         for ca_manifest, trusted in () if get_run_options().dry else manifests:

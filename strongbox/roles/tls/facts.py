@@ -19,11 +19,11 @@ from pyinfra import inventory
 from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import override
 
-from strongbox.compat.arguments import accepts_former_args
+from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import HostQuery, make_probe_query, query_fresh_before_change
 from strongbox.engine.facts import END, SentinelFact, lines_with_prefix, quote_shell_words
+from strongbox.engine.file_plan import PathState
 from strongbox.engine.operations import require_fact
-from strongbox.engine.plan import PathState
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.roles.tls.host.keystore_probe import (
     HostStoresReport,

@@ -11,6 +11,7 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.facts import quote_shell_words
+from strongbox.engine.file_plan import ManagedFile, PathKind
 from strongbox.engine.operations import (
     Commands,
     fail_operation,
@@ -22,9 +23,8 @@ from strongbox.engine.operations import (
     show_diff,
     write_file_command,
 )
-from strongbox.engine.plan import ManagedFile, PathKind
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls import ca_directory_verification
+from strongbox.roles.tls import ca_directory_authentication
 from strongbox.roles.tls.csr import create_host_csr, sign_with_external_signer
 from strongbox.roles.tls.facts import ObservedHostStores
 from strongbox.roles.tls.keystore_diff import (
@@ -141,7 +141,7 @@ def _authenticate_newly_trusted_cas(
             "(git status), then run again"
         )
     keys = get_shared_ca_keyring(certificates.settings)
-    ca_directory_verification.authenticate_host_cas(
+    ca_directory_authentication.authenticate_host_cas(
         certificates, reading.seen.stores, authorities, get_renewal_reference_time(), keys
     )
 

@@ -25,15 +25,15 @@ from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.roles.custody.protocol import KEY_BYTES
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.files import LuksVolume
-from strongbox.roles.volumes.keys import header_authentication
-from strongbox.roles.volumes.luks2_header import LuksHeader
-from strongbox.roles.volumes.pin import (
+from strongbox.roles.volumes.header_digest_check import (
     CIPHER_KEY_BYTES,
     HeaderMismatchError,
     Pin,
     check_header,
     pin_of,
 )
+from strongbox.roles.volumes.keys import header_authentication
+from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.token import Purpose, Token
 
 _ROTATE_DUE = "pyinfra INVENTORY deploys/rotate_volume_keys.py --data volumes_rotate=due"

@@ -9,13 +9,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from strongbox.compliance.cryptoperiods import Cryptoperiods
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import Custody, KeyContext
 from strongbox.roles.volumes import plan, scripts
 from strongbox.roles.volumes.boot.files import SOCKET as KEY_SOCKET
+from strongbox.roles.volumes.header_digest_check import DECLARED
 from strongbox.roles.volumes.names import luks_uuid
-from strongbox.roles.volumes.pin import DECLARED
 from strongbox.roles.volumes.plan import MOUNT_OPTIONS, DesiredVolume
 from strongbox.roles.volumes.settings import VolumesSettings
 from strongbox.system.distros import PackageNeed

@@ -82,7 +82,7 @@ class LuksHeader:
     :param digest: SHA-256 of both copies.
     :param image: SHA-256 of the header as a backup would have it, with its key material.
     :param pins: the trusted header digests stored on the host, by LUKS UUID; see
-        `roles.volumes.pin`.
+        `roles.volumes.header_digest_check`.
     :param declared: the lines of the host's list of volumes.
     """
 

@@ -10,8 +10,8 @@ from typing import Any
 from strongbox.compliance.check_types import Check, InspectionError, RoleCheck, disabled_check
 from strongbox.compliance.crypto_assets import Asset, KeyKind, chain_asset_generators
 from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
 from strongbox.roles.custody.aws_kms import ARN
 from strongbox.roles.custody.crypto_assets import list_wrapping_keys
 from strongbox.roles.custody.key_inventory_entries import InventoryKeyUse, shared_kms_key
@@ -77,7 +77,7 @@ class VolumesRole(HostRole):
     @property
     def role_checks(self) -> Iterator[RoleCheck]:
         name, host, all_volumes = self.here.name, self.here.volumes, self.here.volumes_of_all_hosts
-        if host.settings.unencrypted:  # see `roles.evidence.switched_off_checks`
+        if host.settings.unencrypted:  # see `roles.evidence.checks_lost_to_weak_settings`
             return
         find_deviations = partial(find_volume_deviations, name, all_volumes)
         yield RoleCheck(VOLUMES, find_deviations, f"volumes {', '.join(host.settings.layout)}")

@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping
 
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.file_plan import NodeRefusal
 from strongbox.engine.operations import is_host_in_limit, once_per_run
-from strongbox.engine.plan import NodeRefusal
-from strongbox.roles.zookeeper import plan, unsafe_changes
+from strongbox.roles.zookeeper import restart_safety, unsafe_changes
 from strongbox.roles.zookeeper.facts import ObservedZookeeper
 from strongbox.roles.zookeeper.operations import (
     ZOOKEEPER,
@@ -50,7 +50,7 @@ def start_stopped(
     """
     observed, states = _observe_ensemble(ensemble, closed)
     has_data = {name: item.has_data for name, item in observed.items()}
-    start_last = plan.select_zookeepers_to_start_last(
+    start_last = restart_safety.select_zookeepers_to_start_last(
         states,
         has_data,
         not any(has_data.values()) and brokers_have_data(),
@@ -63,7 +63,7 @@ def start_stopped(
 
 def _observe_ensemble(
     ensemble: Ensemble, closed: OfHost = lambda _: False
-) -> tuple[Mapping[str, ObservedZookeeper], Mapping[str, plan.ServerState]]:
+) -> tuple[Mapping[str, ObservedZookeeper], Mapping[str, restart_safety.ServerState]]:
     """Return each server's probe result and its state in the quorum, as of planning."""
     seen = ZOOKEEPER.observe_all(ensemble, closed)
     return seen, once_per_run("ensemble's states", lambda: derive_server_states(seen, ensemble))
@@ -71,7 +71,7 @@ def _observe_ensemble(
 
 def _check_changes_are_safe(
     seen: Mapping[str, ObservedZookeeper],
-    states: Mapping[str, plan.ServerState],
+    states: Mapping[str, restart_safety.ServerState],
     ensemble: Ensemble,
 ) -> None:
     """Raise OperationError if the declared changes or the restarts would break the ensemble.
@@ -80,18 +80,20 @@ def _check_changes_are_safe(
     """
     declared = {name: node.settings for name, node in ensemble.items()}
     problems = unsafe_changes.find_unsafe_ensemble_changes(seen, declared, states)
-    larger = plan.find_undeclared_server_refusal(states, ", ".join(sorted(states)), "changed")
+    larger = restart_safety.find_undeclared_server_refusal(
+        states, ", ".join(sorted(states)), "changed"
+    )
     if larger and not problems:
         problems = [str(larger)]
     # A server that is not serving may be started first; the health check before each restart then
     # applies.
-    elif not problems and all(item.role in plan.SERVING for item in states.values()):
+    elif not problems and all(item.role in restart_safety.SERVING for item in states.values()):
         outdated = [
             name
             for name in seen
             if is_host_in_limit(name) and ZOOKEEPER.needs_restart(seen[name], ensemble[name])
         ]
-        if any(plan.find_quorum_risk_of_stopping(states, name) for name in outdated):
+        if any(restart_safety.find_quorum_risk_of_stopping(states, name) for name in outdated):
             problems = poll_until_no_problem(
                 lambda: find_zookeeper_stop_blockers(outdated, ensemble)
             )

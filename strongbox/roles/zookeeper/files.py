@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.engine.plan import ManagedDirectory, ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.services.java_service import (
     JavaServiceHost,
@@ -19,7 +19,7 @@ from strongbox.services.java_service import (
     load_role_templates,
     store_type,
 )
-from strongbox.services.jvm_options import port_listening_command
+from strongbox.services.jvm_option_validation import port_listening_command
 
 USER = "zookeeper"
 UNIT = "/etc/systemd/system/zookeeper.service"
@@ -88,7 +88,7 @@ def four_letter_command(host: ZookeeperHost, *words: str) -> str:
 
     It connects over TLS 1.3 with the server's own certificate, and verifies the server's name. It
     takes at most 5 seconds per word, and prints only the lines that
-    `roles.zookeeper.plan.parse_server_state` reads: nothing if there is no valid response.
+    `restart_safety.parse_server_state` reads: nothing if there is no valid response.
     """
     name, port, store = host.common.hostname, host.settings.client_port, host.store
     words = words or ("srvr", "mntr")

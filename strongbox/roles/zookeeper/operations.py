@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from strongbox.roles.zookeeper import plan
+from strongbox.roles.zookeeper import restart_safety
 from strongbox.roles.zookeeper.facts import ObservedZookeeper, make_zookeeper_probe
 from strongbox.roles.zookeeper.files import (
     ZookeeperHost,
@@ -20,7 +20,7 @@ Ensemble = Mapping[str, ZookeeperHost]
 
 def derive_server_states(
     seen: Mapping[str, ObservedZookeeper], ensemble: Ensemble
-) -> dict[str, plan.ServerState]:
+) -> dict[str, restart_safety.ServerState]:
     """Return each server's role and sync state, by host, from the probe results."""
     return {
         name: _derive_server_state(item, ZOOKEEPER.needs_restart(item, ensemble[name]))
@@ -28,10 +28,10 @@ def derive_server_states(
     }
 
 
-def _derive_server_state(seen: ObservedZookeeper, outdated: bool) -> plan.ServerState:
+def _derive_server_state(seen: ObservedZookeeper, outdated: bool) -> restart_safety.ServerState:
     if not seen.running:
-        return plan.DOWN
-    return replace(plan.parse_server_state(seen.answer), as_declared=not outdated)
+        return restart_safety.DOWN
+    return replace(restart_safety.parse_server_state(seen.answer), as_declared=not outdated)
 
 
 def find_zookeeper_stop_blockers(names: Iterable[str], ensemble: Ensemble) -> list[str]:
@@ -44,17 +44,17 @@ def find_zookeeper_stop_blockers(names: Iterable[str], ensemble: Ensemble) -> li
     # A server outside this run counts as down.
     present = {node.common.hostname for node in ensemble.values()}
     left_out = set(next(iter(ensemble.values())).members.values()) - present
-    states = dict.fromkeys(left_out, plan.DOWN) | derive_server_states(observed, ensemble)
+    states = dict.fromkeys(left_out, restart_safety.DOWN) | derive_server_states(observed, ensemble)
     return [
         str(refusal)
         for name in names
-        if (refusal := plan.find_quorum_risk_of_stopping(states, name))
+        if (refusal := restart_safety.find_quorum_risk_of_stopping(states, name))
     ]
 
 
 def _find_leader_host(ensemble: Ensemble) -> str | None:
     observed = {name: ZOOKEEPER.observe_host_state(name, ensemble) for name in ensemble}
-    leads = (plan.ServerMode.LEADER, plan.ServerMode.STANDALONE)
+    leads = (restart_safety.ServerMode.LEADER, restart_safety.ServerMode.STANDALONE)
     states = derive_server_states(observed, ensemble)
     return next((name for name, item in states.items() if item.role in leads), None)
 
@@ -67,7 +67,7 @@ ZOOKEEPER: ServiceLifecycle[ZookeeperHost, ObservedZookeeper] = ServiceLifecycle
     ready=readiness_check_command,
     refuses=lambda name, ensemble: "".join(find_zookeeper_stop_blockers([name], ensemble)),
     leader=_find_leader_host,
-    to_start=lambda seen, outdated: plan.choose_start_action(
+    to_start=lambda seen, outdated: restart_safety.choose_start_action(
         _derive_server_state(seen, outdated), seen.enabled
     ),
     renews=False,

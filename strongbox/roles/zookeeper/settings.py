@@ -8,7 +8,7 @@ from typing import Annotated, ClassVar, Self
 from pydantic import AfterValidator, Field, model_validator
 
 from strongbox.engine.settings import WEAKER, Port, find_differing_settings, find_duplicate_values
-from strongbox.services import jvm_options
+from strongbox.services import jvm_option_validation
 from strongbox.services.java_service import ServiceSettings
 
 _LEAST_HEAP_MIB = 128
@@ -45,9 +45,9 @@ class ZookeeperSettings(ServiceSettings):
         default=2888, description="Port on which followers connect to the leader; mTLS 1.3."
     )
     election_port: Port = Field(default=3888, description="Port for leader election; mTLS 1.3.")
-    heap: Annotated[str, AfterValidator(jvm_options.make_heap_validator(_LEAST_HEAP_MIB))] = Field(
-        default="512m", description="JVM heap size, such as 512m or 2g."
-    )
+    heap: Annotated[
+        str, AfterValidator(jvm_option_validation.make_heap_validator(_LEAST_HEAP_MIB))
+    ] = Field(default="512m", description="JVM heap size, such as 512m or 2g.")
     tick_time_ms: Annotated[int, Field(ge=500, le=10_000)] = Field(
         default=2000,
         description="ZooKeeper's tickTime, in milliseconds. It must be the same on all servers.",

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from strongbox.roles.zookeeper.facts import ObservedZookeeper
-from strongbox.roles.zookeeper.plan import ServerMode, ServerState
+from strongbox.roles.zookeeper.restart_safety import ServerMode, ServerState
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 
 _STOP = (

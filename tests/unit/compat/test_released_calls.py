@@ -1,7 +1,7 @@
 """What released deploys, inventories and settings import is there, and each public function of a
 role's deploy.py, operations.py and settings.py can be called as in the release that had it.
 
-A function whose arguments change gets `strongbox.compat.arguments.formerly`.
+A function whose arguments change gets `strongbox.compat.former_argument_names.formerly`.
 """
 
 import subprocess
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.compat.arguments import accepts_former_args
+from strongbox.compat.former_argument_names import accepts_former_args
 
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests/data/released"

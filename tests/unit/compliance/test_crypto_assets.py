@@ -20,8 +20,12 @@ from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.engine import bundler
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.protocol import tls_hello
-from strongbox.roles.evidence import key_age_and_ssh_roles, port_tls_inventory, stored_reports
-from strongbox.roles.evidence.host import cipher_suites, port_scan
+from strongbox.roles.evidence import (
+    key_age_check_and_ssh_assets,
+    stored_report_reader,
+    tls_port_crypto_assets,
+)
+from strongbox.roles.evidence.host import cipher_suites, peer_tls_port_scan
 from strongbox.roles.evidence.model import HostInspection
 from strongbox.roles.evidence.report import VerificationReport, store_report
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
@@ -30,8 +34,8 @@ from strongbox.wiring import get_host_context
 from tests.cbom import validated
 from tests.speed import HANGS_S
 from tests.unit.roles.evidence.test_checks import declared
-from tests.unit.roles.evidence.test_port_scan import identities as identities
-from tests.unit.roles.evidence.test_port_scan import listener, strict
+from tests.unit.roles.evidence.test_peer_tls_port_scan import identities as identities
+from tests.unit.roles.evidence.test_peer_tls_port_scan import listener, strict
 from tests.unit.roles.messages.test_bundles import ORDERS
 from tests.unit.roles.messages.test_bundles import site as site
 from tests.unit.simulated_volume import SimulatedVolume
@@ -48,7 +52,7 @@ def probed(context):
             input=json.dumps({"ports": [target]}), capture_output=True, text=True, check=True,
         )  # fmt: skip
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return port_tls_inventory.list_tls_inventory_entries(host, json.loads(said.stdout))
+    return tls_port_crypto_assets.list_tls_inventory_entries(host, json.loads(said.stdout))
 
 
 def server(identities, *ciphers):
@@ -98,7 +102,7 @@ def test_a_port_that_cannot_be_probed_is_declared_and_a_gap(tmp_path):
 @pytest.mark.parametrize("said", [{}, {"ports": [None]}, {"ports": [{"versions": {"1.3": 1}}]}])
 def test_an_invalid_probe_result_is_a_gap(said):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster")])
-    assert "invalid" in port_tls_inventory.list_tls_inventory_entries(host, said).gaps[0]
+    assert "invalid" in tls_port_crypto_assets.list_tls_inventory_entries(host, said).gaps[0]
 
 
 @pytest.mark.parametrize(
@@ -112,7 +116,7 @@ def test_an_invalid_probe_result_is_a_gap(said):
     ],
 )
 def test_key_exchange(versions, groups, words):
-    assert port_tls_inventory.classify_key_exchange(versions, groups) == words
+    assert tls_port_crypto_assets.classify_key_exchange(versions, groups) == words
 
 
 def test_every_role_s_entries_are_valid_and_hold_no_secret(site, identities, tmp_path):
@@ -162,10 +166,10 @@ def test_reports_remember_since_when_an_undated_key_is_listed(tmp_path):
     for days, keys in enumerate((listing, AssetListing(), listing)):  # the host is down on one day
         time = NOW + datetime.timedelta(days=days)
         last = store_report(
-            report(keys, time, first_listed=stored_reports.load_key_first_seen_dates(place)),
+            report(keys, time, first_listed=stored_report_reader.load_key_first_seen_dates(place)),
             str(tmp_path),
         )
-    assert stored_reports.load_key_first_seen_dates(place) == {
+    assert stored_report_reader.load_key_first_seen_dates(place) == {
         key.id: NOW.date() for key in listing.assets
     }
     assert f"unknown, in reports since {NOW.date()}" in (last / "report.html").read_text()
@@ -173,8 +177,8 @@ def test_reports_remember_since_when_an_undated_key_is_listed(tmp_path):
 
 def test_reports_of_releases_have_no_inventory_and_still_count():
     (place,) = (Path(__file__).parents[2] / "data/released/evidence").glob("*/")
-    assert stored_reports.load_key_first_seen_dates(place) == {}
-    assert stored_reports.load_stored_reports(place).reports
+    assert stored_report_reader.load_key_first_seen_dates(place) == {}
+    assert stored_report_reader.load_stored_reports(place).reports
 
 
 @contextmanager
@@ -224,7 +228,7 @@ HYBRID, X25519 = 0x11EC, 0x001D
 
 def enumerated(target):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return port_tls_inventory.list_tls_inventory_entries(
+    return tls_port_crypto_assets.list_tls_inventory_entries(
         host, {"ports": [cipher_suites.enumerate_tls_support(target)]}
     )
 
@@ -257,7 +261,7 @@ def test_a_port_that_stops_answering_is_a_gap_and_never_hybrid_only(limit):
 
 
 def test_each_weak_suite_that_a_check_offers_has_a_name():
-    assert {*port_scan._WEAK, *port_scan._STRONG} <= {*cipher_suites.SUITES_12}
+    assert {*peer_tls_port_scan._WEAK, *peer_tls_port_scan._STRONG} <= {*cipher_suites.SUITES_12}
 
 
 @pytest.mark.parametrize(
@@ -279,7 +283,7 @@ def test_a_report_with_a_modified_file_does_not_count(tmp_path, name, change, wo
         path.unlink()
     elif change != "edit":
         sums.write_text(sums.read_text().replace(old, new))
-    reports, unread = stored_reports.load_stored_reports(folder.parent)
+    reports, unread = stored_report_reader.load_stored_reports(folder.parent)
     assert bool(reports) != bool(words) and words in unread.get(folder.name, "")
 
 
@@ -302,9 +306,15 @@ def test_ssh_is_listed_as_classical(monkeypatch, tmp_path):
         transport.start_client()
         connector = SimpleNamespace(client=SimpleNamespace(get_transport=lambda: transport))
         hosts = {"kafka1": SimpleNamespace(connector=connector)}
-        monkeypatch.setattr(key_age_and_ssh_roles, "inventory", SimpleNamespace(get_host=hosts.get))
+        monkeypatch.setattr(
+            key_age_check_and_ssh_assets, "inventory", SimpleNamespace(get_host=hosts.get)
+        )
         listing = AssetListing(
-            tuple(key_age_and_ssh_roles.SshAssetsRole(SimpleNamespace(name="kafka1")).crypto_assets)
+            tuple(
+                key_age_check_and_ssh_assets.SshAssetsRole(
+                    SimpleNamespace(name="kafka1")
+                ).crypto_assets
+            )
         )
     found = report(listing)
     assert found.inventory.quantum_vulnerable_assets == {

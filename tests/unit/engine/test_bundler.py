@@ -19,14 +19,14 @@ from strongbox.roles.evidence import host
 from strongbox.roles.kafka.host import partition_state, scram_users
 from strongbox.roles.volumes.boot import unlock_key_server, verify_unlock_credential
 from strongbox.roles.volumes.boot.files import PIN_MODULES
-from strongbox.services.host import quorum_admin, zookeeper_admin
+from strongbox.services.host import quorum_admin, zookeeper_migration_state
 from tests.speed import HANGS_S
 
 PROGRAMS = [
     *(path for path in Path(host.__file__).parent.glob("*.py") if path.name != "__init__.py"),
     Path(partition_state.__file__),
     Path(quorum_admin.__file__),
-    Path(zookeeper_admin.__file__),
+    Path(zookeeper_migration_state.__file__),
     Path(scram_users.__file__),
     Path(reconcile.__file__),
 ]
@@ -80,7 +80,7 @@ def test_it_stands_alone(path, tmp_path):
 
 # In the archive of hosts that unlock themselves.
 MODULES = [
-    *list_boot_unwrap_modules("kms_host", "kms", "https"),
+    *list_boot_unwrap_modules("kms_unwrap_on_host", "kms_requests", "https"),
     *list_boot_unwrap_modules("kmip.custody", "kmip.wire"),
     *list_boot_unwrap_modules("vault.custody", "vault.client"),
     *PIN_MODULES,

@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.engine.operations import ensure_files_and_folders
-from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from tests.answers import answer
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 

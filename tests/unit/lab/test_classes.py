@@ -4,7 +4,7 @@ import pytest
 
 from lab import classes
 from lab.state import NSPAWN, UML, Lab, Plan, plan_hosts
-from strongbox.services import jvm_options
+from strongbox.services import jvm_option_validation
 
 
 @pytest.fixture
@@ -29,7 +29,7 @@ def test_the_roles_let_these_options_through(lab, monkeypatch, noting):
     monkeypatch.setenv("STRONGBOX_LAB_CLASSES", noting)
     lab.write_plan(Plan(UML, 0, plan_hosts(1, 1)))
     options = classes.java_options(lab, "zookeeper")
-    assert list(jvm_options.validate_jvm_options(options)) == options
+    assert list(jvm_option_validation.validate_jvm_options(options)) == options
 
 
 def test_lists_become_one_with_each_line_once():

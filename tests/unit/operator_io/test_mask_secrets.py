@@ -2,8 +2,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.host.text_file_probes import read_files_masking_secrets
-from strongbox.engine.plan import ManagedFile
 from strongbox.operator_io.mask_secrets import MASK, mask_config_secrets
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules

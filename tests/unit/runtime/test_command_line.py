@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.runtime import deploy_detection
+from strongbox.runtime import deploys_on_command_line
 
 PROJECT = Path(__file__).parents[3]
 WITH_RULES = ("prove", "rotate_certs", "unlock", "verify")
@@ -16,15 +16,17 @@ ALL, COPIED = (
 
 @pytest.mark.parametrize("name", ALL)
 def test_by_name_and_by_a_file_that_calls_it(name):
-    assert deploy_detection.identify_deploys([f"strongbox.deploys.{name}"]) == [name]
-    assert deploy_detection.identify_deploys([f"strongbox.deploys.{name}", "more=1"]) == [name]
-    assert deploy_detection.identify_deploys([str(PROJECT / f"deploys/{name}.py")]) == [name]
+    assert deploys_on_command_line.identify_deploys([f"strongbox.deploys.{name}"]) == [name]
+    assert deploys_on_command_line.identify_deploys([f"strongbox.deploys.{name}", "more=1"]) == [
+        name
+    ]
+    assert deploys_on_command_line.identify_deploys([str(PROJECT / f"deploys/{name}.py")]) == [name]
 
 
 @pytest.mark.parametrize("name", COPIED)
 def test_copies_of_the_code(name):
     for folder in ("tests/data/released/deploys", "strongbox/deploys"):
-        known = deploy_detection.identify_deploys([str(PROJECT / folder / f"{name}.py")])
+        known = deploys_on_command_line.identify_deploys([str(PROJECT / folder / f"{name}.py")])
         assert known == ([name] if name in WITH_RULES else [""]), folder
 
 
@@ -38,22 +40,24 @@ def test_copies_of_the_code(name):
 )
 def test_other_ways_to_import(text, tmp_path):
     (tmp_path / "ours.py").write_text(text)
-    assert deploy_detection.identify_deploys([str(tmp_path / "ours.py")]) == ["rotate_certs"]
+    assert deploys_on_command_line.identify_deploys([str(tmp_path / "ours.py")]) == ["rotate_certs"]
     for name in ("strongbox.deploys:rotate_certs", "strongbox.deploys.rotate_certs.rotate_certs"):
-        assert deploy_detection.identify_deploys([name]) == ["rotate_certs"]
+        assert deploys_on_command_line.identify_deploys([name]) == ["rotate_certs"]
 
 
 def test_what_only_shares_a_word_is_no_copy(tmp_path):
     (tmp_path / "ours.py").write_text(
         "from strongbox.wiring.host_context import build_rotation_hosts\nbuild_rotation_hosts(None)"
     )
-    assert deploy_detection.identify_deploys([str(tmp_path / "ours.py")]) == [""]
+    assert deploys_on_command_line.identify_deploys([str(tmp_path / "ours.py")]) == [""]
 
 
 def test_a_command_reads_no_file(tmp_path):
     """Its words are for the hosts."""
     (tmp_path / "x.py").write_text("from strongbox.deploys import verify")
-    assert deploy_detection.identify_deploys(["exec", "--", "cat", str(tmp_path / "x.py")]) == [""]
+    assert deploys_on_command_line.identify_deploys(
+        ["exec", "--", "cat", str(tmp_path / "x.py")]
+    ) == [""]
 
 
 def test_several_and_others(tmp_path):
@@ -64,7 +68,7 @@ def test_several_and_others(tmp_path):
     broken = tmp_path / "broken.py"
     broken.write_text("def (")
     words = [str(item) for item in (both, other, broken, tmp_path / "none.py")]
-    assert deploy_detection.identify_deploys(words) == ["site", "verify", "", "", ""]
+    assert deploys_on_command_line.identify_deploys(words) == ["site", "verify", "", "", ""]
 
 
 @pytest.mark.parametrize(
@@ -79,4 +83,4 @@ def test_several_and_others(tmp_path):
     ],
 )
 def test_a_command_is_no_deploy(words, is_deploy):
-    assert deploy_detection.is_deploy_invocation(words) is is_deploy
+    assert deploys_on_command_line.is_deploy_invocation(words) is is_deploy

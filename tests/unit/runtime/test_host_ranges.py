@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.runtime import output_format
+from strongbox.runtime import run_output_lines
 from strongbox.runtime.host_list_abbreviation import collapse_host_ranges
 from tests.examples import examples
 
@@ -48,12 +48,12 @@ def test_ranges_stand_for_exactly_the_names(series):
 
 
 def test_steps_waits_and_failures_fold_their_hosts():
-    assert output_format.format_step("Start", MANY, {}, [*MANY, "zk1"]) == "Start [kafka1..27]"
+    assert run_output_lines.format_step("Start", MANY, {}, [*MANY, "zk1"]) == "Start [kafka1..27]"
     assert (
-        output_format.format_waiting_message(MANY, "Kafka", 7)
+        run_output_lines.format_waiting_message(MANY, "Kafka", 7)
         == "kafka1..27: waiting for Kafka (7 s)"
     )
     assert (
-        next(output_format.format_step_failures("Start", dict.fromkeys(MANY, ())))
+        next(run_output_lines.format_step_failures("Start", dict.fromkeys(MANY, ())))
         == "kafka1..27 failed: Start"
     )

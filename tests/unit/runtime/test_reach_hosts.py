@@ -7,7 +7,7 @@ from unittest.mock import MagicMock
 
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.custody.settings import CUSTODIANS
-from strongbox.roles.hardening import heap_dump_plan
+from strongbox.roles.hardening import heap_dump_destination
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.volumes.boot import files as boot
 from strongbox.system.distros import DISTROS
@@ -42,7 +42,7 @@ def test_a_mirror_with_these_packages_is_enough():
             )
         ),
         *metrics.PACKAGES,
-        heap_dump_plan.PACKAGE,
+        heap_dump_destination.PACKAGE,
     ]
     # Of several the first that a release has; a file's path is no package.
     named = [

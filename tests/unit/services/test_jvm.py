@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from strongbox.services.jvm_options import port_listening_command, validate_jvm_options
+from strongbox.services.jvm_option_validation import port_listening_command, validate_jvm_options
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])

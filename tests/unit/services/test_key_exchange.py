@@ -11,15 +11,15 @@ from itertools import count
 
 import pytest
 
-from strongbox.engine.plan import ManagedFile
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.protocol import tls_hello
 from strongbox.roles.clients.standalone.check_key_exchange import requires_hybrid_key_exchange
 from strongbox.roles.evidence import evaluate, tls_port_checks
-from strongbox.roles.evidence.host import port_scan
+from strongbox.roles.evidence.host import peer_tls_port_scan
 from strongbox.roles.evidence.model import CheckOutcome, HostInspection
-from strongbox.services.host import key_exchange_probe
-from strongbox.services.host.key_exchange_probe import ClientHybridSupport, ProcessKeyExchange
+from strongbox.services.host import hybrid_support_probe
+from strongbox.services.host.hybrid_support_probe import ClientHybridSupport, ProcessKeyExchange
 from strongbox.services.hybrid_key_exchange_lockouts import KeyExchangePeer, find_hybrid_lockouts
 from tests.speed import HANGS_S
 from tests.unit.roles.clients.test_check_connection import check, made
@@ -151,14 +151,14 @@ def test_a_repair_does_not_lock_out_a_host_outside_the_limit():
 
 def test_a_process_says_what_it_does(tmp_path):
     assert (
-        key_exchange_probe.probe_process_key_exchange("kafka", str(tmp_path))
+        hybrid_support_probe.probe_process_key_exchange("kafka", str(tmp_path))
         == ProcessKeyExchange()
     )
     (tmp_path / "strongbox-kafka").mkdir()
-    assert key_exchange_probe.probe_process_key_exchange("kafka", str(tmp_path)) == CLASSICAL
+    assert hybrid_support_probe.probe_process_key_exchange("kafka", str(tmp_path)) == CLASSICAL
     for name in ("hybrid-offered", "hybrid-required-client", "stores"):
         (tmp_path / "strongbox-kafka" / name).touch()
-    assert key_exchange_probe.probe_process_key_exchange("kafka", str(tmp_path)) == requiring(
+    assert hybrid_support_probe.probe_process_key_exchange("kafka", str(tmp_path)) == requiring(
         "client"
     )
 
@@ -169,13 +169,13 @@ def test_a_program_is_judged_by_its_client_hello():
         send = "import socket, sys; s = socket.create_connection(sys.argv[1].split(':')); "
         send += f"s.sendall({hello!r}); s.recv(1)"
         assert (
-            key_exchange_probe.program_offers_hybrid_kex(sys.executable, "-S", "-c", send)
+            hybrid_support_probe.program_offers_hybrid_kex(sys.executable, "-S", "-c", send)
             is expected
         )
-    assert key_exchange_probe.program_offers_hybrid_kex("false") is None
-    assert key_exchange_probe.program_offers_hybrid_kex("/nonexistent/java") is None
+    assert hybrid_support_probe.program_offers_hybrid_kex("false") is None
+    assert hybrid_support_probe.program_offers_hybrid_kex("/nonexistent/java") is None
     listed = subprocess.run(["openssl", "list", "-kem-algorithms"], capture_output=True, check=True)
-    assert key_exchange_probe.probe_clients_for_hybrid_kex("false").openssl is (
+    assert hybrid_support_probe.probe_clients_for_hybrid_kex("false").openssl is (
         b"X25519MLKEM768" in listed.stdout
     )
 
@@ -259,8 +259,8 @@ def port(*groups, tls12=False, drops=()):
 def test_a_hybrid_port_that_answers_a_classical_client_hello_is_a_finding(groups, tls12, kind):
     with port(*groups, tls12=tls12) as target:
         said = answer() | {
-            "group": port_scan.find_preferred_tls_group(target),
-            "classical": port_scan.try_classical_key_exchange(target),
+            "group": peer_tls_port_scan.find_preferred_tls_group(target),
+            "classical": peer_tls_port_scan.try_classical_key_exchange(target),
         }
     assert tls_port_checks.classify_scanned_key_exchange(said) == kind
     assert outcomes(said, said) == {}
@@ -278,8 +278,8 @@ def test_silence_is_no_pass(seen):
 def test_a_dropped_connection_is_no_refusal(groups, dropped):
     with port(*groups, tls12=dropped == 3, drops=[dropped]) as target:
         said = answer() | {
-            "group": port_scan.find_preferred_tls_group(target),
-            "classical": port_scan.try_classical_key_exchange(target),
+            "group": peer_tls_port_scan.find_preferred_tls_group(target),
+            "classical": peer_tls_port_scan.try_classical_key_exchange(target),
         }
     assert tls_port_checks.classify_scanned_key_exchange(said) == "offers hybrid"
     found = outcomes(said, said, replace(LISTENER, hybrid=True))
@@ -302,7 +302,7 @@ def test_the_report_names_what_stays_classical():
 
 
 @pytest.mark.skipif(
-    key_exchange_probe.python_offers_hybrid_kex(), reason="needs a Python that is refused"
+    hybrid_support_probe.python_offers_hybrid_kex(), reason="needs a Python that is refused"
 )
 def test_check_py_explains_the_alert(cluster, tmp_path):
     with port(MLKEM) as target:

@@ -7,11 +7,11 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from strongbox.roles.kafka.plan import PartitionStatus
 from strongbox.roles.kafka.replica_placement_analysis import (
     explain_unsafe_restart_batch,
     find_restart_batch_conflicts,
 )
+from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.restart_order import (
     TurnCandidate,

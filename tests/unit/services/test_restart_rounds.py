@@ -6,7 +6,7 @@ import gevent
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.services import restart_batch_schedule
+from strongbox.services import restart_batch_executor
 from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.restart_order import TurnCandidate
 
@@ -14,7 +14,7 @@ from strongbox.services.restart_order import TurnCandidate
 @pytest.fixture
 def batch(monkeypatch):
     made = SimpleNamespace(checked=[], refusal="")
-    monkeypatch.setattr(restart_batch_schedule, "state", SimpleNamespace(is_executing=True))
+    monkeypatch.setattr(restart_batch_executor, "state", SimpleNamespace(is_executing=True))
     placement = ReplicaPlacement({"a": set(), "b": set()})
 
     def refuses(names):
@@ -22,7 +22,7 @@ def batch(monkeypatch):
         gevent.idle()
         return made.refusal
 
-    made.rounds = restart_batch_schedule.BatchSchedule(
+    made.rounds = restart_batch_executor.BatchSchedule(
         map(TurnCandidate, "ab"), 2, placement, lambda: placement, refuses
     )
     return made

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from strongbox.engine.plan import ManagedDirectory
+from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.roles.connect import files as connect_files
 from strongbox.roles.controller import files as controller_files
 from strongbox.roles.kafka import files as kafka_files

@@ -12,7 +12,7 @@ from strongbox.roles.access import revocation_list
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs
 from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.system.archive import checksum_list_path
+from strongbox.system.archive_spec import checksum_list_path
 from strongbox.wiring import (
     authentication_problems,
     build_rotation_hosts,

@@ -12,9 +12,9 @@ import tempfile
 from pathlib import Path
 from unittest.mock import patch
 
-from strongbox.engine.plan import ManagedFile
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
-from strongbox.roles.redaction.files import Redactor
+from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.wiring import get_host_context
 
 RECORDED = Path(__file__).parents[2] / "data/host-file-digests.txt"

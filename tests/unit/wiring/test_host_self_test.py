@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common.host import os_restrictions, self_test
+from strongbox.roles.common.host import os_feature_trials, os_restrictions
 from strongbox.roles.volumes import scripts
 from strongbox.wiring import host_self_test
 
@@ -15,7 +15,7 @@ from strongbox.wiring import host_self_test
 @pytest.fixture
 def tool(tmp_path, monkeypatch):
     """Puts a script in the place of a program."""
-    monkeypatch.setattr(self_test, "_UNIT_FILE", tmp_path / "trial.service")
+    monkeypatch.setattr(os_feature_trials, "_UNIT_FILE", tmp_path / "trial.service")
     monkeypatch.setattr(os_restrictions, "_UNITS", tmp_path)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}:/usr/sbin")
 
@@ -24,7 +24,7 @@ def tool(tmp_path, monkeypatch):
         (tmp_path / name).chmod(0o755)
 
     with tempfile.TemporaryDirectory(dir="/dev/shm") as tmpfs:
-        monkeypatch.setattr(self_test, "_WORK", Path(tmpfs, "work"))
+        monkeypatch.setattr(os_feature_trials, "_WORK", Path(tmpfs, "work"))
         yield put
 
 
@@ -36,7 +36,7 @@ def old_stat(tool):
 
 def test_the_guard_works_without_coreutils_9(tool):
     old_stat(tool)
-    assert self_test.run_self_tests([host_self_test.start_guard_self_test()]) == []
+    assert os_feature_trials.run_self_tests([host_self_test.start_guard_self_test()]) == []
 
 
 def test_a_guard_that_needs_a_newer_program_fails(tool, monkeypatch):
@@ -47,24 +47,24 @@ def test_a_guard_that_needs_a_newer_program_fails(tool, monkeypatch):
     monkeypatch.setattr(
         scripts, "read_start_guard_script", lambda: newer.replace(b"number=$((", b": $((0)) #")
     )
-    (line,) = self_test.run_self_tests([host_self_test.start_guard_self_test()])
+    (line,) = os_feature_trials.run_self_tests([host_self_test.start_guard_self_test()])
     assert line.startswith("the start guard failed: ") and "(?d:?d)" in line
 
 
 @pytest.mark.skipif(not shutil.which("cryptsetup", path="/usr/sbin"), reason="no cryptsetup")
 def test_cryptsetups_options_are_tried_on_a_file(tool):
-    assert self_test.run_self_tests([host_self_test.cryptsetup_self_test()]) == []
+    assert os_feature_trials.run_self_tests([host_self_test.cryptsetup_self_test()]) == []
     refuses = "*--token-type*) echo '--token-type: unknown option' >&2; exit 1 ;;"
     tool("cryptsetup", f'case "$*" in {refuses} esac')
-    (line,) = self_test.run_self_tests([host_self_test.cryptsetup_self_test()])
+    (line,) = os_feature_trials.run_self_tests([host_self_test.cryptsetup_self_test()])
     assert "--token-type: unknown option. To fix it, install cryptsetup 2.4" in line
 
 
 def test_every_failure_is_listed_and_nothing_is_left(tool, tmp_path):
     tool("systemctl", '[ "$1" != start ]')
     tool("journalctl", 'case "$*" in *--follow*) echo no merge >&2; exit 1 ;; esac; echo step USER')
-    self_test._WORK.mkdir()  # as a killed run leaves it
-    programs, sandbox, journal = self_test.run_self_tests([
+    os_feature_trials._WORK.mkdir()  # as a killed run leaves it
+    programs, sandbox, journal = os_feature_trials.run_self_tests([
         host_self_test.required_programs_self_test(["sh", "no-such", "nor-this"]),
         host_self_test.start_guard_self_test(),
         host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java"),
@@ -73,13 +73,15 @@ def test_every_failure_is_listed_and_nothing_is_left(tool, tmp_path):
     assert "not installed: no-such nor-this" in programs
     assert sandbox.startswith("Java in the service's sandbox failed: step USER")
     assert journal.startswith("the audit log's journal query failed: ") and "no merge" in journal
-    assert not self_test._WORK.exists() and not (tmp_path / "trial.service").exists()
+    assert not os_feature_trials._WORK.exists() and not (tmp_path / "trial.service").exists()
 
 
 def test_a_unit_that_systemd_does_not_even_run_refuses_no_host(tool):
     tool("systemctl", "echo Access denied >&2; exit 4")
     assert (
-        self_test.run_self_tests([host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java")])
+        os_feature_trials.run_self_tests(
+            [host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java")]
+        )
         == []
     )
 
@@ -88,7 +90,7 @@ def test_a_unit_that_systemd_cannot_load_fails_the_trial(tool):
     script = "case $1 in show) echo bad-setting ;; *) echo has a bad setting >&2; exit 1 ;; esac"
     tool("systemctl", script)
     tool("journalctl", "true")
-    (line,) = self_test.run_self_tests(
+    (line,) = os_feature_trials.run_self_tests(
         [host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java")]
     )
     assert "has a bad setting" in line
@@ -99,7 +101,7 @@ def test_a_drop_in_may_name_folders_that_the_run_creates_later(tool, tmp_path):
     text = "[Service]\nReadWritePaths=/srv/x/tiered\nExecPaths=/srv/x/native\nRuntimeDirectory=x\n"
     (tmp_path / "kafka.service.d/own.conf").write_text(text)
     sandbox = host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java")
-    assert self_test.render_test_unit(sandbox).endswith(sandbox.service)
+    assert os_feature_trials.render_test_unit(sandbox).endswith(sandbox.service)
 
 
 def test_a_drop_in_changes_the_tried_sandbox_and_nothing_else(tool, tmp_path):
@@ -108,4 +110,6 @@ def test_a_drop_in_changes_the_tried_sandbox_and_nothing_else(tool, tmp_path):
     (tmp_path / "kafka.service.d/own.conf").write_text(text)
     sandbox = host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java")
     assert "\nPrivateUsers=yes\n" in sandbox.service
-    assert self_test.render_test_unit(sandbox).endswith(f"{sandbox.service}PrivateUsers=no\n")
+    assert os_feature_trials.render_test_unit(sandbox).endswith(
+        f"{sandbox.service}PrivateUsers=no\n"
+    )

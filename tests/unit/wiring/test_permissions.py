@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.engine.plan import ManagedFile
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.hardening import files as hardening_files
 from strongbox.roles.kafka import files as kafka_files

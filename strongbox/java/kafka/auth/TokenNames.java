@@ -29,7 +29,7 @@ import org.jose4j.lang.JoseException;
  * <p>A claim's value is never the principal of an application, as it could be another principal's
  * name.
  *
- * <p>The list has these lines, which external_principals.py and application_token_rules.py
+ * <p>The list has these lines, which principal_mapping.py and application_token_rules.py
  * write:
  *
  * <pre>

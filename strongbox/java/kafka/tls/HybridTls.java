@@ -83,7 +83,7 @@ public class HybridTls extends RenewedTls {
 
     /**
      * Creates an empty file that tells deploys which key exchange this process offers or requires;
-     * see key_exchange_probe.py.
+     * see hybrid_support_probe.py.
      */
     static void createMarkerFile(String name) {
         String folder = System.getenv("RUNTIME_DIRECTORY"); // set by systemd

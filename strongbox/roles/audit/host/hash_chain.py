@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from strongbox.roles.audit.host.event_parser import (
+from strongbox.roles.audit.host.event_fields import (
     AuditEvent,
     event_log_name,
     parse_reported_event_loss,

@@ -19,9 +19,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from strongbox.roles.audit.host.event_parser import event_principal
+from strongbox.roles.audit.host.event_fields import event_principal
 from strongbox.roles.audit.host.hash_chain_writer import HOST_PART, HashChainWriter
-from strongbox.roles.audit.host.journal_entries import (
+from strongbox.roles.audit.host.journal_to_events import (
     DROPPED,
     Entry,
     Rules,
@@ -32,7 +32,7 @@ from strongbox.roles.audit.host.journal_entries import (
     trim_entry_fields,
 )
 from strongbox.roles.audit.host.log_files import apply_log_retention
-from strongbox.roles.audit.host.sudo import Runs, is_sudo_entry, sudo_entries_to_events
+from strongbox.roles.audit.host.sudo_events import Runs, is_sudo_entry, sudo_entries_to_events
 
 #: The facilities auth and authpriv, see syslog(3).
 _SECURITY = ("SYSLOG_FACILITY=4", "SYSLOG_FACILITY=10")

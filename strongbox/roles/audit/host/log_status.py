@@ -11,7 +11,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from strongbox.roles.audit.host.event_parser import EventLoss
+from strongbox.roles.audit.host.event_fields import EventLoss
 from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints, verify_log_chain
 from strongbox.roles.audit.host.log_files import (
     Position,

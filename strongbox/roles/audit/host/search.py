@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
-from strongbox.roles.audit.host.event_parser import (
+from strongbox.roles.audit.host.event_fields import (
     AuditEvent,
     EventLoss,
     Fields,

@@ -17,7 +17,7 @@ from strongbox.protocol.tls_hello import (
     probe_key_exchange_group,
 )
 from strongbox.roles.clients.standalone.oauth import ClientSetupError
-from strongbox.services.host.key_exchange_probe import program_offers_hybrid_kex
+from strongbox.services.host.hybrid_support_probe import program_offers_hybrid_kex
 
 _HELLO_S = 5
 _HYBRID_ONLY = "accepts only hybrid key exchange (X25519MLKEM768)"

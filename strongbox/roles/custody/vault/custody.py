@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from strongbox.roles.custody import checks
+from strongbox.roles.custody import backend_validation_and_tls
 from strongbox.roles.custody.protocol import (
     Custody,
     CustodyError,
@@ -72,7 +72,9 @@ class VaultCustody(Custody):
         return f"VaultCustody({self._key})"
 
     def wrap(self, key: bytes, context: KeyContext) -> WrappedKey:
-        plaintext = base64.b64encode(checks.check_key_length(key, context)).decode()
+        plaintext = base64.b64encode(
+            backend_validation_and_tls.check_key_length(key, context)
+        ).decode()
         if not self._binds:
             # Check that the key exists: encrypting would create it, if the token is allowed to.
             self.try_out(context)
@@ -93,18 +95,24 @@ class VaultCustody(Custody):
         return WrappedKey(SCHEME, self._key, wrapped)
 
     def unwrap(self, wrapped: WrappedKey, context: KeyContext) -> bytes:
-        checks.check_wrapping_scheme(wrapped, SCHEME, context)
+        backend_validation_and_tls.check_wrapping_scheme(wrapped, SCHEME, context)
         if wrapped.key_id not in {self._key, *self._old_keys}:
             under = f"Vault key {wrapped.key_id}"
-            raise checks.unknown_wrapping_key_error(context, under, "custody_vault_key", self._key)
-        ciphertext = checks.decode_ciphertext(wrapped, context).decode("ascii", "replace")
+            raise backend_validation_and_tls.unknown_wrapping_key_error(
+                context, under, "custody_vault_key", self._key
+            )
+        ciphertext = backend_validation_and_tls.decode_ciphertext(wrapped, context).decode(
+            "ascii", "replace"
+        )
         if not _CIPHERTEXT.fullmatch(ciphertext):
-            raise checks.damaged_key_error(context)
+            raise backend_validation_and_tls.damaged_key_error(context)
         plaintext = self._call_transit(
             "decrypt", wrapped.key_id, context, "plaintext", ciphertext=ciphertext
         )
         try:
-            return checks.check_key_length(base64.b64decode(plaintext, validate=True), context)
+            return backend_validation_and_tls.check_key_length(
+                base64.b64decode(plaintext, validate=True), context
+            )
         except ValueError:
             raise self._unexpected_response_error("decrypt") from None
 
@@ -243,7 +251,8 @@ def at_boot(settings: Mapping[str, Any], identity: str) -> VaultCustody:
     :param identity: the path of the file with the secret ID of the host's AppRole.
     """
     credential = check_approle_secret_id(
-        checks.read_credential_file(identity, "identity"), f"identity {identity}"
+        backend_validation_and_tls.read_credential_file(identity, "identity"),
+        f"identity {identity}",
     )
     role = AppRoleCredentials(settings["mount"], settings["role_id"], credential)
     client = VaultClient(settings["address"], lambda: role, settings["ca"])

@@ -1,9 +1,9 @@
 """Lists the TLS versions, cipher suites and key exchange groups that ports accept, as JSON.
 
 Runs on hosts: ``python3 -I -c THIS``, see `engine.bundler`. Standard input has ``ports``,
-with targets as for `port_scan.py`. Each ClientHello offers only the options that the server has not
-chosen yet, until the server rejects one. No handshake is completed, so neither a certificate nor a
-recent OpenSSL is needed.
+with targets as for `peer_tls_port_scan.py`. Each ClientHello offers only the options that the
+server has not chosen yet, until the server rejects one. No handshake is completed, so neither a
+certificate nor a recent OpenSSL is needed.
 
 For each port, ``versions`` has ``suites`` and ``groups`` by the version's name. Groups are listed
 for TLS 1.3 only. A port that cannot be enumerated has ``absent`` or ``error`` instead.

@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.path_probes import read_path_state
-from strongbox.engine.plan import PathKind, PathState
 
 #: A file beside the stores, which records that the cluster's CA directory is signed.
 CA_SIGNED = "ca-signed"

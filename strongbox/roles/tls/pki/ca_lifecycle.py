@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.confirmation import confirm_before_change
 from strongbox.roles.tls.key_services import ca_key_creation, ca_key_reference
-from strongbox.roles.tls.pki import private_keys, signed_ca_manifest
+from strongbox.roles.tls.pki import private_keys, signed_directory_manifest
 from strongbox.roles.tls.pki.ca_passphrase import Passphrase, require_strong_passphrase
 from strongbox.roles.tls.pki.certificate_profiles import (
     CLOCK_SKEW,
@@ -91,8 +91,12 @@ def create_initial_cas(
             decrypt_ca_key(rotated_key, keyring.get_passphrase())
 
     def sign_manifest(made: CertificateAuthority, key: PrivateKey) -> None:
-        signed_ca_manifest.write_ca_manifest(
-            folder, cluster, made.name, signed_ca_manifest.make_ca_generation_entries(made), [key]
+        signed_directory_manifest.write_ca_manifest(
+            folder,
+            cluster,
+            made.name,
+            signed_directory_manifest.make_ca_generation_entries(made),
+            [key],
         )
 
     for name, path in paths.items():
@@ -142,7 +146,7 @@ def create_next_ca_generation(
     if successor and issuing.id not in lost:
         return successor
     lost_cas = [item for item in authorities.generations[name] if item.id in lost]
-    ca_manifest = signed_ca_manifest.load_manifest_covering_ca_dir(authorities, name, now)
+    ca_manifest = signed_directory_manifest.load_manifest_covering_ca_dir(authorities, name, now)
     if issuing in lost_cas:
         ca_manifest.authenticate(keyring, anchors)
     else:
@@ -150,15 +154,17 @@ def create_next_ca_generation(
         ca_manifest.authenticate(keyring)
 
     def sign_manifest(made: CertificateAuthority, key: PrivateKey) -> None:
-        entries = signed_ca_manifest.make_ca_generation_entries(made)
+        entries = signed_directory_manifest.make_ca_generation_entries(made)
         if issuing in lost_cas:
-            signed_ca_manifest.record_lost_ca_keys(ca_manifest, lost_cas, entries, key)
+            signed_directory_manifest.record_lost_ca_keys(ca_manifest, lost_cas, entries, key)
             # Advance only now, so that the previous generation keeps issuing if no new key can be
             # created.
             if issuing.stage is not RotationStage.ISSUING:
                 set_rotation_stage(issuing, RotationStage.ISSUING)
         else:
-            signed_ca_manifest.update_ca_manifest(authorities, name, keyring, now, entries, key)
+            signed_directory_manifest.update_ca_manifest(
+                authorities, name, keyring, now, entries, key
+            )
 
     if not successor:
         if not keyring.service and (issuing.reference or issuing in lost_cas):
@@ -178,7 +184,7 @@ def create_next_ca_generation(
         )
     elif issuing not in ca_manifest.lost_key_generations:
         sign_manifest(successor, keyring.get_private_key(successor))
-    signed_ca_manifest.backup_manifest_path(folder, name).unlink(missing_ok=True)
+    signed_directory_manifest.backup_manifest_path(folder, name).unlink(missing_ok=True)
     return successor
 
 

@@ -4,7 +4,7 @@ The directory is on the operator's machine. ``<folder>/<CA>-g<generation>.crt`` 
 certificate in PEM, and ``….key.age`` its PKCS#8 key, encrypted to a passphrase with age (scrypt),
 in ASCII armour. Both may be committed. A key in an HSM or key service has ``….key.json`` instead:
 see `key_services.reference`. Reading certificates needs no passphrase; a key is opened only when it
-is needed. Loading does not authenticate the directory: see `signed_ca_manifest`.
+is needed. Loading does not authenticate the directory: see `signed_directory_manifest`.
 
 During a CA rotation a generation passes through stages (`RotationStage`), recorded in the suffix of
 its certificate's file name. The suffix only follows the state observed on the hosts, so an outdated

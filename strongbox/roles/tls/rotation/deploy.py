@@ -15,8 +15,8 @@ from functools import partial
 from pyinfra import host, logger
 
 from strongbox.engine.operations import barrier, once_per_run
-from strongbox.roles.tls import ca_directory_verification
-from strongbox.roles.tls.ca_manifest_signing import (
+from strongbox.roles.tls import ca_directory_authentication
+from strongbox.roles.tls.ca_directory_signing import (
     drop_retired_cas_from_manifests,
     sign_ca_directory_if_unsigned,
 )
@@ -35,7 +35,7 @@ from strongbox.roles.tls.keystore_planning import (
     plan_host_keystore_actions,
 )
 from strongbox.roles.tls.operations import find_wrong_store_permissions, write_key_and_trust_stores
-from strongbox.roles.tls.pki import signed_ca_manifest
+from strongbox.roles.tls.pki import signed_directory_manifest
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
 from strongbox.roles.tls.plan import StoreDecision
@@ -169,7 +169,7 @@ def _collect_lost_ca_key_ids(fleet: RotationHosts, authorities: ClusterCas) -> s
             f"from {', '.join(known_ids)}. Nothing was changed on any host"
         )
     manifests = [
-        signed_ca_manifest.read_ca_manifest(authorities, name, get_renewal_reference_time())
+        signed_directory_manifest.read_ca_manifest(authorities, name, get_renewal_reference_time())
         for name in authorities.generations
     ]
     return {
@@ -372,7 +372,7 @@ def create_planned_cas(fleet: RotationHosts, names: Sequence[CaName]) -> None:
     trusted = [
         certificate
         for host_certificates in (fleet.hosts.values() if lost else ())
-        for _, host_anchors in ca_directory_verification.load_manifests_with_anchors(
+        for _, host_anchors in ca_directory_authentication.load_manifests_with_anchors(
             host_certificates,
             get_cached_keystore_plan(host_certificates).seen.stores,
             authorities,

@@ -13,7 +13,7 @@ import click
 from pyinfra import host
 
 from strongbox.engine.operations import barrier, once_per_run
-from strongbox.roles.tls.ca_manifest_signing import sign_ca_directory_if_unsigned
+from strongbox.roles.tls.ca_directory_signing import sign_ca_directory_if_unsigned
 from strongbox.roles.tls.deploy import preload_ca_private_keys, require_ca_dir_matches_host
 from strongbox.roles.tls.facts import fetch_keystores_uncached, fetch_port_handshakes
 from strongbox.roles.tls.keystore_planning import (

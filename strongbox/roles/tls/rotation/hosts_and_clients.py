@@ -23,7 +23,7 @@ from strongbox.roles.tls.rotation.plan import (
 )
 from strongbox.roles.tls.rotation.settings import CertRotationMode, RotateSettings
 from strongbox.roles.tls.store_specs import HostCertificates
-from strongbox.services.systemd import ServiceState
+from strongbox.services.systemd_commands import ServiceState
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,7 @@ from strongbox.roles.tls.facts import fetch_keystores_uncached
 from strongbox.roles.tls.key_services.ca_key_creation import format_key_destroy_instructions
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 from strongbox.roles.tls.operations import get_shared_ca_keyring
-from strongbox.roles.tls.pki import ca_lifecycle, signed_ca_manifest
+from strongbox.roles.tls.pki import ca_lifecycle, signed_directory_manifest
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
@@ -22,7 +22,7 @@ from strongbox.roles.tls.rotation.hosts_and_clients import build_ca_rotation_sta
 from strongbox.roles.tls.rotation.plan import SIEM, CaRotationState
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates
-from strongbox.services.systemd import ServiceState
+from strongbox.services.systemd_commands import ServiceState
 
 Hosts = Mapping[str, HostCertificates]
 # Reads the current CAs, and the records of the clients to which they issued certificates.
@@ -59,7 +59,7 @@ def create_successor_cas(
     that the operator can review it.
     """
     for name in names:
-        before = signed_ca_manifest.load_manifest_covering_ca_dir(
+        before = signed_directory_manifest.load_manifest_covering_ca_dir(
             load()[0], name, get_renewal_reference_time()
         )
         if not before.signed and not before.authorities.get_pending_successor(name):

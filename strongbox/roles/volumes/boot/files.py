@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import strongbox
-from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.roles.custody.backend_base import BootUnwrapConfig
 from strongbox.roles.volumes import names
 from strongbox.system.distros import PackageNeed
@@ -44,7 +44,9 @@ SERVICE_UNIT = "/etc/systemd/system/strongbox-key@.service"
 ENABLED = "/etc/systemd/system/sockets.target.wants/strongbox-key.socket"
 TARGET_ENABLED = "/etc/systemd/system/multi-user.target.wants/remote-cryptsetup.target"
 #: The modules with which the service authenticates a LUKS header.
-PIN_MODULES = tuple(f"strongbox.roles.volumes.{name}" for name in ("pin", "token", "names"))
+PIN_MODULES = tuple(
+    f"strongbox.roles.volumes.{name}" for name in ("header_digest_check", "token", "names")
+)
 _HERE = Path(__file__).parent
 
 

@@ -11,6 +11,7 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine import bundler
+from strongbox.engine.file_plan import PathKind
 from strongbox.engine.operations import (
     Commands,
     get_path_states,
@@ -18,7 +19,6 @@ from strongbox.engine.operations import (
     report_change,
     write_file_command,
 )
-from strongbox.engine.plan import PathKind
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.custody.protocol import CustodyError

@@ -6,7 +6,7 @@ starts one instance for each connection to /run/strongbox/key.sock and passes th
 standard input. The peer's address ends with the name of the mapping to open (crypttab(5)). The
 wrapped key is in a LUKS2 token on the disk itself. Each kind of key service (custody) provides
 modules that unwrap it for this host. No key is unwrapped for a header that does not match its pin
-(`strongbox.roles.volumes.pin`).
+(`strongbox.roles.volumes.header_digest_check`).
 
 While the key service is unreachable, denies access or cannot use its key, this program retries and
 lets systemd-cryptsetup wait: exiting without a key would fail the mount, and nothing would start it
@@ -133,7 +133,7 @@ def load_config(path: str) -> KeyServiceConfig:
             custody=data.get("custody")
             or {
                 "scheme": "aws-kms",
-                "module": "strongbox.roles.custody.kms_host",
+                "module": "strongbox.roles.custody.kms_unwrap_on_host",
                 "settings": data,
             },
             retry_first_s=float(data.get("retry_first_s", 0.25)),
@@ -209,7 +209,7 @@ def authenticate_luks_header(metadata: Any, volume: BootVolume, config: KeyServi
 
     A volume from an older release, which stored no digests, is accepted.
     """
-    pin = importlib.import_module("strongbox.roles.volumes.pin")
+    pin = importlib.import_module("strongbox.roles.volumes.header_digest_check")
     names = importlib.import_module("strongbox.roles.volumes.names")
     path = Path(
         config.pins or pin.PIN_DIR,

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from strongbox.engine.host.probe_helpers import command_stdout, read_file_lines
+from strongbox.roles.volumes.header_digest_check import DECLARED
 from strongbox.roles.volumes.host.trusted_header_digests import read_header_pins
 from strongbox.roles.volumes.luks2_header import (
     AREA,
@@ -32,7 +33,6 @@ from strongbox.roles.volumes.luks2_header import (
     parse_header_copies,
     parse_luks_summary,
 )
-from strongbox.roles.volumes.pin import DECLARED
 
 MIB = 1 << 20
 #: Bytes before a LUKS2 volume's data. The marker of an unfinished format is written at this offset.

@@ -13,6 +13,13 @@ import subprocess
 from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import read_file_lines
+from strongbox.roles.volumes.header_digest_check import (
+    CIPHER,
+    HeaderMismatchError,
+    Pin,
+    check_header,
+    pin_of,
+)
 from strongbox.roles.volumes.host.block_device import (
     BLKID_NOTHING,
     BLOCK_DELIMITERS,
@@ -35,7 +42,6 @@ from strongbox.roles.volumes.host.block_device import (
     write_and_sync,
 )
 from strongbox.roles.volumes.host.trusted_header_digests import read_header_pins, write_header_pin
-from strongbox.roles.volumes.pin import CIPHER, HeaderMismatchError, Pin, check_header, pin_of
 
 OPTIONS = "noatime,nodev,nosuid,noexec"
 KEY = ("--key-file", "-", "--keyfile-size", "64")

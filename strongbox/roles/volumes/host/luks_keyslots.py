@@ -23,6 +23,7 @@ from dataclasses import asdict, replace
 from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import read_file_lines
+from strongbox.roles.volumes.header_digest_check import ANY_KEY, Pin, check_header
 from strongbox.roles.volumes.host.block_device import (
     BLKID_AMBIVALENT,
     BUSY,
@@ -41,7 +42,6 @@ from strongbox.roles.volumes.host.block_device import (
 )
 from strongbox.roles.volumes.host.trusted_header_digests import read_header_pins, write_header_pin
 from strongbox.roles.volumes.luks2_header import AREA, parse_header_copies
-from strongbox.roles.volumes.pin import ANY_KEY, Pin, check_header
 
 _KDF = {
     "pbkdf2": ("--pbkdf", "pbkdf2", "--pbkdf-force-iterations", "1000"),

@@ -12,7 +12,7 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
-from strongbox.roles.volumes.pin import PIN_DIR, Pin
+from strongbox.roles.volumes.header_digest_check import PIN_DIR, Pin
 
 
 def read_header_pins() -> dict[str, str]:

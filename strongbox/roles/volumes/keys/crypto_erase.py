@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.files import LuksVolume
+from strongbox.roles.volumes.header_digest_check import HeaderMismatchError, Pin, pin_of
 from strongbox.roles.volumes.keys.header_authentication import parse_stored_header_pin
 from strongbox.roles.volumes.keys.step_executor import (
     KeyExecutor,
@@ -14,7 +15,6 @@ from strongbox.roles.volumes.keys.step_executor import (
     fetch_luks_header,
 )
 from strongbox.roles.volumes.luks2_header import LuksHeader
-from strongbox.roles.volumes.pin import HeaderMismatchError, Pin, pin_of
 
 
 def find_volume_to_erase(confirm: str, found: Mapping[LuksVolume, LuksHeader]) -> LuksVolume:

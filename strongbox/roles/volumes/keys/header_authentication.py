@@ -1,7 +1,7 @@
 """Decides whether a volume's LUKS header and key backups are authentic. Contacts no host or key
 service.
 
-If the host has a header pin (the trusted digests of that header; see `roles.volumes.pin`), both
+If the host has a header pin (the trusted digests of that header; see `header_digest_check`), both
 must match it. A volume without one is adopted (given its first pin): an earlier release set it up,
 or its disk was moved to this host. Adoption pins only keys that already open a keyslot, so it never
 gives anyone a key.
@@ -17,8 +17,7 @@ from strongbox.roles.custody.key_backup_file import KeyBackupError, KeyBackupMet
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes import names
 from strongbox.roles.volumes.files import LuksVolume
-from strongbox.roles.volumes.luks2_header import LuksHeader
-from strongbox.roles.volumes.pin import (
+from strongbox.roles.volumes.header_digest_check import (
     BACKUP,
     DECLARED,
     PIN_DIR,
@@ -29,6 +28,7 @@ from strongbox.roles.volumes.pin import (
     must_be_pinned,
     pin_of,
 )
+from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.plan import make_unfinished_volume_label
 from strongbox.roles.volumes.token import Purpose, Token
 

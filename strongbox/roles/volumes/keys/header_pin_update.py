@@ -11,10 +11,7 @@ from typing import TYPE_CHECKING
 from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.files import LuksVolume
-from strongbox.roles.volumes.keys import header_authentication
-from strongbox.roles.volumes.keys.header_authentication import NotAuthenticError, PinAdoptionPlan
-from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
-from strongbox.roles.volumes.pin import (
+from strongbox.roles.volumes.header_digest_check import (
     ANY_KEY,
     PIN_DIR,
     HeaderMismatchError,
@@ -26,6 +23,9 @@ from strongbox.roles.volumes.pin import (
     make_pin_entry_for_token,
     pin_of,
 )
+from strongbox.roles.volumes.keys import header_authentication
+from strongbox.roles.volumes.keys.header_authentication import NotAuthenticError, PinAdoptionPlan
+from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
 from strongbox.roles.volumes.token import Purpose, Token
 
 if TYPE_CHECKING:

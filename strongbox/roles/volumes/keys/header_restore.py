@@ -12,6 +12,14 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.files import LuksVolume
+from strongbox.roles.volumes.header_digest_check import (
+    BACKUP,
+    HeaderMismatchError,
+    Pin,
+    PinEntry,
+    check_no_swap_or_rollback,
+    pin_of,
+)
 from strongbox.roles.volumes.keys import header_authentication
 from strongbox.roles.volumes.keys.step_executor import (
     KeyExecutor,
@@ -23,14 +31,6 @@ from strongbox.roles.volumes.luks2_header import (
     LuksHeader,
     get_mandatory_requirements,
     parse_header_backup,
-)
-from strongbox.roles.volumes.pin import (
-    BACKUP,
-    HeaderMismatchError,
-    Pin,
-    PinEntry,
-    check_no_swap_or_rollback,
-    pin_of,
 )
 from strongbox.roles.volumes.scripts import ScriptError
 from strongbox.roles.volumes.token import Purpose

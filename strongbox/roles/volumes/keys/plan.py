@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.volumes.pin import BACKUP
+from strongbox.roles.volumes.header_digest_check import BACKUP
 from strongbox.roles.volumes.token import KEYSLOTS, ObservedVolumeKeys, Purpose, Token
 
 TOKENS = 32  # the number of tokens in a LUKS2 header

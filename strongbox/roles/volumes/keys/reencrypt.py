@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import HEADER
 from strongbox.roles.volumes.files import LuksVolume
+from strongbox.roles.volumes.header_digest_check import HeaderMismatchError, Pin, check_header
 from strongbox.roles.volumes.keys import header_authentication, plan
 from strongbox.roles.volumes.keys.step_executor import (
     KeyExecutor,
@@ -20,7 +21,6 @@ from strongbox.roles.volumes.keys.step_executor import (
     fetch_luks_header,
 )
 from strongbox.roles.volumes.luks2_header import LuksHeader
-from strongbox.roles.volumes.pin import HeaderMismatchError, Pin, check_header
 from strongbox.roles.volumes.token import Purpose
 
 BEGIN = "create a new volume key, and mark the re-encryption as started in the header"

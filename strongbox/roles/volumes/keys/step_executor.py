@@ -14,21 +14,21 @@ from dataclasses import dataclass, replace
 from pydantic import TypeAdapter, ValidationError
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody import recovery_key
+from strongbox.roles.custody import recovery_key_format
 from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError
 from strongbox.roles.volumes.files import LuksVolume
-from strongbox.roles.volumes.keys import header_authentication, header_pin_update, plan
-from strongbox.roles.volumes.keys.plan import KeyChange, KeyGoal, KeyStep
-from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
-from strongbox.roles.volumes.pin import (
+from strongbox.roles.volumes.header_digest_check import (
     BACKUP,
     Pin,
     PinEntry,
     compute_key_fingerprint,
     make_pin_entry_for_token,
 )
+from strongbox.roles.volumes.keys import header_authentication, header_pin_update, plan
+from strongbox.roles.volumes.keys.plan import KeyChange, KeyGoal, KeyStep
+from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
 from strongbox.roles.volumes.scripts import (
     WRONG_KEY,
     HostScript,
@@ -364,7 +364,7 @@ class KeyExecutor:
                 return found
 
     def _escrow_new_recovery_key(self, found: LuksHeader, epoch: int) -> LuksHeader:
-        key, purpose = recovery_key.generate_recovery_key().passphrase, Purpose.RECOVERY
+        key, purpose = recovery_key_format.generate_recovery_key().passphrase, Purpose.RECOVERY
         fingerprint = compute_key_fingerprint(key, self.volume.uuid, purpose, epoch)
 
         def pin_recovery_key(_: KeyBackupMetadata, digest: str) -> None:

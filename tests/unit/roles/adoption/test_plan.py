@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.plan import ManagedFile
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
 from strongbox.protocol.any_server_query import REACH_TOPIC_PREFIX
 from strongbox.protocol.java_properties import parse_java_properties

@@ -13,11 +13,11 @@ from strongbox.compliance.check_types import InspectionError
 from strongbox.engine import fact_cache
 from strongbox.roles.audit import evidence
 from strongbox.roles.audit.host import log_status
-from strongbox.roles.audit.host.event_parser import EventLoss
+from strongbox.roles.audit.host.event_fields import EventLoss
 from strongbox.roles.audit.host.forwarder_status import is_forwarder_current
 from strongbox.roles.audit.host.hash_chain import ChainReport, ChainSummary
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
-from strongbox.roles.audit.host.journal_entries import compile_redaction_rule, redact_journal_text
+from strongbox.roles.audit.host.journal_to_events import compile_redaction_rule, redact_journal_text
 from strongbox.roles.audit.host.log_status import (
     AuditLogStatus,
     probe_audit_logs,

@@ -10,12 +10,12 @@ import pytest
 from click.testing import CliRunner
 from rich.console import Console
 
-from strongbox.cli.audit import audit
+from strongbox.cli.audit_search_and_verify import audit
 from strongbox.cli.common import build_table
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
-from strongbox.roles.audit.host.journal_entries import entry_to_event
+from strongbox.roles.audit.host.journal_to_events import entry_to_event
 from tests.unit.roles.audit.test_journal import SSH, entry
 from tests.unit.roles.audit.test_records import FILE, LINES
 

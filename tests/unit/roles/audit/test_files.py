@@ -15,7 +15,7 @@ from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.tls.pki import certificate_profiles, keystores
-from strongbox.wiring import get_host_context, role_inputs
+from strongbox.wiring import get_host_context, shared_role_inputs
 from tests.unit.roles.access.test_settings import cluster
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
@@ -102,7 +102,7 @@ def test_a_file_that_cannot_be_used_is_refused_before_any_host_is_asked(
         file.write_bytes(content)
         file.chmod(mode)
     declared = cluster(audit_siem=SIEM, **{f"audit_{setting}": str(file)})
-    (problem,) = role_inputs.siem_file_problems(declared)
+    (problem,) = shared_role_inputs.siem_file_problems(declared)
     assert problem.startswith(f"audit_{setting}: ") and str(file) in problem and said in problem
     with pytest.raises(SettingsError):
         files.render_audit_files(host(siem=SIEM, **{setting: str(file)}))

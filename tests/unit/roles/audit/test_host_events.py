@@ -15,7 +15,7 @@ from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.host import journal_recorder
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
-from strongbox.roles.audit.host.journal_entries import (
+from strongbox.roles.audit.host.journal_to_events import (
     DROPPED,
     compile_redaction_rule,
     entry_to_event,
@@ -284,7 +284,7 @@ def test_the_lock_of_a_run_announces_it(monkeypatch):
 def test_a_line_of_spaces_does_not_stop_the_log():
     """A pattern that backtracks over these takes hours, and does so again after a restart."""
     code = (
-        "from strongbox.roles.audit.host.sudo import is_sudo_entry; "
+        "from strongbox.roles.audit.host.sudo_events import is_sudo_entry; "
         "is_sudo_entry({'MESSAGE': ' ' * 10**6})"
     )
     subprocess.run([sys.executable, "-c", code], check=True, timeout=HANGS_S)

@@ -11,15 +11,15 @@ from pathlib import Path
 import pytest
 
 from strongbox.engine.bundler import bundle_program
-from strongbox.roles.audit.host import journal_entries, journal_recorder, retention
+from strongbox.roles.audit.host import journal_recorder, journal_to_events, retention
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
-from strongbox.roles.audit.host.journal_entries import (
+from strongbox.roles.audit.host.journal_recorder import batch_journal_events
+from strongbox.roles.audit.host.journal_to_events import (
     DROPPED,
     STARTED,
     entry_to_event,
     redact_journal_text,
 )
-from strongbox.roles.audit.host.journal_recorder import batch_journal_events
 from strongbox.roles.audit.host.log_files import (
     apply_log_retention,
     last_log_line,
@@ -224,14 +224,14 @@ def test_secrets_are_masked_before_they_are_json():
 
 def test_the_rules_hide_as_much_with_an_older_python(monkeypatch):
     def older(pattern, flags=0):
-        if journal_entries._POSSESSIVE.search(pattern):
+        if journal_to_events._POSSESSIVE.search(pattern):
             raise re.error("multiple repeat")
         return compile_(pattern, flags)
 
     rules, compile_ = load_redaction_rules(), re.compile
     monkeypatch.setattr(journal_recorder.re, "compile", older)
     for rule in rules:
-        pattern = journal_entries.compile_redaction_rule(rule.pattern)
+        pattern = journal_to_events.compile_redaction_rule(rule.pattern)
         for example in rule.hides:
             text, secrets = extract_example_secrets(example)
             assert not any(secret in redact_journal_text(text, [pattern]) for secret in secrets), (

@@ -10,9 +10,9 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli.audit import audit
+from strongbox.cli.audit_search_and_verify import audit
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.event_parser import parse_event
+from strongbox.roles.audit.host.event_fields import parse_event
 from strongbox.roles.audit.host.hash_chain import verify_export_chains
 
 FILE = Path(__file__).parents[3] / "data/audit/audit-20261222T101500Z.jsonl"

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli.audit import audit
+from strongbox.cli.audit_search_and_verify import audit
 from strongbox.roles.audit.host import search
-from strongbox.roles.audit.host.event_parser import EventLoss
+from strongbox.roles.audit.host.event_fields import EventLoss
 from tests.unit.roles.audit.test_records import LINES
 
 TIMES = [json.loads(line)["time"] for line in LINES]

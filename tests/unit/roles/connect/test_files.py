@@ -14,13 +14,13 @@ from strongbox.roles.connect.files import (
     expected_start_digests,
     render_worker_files,
 )
-from strongbox.roles.connect.plan import find_worker_restart_refusal
 from strongbox.roles.connect.rest_access import (
     OUTDATED,
     RestAccessList,
     lift_revocation_command,
     revoke_operator_command,
 )
+from strongbox.roles.connect.restart_safety import find_worker_restart_refusal
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from tests.unit.host_files import LOG, properties, written

@@ -13,7 +13,7 @@ import pytest
 
 from strongbox.engine.operations import _UNPACK
 from strongbox.roles import connectors
-from strongbox.roles.connectors.host.kafka_jar_probes import (
+from strongbox.roles.connectors.host.kafka_release_probes import (
     find_classes_in_jars,
     probe_kafka_libs_folder,
 )

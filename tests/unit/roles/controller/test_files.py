@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.engine.plan import ManagedFile
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.settings import CommonSettings
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.controller.files import (

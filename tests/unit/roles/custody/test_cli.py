@@ -14,7 +14,7 @@ from moto.server import ThreadedMotoServer
 
 from strongbox.cli import common, main
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
-from strongbox.roles.custody import age_identity, recovery_key
+from strongbox.roles.custody import age_identity, recovery_key_format
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.aws_kms import AwsKmsCustody
@@ -128,7 +128,9 @@ def test_init_never_overwrites(site):
 
 def test_show(site):
     records = KeyBackupStore("custody", site.custody(*site.settings["custody_recipients"]))
-    records.save_recovery_key(CONTEXT, UUID, 2, recovery_key.generate_recovery_key().passphrase)
+    records.save_recovery_key(
+        CONTEXT, UUID, 2, recovery_key_format.generate_recovery_key().passphrase
+    )
     records.save_header_backup(CONTEXT, UUID, 3, b"LUKS")
     gone = replace(CONTEXT, host="gone.test")
     records.save_header_backup(gone, UUID, 1, b"LUKS")
@@ -147,7 +149,7 @@ def test_show(site):
 
 
 def test_recover_prints_only_what_it_is_told_to(site):
-    keys = {epoch: recovery_key.generate_recovery_key() for epoch in (1, 2)}
+    keys = {epoch: recovery_key_format.generate_recovery_key() for epoch in (1, 2)}
     for epoch, key in keys.items():
         site.records.save_recovery_key(CONTEXT, UUID, epoch, key.passphrase)
     refused = site.refused("add --yes-print", "recover", "-i", "cluster.py", "zk1", "main")
@@ -206,7 +208,7 @@ def test_from_kms_to_vault(site, bao, monkeypatch):
         endpoint = "http://{}:{}".format(*server.get_host_and_port())
         client = boto3.client("kms", region_name="eu-central-1", endpoint_url=endpoint)
         arn = client.create_key()["KeyMetadata"]["Arn"]
-        key = recovery_key.generate_recovery_key()
+        key = recovery_key_format.generate_recovery_key()
         records = KeyBackupStore("custody", AwsKmsCustody(arn, endpoint))
         records.save_recovery_key(CONTEXT, UUID, 1, key.passphrase)
         on_vault(site, bao.address, bao.ca)
@@ -241,7 +243,7 @@ def on_vault(site, address, ca):
     ],
 )
 def test_recover_without_a_record(site, arguments, reason):
-    key = recovery_key.generate_recovery_key().passphrase
+    key = recovery_key_format.generate_recovery_key().passphrase
     site.records.save_recovery_key(replace(CONTEXT, host="kafka1.test"), UUID, 1, key)
     site.refused(reason, "recover", "-i", "cluster.py", *arguments, "--yes-print")
 
@@ -255,7 +257,9 @@ def test_recover_what_is_no_recovery_key(site):
 def test_rewrap(site):
     anna = site.settings["custody_recipients"][0]
     records = KeyBackupStore("custody", site.custody(anna))
-    records.save_recovery_key(CONTEXT, UUID, 1, recovery_key.generate_recovery_key().passphrase)
+    records.save_recovery_key(
+        CONTEXT, UUID, 1, recovery_key_format.generate_recovery_key().passphrase
+    )
     records.save_header_backup(CONTEXT, UUID, 1, b"LUKS")
     assert "nothing to do" in site.run("rewrap", "-i", "cluster.py").output
     ben = age_identity.create_age_identity(site.folder / "ben.age")
@@ -354,7 +358,7 @@ def test_policy_without_kms(site):
 
 
 def test_a_key_platform(site):
-    key = recovery_key.generate_recovery_key()
+    key = recovery_key_format.generate_recovery_key()
     site.records.save_recovery_key(CONTEXT, UUID, 1, key.passphrase)
     with Platform(site.folder) as platform:
         unique_id = platform.create("kafka")

@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.operator_io import atomic_write
-from strongbox.roles.custody import age_identity, key_backup_file, recovery_key
+from strongbox.roles.custody import age_identity, key_backup_file, recovery_key_format
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
@@ -54,7 +54,7 @@ def place(folder, name):
 
 
 def test_recovery_keys_newest_first(records, custody, folder):
-    made = {epoch: recovery_key.generate_recovery_key().passphrase for epoch in (1, 2, 10)}
+    made = {epoch: recovery_key_format.generate_recovery_key().passphrase for epoch in (1, 2, 10)}
     for epoch, key in made.items():
         records.save_recovery_key(CONTEXT, UUID, epoch, key)
     found = records.list_recovery_keys(CONTEXT)
@@ -147,7 +147,7 @@ def test_files_are_private(records, folder):
 
 
 def test_files_are_safe_to_commit(records, custody, folder):
-    key, header = recovery_key.generate_recovery_key(), HEADER
+    key, header = recovery_key_format.generate_recovery_key(), HEADER
     records.save_recovery_key(CONTEXT, UUID, 1, key.passphrase)
     records.save_header_backup(CONTEXT, UUID, 1, header)
     custody.unwrap(records.list_recovery_keys(CONTEXT)[0].wrapped, RECOVERY_CONTEXT)

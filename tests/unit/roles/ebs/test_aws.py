@@ -14,8 +14,8 @@ from botocore.stub import ANY, Stubber
 from strongbox.engine.connect_and_lock import RunOptions
 from strongbox.roles.ebs import aws_client, operations, reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.aws_error_messages import AwsError, explain_aws_error, make_aws_error
 from strongbox.roles.ebs.aws_resource_types import ReencryptionStage, VolumeRef
-from strongbox.roles.ebs.errors import AwsError, explain_aws_error, make_aws_error
 from strongbox.roles.ebs.host_config import EbsHost
 from strongbox.roles.ebs.kms_key_policy import build_ebs_key_policy
 from strongbox.roles.ebs.plan import EbsRefusedError, KmsKeyStep, find_free_device_name

@@ -19,8 +19,8 @@ from strongbox import project
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.ebs import aws_client, reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.aws_error_messages import AwsError, DryRunError
 from strongbox.roles.ebs.aws_resource_types import CLUSTER, STATE, ReencryptionStage, VolumeRef
-from strongbox.roles.ebs.errors import AwsError, DryRunError
 from strongbox.roles.ebs.host_config import EbsHost
 from strongbox.roles.ebs.plan import EbsRefusedError, KmsKeyStep, find_free_device_name
 from strongbox.roles.ebs.reencryption_plan import (

@@ -1,8 +1,8 @@
 import pytest
 
 from strongbox.roles.ebs import ec2_host_discovery
+from strongbox.roles.ebs.aws_error_messages import AwsError
 from strongbox.roles.ebs.aws_resource_types import Ec2Instance
-from strongbox.roles.ebs.errors import AwsError
 from strongbox.roles.ebs.settings import EbsSettings, problems
 from tests.unit.roles.ebs.test_plan import ARN, DISK, ROLE
 

@@ -8,7 +8,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from strongbox.engine.plan import ManagedDirectory, ManagedFile, PathKind, PathState
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.protocol import kafka_api
 from strongbox.roles.evidence import broker_checks, compliance_controls, evaluate
 from strongbox.roles.evidence.compliance_controls import REQUIREMENTS

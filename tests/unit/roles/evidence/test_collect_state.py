@@ -11,11 +11,11 @@ from contextlib import contextmanager
 
 import pytest
 
+from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.path_probes import read_path_state
-from strongbox.engine.plan import PathKind, PathState
 from strongbox.roles.evidence.facts import EvidenceProbeFact
 from strongbox.roles.evidence.host import collect_state
-from strongbox.system.archive import LISTING
+from strongbox.system.archive_spec import LISTING
 
 ROOT = os.geteuid() == 0
 # user::rw- user:nobody:r-- group::r-- mask::r-- other::---

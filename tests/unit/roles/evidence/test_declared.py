@@ -15,7 +15,7 @@ from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.volumes.boot.files import MODULES
-from strongbox.services.log4j import RedactedLog4j2Config, RedactedLogConfig
+from strongbox.services.log4j_redaction import RedactedLog4j2Config, RedactedLogConfig
 from strongbox.wiring import verification_inputs
 
 UNIT = """\

@@ -19,7 +19,7 @@ from strongbox.cli.evidence_git_history import GitHistoryError, find_setting_com
 from strongbox.inventory.cluster import FORMER_KEYS
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.evidence.report_history import ReportHistory, format_failure_duration
-from strongbox.roles.evidence.stored_reports import (
+from strongbox.roles.evidence.stored_report_reader import (
     StoredAnswer,
     StoredCheck,
     StoredReport,
@@ -270,7 +270,7 @@ def folder(tmp_path, monkeypatch):
     place = tmp_path / "x"
     shutil.copytree(RELEASED, place / "evidence/payments")
     declared = SimpleNamespace(name="payments", evidence_dir="evidence")
-    monkeypatch.setattr("strongbox.cli.evidence.read_cluster", lambda _: declared)
+    monkeypatch.setattr("strongbox.cli.evidence_period_summary.read_cluster", lambda _: declared)
     monkeypatch.chdir(place)
     return place
 

@@ -22,8 +22,8 @@ ASKED = {"answers": [answer()]}
 def report(monkeypatch, look, ask):
     """After kafka2 answered so, and kafka1 as it should."""
     said = {
-        "kafka1": {"collect_state": seen(), "port_scan": ASKED},
-        "kafka2": {"collect_state": look, "port_scan": ask},
+        "kafka1": {"collect_state": seen(), "peer_tls_port_scan": ASKED},
+        "kafka2": {"collect_state": look, "peer_tls_port_scan": ask},
     }
     monkeypatch.setattr(
         deploy, "_run_probe_program_on_host", lambda name, program, _: said[name].get(program, {})

@@ -16,6 +16,6 @@ def test_a_question_is_as_long_as_it_has_to_be():
     inventory, config = Inventory((["@local"], {})), Config()
     state = State(inventory, config)
     with ctx_state.use(state), ctx_inventory.use(inventory), ctx_config.use(config):
-        said = deploy._run_probe_program_on_host("@local", "port_scan", asked)
+        said = deploy._run_probe_program_on_host("@local", "peer_tls_port_scan", asked)
     assert len(said["answers"]) == 400
     assert all(answer["absent"] for answer in said["answers"])

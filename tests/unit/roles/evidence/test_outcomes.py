@@ -14,9 +14,9 @@ from strongbox.engine import fact_cache
 from strongbox.inventory.cluster import ROLES, RawInventoryHost, build_cluster
 from strongbox.roles.evidence import (
     canary_crash_proof,
+    checks_lost_to_weak_settings,
     compliance_controls,
     evaluate,
-    switched_off_checks,
 )
 from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport
@@ -234,9 +234,12 @@ VALUES = {
 
 
 def test_every_weaker_setting_says_which_checks_it_switches_off():
-    assert switched_off_checks.SWITCHED_OFF.keys() >= WEAKER.keys()
-    named = (*switched_off_checks.SWITCHED_OFF.values(), switched_off_checks.BY_PLAINTEXT_PORT,
-             switched_off_checks.BY_PLAINTEXT_ZOOKEEPER)  # fmt: skip
+    assert checks_lost_to_weak_settings.SWITCHED_OFF.keys() >= WEAKER.keys()
+    named = (
+        *checks_lost_to_weak_settings.SWITCHED_OFF.values(),
+        checks_lost_to_weak_settings.BY_PLAINTEXT_PORT,
+        checks_lost_to_weak_settings.BY_PLAINTEXT_ZOOKEEPER,
+    )
     assert {id for ids in named for id in ids} <= {
         check.id for check in verification_inputs.list_all_checks()
     }
@@ -263,7 +266,7 @@ def test_no_requirement_is_ticked_or_dropped_when_a_setting_switches_its_check_o
     runs = [{(it.check.id, it.host) for it in report.answers if it.outcome is CheckOutcome.HOLDS}
             for report in (strict, weak)]  # fmt: skip
     lost = {id for id, _ in runs[0] - runs[1]}
-    assert lost == {*switched_off_checks.SWITCHED_OFF.get(setting, lost)}
+    assert lost == {*checks_lost_to_weak_settings.SWITCHED_OFF.get(setting, lost)}
     assert lost or setting in WEAKER
     for code, item in before.items():
         if lost & {*item["claims"]}:

@@ -11,10 +11,10 @@ import pytest
 from rich.console import Console
 
 from strongbox import version
-from strongbox.engine.plan import PathKind, PathState
+from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport, print_report, store_report
-from strongbox.roles.evidence.stored_reports import load_stored_reports
+from strongbox.roles.evidence.stored_report_reader import load_stored_reports
 from tests.unit.roles.evidence.test_checks import declared
 
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)

@@ -10,7 +10,7 @@ import pytest
 from strongbox.roles.hardening import facts, operations
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host import kernel_probe
-from strongbox.roles.hardening.host.heap_dump_probe import probe_heap_dump_state
+from strongbox.roles.hardening.host.heap_dump_readiness_probe import probe_heap_dump_state
 from strongbox.roles.hardening.host.kernel_probe import SwapArea, probe_kernel_state
 from strongbox.roles.hardening.host.permissions_probe import find_wrong_permission_files
 from strongbox.roles.hardening.settings import HardeningSettings

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.hardening import heap_dump_plan
+from strongbox.roles.hardening import heap_dump_destination
 from strongbox.roles.hardening.files import HardenedHost
-from strongbox.roles.hardening.heap_dump_plan import (
+from strongbox.roles.hardening.heap_dump_destination import (
     HeapDumpState,
     check_heap_dump_possible,
     find_heap_dump_host,
@@ -36,7 +36,10 @@ RIGHT = HeapDumpState(
 def test_a_running_service_on_an_encrypted_volume():
     check_heap_dump_possible(NODE, RIGHT)
     check_heap_dump_possible(NODE, replace(RIGHT, ptrace_scope=-1))
-    assert heap_dump_plan.get_heap_dump_path(NODE) == "/srv/strongbox/kafka/heap-dump/kafka.hprof"
+    assert (
+        heap_dump_destination.get_heap_dump_path(NODE)
+        == "/srv/strongbox/kafka/heap-dump/kafka.hprof"
+    )
 
 
 @pytest.mark.parametrize(
@@ -71,7 +74,9 @@ def test_a_debugger_that_a_failed_attempt_has_left_still_goes(tmp_path):
     for name in ("cat", "chmod", "date", "grep", "mkdir", "rm", "uname"):
         (tools / name).symlink_to(str(shutil.which(name)))
     (tmp_path / "root").mkdir()
-    script = heap_dump_plan.SCRIPT.replace("/etc/systemd/system/strongbox-heap-dump", str(remover))
+    script = heap_dump_destination.SCRIPT.replace(
+        "/etc/systemd/system/strongbox-heap-dump", str(remover)
+    )
     words = ["kafka", "root", str(tmp_path / "root/dump/file"), "0", "java"]
     words += [Apt().install(["gdb-minimal"]), Apt().remove("gdb-minimal")]
 

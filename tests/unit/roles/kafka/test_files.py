@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from strongbox.engine.settings import CommonSettings, SettingsError
 from strongbox.roles.kafka import files
-from strongbox.roles.kafka.cli_tools import TOOLS
+from strongbox.roles.kafka.cli_tool_list import TOOLS
 from strongbox.roles.kafka.files import expected_start_digests, render_broker_files
 from strongbox.roles.kafka.layout import CHROOT, BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.settings import KafkaSettings

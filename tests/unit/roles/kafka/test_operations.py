@@ -26,7 +26,7 @@ from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker
 from strongbox.roles.kafka.files import expected_start_digests
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import KAFKA, find_unsafe_broker_changes
-from strongbox.roles.kafka.plan import PartitionStatus
+from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.services import lifecycle
 from strongbox.services.lifecycle import (
     ensure_keystores_loaded,

@@ -14,8 +14,8 @@ from strongbox.roles.kafka import operations
 from strongbox.roles.kafka.facts import ClusterReport, ClusterState
 from strongbox.roles.kafka.files import expected_start_digests, render_server_properties
 from strongbox.roles.kafka.host import partition_state
-from strongbox.roles.kafka.plan import PartitionStatus
 from strongbox.roles.kafka.rack_check import evaluate_rack_placement
+from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.kafka.settings import problems
 from tests.unit.roles.controller.test_files import in_kraft
 from tests.unit.roles.kafka.test_operations import NAMES, Run, answers, broker, brokers, observed

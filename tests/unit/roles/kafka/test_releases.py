@@ -9,7 +9,7 @@ from strongbox.roles.kafka.supported_releases import (
     find_open_kafka_cves,
 )
 from strongbox.services.cve_advisories import ADVISORIES, list_unmitigated_cves
-from strongbox.system.archive import Archive, ArchiveError
+from strongbox.system.archive_spec import Archive, ArchiveError
 
 URL = "https://mirror.example/kafka"
 OPEN = (

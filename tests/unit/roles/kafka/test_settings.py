@@ -3,7 +3,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.kafka import external_principals
+from strongbox.roles.kafka import principal_mapping
 from strongbox.roles.kafka.settings import KafkaSettings, problems
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.wiring import verification_inputs
@@ -120,7 +120,7 @@ def test_a_subject_is_taken_as_openssl_prints_it_and_listed_as_java_does():
         "payroll": r"postalCode=80331+CN=\ payroll ltd.,jurisdictionC=DE,SN=M\C3\BCller",
     }
     settings = load(kafka_listeners={"COMPANY": company(applications=written)})
-    assert external_principals.render_principal_mapping(
+    assert principal_mapping.render_principal_mapping(
         settings.external_apps_by_listener, {}
     ).decode().splitlines() == [
         f"COMPANY billing {SUBJECT}",

@@ -9,7 +9,7 @@ from strongbox.operator_io.secret_source import SecretError
 from strongbox.protocol import kafka_api, scram
 from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, ProtocolError
 from strongbox.roles.kafka.host import scram_users
-from strongbox.roles.kafka.scram_passwords import read_scram_passwords
+from strongbox.roles.kafka.scram_user_settings import read_scram_passwords
 from tests.unit.protocol.test_kafka_api import answered
 from tests.unit.roles.kafka.test_settings import cluster, load, problems
 from tests.unit.tls_support import canary

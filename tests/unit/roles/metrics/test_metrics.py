@@ -19,7 +19,7 @@ from strongbox.roles.tls import keystore_planning
 from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, keystores
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.wiring import get_host_context, metrics_scrape_targets
-from strongbox.wiring.role_inputs import archive_problems
+from strongbox.wiring.shared_role_inputs import archive_problems
 from tests.unit.cli.test_client import site as site
 from tests.unit.roles.access.test_settings import cluster
 from tests.unit.roles.messages.test_bundles import INVENTORY

@@ -5,7 +5,7 @@ import datetime
 import pytest
 
 from strongbox.compliance.check_types import InspectionError
-from strongbox.roles.patches import plan
+from strongbox.roles.patches import pending_update_age
 from strongbox.roles.patches.evidence import OverdueUpdatesCheck
 from strongbox.roles.patches.facts import PendingUpdates
 
@@ -17,18 +17,18 @@ def day(ago):
 
 
 def test_a_package_is_missing_since_the_first_report_that_names_it():
-    first = plan.group_updates_by_date(["openssl", "curl"], (), day(9))
-    second = plan.group_updates_by_date(
-        ["curl", "vim", "openssl"], [plan.format_pending_updates(first)], day(5)
+    first = pending_update_age.group_updates_by_date(["openssl", "curl"], (), day(9))
+    second = pending_update_age.group_updates_by_date(
+        ["curl", "vim", "openssl"], [pending_update_age.format_pending_updates(first)], day(5)
     )
     assert second == {day(9): ["curl", "openssl"], day(5): ["vim"]}
-    late = f"not installed within 3 days: {plan.format_pending_updates(second)}"
+    late = f"not installed within 3 days: {pending_update_age.format_pending_updates(second)}"
     # An update that was installed, and is followed by another, begins anew.
-    third = plan.group_updates_by_date(["vim", "libssl3:i386"], [late], day(1))
+    third = pending_update_age.group_updates_by_date(["vim", "libssl3:i386"], [late], day(1))
     assert third == {day(5): ["vim"], day(1): ["libssl3:i386"]}
-    assert plan.group_updates_by_date(["openssl"], [plan.format_pending_updates(third)], TODAY) == {
-        TODAY: ["openssl"]
-    }
+    assert pending_update_age.group_updates_by_date(
+        ["openssl"], [pending_update_age.format_pending_updates(third)], TODAY
+    ) == {TODAY: ["openssl"]}
 
 
 @pytest.mark.parametrize(

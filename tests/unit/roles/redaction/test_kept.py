@@ -5,7 +5,7 @@ import datetime
 import pytest
 
 from strongbox.compliance.check_types import PassEvidence
-from strongbox.roles.redaction import evidence
+from strongbox.roles.redaction import log_retention_evidence
 from strongbox.roles.redaction.host.log_retention_probe import probe_log_retention
 from strongbox.roles.redaction.settings import RedactionSettings
 
@@ -13,7 +13,9 @@ from strongbox.roles.redaction.settings import RedactionSettings
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
     monkeypatch.setattr(
-        evidence, "_get_log_ages_and_rotations", lambda _, folder: probe_log_retention(folder)
+        log_retention_evidence,
+        "_get_log_ages_and_rotations",
+        lambda _, folder: probe_log_retention(folder),
     )
     return tmp_path
 
@@ -25,7 +27,7 @@ def line(days_ago):
 
 def found(folder, **settings):
     declared = RedactionSettings(log_days=90, log_files=2, **settings)
-    return evidence.find_short_log_retention("kafka1", str(folder), declared)
+    return log_retention_evidence.find_short_log_retention("kafka1", str(folder), declared)
 
 
 def test_only_a_log_of_which_lines_were_removed_is_too_short(folder):
@@ -35,7 +37,8 @@ def test_only_a_log_of_which_lines_were_removed_is_too_short(folder):
     (wrong,) = found(folder)
     assert wrong.startswith("server.log begins on ")
     assert (
-        "authorizer.log begins on" in evidence.describe_log_start_dates("kafka1", str(folder)).text
+        "authorizer.log begins on"
+        in log_retention_evidence.describe_log_start_dates("kafka1", str(folder)).text
     )
     (folder / "server.log.2").write_text(line(100))
     assert found(folder) == []
@@ -53,6 +56,6 @@ def test_of_ten_files_the_tenth_is_the_oldest(folder):
 def test_a_log_without_a_line_says_nothing(folder):
     (folder / "server.log").touch()
     assert found(folder) == []
-    assert evidence.describe_log_start_dates("kafka1", str(folder)) == PassEvidence(
+    assert log_retention_evidence.describe_log_start_dates("kafka1", str(folder)) == PassEvidence(
         0, "all logs are empty"
     )

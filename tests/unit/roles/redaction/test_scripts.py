@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.redaction import files
-from strongbox.services.log4j import RedactedLogConfig
+from strongbox.roles.redaction import redactor_sources
+from strongbox.services.log4j_redaction import RedactedLogConfig
 from tests.speed import HANGS_S, until
 
-SCRIPTS = Path(files.__file__).parent / "scripts"
+SCRIPTS = Path(redactor_sources.__file__).parent / "scripts"
 DIGEST = "5" * 64
 
 

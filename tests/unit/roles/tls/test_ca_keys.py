@@ -16,7 +16,7 @@ from strongbox.roles.tls.pki import (
     certificate_profiles,
     cluster_cas,
     private_keys,
-    signed_ca_manifest,
+    signed_directory_manifest,
 )
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
@@ -202,10 +202,12 @@ def test_a_deleted_key_is_replaced_only_when_declared_lost(tmp_path, transit, ba
         with refused("has no key"):
             ca.announce(**options)
     options = {"lost": [old.id], "anchors": [old.certificate]}
-    record_loss = signed_ca_manifest.record_lost_ca_keys
+    record_loss = signed_directory_manifest.record_lost_ca_keys
     with monkeypatch.context() as patch, pytest.raises(ZeroDivisionError):
         patch.setattr(
-            signed_ca_manifest, "record_lost_ca_keys", lambda *given: record_loss(*given) or 1 / 0
+            signed_directory_manifest,
+            "record_lost_ca_keys",
+            lambda *given: record_loss(*given) or 1 / 0,
         )
         ca.announce(**options)
     new = ca.announce(**options)
@@ -253,18 +255,18 @@ def test_a_loss_is_not_recorded_over_another_commands_signature(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     found, key = ca.manifest(), ca.keyring().get_private_key(ca.current)
     with atomic_write.lock_folder(ca.folder), refused("another command is signing"):
-        signed_ca_manifest.record_lost_ca_keys(found, [ca.current], {}, key)
-    signed_ca_manifest.add_manifest_entries(
+        signed_directory_manifest.record_lost_ca_keys(found, [ca.current], {}, key)
+    signed_directory_manifest.add_manifest_entries(
         load(ca.folder), NAME, ca.keyring(), NOW, {"output a b": ""}
     )
     with refused("another command is signing"):
-        signed_ca_manifest.record_lost_ca_keys(found, [ca.current], {}, key)
+        signed_directory_manifest.record_lost_ca_keys(found, [ca.current], {}, key)
 
 
 def test_a_previous_manifest_hides_no_damage(tmp_path):
     ca = Ca(tmp_path, None).init()
-    path = signed_ca_manifest.manifest_path(ca.folder, NAME)
-    shutil.copy(path, signed_ca_manifest.backup_manifest_path(ca.folder, NAME))
+    path = signed_directory_manifest.manifest_path(ca.folder, NAME)
+    shutil.copy(path, signed_directory_manifest.backup_manifest_path(ca.folder, NAME))
     path.write_text("junk")
     with refused("is damaged"):
         ca.manifest()
@@ -279,10 +281,10 @@ def test_a_key_that_was_imported_into_the_hsm_proves_no_ca(tmp_path, hsm):
     named = ca_key_reference.generate_key_reference(path, CLUSTER, "pkcs11")
     path.write_bytes(named.encode_json())
     softhsm.import_key(ca.service, named.name, key)
-    entries = signed_ca_manifest.make_ca_generation_entries(
+    entries = signed_directory_manifest.make_ca_generation_entries(
         load(ca.folder).get_pending_successor(NAME)
     )
-    signed_ca_manifest.record_lost_ca_keys(found, [old], entries, key)
+    signed_directory_manifest.record_lost_ca_keys(found, [old], entries, key)
     with refused("was imported, so it does not prove cluster-g2.announced.crt"):
         ca.manifest().authenticate(ca.keyring(), [old.certificate])
 
@@ -314,10 +316,10 @@ def test_a_forged_loss_proves_no_successor(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     found, old = ca.manifest(), ca.current
     key = plant(ca.folder, NAME, 2, RotationStage.ANNOUNCED)
-    entries = signed_ca_manifest.make_ca_generation_entries(
+    entries = signed_directory_manifest.make_ca_generation_entries(
         load(ca.folder).get_pending_successor(NAME)
     )
-    signed_ca_manifest.record_lost_ca_keys(found, [old], entries, key)
+    signed_directory_manifest.record_lost_ca_keys(found, [old], entries, key)
     with refused("cluster-g2.key.age is a key file"):
         ca.manifest().authenticate(ca.keyring(), [old.certificate])
     ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
@@ -360,7 +362,7 @@ def test_the_stored_format_opens():
     )
     old, new = found.generations[NAME]
     assert new.reference.name.startswith("strongbox_payments_cluster-g2_")
-    own = signed_ca_manifest.load_manifest_covering_ca_dir(
+    own = signed_directory_manifest.load_manifest_covering_ca_dir(
         found, NAME, new.certificate.not_valid_before_utc
     )
     assert (own.lost_key_generations, own.generations_that_must_sign) == ([old], [new])

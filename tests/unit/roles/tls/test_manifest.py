@@ -12,7 +12,7 @@ import pytest
 
 from strongbox.operator_io import atomic_write
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls import ca_directory_verification, certificate_checks_role
+from strongbox.roles.tls import ca_directory_authentication, certificate_checks_role
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import (
     ca_lifecycle,
@@ -21,14 +21,14 @@ from strongbox.roles.tls.pki import (
     cluster_cas,
     issued_client_certs,
     private_keys,
-    signed_ca_manifest,
+    signed_directory_manifest,
 )
 from strongbox.roles.tls.pki.ca_passphrase import Passphrase
 from strongbox.roles.tls.pki.ca_signed_statement import SignedStatement
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaError, CaKeyring, RotationStage
 from strongbox.roles.tls.pki.private_keys import KeyType
-from strongbox.roles.tls.pki.signed_ca_manifest import ManifestError
+from strongbox.roles.tls.pki.signed_directory_manifest import ManifestError
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from tests.unit.ca_directory import (
@@ -81,7 +81,7 @@ class Host:
         }
 
     def prove(self, keys=None):
-        ca_directory_verification.authenticate_host_cas(
+        ca_directory_authentication.authenticate_host_cas(
             self.certificates, self.seen, load(self.folder), NOW, keys or keyring()
         )
 
@@ -96,20 +96,20 @@ class Host:
 
 def forge(folder, name, *signers):
     """Write a manifest that covers the directory, signed with these keys."""
-    found = signed_ca_manifest.CaManifest(load(folder), name, NOW, None)
+    found = signed_directory_manifest.CaManifest(load(folder), name, NOW, None)
     found.sign_and_write(found.required_entries, signers)
 
 
 def retire_first(folder):
     """Finish a rotation. Return the manifest from before g1 was retired."""
     rotate(folder, NAME, RotationStage.ISSUING)
-    before = signed_ca_manifest.manifest_path(folder, NAME).read_bytes()
+    before = signed_directory_manifest.manifest_path(folder, NAME).read_bytes()
     ca_lifecycle.set_rotation_stage(load(folder).get_generation(NAME, 1), RotationStage.RETIRED)
-    assert signed_ca_manifest.load_manifest_covering_ca_dir(
+    assert signed_directory_manifest.load_manifest_covering_ca_dir(
         load(folder), NAME, NOW
     ).still_trusts_retired_ca
-    signed_ca_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
-    assert not signed_ca_manifest.load_manifest_covering_ca_dir(
+    signed_directory_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
+    assert not signed_directory_manifest.load_manifest_covering_ca_dir(
         load(folder), NAME, NOW
     ).still_trusts_retired_ca
     return before
@@ -136,14 +136,14 @@ def test_a_signature_covers_the_type_and_every_entry(key_type):
     "data", ["", "[]", "{}", '{"type": "", "entries": [1], "signatures": []}', "<<<<<<< HEAD"]
 )
 def test_a_damaged_manifest_is_refused(folder, data):
-    signed_ca_manifest.manifest_path(folder, NAME).write_text(data)
+    signed_directory_manifest.manifest_path(folder, NAME).write_text(data)
     Host(folder).refuses("is damaged: find out who changed")
 
 
 def test_the_manifest_of_another_ca_is_refused(folder):
     shutil.copy(
-        signed_ca_manifest.manifest_path(folder, CaName.CLIENTS),
-        signed_ca_manifest.manifest_path(folder, NAME),
+        signed_directory_manifest.manifest_path(folder, CaName.CLIENTS),
+        signed_directory_manifest.manifest_path(folder, NAME),
     )
     Host(folder).refuses("not this CA's manifest")
 
@@ -205,7 +205,7 @@ def test_a_retired_generation_is_not_trusted_again(folder):
     (folder / "cluster-g1.retired.crt").rename(folder / "cluster-g1.crt")
     for each in (host, new):
         each.refuses("has no signature for cluster-g1.crt")
-    signed_ca_manifest.manifest_path(folder, NAME).write_bytes(before)
+    signed_directory_manifest.manifest_path(folder, NAME).write_bytes(before)
     host.refuses("the host has replaced it with the newer CA generation g2")
     (folder / "cluster-g2.crt").rename(folder / "cluster-g2.retired.crt")
     new.refuses("which no CA rotation produces")
@@ -252,7 +252,7 @@ def test_a_released_directory_in_the_middle_of_a_rotation_works(folder, stage):
     Host(folder).prove(NO_PASSPHRASE)
     assert Host(folder).verify() == []
     behind.prove()
-    signed_ca_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
+    signed_directory_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
     behind.prove(keyring() if stage is RotationStage.ISSUING else NO_PASSPHRASE)
 
 
@@ -275,7 +275,7 @@ def test_an_expired_generation_signs_its_successor(folder, released):
     rotate(folder, NAME, RotationStage.ISSUING)
     ca_lifecycle.set_rotation_stage(load(folder).get_generation(NAME, 1), RotationStage.RETIRED)
     anchor = [expired.get_generation(NAME, 1).certificate]
-    signed_ca_manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).authenticate(
+    signed_directory_manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).authenticate(
         NO_PASSPHRASE, anchor
     )
 
@@ -310,7 +310,7 @@ def test_two_commands_do_not_sign_at_once(folder):
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         with pytest.raises(ManifestError, match="another command is signing"):
-            signed_ca_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
+            signed_directory_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
     finally:
         os.close(descriptor)
 
@@ -321,7 +321,7 @@ def test_the_directory_of_data_format_5_opens():
     found = cluster_cas.load_cluster_cas(data / "ca", CLUSTER)
     then = found.get_generation(CaName.CLIENTS, 2).certificate.not_valid_before_utc
     secret = CaKeyring(lambda: Passphrase((data / "ca-passphrase").read_text().strip()))
-    clients = signed_ca_manifest.load_manifest_covering_ca_dir(found, CaName.CLIENTS, then)
+    clients = signed_directory_manifest.load_manifest_covering_ca_dir(found, CaName.CLIENTS, then)
     assert clients.signed.entries == {
         *clients.required_entries,
         *clients.load_bundle_folder_entries(),
@@ -331,7 +331,7 @@ def test_the_directory_of_data_format_5_opens():
     clients.authenticate(NO_PASSPHRASE, [clients.generations[0].certificate])
     for name in found.generations:
         assert (
-            signed_ca_manifest.load_manifest_covering_ca_dir(found, name, then)
+            signed_directory_manifest.load_manifest_covering_ca_dir(found, name, then)
             .authenticate(secret)
             .signed
         )
@@ -339,9 +339,9 @@ def test_the_directory_of_data_format_5_opens():
 
 
 def proven(folder):
-    return signed_ca_manifest.load_manifest_covering_ca_dir(load(folder), NAME, NOW).authenticate(
-        keyring()
-    )
+    return signed_directory_manifest.load_manifest_covering_ca_dir(
+        load(folder), NAME, NOW
+    ).authenticate(keyring())
 
 
 def plant_expired(folder):
@@ -376,7 +376,7 @@ def test_an_expired_generation_is_not_adopted_as_trusted(folder):
     retire_first(folder)
     as_released(folder)
     renew = plant_expired(folder)
-    signed_ca_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
+    signed_directory_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
     renew()
     with pytest.raises(ManifestError, match=r"has no signature for cluster-g1\.crt"):
         proven(folder)
@@ -442,7 +442,7 @@ def test_a_successor_cannot_have_the_key_that_it_replaces(folder):
 
 def test_a_rotation_drops_an_output_folder_that_no_record_names(folder):
     hidden = "output admin@operators /mnt/share"
-    signed_ca_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW, [hidden])
+    signed_directory_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW, [hidden])
     assert hidden in proven(folder).signed.entries
     rotate(folder, NAME, RotationStage.ANNOUNCED)
     assert hidden not in proven(folder).signed.entries

@@ -18,7 +18,7 @@ from strongbox.roles.tls.rotation.plan import (
     simulate_ca_rotation,
 )
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.services.systemd import STORES, ServiceState
+from strongbox.services.systemd_commands import STORES, ServiceState
 from tests.examples import examples
 
 FIRST = RotationParticipant(1, frozenset({1}))

@@ -15,7 +15,7 @@ import pytest
 from botocore.endpoint_provider import EndpointProvider
 from botocore.loaders import Loader
 
-from strongbox.engine.plan import ManagedFile, PathKind, PathState
+from strongbox.engine.file_plan import ManagedFile, PathKind, PathState
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.custody.aws_regions import REGION, regional_kms_endpoint
 from strongbox.roles.custody.settings import CustodySettings

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from strongbox.engine.plan import ManagedFile
+from strongbox.engine.file_plan import ManagedFile
 from strongbox.roles.volumes import files, scripts
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.names import luks_uuid

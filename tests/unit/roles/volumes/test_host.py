@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 
 from strongbox.roles.volumes import scripts
+from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.host import block_device, format_and_mount
 from strongbox.roles.volumes.host.block_device import (
     BLOCK_DELIMITERS,
@@ -17,7 +18,6 @@ from strongbox.roles.volumes.host.block_device import (
     inspect_mount_point,
 )
 from strongbox.roles.volumes.host.luks_keyslots import check_key_opens_keyslot
-from strongbox.roles.volumes.pin import pin_of
 from tests.unit.volumes_support import METADATA
 
 

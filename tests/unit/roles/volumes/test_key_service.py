@@ -28,8 +28,8 @@ from botocore.credentials import Credentials as BotoCredentials
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.engine.plan import ManagedFile, PathKind, PathState
-from strongbox.roles.custody import https, kms_host
+from strongbox.engine.file_plan import ManagedFile, PathKind, PathState
+from strongbox.roles.custody import https, kms_unwrap_on_host
 from strongbox.roles.custody.backend_base import BootUnwrapConfig
 from strongbox.roles.custody.protocol import KEY_BYTES, CustodyAway, KeyContext, WrappedKey
 from strongbox.roles.custody.settings import CustodySettings
@@ -37,7 +37,7 @@ from strongbox.roles.custody.vault import policy
 from strongbox.roles.volumes import names
 from strongbox.roles.volumes.boot import files, operations, unlock_key_server
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
-from strongbox.roles.volumes.pin import pin_of
+from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.token import Token
 from tests.aws import KEY, OTHER_KEY, REGION, FakeAws
 from tests.examples import examples
@@ -720,7 +720,7 @@ def test_kms_without_an_answer_is_given_up_after_a_while(
     monkeypatch.setattr(https, "_STEP_S", 0.2)
     wrapped = wrap(aws)
     aws.next("silent")
-    custody = kms_host.HostKmsCustody([KEY], {KEY: [aws.kms_url]}, aws.imds_url)
+    custody = kms_unwrap_on_host.HostKmsCustody([KEY], {KEY: [aws.kms_url]}, aws.imds_url)
     with pytest.raises(CustodyAway, match="KMS does not answer"):
         custody.unwrap(wrapped, CONTEXT)
 
@@ -757,7 +757,7 @@ def test_configurations_of_earlier_releases(host: Host, endpoint: str) -> None:
 def test_an_endpoint_of_an_earlier_release_is_that_of_the_first_region() -> None:
     others = ["arn:aws-cn:kms:cn-north-1:1:key/a", "arn:aws:kms:eu-west-3:1:key/b"]
     settings = {"kms_keys": [KEY, *others], "kms_endpoint": "https://kms.example.test"}
-    assert [*kms_host.at_boot(settings, "")._endpoints.values()] == [
+    assert [*kms_unwrap_on_host.at_boot(settings, "")._endpoints.values()] == [
         ["https://kms.example.test"],
         ["https://kms.cn-north-1.amazonaws.com.cn"],
         ["https://kms.eu-west-3.amazonaws.com"],
@@ -819,8 +819,8 @@ def test_signatures_are_those_of_botocore(
 ) -> None:
     headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": "TrentService.Decrypt"}
     headers |= more
-    ours = kms_host.sign_kms_request(
-        kms_host.AwsCredentials(access, secret, token),
+    ours = kms_unwrap_on_host.sign_kms_request(
+        kms_unwrap_on_host.AwsCredentials(access, secret, token),
         REGION, url, headers, body, now.replace(tzinfo=datetime.UTC),
     )  # fmt: skip
     request = AWSRequest("POST", url, dict(headers), body)

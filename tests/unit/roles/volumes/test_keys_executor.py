@@ -15,12 +15,12 @@ from hypothesis import strategies as st
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.header_pin_update import describe_header_pin_update
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor, predict_keys_after_format
-from strongbox.roles.volumes.pin import Pin
 from strongbox.roles.volumes.scripts import HostScript, ScriptError, ScriptResult
 from strongbox.roles.volumes.token import TokenError, parse_luks_token
 from tests.examples import examples

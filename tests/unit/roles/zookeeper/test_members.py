@@ -11,7 +11,7 @@ from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.zookeeper import unsafe_changes
 from strongbox.roles.zookeeper.facts import EnsemblePeer, ObservedZookeeper
 from strongbox.roles.zookeeper.host import server_probe
-from strongbox.roles.zookeeper.plan import DOWN, ServerMode, ServerState
+from strongbox.roles.zookeeper.restart_safety import DOWN, ServerMode, ServerState
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from tests.speed import HANGS_S
 from tests.unit.roles.kafka import test_partition_state

@@ -16,7 +16,7 @@ from strongbox.services.lifecycle import ensure_keystores_loaded
 from tests.answers import answer
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 from tests.unit.roles.zookeeper.test_files import COMMON, host
-from tests.unit.roles.zookeeper.test_plan import FOLLOWER_ANSWER, LEADER_ANSWER
+from tests.unit.roles.zookeeper.test_restart_safety import FOLLOWER_ANSWER, LEADER_ANSWER
 
 ENSEMBLE = {
     name: replace(

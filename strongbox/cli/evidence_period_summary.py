@@ -1,0 +1,146 @@
+"""``strongbox evidence``: summarises the stored compliance reports of a period."""
+
+from __future__ import annotations
+
+import datetime
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+from rich.console import Console
+
+from strongbox.cli.common import (
+    EXIT_FINDINGS,
+    EXIT_OK,
+    EXIT_UNKNOWN,
+    CliError,
+    InventoryFirstCommand,
+    build_table,
+    inventory_argument,
+)
+from strongbox.inventory.cluster import FORMER_KEYS
+from strongbox.inventory.loader import read_cluster
+from strongbox.operator_io.text import count_with_noun
+
+if TYPE_CHECKING:
+    from strongbox.roles.evidence.report_history import ReportHistory
+
+_YEAR = datetime.timedelta(days=365)
+_day = click.DateTime(["%Y-%m-%d"])
+
+
+@click.command(cls=InventoryFirstCommand)
+@inventory_argument
+@click.option("--from", "begins", type=_day,
+              help="First day. Default: one year before the last day.")  # fmt: skip
+@click.option("--to", "ends", type=_day, help="Last day. Default: today.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON instead of writing the page.")
+@click.option("-o", "--output", type=click.Path(path_type=Path, dir_okay=False),
+              help="File for the page. Default: history.html next to the reports.")  # fmt: skip
+def evidence(
+    inventory: str,
+    begins: datetime.datetime | None,
+    ends: datetime.datetime | None,
+    as_json: bool,
+    output: Path | None,
+) -> None:
+    """Summarise the stored compliance reports of a period.
+
+    Compares the reports of deploys/verify.py and writes one HTML page. It shows since when each
+    check has passed, which checks failed and how long the fix took, and which weaker settings were
+    in force and who committed them. Contacts no host. INVENTORY can also be given with -i.
+
+    \b
+    Exit codes:
+      0  no finding is open
+      1  unknown: there is no report, a report was modified, the latest one has unknown
+         checks or omits hosts, or the inventory was refused
+      2  a check failed and has not passed since
+
+    \b
+    Example:
+      strongbox evidence inventories/prod.py --from 2026-01-01 --to 2026-12-31
+    """
+    from strongbox.cli.evidence_git_history import GitHistoryError, find_setting_commits
+    from strongbox.operator_io import atomic_write
+    from strongbox.roles.evidence.report_history import ReportHistory
+    from strongbox.roles.evidence.stored_report_reader import load_stored_reports
+
+    cluster = read_cluster(inventory)
+    root = Path(cluster.evidence_dir) / cluster.name
+    last = ends.date() if ends else datetime.datetime.now(datetime.UTC).date()
+    first = begins.date() if begins else last - _YEAR + datetime.timedelta(days=1)
+    if first > last:
+        raise CliError(
+            f"--from {first} is after --to {last}: swap them"
+            if ends
+            else f"--from {first} is in the future: give a date up to {last} (UTC)"
+        )
+    stored = load_stored_reports(root)
+    reports = [item for item in stored.reports if item.time.date() <= last]
+    if not any(item.time.date() >= first for item in reports):
+        for name, reason in stored.unread.items():
+            click.echo(f"strongbox: invalid report, not counted: {root / name}: {reason}", err=True)
+        raise CliError(
+            f"{root} has no report from {first} to {last}: `pyinfra INVENTORY deploys/verify.py` "
+            "writes one"
+        )
+    history = ReportHistory(reports, stored.unread, first, last, renamed=FORMER_KEYS)
+    try:
+        commits = find_setting_commits(
+            Path(inventory), {item.setting for item in history.weaker_setting_periods}
+        )
+        history = replace(history, commits=commits)
+    except GitHistoryError as error:
+        history = replace(history, uncommitted=str(error))
+    if as_json:
+        click.echo(history.as_json())
+    else:
+        output = output or root / "history.html"
+        try:
+            atomic_write.write_atomically(output, history.as_html().encode())
+        except OSError as error:
+            raise CliError(
+                f"{output}: {error.strerror}; the history was not written: give --output a "
+                "writable file"
+            ) from None
+        _print_compliance_history(history)
+        click.echo(f"page: {output}")
+    for name, reason in stored.unread.items():
+        click.echo(f"strongbox: invalid report, not counted: {root / name}: {reason}", err=True)
+    if stored.unread:
+        sys.exit(EXIT_UNKNOWN)
+    sys.exit(
+        EXIT_FINDINGS
+        if history.unresolved_failures
+        else EXIT_UNKNOWN
+        if history.has_unknown_check_outcome
+        else EXIT_OK
+    )
+
+
+def _print_compliance_history(history: ReportHistory) -> None:
+    from strongbox.roles.evidence.report_history import format_failure_duration
+
+    console = Console(
+        highlight=False, markup=False, emoji=False, soft_wrap=True,
+        width=None if sys.stdout.isatty() else 160,
+    )  # fmt: skip
+    if history.failures:
+        rows = [
+            (
+                failure.id, f"{failure.found:%Y-%m-%d %H:%M}",
+                "exempted" if failure.is_exempted
+                else f"{failure.mended:%Y-%m-%d %H:%M}" if failure.mended else "not fixed",
+                format_failure_duration(failure.duration(history.latest_report_time)),
+                " ".join(failure.hosts),
+            )
+            for failure in history.failures
+        ]  # fmt: skip
+        console.print(build_table(("check", "found", "fixed", "duration", "hosts"), rows))
+    console.print(
+        f"{history.cluster_name}, {history.begins} to {history.ends}, "
+        f"{count_with_noun(len(history.reports_in_date_range), 'report')}: {history.headline}"
+    )

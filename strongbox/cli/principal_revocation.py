@@ -1,0 +1,387 @@
+"""Revokes a principal, or lifts its revocation, through whichever broker answers first."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+# Import first: it monkey-patches the standard library for gevent, which must precede any module
+# that opens connections.
+import pyinfra_cli  # noqa: F401
+
+from strongbox.cli.access_query import query_broker_access
+from strongbox.engine.operations import run_as_root_unlogged
+from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.errors import OperatorError
+from strongbox.protocol.kafka_api import Acl
+from strongbox.roles.access import revocation_list
+from strongbox.roles.access.host.super_users import SuperUsers
+from strongbox.roles.access.plan import DesiredAccess, revocation_acls
+from strongbox.roles.access.revocation_list import RevocationListError
+from strongbox.roles.access.shell_commands import build_acl_copy_arguments, reconcile_command
+from strongbox.roles.connect import rest_access
+from strongbox.roles.kafka.principal_mapping import ExternalApplication
+from strongbox.roles.kafka.scram_user_settings import ScramUser
+from strongbox.roles.tls.pki import issued_client_certs
+from strongbox.runtime.cli_host_queries import (
+    HostConnections,
+    NoResponseError,
+    open_inventory_connections,
+)
+from strongbox.wiring.access import (
+    admin_connection_by_broker,
+    load_cluster_revocations,
+    super_user_probes,
+)
+from strongbox.wiring.shared_role_inputs import declared_scram_users, external_auth_apps_by_listener
+
+ROTATE = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
+
+
+class RevokeError(OperatorError):
+    """A revocation, or the lifting of one, was refused or is incomplete. The message includes the
+    fix.
+    """
+
+
+@dataclass(frozen=True)
+class RevocationResult:
+    """The outcome of revoking a principal, with the facts needed to advise on replacing its
+    credentials.
+
+    :param before: the cluster's ACLs before the revocation.
+    :param changed: whether DENY ACLs had to be added.
+    :param user: its declaration as a SCRAM user, if it is one.
+    :param outside: its declarations as an application with an external certificate or token.
+    :param declared: whether ``access_acls`` declares its ACLs.
+    :param listeners: the listeners for which it has a bundle.
+    :param person: whether it is a person who logs in through OIDC.
+    :param unchecked: the servers that could not be asked whether it is a super user.
+    :param workers: the Connect workers that now reject it.
+    """
+
+    principal: str
+    before: Collection[Acl]
+    changed: bool
+    user: ScramUser | None = None
+    outside: Sequence[ExternalApplication] = ()
+    declared: bool = False
+    listeners: Sequence[str] = ()
+    person: bool = False
+    unchecked: Sequence[str] = ()
+    workers: Sequence[str] = ()
+
+
+def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> RevocationResult:
+    """Deny a principal every operation with DENY ACLs, which also apply to open connections.
+
+    The principal is added to the revocation list, and an operator is blocked on the Connect workers
+    too.
+    """
+    with open_inventory_connections(inventory) as hosts:
+        oidc_domains = _get_oidc_domains(hosts.cluster)
+        principal = _resolve_principal(hosts.cluster, name, operator)
+        operator, name = principal.endswith("@operators"), principal.removesuffix("@operators")
+        person = principal.partition("@")[2] in oidc_domains
+        check_revocable(hosts.cluster, name, principal)
+        folder = hosts.cluster.ca_folder
+        user = declared_scram_users(hosts.cluster).get(principal)
+        external_applications = {
+            listener: names[principal]
+            for listener, names in external_auth_apps_by_listener(hosts.cluster).items()
+            if principal in names
+        }
+        if principal.lower() in oidc_domains:
+            raise RevokeError(
+                f"{principal} is the login bundle of all users in that domain: revoke one user by "
+                f"e-mail address instead, such as anna@{principal.lower()}"
+            )
+        declared = hosts.cluster.any_host.access.rights
+        all_listeners = hosts.cluster.kafka.client_listeners if hosts.cluster.kafka else ()
+        listeners = [
+            item.listener
+            for item in issued_client_certs.load_issued_cert_records(folder)
+            if item.principal == principal and item.listener
+        ] or [
+            item.name
+            for item in all_listeners
+            if item.name in external_applications or (user and item.login)
+        ]
+        broker, broker_state = query_broker_access(
+            hosts, "no broker answered, so nothing was revoked"
+        )
+        before = {Acl(*item) for item in broker_state["rights"]}
+        if not (
+            user
+            or external_applications
+            or person
+            or _is_on_revocation_list(hosts.cluster, principal)
+            or any(acl.principal == f"User:{principal}" for acl in before)
+        ):
+            issued_client_certs.get_client_by_principal(
+                issued_client_certs.load_issued_cert_records(folder), principal
+            )
+        denied = revocation_acls(f"User:{principal}")
+        needs_acls = not denied <= before
+        if needs_acls and not dry:
+            _apply_acl_change(hosts, broker, DesiredAccess(acls=frozenset(denied)))
+        workers = [*hosts.cluster.connect_workers] if operator else []
+        still_open = _block_on_connect_workers(hosts, workers, principal, dry)
+        # After the ACLs, so that an unwritable folder cannot delay them.
+        if not dry:
+            try:
+                revocation_list.update(folder, add=[principal])
+            except RevocationListError as error:
+                raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
+        unchecked = _check_not_super_user(hosts, principal, dry)
+        if still_open:
+            heading = (
+                f"{principal} {'would be' if dry else 'is'} denied in Kafka, but not in Connect:"
+            )
+            raise RevokeError("\n".join([heading, *still_open]))
+    if not dry:
+        # CA rotations must not wait for a revoked client.
+        try:
+            issued_client_certs.delete_issued_cert_records(folder, name, operator)
+        except OSError as error:
+            unless = " unless it is a super user" if unchecked else ""
+            raise RevokeError(
+                f"{principal} is already locked out by DENY ACLs{unless}, but CA rotations still "
+                f"wait for it, as {error.filename} could not be removed: {error.strerror}; make "
+                "its directory writable, then run the same command again"
+            ) from None
+    return RevocationResult(
+        principal,
+        before,
+        needs_acls,
+        user,
+        [*external_applications.values()],
+        principal in declared,
+        listeners,
+        person,
+        unchecked,
+        workers,
+    )
+
+
+def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tuple[str, bool]:
+    """Delete a principal's DENY ACLs and its entry in the revocation list.
+
+    :return: the principal, and whether it was revoked.
+    """
+    with open_inventory_connections(inventory) as hosts:
+        principal = _resolve_principal(hosts.cluster, name, operator)
+        folder, denied = hosts.cluster.ca_folder, revocation_acls(f"User:{principal}")
+        lifted = denied - load_cluster_revocations(hosts.cluster).declared
+        if not lifted:
+            raise RevokeError(
+                f"the revocation cannot be lifted while access_acls denies {principal} everything: "
+                "remove its may_not entries first"
+            )
+        listed = principal in revocation_list.load(folder).principals
+        broker, broker_state = query_broker_access(
+            hosts, "no broker answered, so nothing was lifted"
+        )
+        is_revoked = listed or denied <= {Acl(*item) for item in broker_state["rights"]}
+        if is_revoked and not dry:
+            # Keep it listed until the last ACL is gone, so that a rerun finishes a killed command.
+            revocation_list.update(folder, add=[principal])
+        on_workers = _unblock_on_connect_workers(hosts, principal, dry)
+        if is_revoked and not dry:
+            _apply_acl_change(hosts, broker, DesiredAccess(lifted=frozenset(lifted)))
+            revocation_list.update(folder, remove=[principal])
+    return principal, is_revoked or on_workers
+
+
+def _block_on_connect_workers(
+    hosts: HostConnections, names: Sequence[str], principal: str, dry: bool
+) -> list[str]:
+    """Deny an operator's principal access to the Connect workers' REST API.
+
+    :return: a message for each worker that may still accept the principal.
+    """
+    block = rest_access.revoke_operator_command(principal, dry)
+    answers = hosts.query_all(names, lambda host: run_as_root_unlogged(host, block))
+    return [
+        f"{name}: {answer}: stop that worker, or run this again once its host is reachable"
+        if isinstance(answer, NoResponseError)
+        else f"{name}: the worker is starting, or was installed by an earlier release, which "
+        "accepts every operator: run `pyinfra INVENTORY deploys/site.py`, then this again"
+        for name, answer in answers.items()
+        if isinstance(answer, NoResponseError) or rest_access.OUTDATED in answer
+    ]
+
+
+def _unblock_on_connect_workers(hosts: HostConnections, principal: str, dry: bool) -> bool:
+    """Restore an operator's access to all Connect workers' REST API, and return whether any had
+    denied it.
+
+    :raises RevokeError: if a worker is unreachable.
+    """
+    names = hosts.cluster.connect_workers if principal.endswith(rest_access.SUFFIX) else ()
+    lifts = rest_access.lift_revocation_command(principal, dry)
+    answers = hosts.query_all(names, lambda host: run_as_root_unlogged(host, lifts))
+    for name, answer in answers.items():
+        if isinstance(answer, NoResponseError):
+            raise RevokeError(
+                f"{name}: {answer}: {principal} stays revoked; run this again once every Connect "
+                "worker is reachable"
+            )
+    return any(answers.values())
+
+
+def _get_oidc_domains(cluster: Cluster) -> Collection[str]:
+    return cluster.kafka.all_oidc_email_domains if cluster.kafka else ()
+
+
+def _resolve_principal(cluster: Cluster, name: str, operator: bool) -> str:
+    """Return the Kafka principal for the client `name`, without the ``User:`` prefix."""
+    # Accept NAME@operators too, as all listings show operators that way.
+    operator, name = operator or name.endswith("@operators"), name.removesuffix("@operators")
+    principal = issued_client_certs.format_client_principal(name, operator)
+    is_person = principal.lower().partition("@")[2] in _get_oidc_domains(cluster)
+    return principal.lower() if is_person else principal
+
+
+def _is_on_revocation_list(cluster: Cluster, principal: str) -> bool:
+    """Return whether `principal` is on the revocation list.
+
+    An unreadable list counts as empty, as it must not stop a revocation.
+    """
+    with suppress(RevocationListError):
+        return principal in revocation_list.load(cluster.ca_folder).principals
+    return False
+
+
+def _apply_acl_change(hosts: HostConnections, broker: str, wanted: DesiredAccess) -> None:
+    change = reconcile_command(admin_connection_by_broker(hosts.cluster)[broker], "change")
+    try:
+        hosts.query(broker, lambda host: run_as_root_unlogged(host, change, wanted.to_json()))
+    except NoResponseError as reason:
+        # The program's own advice is for a deploy, and would not finish this command.
+        cause = str(reason).partition("; run deploys/access.py")[0]
+        raise RevokeError(
+            f"{broker}: the DENY ACLs could not be changed: {cause}; check that this host is "
+            "reachable and the brokers are running, then run this command again"
+        ) from None
+
+
+def _check_not_super_user(hosts: HostConnections, principal: str, dry: bool) -> list[str]:
+    """Raise an error if a running broker or controller treats `principal` as a super user.
+
+    :return: the servers that did not respond; empty unless the principal is an operator, as only
+        operators can be super users.
+    :raises RevokeError: if it is a super user, or may still be one on a server that awaits a
+        restart.
+    """
+    probes = super_user_probes(hosts.cluster)
+    answers = hosts.query_all(
+        probes, lambda host: probes[host.name].run_on(host, _ignore_errors=True)
+    )
+    responses = {name: item for name, item in answers.items() if isinstance(item, SuperUsers)}
+    is_operator = principal.endswith("@operators")
+    if super_user_on := [
+        name for name, item in responses.items() if f"User:{principal}" in item.principals
+    ]:
+        problem = f"is still a super user on {', '.join(super_user_on)}"
+    elif is_operator and (outdated := [name for name, item in responses.items() if item.outdated]):
+        problem = f"may still be a super user on {', '.join(outdated)} (restart pending)"
+    else:
+        return [name for name in probes if name not in responses] if is_operator else []
+    acls = "DENY ACLs would have no effect" if dry else "the DENY ACLs now in place have no effect"
+    raise RevokeError(
+        f"{principal} {problem}. For a super user, {acls}: run "
+        "`pyinfra INVENTORY deploys/site.py`, then this command again"
+    )
+
+
+def check_revocable(cluster: Cluster, name: str, principal: str) -> None:
+    """Raise `RevokeError` if ACLs cannot block the principal, such as a super user or a host."""
+    brokers = [node.kafka for node in cluster.brokers.values() if node.kafka]
+    is_super = any(f"User:{principal}" in item.super_user_principals for item in brokers)
+    if is_super or principal.endswith("@metrics"):
+        description = "a super user" if is_super else "not a Kafka principal"
+        raise RevokeError(
+            f"{principal} is {description}, so ACLs cannot block it. Rotate the CA of its "
+            f"certificate:\n{ROTATE} --data rotate_ca=cluster --data rotate_cut_off={principal}"
+        )
+    if any(settings.plaintext_listener_ports for settings in brokers):
+        raise RevokeError(
+            "ACLs block nobody until the old cluster's ports are closed (kafka_joins). Rotate the "
+            f"CA of the principal's certificate:\n{ROTATE} --data "
+            f"rotate_ca={'cluster' if '@' in principal else 'clients'} --data "
+            f"rotate_cut_off={principal}"
+        )
+    if any(principal in (node.name, node.common.hostname) for node in cluster.nodes.values()):
+        raise RevokeError(
+            f"{name} is a host, so ACLs cannot block it. Rotate the CAs of its "
+            f"certificates:\n{ROTATE}\nWhen that cannot wait for clients: strongbox help "
+            "revocation"
+        )
+    if principal == name and not any(
+        item.certificate or item.login or item.provider
+        for settings in brokers
+        for item in settings.client_listeners
+    ):
+        raise RevokeError(
+            "applications present no certificate (kafka_client_auth is none), so a leaked key "
+            "grants nothing, and denying a principal blocks nobody: to authenticate applications, "
+            "set kafka_client_auth = 'required'"
+        )
+
+
+def list_credential_reissue_steps(revoked: RevocationResult) -> list[str]:
+    """Return the steps that give the owner of a revoked principal new credentials, or disable a
+    person's account.
+    """
+    if revoked.person:
+        steps = [
+            f"disable the account of {revoked.principal} at the identity provider, if not done yet"
+        ]
+        if revoked.declared:
+            steps += [
+                f"remove {revoked.principal} from access_acls",
+                "pyinfra INVENTORY deploys/access.py",
+            ]
+        return steps
+    new_principal = "NEW_NAME" + revoked.principal.removeprefix(revoked.principal.partition("@")[0])
+    operator = " --operator" if "@" in new_principal else ""
+    steps = []
+    credentials: list[ExternalApplication | ScramUser] = [*revoked.outside]
+    if revoked.user:
+        credentials.append(revoked.user)
+        steps.append(
+            f"declare NEW_NAME in kafka_users in place of {revoked.principal}, with a new password"
+        )
+    if any(item.value for item in revoked.outside):
+        steps.append(
+            "get a new client secret from the identity provider, and declare its tokens' claim "
+            f"value as NEW_NAME in kafka_listeners in place of {revoked.principal}"
+        )
+    if any(item.subject for item in revoked.outside):
+        steps.append(
+            "have a certificate with another subject signed, and declare that as NEW_NAME in "
+            f"kafka_listeners in place of {revoked.principal}"
+        )
+    if steps:
+        steps += [
+            "pyinfra INVENTORY deploys/site.py",
+            *(
+                f"strongbox client -i INVENTORY NEW_NAME --listener {listener}"
+                for listener in revoked.listeners
+            ),
+        ]
+    if not credentials or any(item.same_as_certificate for item in credentials):
+        folder = " --out FOLDER" if credentials else ""
+        steps.append(f"strongbox client -i INVENTORY NEW_NAME{operator}{folder}")
+    if revoked.declared:
+        steps += [
+            f"declare {new_principal} in access_acls in place of {revoked.principal}",
+            "pyinfra INVENTORY deploys/access.py",
+        ]
+    else:
+        rules = build_acl_copy_arguments(revoked.before, revoked.principal, new_principal)
+        steps += [f"sudo kafka-cli acls {shlex.join(arguments)}" for arguments in rules]
+    return steps

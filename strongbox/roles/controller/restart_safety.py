@@ -1,0 +1,195 @@
+"""Decides whether a KRaft controller may start or restart, and which ones start last. Pure."""
+
+from __future__ import annotations
+
+from base64 import urlsafe_b64encode
+from collections.abc import Collection, Mapping
+from enum import Enum
+
+from strongbox.engine.file_plan import NodeRefusal, majority_size
+from strongbox.protocol.kafka_api import UNREGISTER_MIN_LEVEL, ObservedQuorum
+from strongbox.services.kafka_config_validation import RELEASES
+from strongbox.services.systemd_commands import ServiceState
+
+
+class QuorumRefusalReason(Enum):
+    """Why a controller may not be restarted or started now."""
+
+    NO_LEADER = "no active controller was found"
+    TOO_FEW_IN_STEP = "without it, too few caught-up voters would be left for a majority"
+    STRANGER = "a KRaft voter is not in the inventory"
+    BROKERS_BEHIND = (
+        "some brokers lag behind the metadata log, and may have lost contact with the controllers"
+    )
+    DATA_MISSING = "a majority of the controllers has lost its data"
+    LEFT_OUT = "no controller in this run has any data, but those that are left out may"
+    ALL_EMPTY = "no controller has any data, but the brokers do"
+
+
+def select_controllers_to_start_last(
+    states: Mapping[str, ServiceState],
+    has_leader: bool,
+    brokers_have_data: bool = False,
+    size: int | None = None,
+) -> list[str] | NodeRefusal:
+    """Return the controllers that start only once the others serve, or a refusal to start.
+
+    These are the controllers without data, except for the one that bootstraps a new cluster. Kafka
+    makes an empty controller a voter only when a majority admits it, so empty ones never outvote
+    the others. But if a majority has lost its data, a start would wait forever, so it is refused.
+
+    :param has_leader: the quorum has an active controller.
+    :param brokers_have_data: whether any broker has partitions, which a new cluster would not know.
+    :param size: the total number of controllers, if some are outside this run and so not in
+        *states*.
+    """
+    with_data = sorted(name for name, item in states.items() if item.has_data or item.running)
+    empty = sorted(states.keys() - with_data)
+    if has_leader or not empty:
+        return empty
+    refused = ", ".join(empty)
+    if not with_data and brokers_have_data:
+        return NodeRefusal(
+            refused,
+            QuorumRefusalReason.ALL_EMPTY,
+            "a new cluster would know none of their topics, and the brokers would delete them. If "
+            "the brokers use ZooKeeper, put the group zookeepers back into the inventory "
+            "(strongbox help migration). If not, restore the controllers' data folders from a "
+            "backup or mount their volumes. To start from scratch, empty the brokers' data folders "
+            "too",
+            "started",
+        )
+    if not with_data and size is not None and size > len(states):
+        return NodeRefusal(
+            refused, QuorumRefusalReason.LEFT_OUT, "run again with all controllers", "started"
+        )
+    # An enabled unit shows that the controller once had data. A rebuilt host has no unit, but data
+    # on brokers shows it too: brokers start only after all controllers are voters.
+    lost = [name for name in empty if states[name].enabled or brokers_have_data]
+    if with_data and lost and len(with_data) < majority_size(len(with_data) + len(lost)):
+        return NodeRefusal(
+            ", ".join(lost),
+            QuorumRefusalReason.DATA_MISSING,
+            f"only {', '.join(with_data)} still has data, which is not a quorum; restore the data "
+            "folders from a backup or mount their volumes. If these controllers are new and never "
+            f"had data, first start {', '.join(with_data)}: sudo systemctl start kafka-controller",
+            "started",
+        )
+    return empty if with_data else empty[1:]
+
+
+def find_quorum_loss_refusal(
+    known: ObservedQuorum | None,
+    target: str,
+    node: int,
+    declared: Collection[int],
+    forgets: bool = True,
+) -> NodeRefusal | None:
+    """Return why stopping the controller on host *target* would endanger the KRaft quorum; None if
+    it is safe.
+
+    :param known: the quorum's status; None if there is no active controller.
+    :param node: the controller ID of *target*.
+    :param declared: the IDs of all controllers in the inventory.
+    :param forgets: the Kafka release can unregister a controller, as Kafka 4 can. Affects only the
+        advice in the message.
+    """
+    if known is None:
+        return NodeRefusal(
+            target,
+            QuorumRefusalReason.NO_LEADER,
+            "check that a majority of the controllers is running, and that they can reach each "
+            "other",
+        )
+    voters = known.voters
+    if remedy := advise_on_undeclared_voters(known, declared, forgets):
+        return NodeRefusal(target, QuorumRefusalReason.STRANGER, remedy)
+    # A controller with a new disk is listed twice until its old entry is removed from the voters.
+    if node not in {item.id for item in voters} or len(voters) == 1:
+        return None
+    left = [item for item in voters if item.id != node and known.is_caught_up(item)]
+    if len(left) < majority_size(len(voters)):
+        return NodeRefusal(
+            target,
+            QuorumRefusalReason.TOO_FEW_IN_STEP,
+            f"{len(left)} would be left, {majority_size(len(voters))} of {len(voters)} are needed; "
+            "run again when the others have caught up",
+        )
+    return None
+
+
+def advise_on_undeclared_voters(
+    known: ObservedQuorum, declared: Collection[int], forgets: bool = True
+) -> str:
+    """Return instructions for restoring or removing undeclared voters, one at a time; empty if
+    none.
+
+    :param forgets: the release can unregister a controller, as Kafka 4 can. With 3.9, a removed
+        controller counts forever as one without Kafka 4's features, which blocks the upgrade.
+    """
+    undeclared = [item for item in known.voters if item.id not in declared]
+    if not undeclared:
+        return ""
+    names = ", ".join(str(item.id) for item in undeclared)
+    if not forgets:
+        return (
+            f"put {names} back into the inventory, on new hosts if the old ones are lost: Kafka "
+            "3.9 cannot unregister a controller, and a removed one would block the upgrade to "
+            "Kafka 4. Remove them after that upgrade is finalised (strongbox help migration)"
+        )
+    # A controller must be down when it is removed from the voters, or it would rejoin.
+    if len({item.id for item in known.voters} & {*declared}) < majority_size(len(known.voters)):
+        return (
+            f"put {names} back into the inventory, as the remaining voters are not a majority: "
+            "only a minority can be removed at a time, so three controllers is the fewest that a "
+            "quorum can shrink to"
+        )
+    # The directory ID in Kafka's notation.
+    directory = urlsafe_b64encode(bytes.fromhex(undeclared[0].directory)).decode().rstrip("=")
+    return (
+        f"put {names} back into the inventory or, to remove it, stop controller {undeclared[0].id} "
+        "permanently (sudo systemctl disable --now kafka-controller) and run this on a broker, "
+        "repeating it if there is no new leader yet (NotLeaderOrFollowerException): sudo kafka-cli "
+        f"metadata-quorum remove-controller --controller-id {undeclared[0].id} "
+        f"--controller-directory-id {directory}"
+    )
+
+
+def find_departed_controllers(
+    known: ObservedQuorum | None, declared: Collection[int], old: Collection[int] = ()
+) -> list[int]:
+    """Return the IDs of controllers that have left the cluster and can be unregistered.
+
+    :param old: the controllers of an adopted cluster. Kafka lists only those whose listener has the
+        same name as that of the new controllers.
+    """
+    if known is None or known.level < UNREGISTER_MIN_LEVEL:
+        return []
+    return sorted({*known.gone, *old} - {*declared})
+
+
+def finalise_upgrade_command(known: ObservedQuorum) -> str:
+    """Return the command that finalises metadata.version; empty if it is already the newest."""
+    if not 0 < known.level < known.newest:
+        return ""
+    return f"sudo kafka-cli features upgrade --release-version {RELEASES[-1]}"
+
+
+def find_lagging_broker_refusal(
+    known: ObservedQuorum, target: str, controllers: Collection[int]
+) -> NodeRefusal | None:
+    """Refuse a controller's restart if a broker lags behind the metadata log; else return None.
+
+    Such a broker may have lost contact with the controllers, and each restart could cut off more.
+
+    :param controllers: the IDs of controllers, which may still be observers and are not counted.
+    """
+    caught_up = {item.id for item in known.observers if known.is_caught_up(item)}
+    stale = sorted({item.id for item in known.observers} - caught_up - set(controllers))
+    if not stale:
+        return None
+    return NodeRefusal(
+        target,
+        QuorumRefusalReason.BROKERS_BEHIND,
+        f"restart broker {', '.join(map(str, stale))}, one at a time: sudo systemctl restart kafka",
+    )

@@ -1,0 +1,226 @@
+"""Builds the sources and install command of the log redactor. Pure.
+
+The redactor is installed in a directory named after its content, which also holds strongbox's other
+Java classes for Kafka.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import shlex
+import tarfile
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Literal
+
+from strongbox.roles.redaction.rules import RedactionRule, extract_example_secrets
+from strongbox.roles.redaction.settings import RedactionSettings
+from strongbox.services.log4j_redaction import RedactedLog4j2Config, RedactedLogConfig
+
+BASE = "/opt/strongbox/classes"
+# The most verbose level at which each of these loggers and its children may write, even if it is
+# changed at run time. More verbose levels log whole requests or settings.
+LOGGER_LEVEL_LIMITS = {
+    "kafka.request.logger": "WARN",
+    "kafka.controller": "INFO",
+    "kafka.server.KafkaApis": "INFO",
+    "org.apache.kafka.clients.NetworkClient": "INFO",
+    "org.apache.kafka.common.security": "INFO",
+    "org.apache.kafka.metadata.migration": "INFO",
+    "org.apache.kafka.server.log.remote.metadata.storage": "WARN",
+    "org.apache.zookeeper.ClientCnxn": "INFO",
+    "org.apache.zookeeper.client.ZKClientConfig": "WARN",
+    "org.apache.zookeeper.common.ZKConfig": "WARN",
+}
+# By log4j major version: Kafka 4 uses log4j 2 and has renamed some loggers.
+_LEVEL_LIMITS_BY_LOG4J = {
+    1: LOGGER_LEVEL_LIMITS,
+    2: {
+        "kafka.request.logger": "WARN",
+        "kafka.server.KafkaApis": "INFO",
+        "org.apache.kafka.clients.NetworkClient": "INFO",
+        "org.apache.kafka.common.security": "INFO",
+        "org.apache.kafka.network.Request": "INFO",
+        "org.apache.kafka.server.log.remote.metadata.storage": "WARN",
+    },
+}
+
+_NAMES = {1: "log4j 1.2 or reload4j", 2: "log4j 2"}
+# The pattern with which the script `prove` finds each appender's name in log4j.properties.
+_APPENDER = {1: rb"log4j\.appender\.\([^.=: \t]*\)", 2: rb"appender\.\([^.=: \t]*\)\.type"}
+_HERE = Path(__file__).parent
+_JAVA = _HERE.parents[1] / "java"
+_SOURCES = "strongbox"
+# The additional jars of Kafka Connect workers, and the Java packages that Kafka 4 renamed.
+_OF_WORKERS = ("connect-", "*ws.rs-api-", "*servlet-api-", "jersey-", "jetty-")
+_SINCE_4 = {
+    b"javax.ws.rs": b"jakarta.ws.rs",
+    b"javax.servlet": b"jakarta.servlet",
+    b"org.eclipse.jetty.servlet": b"org.eclipse.jetty.ee10.servlet",
+}
+
+# Uses the Java runtime's own compiler, so neither a JDK nor a downloaded jar is needed. Only a JDK
+# supports --release for an older Java. The directory appears by one rename, so if it exists, it is
+# complete.
+_INSTALL = """\
+set -eu; umask 022
+mkdir -p {base}; rm -rf {base}/.incoming.*
+work=$(mktemp -d {base}/.incoming.XXXXXX); trap 'rm -rf "$work"' EXIT
+base64 -d | tar --extract --no-same-owner --directory "$work"
+jars=$(printf '%s:' {libs}/*4j*.jar {libs}/kafka-clients-*.jar {libs}/kafka-server-common-*.jar \
+{libs}/metrics-core-*.jar {libs}/kafka-metadata-*.jar {libs}/kafka_2*.jar {libs}/scala-l*.jar \
+{libs}/jackson-core-*.jar {libs}/jackson-databind-*.jar {libs}/jackson-annotations-*.jar{more})
+[ -e {libs}/kafka-clients-*.jar ] || rm "$work"/kafka/*
+quick='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto'
+{java} $quick -m jdk.compiler/com.sun.tools.javac.Main -Xlint:-options --source 17 --target 17 \
+-proc:none -cp "$jars" -d "$work" "$work"/*/*.java || {{ \
+echo "{java} cannot compile the log's redactor: it must be Java 17 or later with the module \
+jdk.compiler, which the packages openjdk-*-jre-headless have, and {libs} must have {needs}" >&2
+exit 1; }}
+{java} $quick -cp "$work:$jars" strongbox.RedactingLayout
+chmod 755 "$work"; sync -f "$work"
+mv -T "$work" {target}"""
+
+
+@dataclass(frozen=True)
+class Redactor:
+    """The log redactor for a host: a log4j layout that masks secrets, as Java sources with the
+    rules built in, and its start scripts.
+
+    :param log4j: the service's log4j major version, 1 (including reload4j) or 2.
+    :param worker: whether the host is a Kafka Connect worker, whose REST port needs additional Java
+        classes.
+    """
+
+    rules: tuple[RedactionRule, ...]
+    log4j: Literal[1, 2] = 1
+    worker: bool = False
+
+    @cached_property
+    def sources_and_rules_digest(self) -> str:
+        """The SHA-256 of the sources, scripts, rules and logger level limits that decide what is
+        masked.
+        """
+        parts = [
+            *self._source_files.values(),
+            _render_rules_java(self.rules, self._logger_level_limits, "").encode(),
+        ]
+        return hashlib.sha256(b"\0".join(parts)).hexdigest()
+
+    @property
+    def _source_files(self) -> dict[str, bytes]:
+        return _read_sources_and_scripts(self.log4j) | (
+            _read_connect_java_sources(self.log4j) if self.worker else {}
+        )
+
+    @property
+    def _logger_level_limits(self) -> Mapping[str, str]:
+        return _LEVEL_LIMITS_BY_LOG4J[self.log4j]
+
+    @property
+    def directory(self) -> str:
+        return f"{BASE}/{self.sources_and_rules_digest[:16]}"
+
+    def build_source_archive(self) -> bytes:
+        """Return a tar archive of the redactor's Java sources and scripts."""
+        rules = _render_rules_java(
+            self.rules, self._logger_level_limits, self.sources_and_rules_digest
+        ).encode()
+        buffer = io.BytesIO()
+        with tarfile.open(fileobj=buffer, mode="w") as tar:
+            for name, content in {**self._source_files, f"{_SOURCES}/Rules.java": rules}.items():
+                entry = tarfile.TarInfo(name)
+                # Top-level files are scripts, and must be executable.
+                entry.size, entry.mode = len(content), 0o644 if "/" in name else 0o755
+                tar.addfile(entry, io.BytesIO(content))
+        return buffer.getvalue()
+
+    def build_install_command(self, java: str, libs: str) -> str:
+        """Return the shell command, for root, that compiles and installs the redactor from
+        `build_source_archive`, in base64 on stdin.
+
+        The directory appears only after the classes have compiled and passed their redaction
+        self-test.
+        """
+        return _INSTALL.format(
+            base=BASE,
+            target=self.directory,
+            java=shlex.quote(java),
+            libs=libs,
+            needs=_NAMES[self.log4j],
+            more="".join(f" {libs}/{name}*.jar" for name in _OF_WORKERS if self.worker),
+        )
+
+    def make_log4j_config(self, unit: str, settings: RedactionSettings) -> RedactedLogConfig:
+        """Return the log4j configuration with which the service *unit* logs through this
+        redactor.
+        """
+        config_class = RedactedLogConfig if self.log4j == 1 else RedactedLog4j2Config
+        return config_class(
+            unit,
+            self.directory,
+            self.sources_and_rules_digest,
+            self._logger_level_limits,
+            settings.log_file_mib,
+            settings.log_files,
+        )
+
+
+def _read_sources_and_scripts(log4j: int) -> dict[str, bytes]:
+    folders = (_JAVA / "redaction", _JAVA / f"redaction/log4j{log4j}")
+    sources = {path.name: path.read_bytes() for item in folders for path in item.glob("*.java")}
+    scripts = sorted((_HERE / "scripts").glob("*.sh"))
+    # Kafka 3 uses log4j 1, and Kafka 4 uses log4j 2.
+    kafka = [
+        path
+        for folder in ("kafka", f"kafka{2 + log4j}")
+        for path in sorted((_JAVA / folder).rglob("*.java"), key=lambda path: path.name)
+    ]
+    return {
+        **{f"{_SOURCES}/{name}": sources[name] for name in sorted(sources)},
+        **{f"kafka/{path.name}": path.read_bytes() for path in kafka},
+        **{
+            path.stem: path.read_bytes().replace(_APPENDER[1], _APPENDER[log4j]) for path in scripts
+        },
+    }
+
+
+def _read_connect_java_sources(log4j: int) -> dict[str, bytes]:
+    sources = {}
+    for path in sorted(_JAVA.glob("connect/*.java")):
+        content = path.read_bytes()
+        for former, name in _SINCE_4.items() if log4j > 1 else ():
+            content = content.replace(former, name)
+        sources[f"connect/{path.name}"] = content
+    return sources
+
+
+def _render_rules_java(
+    rules: Sequence[RedactionRule], pinned: Mapping[str, str], digest: str
+) -> str:
+    hidden = []
+    for rule in rules:
+        for example in rule.hides:
+            text, secrets = extract_example_secrets(example)
+            hidden += [(rule.name, text, secret) for secret in secrets]
+    tables: dict[str, Sequence[tuple[str, ...]]] = {
+        "PATTERNS": [(rule.name, rule.pattern) for rule in rules],
+        "HIDDEN": hidden,
+        "SPARED": [(rule.name, example) for rule in rules for example in rule.spares],
+        "PINNED": list(pinned.items()),
+    }
+    # A JSON string literal is a valid Java one too.
+    lines = [
+        f"    static final String[][] {name} = {{\n"
+        + "".join(f"        {{{', '.join(map(json.dumps, row))}}},\n" for row in rows)
+        + "    };\n"
+        for name, rows in tables.items()
+    ]
+    return (
+        "package strongbox;\n\n/** Made from the rules' YAML. */\nfinal class Rules {\n"
+        f'    static final String DIGEST = "{digest}";\n{"".join(lines)}}}\n'
+    )

@@ -1,0 +1,113 @@
+"""What `strongbox mirror` writes and says, for clusters that were declared in many ways."""
+
+import pytest
+
+from lab.load import read_properties
+from strongbox.cli import common
+from strongbox.cli.mirror_setup import MIRROR_ACLS, _has_mirror_acls
+from tests.unit.cli.test_client import as_released
+from tests.unit.cli.test_client import site as site
+from tests.unit.wiring.test_connectors import cluster
+
+
+@pytest.fixture
+def mirrored(site, monkeypatch):
+    """Runs it for the clusters payments and standby; what it wrote, and what it said."""
+    shared = dict(site.settings)
+
+    def run(*options, payments=(), standby=()):
+        declared = {"payments": dict(payments), "standby": dict(standby)}
+
+        def read(path):
+            name = path.removesuffix(".py")
+            site.write(**shared | {"common_cluster": name} | declared[name])
+            return site.cluster("cluster.py")
+
+        monkeypatch.setattr(common, "read_cluster", read)
+        site.run("ca", "init", "-i", "standby.py")
+        result = site.run("mirror", "-i", "payments.py", "--to", "standby.py", *options)
+        assert result.exit_code == 0, result.output
+        return read_properties(site.folder / "mirror/mirror.properties"), result.output
+
+    return run
+
+
+ORDERS = {"access_topics": {"orders": {}}}
+
+
+def test_a_mirror_that_copies_nothing_says_so(mirrored):
+    assert "access_topics: neither cluster declares a topic" in mirrored()[1]
+    assert "neither" not in mirrored("--renew", payments=ORDERS)[1]
+
+
+@pytest.mark.parametrize(
+    ("topic", "said"),
+    [
+        ("device-heartbeats", "names the mirrored topic payments.device-heartbeats"),
+        (".hidden", "never mirrors it"),
+        ("some-internal", "never mirrors it"),
+        ("heartbeats-of-devices", ""),
+    ],
+)
+def test_names_that_mean_something_to_mirrormaker_are_told(mirrored, topic, said):
+    output = mirrored(payments={"access_topics": {topic: {}}})[1]
+    assert said in output and (f"{topic}: " in output) == bool(said)
+
+
+@pytest.mark.parametrize(
+    ("payments", "standby", "is_told"),
+    [
+        (3_000_000, 0, True),
+        (3_000_000, 3_000_000, False),
+        (0, 3_000_000, False),  # nothing is copied from there
+    ],
+)
+def test_a_cluster_that_takes_less_than_the_other_is_told(mirrored, payments, standby, is_told):
+    limits = [
+        {"kafka_config": {"message.max.bytes": it}} if it else {} for it in (payments, standby)
+    ]
+    output = mirrored(payments=ORDERS | limits[0], standby=limits[1])[1]
+    assert ("standby only 1048588: the first larger message" in output) == is_told
+    own = {"access_topics": {"orders": {"max.message.bytes": 4_000_000}}}  # which is copied too
+    assert "larger" not in mirrored("--renew", payments=own | limits[0], standby=limits[1])[1]
+
+
+def test_what_is_renewed_is_for_the_same_place(mirrored):
+    at = "payments.ssl.keystore.location"
+    told = mirrored("--location", "/etc/mirror", payments=ORDERS)[0]
+    again, said = mirrored("--renew", payments=ORDERS)
+    assert again[at] == told[at] == "/etc/mirror/payments/mirror/keystore.pem"
+    assert "bin/connect-mirror-maker.sh /etc/mirror/mirror.properties" in said
+    assert mirrored("--renew", "--location", "/srv")[0][at].startswith("/srv/payments/")
+
+
+def test_a_released_mirror_that_was_moved_can_be_used_where_it_is(site, mirrored):
+    mirrored("--location", "/former")
+    as_released(site)
+    here = site.folder / "mirror"
+    assert f"run this again with --location {here}\n" in mirrored("--renew")[1]
+    renewed, said = mirrored("--renew", "--location", str(here))
+    assert "run this again" not in said
+    assert renewed["payments.ssl.keystore.location"] == f"{here}/payments/mirror/keystore.pem"
+
+
+def test_who_does_not_allow_it_all_is_told(mirrored):
+    allowed = {"access_rights": {"mirror": {"may": [*MIRROR_ACLS]}}}
+    # Without Alter it would begin again and again once a topic has more partitions.
+    before = {
+        "access_rights": {
+            "mirror": {"may": [MIRROR_ACLS[0].replace("Alter, ", ""), *MIRROR_ACLS[1:]]}
+        }
+    }
+    assert "payments and standby have to grant MirrorMaker" in mirrored()[1]
+    said = mirrored("--renew", payments=allowed, standby=before)[1]
+    assert "  standby has to grant MirrorMaker" in said and "Alter," in said
+    assert "grant MirrorMaker" not in mirrored("--renew", payments=allowed, standby=allowed)[1]
+
+
+def test_a_mirror_cannot_declare_connectors():
+    """With a right on all topics it could write to those of workers."""
+    may = {"may": [*MIRROR_ACLS]}
+    assert not _has_mirror_acls(cluster(access_rights={"mirror": may}))
+    kept = may | {"may_not": ["All topic workers-a-*"]}
+    assert _has_mirror_acls(cluster(access_rights={"mirror": kept}))

@@ -1,0 +1,180 @@
+"""When a controller may start or restart."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongbox.protocol.kafka_api import MAX_QUORUM_LAG_MS, ObservedQuorum, QuorumReplica
+from strongbox.roles.controller.restart_safety import (
+    NodeRefusal,
+    QuorumRefusalReason,
+    advise_on_undeclared_voters,
+    find_lagging_broker_refusal,
+    find_quorum_loss_refusal,
+    majority_size,
+    select_controllers_to_start_last,
+)
+from strongbox.services.systemd_commands import ServiceState
+from tests.examples import examples
+
+NOW = 1_000_000
+IDS = (1001, 1002, 1003)
+
+
+def replica(node, lag=0, directory="ab" * 16):
+    return QuorumReplica(node, directory, NOW - lag)
+
+
+def quorum(*voters, observers=()):
+    return ObservedQuorum(1001, [replica(1001), *voters], list(observers))
+
+
+WELL = quorum(replica(1002, 400), replica(1003, 100))
+
+
+def reason(found):
+    return found.reason if isinstance(found, NodeRefusal) else None
+
+
+def test_one_of_three_can_be_spared():
+    assert [find_quorum_loss_refusal(WELL, "c", node, IDS) for node in IDS] == [None] * 3
+
+
+@pytest.mark.parametrize(
+    ("known", "expected"),
+    [
+        (None, QuorumRefusalReason.NO_LEADER),
+        (
+            quorum(replica(1002, MAX_QUORUM_LAG_MS), replica(1003)),
+            QuorumRefusalReason.TOO_FEW_IN_STEP,
+        ),
+        # Kafka does not know when it had all.
+        (quorum(QuorumReplica(1002, "a", -1), replica(1003)), QuorumRefusalReason.TOO_FEW_IN_STEP),
+        # Until the vote of the lost disk is taken, three of four are needed.
+        (
+            quorum(replica(1002), replica(1002, 90_000, "lost"), replica(1003)),
+            QuorumRefusalReason.TOO_FEW_IN_STEP,
+        ),
+        (quorum(replica(1002), replica(1004)), QuorumRefusalReason.STRANGER),
+    ],
+)
+def test_what_the_others_would_not_survive_is_refused(known, expected):
+    assert reason(find_quorum_loss_refusal(known, "c3", 1003, IDS)) is expected
+
+
+def test_votes_of_those_that_were_removed_are_taken_one_by_one():
+    five = quorum(*(replica(1001 + number) for number in range(1, 5)))
+    said = advise_on_undeclared_voters(five, IDS)
+    assert said.startswith(
+        "put 1004, 1005 back into the inventory or, to remove it, stop controller 1004 "
+    )
+    assert "--controller-id 1004 --controller-directory-id q6urq6urq6urq6urq6urqw" in said
+    assert "--unregister" not in said  # which fails in a cluster from before 4.4, half done
+    assert "--controller-id 1005 " in advise_on_undeclared_voters(
+        ObservedQuorum(1001, [*WELL.voters, replica(1005)], []), IDS
+    )
+    assert advise_on_undeclared_voters(WELL, IDS) == ""
+    assert advise_on_undeclared_voters(five, IDS, forgets=False).startswith(
+        "put 1004, 1005 back into the inventory, on"
+    )
+    # When the first of two is down, the other has no majority to take its vote.
+    assert advise_on_undeclared_voters(WELL, IDS[:1]).startswith(
+        "put 1002, 1003 back into the inventory, as"
+    )
+    assert "three controllers is the fewest" in advise_on_undeclared_voters(WELL, IDS[:1])
+
+
+def test_one_without_a_vote_takes_nothing():
+    growing = quorum(replica(1002, 90_000))
+    assert (
+        reason(find_quorum_loss_refusal(growing, "c1", 1001, IDS))
+        is QuorumRefusalReason.TOO_FEW_IN_STEP
+    )
+    assert find_quorum_loss_refusal(growing, "c3", 1003, IDS) is None
+    assert (
+        find_quorum_loss_refusal(ObservedQuorum(1001, [replica(1001)], []), "c1", 1001, IDS) is None
+    )
+
+
+@examples(300)
+@given(st.lists(st.integers(-1, 2 * MAX_QUORUM_LAG_MS), min_size=1, max_size=6))
+def test_a_majority_in_step_is_always_left(lags):
+    voters = [QuorumReplica(n, "a", -1 if lag < 0 else NOW - lag) for n, lag in enumerate(lags, 1)]
+    known = ObservedQuorum(0, [QuorumReplica(0, "a", NOW), *voters], [])
+    for target in range(len(lags) + 1):
+        if find_quorum_loss_refusal(known, "c", target, range(7)) is None:
+            left = [
+                n for n, lag in enumerate(lags, 1) if 0 <= lag < MAX_QUORUM_LAG_MS and n != target
+            ]
+            assert len(left) + (target != 0) >= majority_size(len(lags) + 1)
+
+
+def test_a_broker_that_lost_the_controllers_keeps_them_from_restarting():
+    followers = (replica(1), replica(2, 90_000), replica(1003, 90_000))
+    found = find_lagging_broker_refusal(quorum(observers=followers), "c1", IDS)
+    assert reason(found) is QuorumRefusalReason.BROKERS_BEHIND
+    assert "restart broker 2, one at a time" in str(found)
+    # Its new disk is in step, the old one is not forgotten yet.
+    again = (replica(1), replica(2, 90_000, "old"), replica(2))
+    assert find_lagging_broker_refusal(quorum(observers=again), "c1", IDS) is None
+
+
+def states(*of):
+    """By what each has: ``full`` and ``serves`` have data, ``lost`` had some, ``new`` never had."""
+    return {
+        f"c{number}": ServiceState(
+            running=what == "serves", has_data=what in ("full", "serves"), enabled=what != "new",
+            started_with={}, stores="",
+        )
+        for number, what in enumerate(of, 1)
+    }  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("has", "first"),
+    [
+        (("new", "new", "new"), ["c1"]),
+        (("full", "full", "full"), ["c1", "c2", "c3"]),
+        (("full", "lost", "full"), ["c1", "c3"]),
+        # A first run was killed after one or two had started.
+        (("serves", "new", "new"), ["c1"]),
+        (("full", "new", "new"), ["c1"]),
+        (("full", "full", "new"), ["c1", "c2"]),
+    ],
+)
+def test_those_with_data_start_first(has, first):
+    of = states(*has)
+    assert select_controllers_to_start_last(of, has_leader=False) == [
+        name for name in of if name not in first
+    ]
+
+
+def test_what_a_majority_has_lost_is_not_waited_for():
+    one_left = states("full", "lost", "lost")
+    found = select_controllers_to_start_last(one_left, has_leader=False)
+    assert reason(found) is QuorumRefusalReason.DATA_MISSING
+    assert str(found).startswith("c2, c3: not started, as a majority of the controllers has lost")
+    assert select_controllers_to_start_last(one_left, has_leader=True) == ["c2", "c3"]
+
+
+def test_a_rebuilt_machine_has_lost_what_the_brokers_rely_on():
+    rebuilt = states("full", "new", "new")
+    assert (
+        reason(select_controllers_to_start_last(rebuilt, False, brokers_have_data=True))
+        is QuorumRefusalReason.DATA_MISSING
+    )
+    assert select_controllers_to_start_last(
+        states("full", "full", "new"), False, brokers_have_data=True
+    ) == ["c3"]
+
+
+def test_there_is_no_second_cluster_beside_the_first():
+    empty = states("new", "new", "new")
+    refused = select_controllers_to_start_last(empty, False, brokers_have_data=True)
+    assert reason(refused) is QuorumRefusalReason.ALL_EMPTY
+    # Of a cluster whose inventory has lost a group, nothing is to be emptied.
+    assert "put the group zookeepers back" in str(refused).partition("empty the")[0]
+    assert (
+        reason(select_controllers_to_start_last(empty, False, size=5))
+        is QuorumRefusalReason.LEFT_OUT
+    )

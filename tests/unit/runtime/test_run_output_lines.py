@@ -1,0 +1,133 @@
+"""What a run says, as text."""
+
+import pytest
+
+from strongbox.runtime import run_output_lines
+
+ALL = ("zk1", "kafka1", "kafka2", "kafka10")
+
+
+@pytest.mark.parametrize(
+    ("step", "said"),
+    [
+        (("Host: software", ALL, {}), "Host: software [all 4 hosts]"),
+        (("Kafka: files", ["kafka10", "kafka2"], {}), "Kafka: files [kafka2 kafka10]"),
+        (("Kafka: restart kafka1", ["kafka1"], {"kafka1": ["restart: its files changed"]}),
+         "Kafka: restart kafka1: restart: its files changed"),
+        (("Host: folders", ["kafka1", "kafka2"],
+              {"kafka1": ["/a: create", "/b: create"], "kafka2": ["/a: create", "/c: mode"]}),
+         "Host: folders [kafka1 kafka2]: /a, /b: create; /c: mode"),
+        (("Host: folders", ["zk1"], {"zk1": [f"/{number}: create" for number in range(9)]}),
+         "Host: folders [zk1]: /0, /1, /2, 6 more: create"),
+        (("Volumes: move", ["zk1"], {"zk1": ["main: stop", "main: copy", "main: x", "start"]}),
+         "Volumes: move [zk1]: main: stop; copy; x; start"),
+        # It changes nothing there, but has something to say.
+        (("Volumes: open", [], {"zk1": ["left alone"]}), "Volumes: open [zk1]: left alone"),
+    ],
+)  # fmt: skip
+def test_a_step_is_one_line(step, said):
+    assert run_output_lines.format_step(*step, ALL) == said
+
+
+def test_the_same_difference_is_shown_once():
+    same, other = ["-a", "+b", " ", " "], ["-a"]
+    assert [*run_output_lines.format_grouped_output({"kafka1": same, "kafka2": same}, ALL)] == same
+    assert [
+        *run_output_lines.format_grouped_output({"kafka2": same, "kafka1": same, "zk1": other}, ALL)
+    ] == [
+        "[kafka1 kafka2]",
+        *same,
+        "[zk1]",
+        *other,
+    ]
+
+
+def test_a_failure_has_the_last_words_of_the_command():
+    many = [f"line {number}" for number in range(99)]
+    full = ["E: no space left"]
+    found = [
+        *run_output_lines.format_step_failures(
+            "Kafka: start", {"kafka2": full, "kafka1": full, "kafka3": many}
+        )
+    ]
+    assert found[:2] == ["kafka1 kafka2 failed: Kafka: start", "    E: no space left"]
+    assert found[2:5] == [
+        "kafka3 failed: Kafka: start", "    line 0", "    (88 more lines: -v shows them)",
+    ]  # fmt: skip
+    assert found[5:] == [f"    {line}" for line in many[-10:]]
+    assert [*run_output_lines.format_step_failures("barrier: x", {"kafka1": ["lost"]})] == [
+        "kafka1 did not continue:", "    lost",
+    ]  # fmt: skip
+
+
+def test_the_end_of_a_run_names_causes_and_remedies():
+    full = ["tar: x: Cannot write: No space left on device", "tar: Exiting with failure status"]
+    said = {"kafka10": full, "kafka2": full, "zk1": ["zk1: zookeeper did not come back"]}
+    found = run_output_lines.format_abort_message(said, "failed", True)
+    assert found == (
+        f"kafka2, kafka10 failed ({full[0]}), zk1 failed (zookeeper did not come back), so the "
+        "run ended there. Once disk space is freed (df -h and df -i show the full file system), "
+        "run the same command again"
+    )
+    said = {f"kafka{number}": [str(number)] for number in range(9)}
+    assert run_output_lines.format_abort_message(said, "failed", False).startswith(
+        "kafka0 failed (0), kafka1 failed (1), kafka2 failed (2), "
+        "kafka3..8 failed, so nothing was changed"
+    )
+    assert run_output_lines.format_abort_message({"zk1": []}, "failed", True).startswith(
+        "zk1 failed, so the run ended"
+    )
+    key = ["SSH error (StrictPolicy: No host key for 192.0.2.1 found in known_hosts)"]
+    assert "Once its key is in known_hosts (" in run_output_lines.format_abort_message(
+        {"zk1": key}, "failed", False
+    )
+    upload = ["Command socket/SSH error: OSError('size mismatch in put!  65536 != 200000',)"]
+    assert "Once disk space is freed" in run_output_lines.format_abort_message(
+        {"zk1": upload}, "failed", True
+    )
+
+
+def test_systemd_that_refuses_a_start_is_the_cause():
+    why = "Job for kafka.service failed because the control process exited with error code."
+    see = 'See "systemctl status kafka.service" and "journalctl -xeu kafka.service" for details.'
+    assert f"kafka1 failed ({why})" in run_output_lines.format_abort_message(
+        {"kafka1": [why, see]}, "failed", True
+    )
+
+
+def test_uploads_that_fail_alike_have_the_same_cause():
+    """Their names on the hosts are random."""
+    said = "File upload error: cp: error writing '/tmp/strongbox-{}': No space left on device"
+    found = {run_output_lines.shorten_error(said.format(name * 8)) for name in ("0a", "1b")}
+    assert found == {said.format("…")}
+
+
+def test_a_fact_is_named_without_the_program_that_it_runs():
+    said = "Error: could not load fact: roles.common.facts.Probe asked=$(rm\nx), program=y"
+    assert (
+        run_output_lines.shorten_error(said)
+        == "Error: could not load fact: roles.common.facts.Probe"
+    )
+    assert run_output_lines.shorten_error("E: no space left") == "E: no space left"
+
+
+@pytest.mark.parametrize(
+    ("changed", "seconds", "said"),
+    [
+        (0, None, "nothing would change: 9 steps on 1 host"),
+        (2, None, "2 of 9 steps on 1 host would change something"),
+        (2, 72.4, "2 of 9 steps on 1 host would change something, 1 min 12 s"),
+    ],
+)
+def test_the_end_counts(changed, seconds, said):
+    assert run_output_lines.format_run_summary(changed, 9, 1, "would change", seconds) == said
+
+
+def test_long_lines_are_folded_between_words():
+    assert run_output_lines.wrap_line("Kafka: files [kafka1]: /etc/a, /etc/b", 24) == (
+        "Kafka: files [kafka1]:\n    /etc/a, /etc/b"
+    )
+    # A path is to be copied, however long.
+    assert (
+        run_output_lines.wrap_line("a /a/path/that/is-longer", 9) == "a\n    /a/path/that/is-longer"
+    )

@@ -1,0 +1,204 @@
+"""What is told of a service, and how long it is waited for: with a clock of the test's own."""
+
+import os
+import re
+import shlex
+import subprocess
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from strongbox.engine.host.path_probes import open_nofollow
+from strongbox.services.host import service_state
+from strongbox.services.host.service_state import read_common_service_state
+from strongbox.services.java_service import keystores_digest_command
+from strongbox.services.systemd_commands import (
+    daemon_reload_command,
+    start_unit_commands,
+    wait_for_keystore_reload_command,
+)
+from tests.speed import until
+
+# Each pause takes 5 s, and the process has used so many hundredths of a second more.
+CLOCK = """\
+#!/bin/sh
+read -r now pid used <{folder}/now; now=$((now + 5)); used=$((used + {ticks}))
+{more}
+echo "$now $pid $used" >{folder}/now; mkdir -p {folder}/$pid
+echo "$pid (java (x) y) {state} 1 1 1 0 -1 0 0 0 0 0 $used 0 0 0 20" >{folder}/$pid/stat
+echo "$now.25 1.50" >{folder}/uptime
+"""
+# Somebody sets the host's other clock all the time.
+SET_CLOCK = '#!/bin/sh\nexec /bin/date --date="$(shuf -i 1-9 -n 1) years" "$@"\n'
+SYSTEMCTL = """\
+#!/bin/sh
+case "$*" in
+*MainPID*) read -r _ pid _ <{folder}/now; echo $pid ;;
+is-failed*) exit {failed} ;;
+esac
+"""
+
+
+def waited(folder, ticks, ready_after=10**9, more="", failed=1, state="S"):
+    """Exit code of the wait, seconds that it took and what it said.
+
+    :param ticks: of processor time in 5 s.
+    :param more: what else happens in them.
+    :param state: of the process, as /proc has it.
+    """
+    tools = folder / "tools"
+    tools.mkdir()
+    (folder / "now").write_text("0 7 0\n")
+    (folder / "uptime").write_text("0.25 1.50\n")
+    for name, text in (
+        ("sleep", CLOCK.format(folder=folder, ticks=ticks, more=more, state=state)),
+        ("date", SET_CLOCK),
+        ("systemctl", SYSTEMCTL.format(folder=folder, failed=failed)),
+    ):
+        (tools / name).write_text(text)
+        (tools / name).chmod(0o755)
+    ready = f'{{ read -r now _ <{folder}/now; [ "$now" -ge {ready_after} ]; }}'
+    *_, wait = start_unit_commands("kafka", "start", ready, 60, "look at the log")
+    script = str(wait).replace("/proc/", f"{folder}/")
+    environment = {"PATH": f"{tools}:/usr/bin:/bin"}
+    result = subprocess.run(
+        ["sh", "-c", script], env=environment, capture_output=True, text=True, check=False
+    )
+    return result.returncode, int((folder / "now").read_text().split()[0]), result.stderr
+
+
+def test_one_that_stands_still_is_given_up_when_its_time_is_over(tmp_path):
+    status, seconds, said = waited(tmp_path, ticks=50)
+    assert (status, 60 <= seconds < 70) == (1, True)
+    assert "kafka did not come back within 60 s: look at the log" in said
+
+
+def test_waiting_starts_no_process_to_read_the_clock():
+    *_, wait = start_unit_commands("kafka", "start", "false", 60, "")
+    assert re.findall(r"\$\((\w+)", str(wait)) == ["systemctl", "uname"]
+
+
+def test_one_that_is_frozen_is_told_with_the_remedy(tmp_path):
+    status, _, said = waited(tmp_path, ticks=0, state="T")
+    assert status == 1
+    why = "as it is frozen (systemctl kill --signal CONT kafka)"
+    assert f"kafka did not come back within 60 s, {why}: look at the log" in said
+
+
+def test_one_that_works_is_waited_for(tmp_path):
+    assert waited(tmp_path, ticks=200, ready_after=300)[0] == 0
+
+
+@pytest.mark.parametrize(
+    ("more", "least", "most"),
+    [
+        ("", 360, 370),  # it works for ever
+        ("pid=$((pid + 1)) used=300", 60, 70),  # it is started again and again
+        ('[ "$now" -lt 200 ] || used=$((used - 200))', 200, 250),  # it works no more
+    ],
+)
+def test_but_not_for_ever(tmp_path, more, least, most):
+    status, seconds, _ = waited(tmp_path, ticks=200, more=more)
+    assert status == 1
+    assert least <= seconds <= most
+
+
+def test_a_unit_that_has_failed_is_not_waited_for(tmp_path):
+    status, seconds, said = waited(tmp_path, ticks=200, failed=0)
+    assert (status, seconds <= 15) == (1, True)
+    assert said.endswith(": kafka has failed: look at the log\n")
+
+
+def test_a_service_that_restarts_while_it_is_waited_for_is_heard(tmp_path):
+    """systemd deletes its folder then, and makes another."""
+    folder, waits = tmp_path / "run", tmp_path / "waits"
+    folder.mkdir()
+    command = wait_for_keystore_reload_command("kafka", f"touch {waits}; echo new", 60)
+    script = str(command).replace("/run/strongbox-kafka", str(folder))
+    (tmp_path / "date").write_text(SET_CLOCK)
+    (tmp_path / "date").chmod(0o755)
+    path = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
+    with subprocess.Popen(["sh", "-c", script], stderr=subprocess.PIPE, text=True, env=path) as run:
+        until(waits.exists, "the wait")
+        folder.rmdir()
+        folder.mkdir()
+        (folder / "stores").write_text("renewed new\n")
+        assert run.wait() == 0, run.stderr and run.stderr.read()
+
+
+def test_a_service_that_systemd_does_not_tell_of_is_not_taken_for_one_that_is_down(
+    tmp_path, monkeypatch
+):
+    tool(tmp_path, monkeypatch, "echo 'Failed to get properties: Connection timed out' >&2; exit 1")
+    with pytest.raises(subprocess.CalledProcessError):
+        read_common_service_state("kafka", [], [])
+
+
+@pytest.mark.parametrize("state", ["is-enabled", "is-active", "is-new"])
+def test_changed_units_are_reloaded_once_before_the_start(tmp_path, monkeypatch, state):
+    """`systemctl enable` reloads too, unless it is told not to."""
+    tool(tmp_path, monkeypatch, f'case $1 in {state}) ;; is-*) exit 1 ;; *) echo "$*" ;; esac')
+    said = subprocess.check_output(["sh", "-c", daemon_reload_command("kafka")], text=True)
+    assert said == "daemon-reload\n" * (state != "is-new")
+    begin, _ = start_unit_commands("kafka", "start", "true", 60, "")
+    assert str(begin).startswith("systemctl enable --quiet kafka.service && ")
+
+
+def tool(folder, monkeypatch, does):
+    (folder / "systemctl").write_text(f"#!/bin/sh\n{does}\n")
+    (folder / "systemctl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{folder}:{os.environ['PATH']}")
+
+
+@pytest.mark.parametrize("state", ["activating", "deactivating", "active", "inactive", "failed"])
+def test_a_service_is_under_way_while_systemd_starts_or_stops_it(tmp_path, monkeypatch, state):
+    tool(tmp_path, monkeypatch, f"echo ActiveState={state}; echo UnitFileState=enabled")
+    assert read_common_service_state("kafka", [], [])["under_way"] == state.endswith("ing")
+
+
+def test_what_is_told_of_a_service(tmp_path, monkeypatch):
+    tool(tmp_path, monkeypatch, "echo ActiveState=reloading; echo UnitFileState=enabled")
+    stores = [str(tmp_path / name) for name in ("a.pem", "it's b.pem")]
+    for path in stores:
+        Path(path).write_text(path)
+    node = SimpleNamespace(keystore_and_truststore_files=[shlex.quote(path) for path in stores])
+    as_in_units = subprocess.check_output(["sh", "-c", keystores_digest_command(node)], text=True)
+    run = tmp_path / "run"
+    run.mkdir()
+    (run / "started-with").write_text(f"config {'1' * 64}\nstores {'2' * 64}\nsecret CANARY\n")
+    monkeypatch.setattr(
+        service_state, "open_nofollow", lambda path: (run / Path(path).name).open("rb")
+    )
+    monkeypatch.setattr(service_state, "_FULL", 0)
+    seen = read_common_service_state("kafka", [str(tmp_path), "/none"], stores)
+    assert (seen["running"], seen["enabled"], seen["askable"]) == (True, True, True)
+    assert seen["stores"] == as_in_units.strip()
+    assert seen["started_with"] == {"config": "1" * 64, "stores": "2" * 64}
+    used = subprocess.check_output(["df", "--output=pcent,target", tmp_path], text=True).split()
+    assert seen["full"] == {used[-1]: int(used[-2].rstrip("%"))}
+    (run / "stores").write_text(f"renewed {'3' * 64}\n")
+    Path(stores[0]).write_text("")
+    seen = read_common_service_state("kafka", [], stores)
+    assert (seen["started_with"]["renewed"], seen["askable"]) == ("3" * 64, False)
+    Path(stores[0]).unlink()
+    assert not read_common_service_state("kafka", [], stores)["askable"]
+
+
+def test_a_service_can_put_anything_into_its_folder(tmp_path, monkeypatch):
+    monkeypatch.setattr(
+        service_state, "open_nofollow", lambda path: open_nofollow(str(tmp_path / "there"))
+    )
+    os.mkfifo(tmp_path / "there")
+    assert service_state.read_runtime_file("kafka", "stores") == ""
+    (tmp_path / "there").unlink()
+    (tmp_path / "there").symlink_to("/etc/passwd")
+    assert service_state.read_runtime_file("kafka", "stores") == ""
+
+
+def test_a_link_in_place_of_a_store_is_none_that_a_service_uses(tmp_path):
+    store, link = tmp_path / "a.pem", tmp_path / "b.pem"
+    store.write_text("a")
+    link.symlink_to(store)
+    digest = service_state.compute_keystores_digest
+    assert digest([str(store), str(link)]) == digest([str(store)]) != digest([])

@@ -1,0 +1,109 @@
+"""What ZooKeeper has of a migration, by nodes as Kafka 3.9 writes them."""
+
+import json
+import struct
+
+import pytest
+from pyinfra.api.exceptions import OperationError
+
+from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.roles.migration.operations import unwrap_migration_state_or_raise
+from strongbox.services.host import zookeeper_migration_state
+from strongbox.services.host.zookeeper_migration_state import (
+    ClusterZnodes,
+    delete_kraft_znodes,
+    read_cluster_id,
+)
+from tests.unit.roles.kafka.test_operations import NAMES, Run
+
+BEFORE = {
+    "/kafka/cluster/id": '{"version":"1","id":"yT2dNSqMQQmIXjyEIiYfBA"}',
+    "/kafka/controller": '{"version":2,"brokerid":1,"timestamp":"1","kraftControllerEpoch":-1}',
+    "/kafka/brokers/ids/1": "{}",
+    "/kafka/brokers/ids/12": "{}",
+    "/kafka/config/brokers/1": '{"version":1,"config":{"log.cleaner.threads":"2"}}',
+}
+MIGRATION = '{"version":0,"kraft_metadata_offset":%d,"kraft_metadata_epoch":%d}'
+WAITING = BEFORE | {"/kafka/migration": MIGRATION % (-1, -1)}
+MOVED = BEFORE | {
+    "/kafka/migration": MIGRATION % (77, 3),
+    "/kafka/controller": '{"version":2,"brokerid":1001,"kraftControllerEpoch":3}',
+}
+
+
+class ZooKeeper:
+    def __init__(self, nodes):
+        self.nodes = dict(nodes)
+
+    def __call__(self, frame):
+        _, kind, size = struct.unpack(">iii", frame[:12])
+        path = frame[12 : 12 + size].decode()
+        below = sorted(
+            {name[len(path) + 1 :].split("/")[0] for name in self.nodes if f"{path}/" in name}
+        )
+        well, absent = struct.pack(">iqi", 1, 1, 0), struct.pack(">iqi", 1, 1, -101)
+        if kind == 2:
+            return well if self.nodes.pop(path, "") else absent
+        if kind == 4:
+            held = self.nodes.get(path, "").encode()
+            return well + struct.pack(">i", len(held)) + held + bytes(68) if held else absent
+        assert kind == 8
+        texts = b"".join(struct.pack(">i", len(name)) + name.encode() for name in below)
+        return well + struct.pack(">i", len(below)) + texts if below else absent
+
+
+def look(nodes):
+    return dict(
+        json.loads(
+            zookeeper_migration_state.report_migration_state(
+                ClusterZnodes(ZooKeeper(nodes), "/kafka")
+            )
+        )
+    )
+
+
+def test_each_phase_is_told_from_the_others():
+    plain = {
+        "left": False,
+        "copied": False,
+        "decides": False,
+        "brokers": [1, 12],
+        "passwords": [],
+        "epoch": -1,
+    }
+    assert look(BEFORE) == plain
+    assert look(WAITING) == plain | {"left": True}
+    assert look(MOVED) == plain | {"left": True, "copied": True, "decides": True, "epoch": 3}
+
+
+def test_a_password_that_was_set_at_run_time_is_told_and_not_shown():
+    secret = '{"version":1,"config":{"ssl.key.password":"encryptedPassword:CANARY,salt:x"}}'
+    found = look(BEFORE | {"/kafka/config/brokers/<default>": secret})
+    assert found["passwords"] == ["<default>"]
+    assert "CANARY" not in json.dumps(found)
+
+
+def test_controllers_begin_only_before_the_metadata_was_copied():
+    assert read_cluster_id(ClusterZnodes(ZooKeeper(WAITING), "/kafka")) == "yT2dNSqMQQmIXjyEIiYfBA"
+    with pytest.raises(SystemExit, match="would erase it: restore the data of a majority"):
+        read_cluster_id(ClusterZnodes(ZooKeeper(MOVED), "/kafka"))
+
+
+def test_only_what_controllers_left_is_taken_out():
+    for nodes in (BEFORE, WAITING, MOVED):
+        zookeeper = ZooKeeper(nodes)
+        delete_kraft_znodes(ClusterZnodes(zookeeper, "/kafka"))
+        gone = {"/kafka/migration"} | ({"/kafka/controller"} if nodes is MOVED else set())
+        assert zookeeper.nodes.keys() == nodes.keys() - gone
+
+
+def test_why_zookeeper_does_not_answer_is_told():
+    stores = {"keystore": "/absent.pem", "truststore": "/absent.pem", "password": ""}
+    with pytest.raises(SystemExit) as ended:
+        zookeeper_migration_state.main(
+            {"servers": ["zk1:2281"], "chroot": "/kafka", **stores}, "look"
+        )
+    said = ZookeeperMigrationFact().process([str(ended.value), "--end--"])
+
+    with pytest.raises(OperationError, match="No such file"), Run({}) as run, run.on(NAMES[0]):
+        unwrap_migration_state_or_raise(said)
