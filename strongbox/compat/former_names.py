@@ -167,7 +167,7 @@ MODULES = {
     "roles.kafka.host.broker": "roles.kafka.host.broker_probe",
     "roles.kafka.joined": "roles.kafka.cluster_to_join_settings",
     "roles.kafka.largest": "roles.kafka.host.topic_sizes",
-    "roles.kafka.part": "roles.kafka.cli_wrapper_role",
+    "roles.kafka.part": "roles.kafka.cli_on_sudo_path_role",
     "roles.kafka.plan": "roles.kafka.restart_safety",
     "roles.kafka.principals": "roles.redaction.redactor_sources",
     "roles.kafka.provider": "roles.kafka.oidc_settings",
@@ -857,7 +857,7 @@ NAMES: dict[str, dict[str, Target]] = {
     "roles.controller.settings": {
         "ControllerSettings.after": "with_old_controller_ids", "ControllerSettings.key": "full_key",
         "ControllerSettings.old": "old_controller_ids",
-        "decided_by": "broker_properties_for_controllers",
+        "decided_by": "properties_to_copy_to_controllers",
     },
     "roles.custody.age": {
         "Age": "AgeSettings", "AgeCustody.key_id": "recipients_digest",
@@ -1230,7 +1230,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "AdoptedCluster.taken": "used_node_ids", "Joined": "AdoptedCluster",
     },
     "roles.kafka.cli_tool_list": {"OF_CONTROLLERS": "KRAFT_TOOLS", "Tool": "CliTool"},
-    "roles.kafka.cli_wrapper_role": {"Command": "KafkaCliWrapperRole"},
+    "roles.kafka.cli_on_sudo_path_role": {"Command": "KafkaCliWrapperRole"},
     "roles.kafka.config_precheck": {
         "Verdict": "ConfigCheckFact", "question": "make_config_check_probe",
     },

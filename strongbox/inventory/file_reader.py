@@ -97,7 +97,7 @@ def _read_inventory_groups(file: str) -> dict[str, Any]:
 
 
 def _parse_group_hosts(group: Any) -> list[tuple[str, Any]] | None:
-    """Return a group's hosts, each with its settings; None if the value is not a group.
+    """Return a group's hosts, each with its own settings; None if the value is not a group.
 
     A group is a list of hosts, or a pair of hosts and the settings that they share.
     """

@@ -11,7 +11,7 @@ from strongbox.roles.controller.files import STORE, USER, ControllerHost, Contro
 from strongbox.roles.controller.operations import CONTROLLER
 from strongbox.roles.controller.settings import (
     ControllerSettings,
-    broker_properties_for_controllers,
+    properties_to_copy_to_controllers,
 )
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.tls.pki import certificate_profiles
@@ -87,6 +87,6 @@ def _inherited_broker_settings(cluster: Cluster) -> dict[str, Any]:
             "default.replication.factor": settings.default_replication_factor,
             "min.insync.replicas": settings.effective_min_isr,
             "unclean.leader.election.enable": "false",
-            **broker_properties_for_controllers(settings.config),
+            **properties_to_copy_to_controllers(settings.config),
         },
     }

@@ -39,7 +39,7 @@ from strongbox.roles.evidence import stored_report_reader
 from strongbox.roles.evidence.key_age_check_and_ssh_assets import KeyAgeCheckRole, SshAssetsRole
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.role import HardeningRole
-from strongbox.roles.kafka.cli_wrapper_role import KafkaCliWrapperRole
+from strongbox.roles.kafka.cli_on_sudo_path_role import KafkaCliWrapperRole
 from strongbox.roles.kafka.crypto_assets import LoginAssetsRole
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.rack_check import RackCheckRole

@@ -93,7 +93,8 @@ def infer_adoption_phase(cluster: Cluster, seen: Mapping[str, Mapping[str, str]]
     """Return the phase that the takeover of an existing cluster has reached, judging by the hosts'
     configuration.
 
-    If a killed run left hosts in different phases, the most advanced one counts.
+    If a killed run left hosts in different phases, the most advanced one counts; but `Phase.OWN` is
+    not reached while a broker lags behind, or a controller may still use the old ZooKeeper.
 
     :param seen: the configured properties of each host that could be inspected.
     :raises OperationError: if the brokers use controllers that are neither in the inventory nor in

@@ -13,7 +13,7 @@ from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.audit import deploy, evidence, files, forwarder_cert_misuse_check
+from strongbox.roles.audit import deploy, evidence, files, forwarder_cert_valid_as_server_check
 from strongbox.roles.audit.checkpoints import Checkpoint, parse_checkpoints
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.host.log_status import AuditLogStatus
@@ -102,7 +102,7 @@ class AuditRole(HostRole):
             if store.spec.authority is certificate_profiles.CaName.CLIENTS
         ]
         sans = (name for spec in specs for name in (*spec.dns_names, *spec.addresses))
-        if names := forwarder_cert_misuse_check.server_names_cert_is_valid_for(
+        if names := forwarder_cert_valid_as_server_check.server_names_cert_is_valid_for(
             files.load_siem_client_certificate(self.host), sans
         ):
             return [

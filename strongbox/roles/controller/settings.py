@@ -34,7 +34,7 @@ _CONTROLLER_PROPERTIES = re.compile(
 )
 
 
-def broker_properties_for_controllers(config: Mapping[str, str]) -> dict[str, str]:
+def properties_to_copy_to_controllers(config: Mapping[str, str]) -> dict[str, str]:
     """Return the broker properties that the controllers need too."""
     return {
         key: value for key, value in sorted(config.items()) if _CONTROLLER_PROPERTIES.fullmatch(key)

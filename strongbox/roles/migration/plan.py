@@ -47,7 +47,8 @@ def cluster_migration_phase(
     any node is configured for, as nodes differ after an interrupted run.
 
     A rollback to ZooKeeper begins by removing the controllers' configurations: once all are gone,
-    it can only be finished, not reversed. Brokers that run in KRaft mode cannot roll back that way.
+    it can only be finished, so the phase is ``ZOOKEEPER``. Brokers that already run in KRaft mode
+    cannot roll back that way; with no controller configured, their phase is ``FINAL``.
     """
     furthest = max(brokers, default=MigrationPhase.ZOOKEEPER)
     if controllers:

@@ -284,7 +284,10 @@ def make_self_signed_context() -> ssl.SSLContext:
 
 
 def scan_port(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> dict[str, Any]:
-    """Run the requested tests against one port. The module's docstring describes the result.
+    """Try a TLS handshake with one port, without a client certificate; return the results by test.
+
+    As *target* requests, also validate the port's chain, find its key exchange group, and test
+    whether it accepts plaintext, old TLS versions, weak ciphers or another CA's certificate.
 
     :param contexts: TLS client contexts by the CA of their certificate; "" has no certificate.
     """

@@ -112,8 +112,8 @@ def make_message_writer_key_entry(writer: str, key: str) -> dict[str, str]:
 
 
 def make_bundle_folder_entry(identity: ClientIdentity, out: str) -> dict[str, str]:
-    """Return the line of a CA's signed manifest that permits a renewal to write a client's private
-    key to the folder *out*.
+    """Return, with its description, the line of a CA's signed manifest that permits a renewal to
+    write a client's private key to the folder *out*.
 
     The default folder is always permitted, so the result is then empty.
     """
