@@ -1,6 +1,6 @@
 """Compares a rolling restart in batches with one that takes one broker at a time, under load.
 
-    python -m bench.batches [--brokers 12] [--rate 200] [--lab NAME]
+    python -m bench.batches [--brokers 12] [--rate 10] [--lab NAME]
 
 Makes a lab of its own (a ZooKeeper server and brokers in three racks, containers). With --lab, uses
 the one that tests/lab/test_batches.py leaves if STRONGBOX_KEEP_LAB is set, and leaves it up. Prints
@@ -40,7 +40,7 @@ def in_racks(folder: Path) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--brokers", type=int, default=12, help="of a new lab")
-    parser.add_argument("--rate", type=int, default=200, help="messages a second")
+    parser.add_argument("--rate", type=int, default=10, help="messages a second")
     parser.add_argument("--lab", help="name of a lab that is up, with its brokers in racks")
     asked = parser.parse_args()
     lab = OwnLab(asked.lab or "benchbat")
