@@ -2086,7 +2086,7 @@ NAMES: dict[str, dict[str, Target]] = {
     },
     "services.jvm_option_validation": {
         "heap": "make_heap_validator", "listens_command": "port_listening_command",
-        "options": "validate_jvm_options",
+        "options": "validate_jvm_options", "UNIT_TEMPLATES": "services.java_service:UNIT_TEMPLATES",
     },
     "services.kafka_config_validation": {
         "ConfigDefinition.problem": "value_problem", "Definition": "ConfigDefinition",

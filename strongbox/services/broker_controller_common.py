@@ -28,9 +28,8 @@ ADMIN_PRINCIPAL = "admin@operators"
 # through, so no name can hold a second RDN or the '@' of a super user.
 _NAME = "[A-Za-z0-9._-]+"
 
-_ASK, _ASK_ZOOKEEPER = (
-    Path(__file__).parent / f"host/{of}_admin.py" for of in ("quorum", "zookeeper")
-)
+_ASK = Path(__file__).parent / "host/quorum_admin.py"
+_ASK_ZOOKEEPER = Path(__file__).parent / "host/zookeeper_migration_state.py"
 _ASK_S, _FORMAT_S = 120, 300
 
 

@@ -20,9 +20,11 @@ from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import CommonSettings, RoleSettings
 from strongbox.services.host.service_state import RENEWED as RENEWED
 from strongbox.services.host.service_state import STORES as STORES
-from strongbox.services.jvm_option_validation import UNIT_TEMPLATES, validate_jvm_options
+from strongbox.services.jvm_option_validation import validate_jvm_options
 from strongbox.services.log4j_redaction import RedactedLogConfig
 from strongbox.system.archive_spec import validate_archive_source, validate_digest_setting
+
+UNIT_TEMPLATES = Path(__file__).parent / "templates"
 
 
 class StoreFilePaths(Protocol):

@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from pathlib import Path
 
 #: The template fragments that the units of all Java services share.
-UNIT_TEMPLATES = Path(__file__).parent / "templates"
 
 _HEAP = re.compile(r"([1-9][0-9]*)([mg])")
 _MOST_MIB = 31 * 1024  # above it pointers take twice the space

@@ -25,8 +25,7 @@ from strongbox.roles.volumes import scripts
 from strongbox.roles.volumes.header_digest_check import DECLARED
 from strongbox.roles.volumes.host.block_device import ONLY_THIS_KEY, WITH_FILES
 from strongbox.roles.volumes.host.format_and_mount import FORMAT, KEY, STORE_TOKEN
-from strongbox.services import jvm_option_validation
-from strongbox.services.java_service import load_role_templates
+from strongbox.services.java_service import UNIT_TEMPLATES, load_role_templates
 from strongbox.wiring.host import journalctl_query_check
 from strongbox.wiring.host_context import HostContext
 
@@ -96,7 +95,7 @@ def required_programs_self_test(names: Sequence[str]) -> SelfTest:
 def java_sandbox_self_test(unit: str, java: str) -> SelfTest:
     """Return the self-test that Java starts inside the service's systemd sandbox."""
     folder = f"/run/{TRIAL_UNIT}"
-    template = load_role_templates(jvm_option_validation.UNIT_TEMPLATES).get_template("sandbox.j2")
+    template = load_role_templates(UNIT_TEMPLATES).get_template("sandbox.j2")
     service = (
         f"User={unit}\nRuntimeDirectory={TRIAL_UNIT}\n"
         f"ExecStart=/bin/sh -c 'exec {java} -Xmx32m -XX:-UsePerfData -version'\n"

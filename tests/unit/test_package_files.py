@@ -1,0 +1,27 @@
+"""Modules name host programs and templates by path, which no import or type check follows."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+# In a process of its own, as importing pyinfra's command line patches the standard library.
+LIST_PATH_CONSTANTS = """
+from importlib import import_module
+from pathlib import Path
+import strongbox
+
+package = Path(strongbox.__file__).parent
+for file in package.rglob("*.py"):
+    if "__file__" in file.read_text():
+        name = ".".join(file.relative_to(package.parent).with_suffix("").parts)
+        for value in vars(import_module(name.removesuffix(".__init__"))).values():
+            if isinstance(value, Path) and value.is_relative_to(package):
+                print(value)
+"""
+
+
+def test_every_path_constant_names_a_file_of_the_package():
+    listed = subprocess.check_output([sys.executable, "-c", LIST_PATH_CONSTANTS], text=True)
+    paths = [*map(Path, listed.splitlines())]
+    assert "quorum_admin.py" in {path.name for path in paths}
+    assert [path for path in paths if not path.exists()] == []
