@@ -44,7 +44,10 @@ def evaluate_rack_placement(told: ClusterReport, declared: Mapping[int, str]) ->
             f"inventory: {abbreviate(lost)}: put them back into the inventory, then start them or "
             "run deploys/move_partitions.py --data move_off=HOST"
         )
-    if sharing := find_rack_violations(told.partitions, racks):
+    sharing = find_rack_violations(told.partitions, racks)
+    if len(labels) == 1 and not (sharing or without):
+        findings.append(f"all brokers are in the rack {labels[0]}: run them in at least two racks")
+    if sharing:
         first = "" if len(labels) > 1 else "run the brokers in at least two racks, then "
         findings.append(
             f"replicas share a rack in {count_with_noun(len(sharing), 'partition')} "

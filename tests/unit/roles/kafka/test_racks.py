@@ -128,9 +128,10 @@ def test_a_replica_on_a_broker_that_no_longer_exists_is_a_finding_and_in_no_rack
     )
 
 
-def test_a_single_rack_is_a_finding():
+@pytest.mark.parametrize("partitions", [[(1, 2, 3)], [(1,)], []])
+def test_a_single_rack_is_a_finding(partitions):
     racks = dict.fromkeys(RACKS, "a")
-    (wrong,) = evaluate_rack_placement(told(racks, (1, 2, 3)), racks).wrong
+    (wrong,) = evaluate_rack_placement(told(racks, *partitions), racks).wrong
     assert "at least two racks" in wrong
 
 
