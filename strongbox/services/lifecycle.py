@@ -97,6 +97,15 @@ def poll_until_no_problem(
     return why
 
 
+def hosts_awaiting_readiness() -> set[str]:
+    """Return the hosts whose service this run has stopped, and has not seen ready since.
+
+    Such a service must be waited for even if it answers: systemd may have started it at boot, or
+    ``--retry`` may be repeating a failed wait, while a broker is still outside its ISRs.
+    """
+    return once_per_run("hosts awaiting readiness", set[str])
+
+
 def default_start_action(seen: ServiceState, outdated: bool) -> StartAction:
     """Decide whether to start a service, wait for it, or do nothing, from whether it runs and
     responds.
@@ -492,6 +501,8 @@ def ensure_service_started(
         node, lambda seen: choose_action(seen) is not StartAction.NOTHING
     )
     step = choose_action(seen)
+    if step is StartAction.NOTHING and host.name in hosts_awaiting_readiness():
+        step = StartAction.WAIT
     # During planning, the stores needed to query it may be missing; they are written before this
     # step.
     unknown = step is StartAction.WAIT and not (askable and seen.askable) and not state.is_executing
@@ -506,7 +517,15 @@ def ensure_service_started(
             yield from service.prepare(hosts, after_others)
         if why := service.overfills(host.name, hosts):
             raise OperationError(why)
-    yield from service.start_and_wait(node, "restart" if step is StartAction.RESTART else "start")
+    yield from _bring_up(service, node, "restart" if step is StartAction.RESTART else "start")
+
+
+def _bring_up(service: ServiceLifecycle[Node, Seen], node: Node, verb: str) -> Commands:
+    """Start or restart this host's service and wait; it awaits readiness until that succeeds."""
+    if state.is_executing:
+        hosts_awaiting_readiness().add(host.name)
+    yield from service.start_and_wait(node, verb)
+    hosts_awaiting_readiness().discard(host.name)
 
 
 @accepts_former_args(**_HOSTS)
@@ -566,11 +585,13 @@ def _restart_commands(
         # was stopped on purpose meanwhile stays down.
         may_start = has_turn and state.is_executing and (seen.running or seen.under_way)
         step = service.to_start(seen, False) if may_start else StartAction.NOTHING
+        if step is StartAction.NOTHING and host.name in hosts_awaiting_readiness():
+            step = StartAction.WAIT if seen.running else StartAction.START
         if step is StartAction.NOTHING:
             host.noop(f"{service.title} runs with the declared configuration")
         else:
             report_change(step.value.format(service.title))
-            yield from service.start_and_wait(node, "start")
+            yield from _bring_up(service, node, "start")
         return
     if not state.is_executing and service.to_start(seen, True) is StartAction.RESTART:
         host.noop(f"{service.title} was already restarted, because it was not ready")
@@ -579,7 +600,7 @@ def _restart_commands(
     if state.is_executing:
         gate()
     report_change("its configuration changed")
-    yield from service.start_and_wait(node, "restart")
+    yield from _bring_up(service, node, "restart")
 
 
 @operation()

@@ -39,6 +39,8 @@ def initial(brokers):
         "behind": [],
         # These never become ready.
         "broken": [],
+        # These answer right after a restart or a reboot, before they are ready.
+        "answer_early": [],
         # Commands that fail: a part of the command, by host.
         "fails": {},
         # No broker answers about partitions.
@@ -60,6 +62,7 @@ def install():
 class _Cluster:
     def __init__(self, file):
         self.file, self.now = file, json.loads(file.read_text())
+        self.starting = set()
         patches._AGAIN_S = 0
         for item in inventory:
             item.connector.run_shell_command = partial(self.run, item.name)
@@ -81,11 +84,14 @@ class _Cluster:
         if found := re.search(r"systemctl (stop|restart) \w+\.service", text):
             now["events"].append(f"stop {name}")
             now["down"] = sorted({*now["down"], name})
+            self.starting.discard(name)
             if found[1] == "restart":
                 now["outdated"].remove(name)
+                self.starting |= {name} & {*now["answer_early"]}
         elif "systemctl reboot" in text:
             now["events"].append(f"reboot {name}")
             now["boots"][name] = now["boots"].get(name, 0) + 1
+            self.starting |= {name} & {*now["answer_early"]}
         elif "boot_id" in text:
             return [str(now["boots"].get(name, 0))]
         elif "find_newer_kernel" in text:
@@ -124,8 +130,8 @@ class _Cluster:
             "stores": STORES,
         } | old
         shared = {
-            "running": name not in self.now["down"], "enabled": True, "has_data": True,
-            "started_with": started, "stores": STORES,
+            "running": name in self.starting or name not in self.now["down"], "enabled": True,
+            "has_data": True, "started_with": started, "stores": STORES,
         }  # fmt: skip
         if here.broker:
             return ObservedBroker(**shared)

@@ -195,6 +195,15 @@ def test_a_batch_that_does_not_come_back_stops_the_run(cluster):
     assert cluster.state["down"] == ["kafka2"]
 
 
+@pytest.mark.parametrize("batch", [1, 100])
+@pytest.mark.parametrize("answer_early", [[], ["kafka6"]])
+def test_a_retry_does_not_pass_over_a_broker_that_did_not_come_back(cluster, batch, answer_early):
+    cluster.inventory.all["kafka_restart_batch"] = batch
+    cluster.state |= {"broken": ["kafka6"], "answer_early": answer_early}
+    ended(cluster.run("-y", "--retry", "1", "--retry-delay", "0"), 1, "did not come back")
+    assert cluster.state["events"].count("stop kafka6") == 1
+
+
 def test_a_run_that_is_killed_within_a_batch_is_finished_by_the_same_command(cluster):
     cluster.state["after"] = {"kafka2": "kill"}
     assert cluster.run("-y").returncode == -signal.SIGKILL
@@ -228,8 +237,18 @@ def test_hosts_reboot_together_in_an_inventory_that_exceeds_pyinfras_pool(curren
     assert current.rounds() == RACKS
 
 
-def test_a_retry_does_not_reboot_a_broker_that_is_slow_to_come_back(current):
-    current.state["broken"] = ["kafka1"]
+@pytest.mark.parametrize(("batch", "rounds"), [(1, SINGLY), (100, RACKS)])
+def test_a_broker_that_systemd_starts_at_boot_is_waited_for(current, batch, rounds):
+    current.inventory.all["kafka_restart_batch"] = batch
+    current.state["answer_early"] = [f"kafka{number}" for number in range(1, 7)]
+    ended(current.run("-y", *REBOOT, deploy=PATCH), 0)
+    assert current.rounds() == rounds
+    assert current.state["down"] == []
+
+
+@pytest.mark.parametrize("answer_early", [[], ["kafka1"]])
+def test_a_retry_does_not_reboot_a_broker_that_is_slow_to_come_back(current, answer_early):
+    current.state |= {"broken": ["kafka1"], "answer_early": answer_early}
     ended(current.run("-y", "--retry", "1", "--retry-delay", "0", *REBOOT, deploy=PATCH), 1)
     assert current.state["boots"]["kafka1"] == 1
 

@@ -29,6 +29,7 @@ from strongbox.engine.operations import (
 )
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
+from strongbox.services.lifecycle import hosts_awaiting_readiness
 from strongbox.services.restart_batch_executor import BatchSchedule
 
 _BOOTS_S, _AGAIN_S = 1800.0, 3.0  # large machines test their memory before they boot
@@ -84,6 +85,11 @@ def check_patching_is_safe(node: PatchTarget) -> None:
         node.check()
 
 
+def _stop_service(node: PatchTarget) -> Commands:
+    hosts_awaiting_readiness().add(host.name)
+    yield StringCommand(f"systemctl stop {node.unit}.service")
+
+
 @operation()
 def install_updates(node: PatchTarget) -> Commands:
     """Install all updates on one host, and reboot it if there is a new kernel.
@@ -112,7 +118,7 @@ def install_updates(node: PatchTarget) -> Commands:
         yield StringCommand("true")  # planning only needs to know that something changes
         return
     manager = host_distro().manager
-    stop, is_java = StringCommand(f"systemctl stop {node.unit}.service"), False
+    is_java = False
     if planned.packages:
         # Download while the service still runs, as this may take long or fail.
         yield StringCommand(manager.download_updates_command())
@@ -123,18 +129,18 @@ def install_updates(node: PatchTarget) -> Commands:
             if reboots:  # do not stop a service whose volumes would stay locked
                 yield from node.opens()
             node.gate()  # last, as a key service may take long to answer
-            yield stop
+            yield from _stop_service(node)
         yield StringCommand(manager.install_updates_command())
     current = node.fetch_pending_updates(whole=False)
     if reboots or current.kernel:
         yield from node.opens()
         if not is_java:
             node.gate()
-        yield stop
+        yield from _stop_service(node)
         yield FunctionCommand(_reboot_and_reconnect, (), {})
     elif current.stale:
         node.gate()
-        yield stop
+        yield from _stop_service(node)
 
 
 @operation()
