@@ -246,11 +246,11 @@ def test_a_broker_that_systemd_starts_at_boot_is_waited_for(current, batch, roun
     assert current.state["down"] == []
 
 
-@pytest.mark.parametrize("answer_early", [[], ["kafka1"]])
+@pytest.mark.parametrize("answer_early", [[], ["kafka6"]])
 def test_a_retry_does_not_reboot_a_broker_that_is_slow_to_come_back(current, answer_early):
-    current.state |= {"broken": ["kafka1"], "answer_early": answer_early}
+    current.state |= {"broken": ["kafka6"], "answer_early": answer_early}
     ended(current.run("-y", "--retry", "1", "--retry-delay", "0", *REBOOT, deploy=PATCH), 1)
-    assert current.state["boots"]["kafka1"] == 1
+    assert current.state["boots"]["kafka6"] == 1
 
 
 def test_by_default_hosts_are_patched_one_at_a_time(current):
