@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import subprocess
 import sys
+from contextlib import suppress
 
 import click
 
@@ -35,9 +36,18 @@ def run_test(test: str) -> bool:
     return _make("test-file", f"FILE={test}", "SEED=1")
 
 
+def _parse_minutes(_context: click.Context, _option: click.Parameter, text: str) -> float:
+    with suppress(ValueError):
+        if not math.isnan(minutes := float(text)):
+            return minutes
+    raise click.ClickException(f"MINUTES={text} is not a number: give one such as MINUTES=30")
+
+
 @click.command()
 @click.option("--base", default="", help="The commit to compare with.")
-@click.option("--minutes", type=float, default=math.inf, help="Start only the tests that fit.")
+@click.option(
+    "--minutes", default="inf", callback=_parse_minutes, help="Start only the tests that fit."
+)
 @click.option("--rotate", is_flag=True, help="If nothing is selected, run the next test in turn.")
 @click.option("--list", "list_only", is_flag=True, help="Print the selection and run nothing.")
 def main(base: str, minutes: float, rotate: bool, list_only: bool) -> None:
@@ -65,8 +75,14 @@ def main(base: str, minutes: float, rotate: bool, list_only: bool) -> None:
         tests = [test_map.next_in_rotation(commits)]
         click.echo("--> taking the next long test in turn")
     for test in tests:
-        click.echo(f"{test_map.minutes[test]:6.1f} min  {test}")
-    click.echo(f"{sum(test_map.minutes[test] for test in tests):6.1f} min  in all")
+        if test in changed and not (PROJECT / test).exists():
+            raise click.ClickException(f"{test} no longer exists: update {selection.MAP_FILE}")
+    total = 0.0
+    for test in tests:
+        is_over = total > 0 and total + test_map.minutes[test] > minutes
+        total += test_map.minutes[test]
+        click.echo(f"{test_map.minutes[test]:6.1f} min  {test}{' (over MINUTES)' * is_over}")
+    click.echo(f"{total:6.1f} min  in all")
     if list_only or not tests:
         return
     results = list(budget.run_within(minutes, tests, test_map.minutes, run_test))

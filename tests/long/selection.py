@@ -93,5 +93,6 @@ def _find_users(file: PurePosixPath, test_sources: Mapping[str, str]) -> set[str
     return {
         path
         for path, text in test_sources.items()
-        if re.search(usage, text) or (is_conftest and path.startswith(f"{file.parent}/"))
+        if (file.stem in text and re.search(usage, text))  # the first test is much faster
+        or (is_conftest and path.startswith(f"{file.parent}/"))
     }

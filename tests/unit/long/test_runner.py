@@ -133,6 +133,28 @@ def test_what_does_not_fit_is_named(project, invoke):
     assert f"not run   30.0 min  {SLOW}\n1 did not fit into 10 minutes" in result.output
 
 
+def test_a_list_marks_what_would_not_fit(project, invoke):
+    commit(project, "code/a.py", 10)
+    result, started = invoke("--minutes", "10", "--list")
+    assert f"{QUICK}\n" in result.output and f"{SLOW} (over MINUTES)\n" in result.output
+    assert started == []
+
+
+@pytest.mark.parametrize("minutes", ["30m", "nan"])
+def test_minutes_that_are_no_number_are_refused_in_one_line(invoke, minutes):
+    result, started = invoke("--minutes", minutes)
+    assert result.output.startswith(f"Error: MINUTES={minutes} is not a number")
+    assert (result.exit_code, result.output.count("\n"), started) == (1, 1, [])
+
+
+def test_a_removed_test_that_is_still_in_the_map_is_named(project, invoke):
+    commit(project, QUICK, 10)
+    git(project, "rm", QUICK)
+    result, started = invoke("--base", "HEAD")
+    assert f"{QUICK} no longer exists: update tests/long.toml" in result.output
+    assert (result.exit_code, started) == (1, [])
+
+
 def test_without_a_selection_ci_takes_the_tests_in_turn(project, invoke):
     commit(project, "README.md", 10)
     assert invoke()[1] == []
