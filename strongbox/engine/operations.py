@@ -57,7 +57,8 @@ from strongbox.system.archive_spec import ZOOKEEPER, Archive, ArchiveError, veri
 from strongbox.system.distros import Distro, explain_unsupported_hosts, find_distro
 
 T = TypeVar("T")
-Commands = Generator[StringCommand | FunctionCommand | FileUploadCommand, None, None]
+Command = StringCommand | FunctionCommand | FileUploadCommand
+Commands = Generator[Command, None, None]
 _MOST_JOINED = 50  # an argument can have at most 128 KiB
 
 

@@ -27,6 +27,7 @@ from strongbox.engine.file_plan import (
     empty_volumes_error_message,
 )
 from strongbox.engine.operations import (
+    Command,
     Commands,
     barrier,
     ensure_files_and_folders,
@@ -521,10 +522,21 @@ def ensure_service_started(
 
 
 def _bring_up(service: ServiceLifecycle[Node, Seen], node: Node, verb: str) -> Commands:
-    """Start or restart this host's service and wait; it awaits readiness until that succeeds."""
+    """Start or restart this host's service, and wait until it is ready."""
+    return _awaiting_readiness(service.start_and_wait(node, verb))
+
+
+def _wait_until_ready(service: ServiceLifecycle[Node, Seen], node: Node) -> Commands:
+    """Wait until this host's service, which is already starting, is ready."""
+    _start, wait = service.start_and_wait(node, "start")
+    return _awaiting_readiness([wait])
+
+
+def _awaiting_readiness(commands: Iterable[Command]) -> Commands:
+    """Yield the commands. This host awaits readiness until the last of them has succeeded."""
     if state.is_executing:
         hosts_awaiting_readiness().add(host.name)
-    yield from service.start_and_wait(node, verb)
+    yield from commands
     hosts_awaiting_readiness().discard(host.name)
 
 
@@ -628,6 +640,9 @@ def ensure_keystores_loaded(
     + stores_change: this run writes new keystores or truststores on this host
     """
     node = hosts[host.name]
+    if host.name in hosts_awaiting_readiness():
+        report_change(StartAction.WAIT.value.format(service.title))
+        yield from _bring_up(service, node, "start")
     seen = service.observe_fresh_if_change_due(node, lambda seen: not seen.has_current_keystores)
     due = not seen.has_current_keystores
     if not state.is_executing:
@@ -636,8 +651,7 @@ def ensure_keystores_loaded(
     if not seen.running or not due:
         if state.is_executing and seen.silent:
             report_change(StartAction.WAIT.value.format(service.title))
-            _begin, wait = service.start_and_wait(node, "start")
-            yield wait
+            yield from _wait_until_ready(service, node)
         else:
             host.noop(f"{service.title} uses the certificates on disk")
         return
@@ -648,8 +662,7 @@ def ensure_keystores_loaded(
     if service.renews:
         yield wait_for_keystore_reload_command(unit, digest, patience_s)
         if seen.silent:
-            _begin, wait = service.start_and_wait(node, "start")
-            yield wait
+            yield from _wait_until_ready(service, node)
         return
     yield StringCommand(":")  # planning stops here; the rest runs only during execution
     with track_wait_status(f"{unit} to load the new certificates"):
@@ -658,7 +671,7 @@ def ensure_keystores_loaded(
         service.require_safe_to_stop(host.name, hosts)
         warning = f"restarting {service.title}, because it did not load its new certificates: {why}"
         host.log(warning, logger.warning)
-        yield from service.start_and_wait(node, "restart")
+        yield from _bring_up(service, node, "restart")
         why = differs(host.name, RELOAD_TIMEOUT_S)
     if why:
         # Its start recorded that it uses the stores. Clear that, so that the next run checks again.

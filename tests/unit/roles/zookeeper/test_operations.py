@@ -1,6 +1,7 @@
 """A server takes over new certificates: on recorded hosts, with pyinfra's own state."""
 
 from dataclasses import replace
+from itertools import islice
 
 import pytest
 from pyinfra import inventory, state
@@ -71,6 +72,22 @@ def test_what_a_restart_does_not_cure_is_an_error():
     other = "port 2182 presents a different certificate"
     with pytest.raises(OperationError, match=f"@fake/kafka1: {other}.*, even after a restart"):
         taken_over(other, other)
+
+
+@pytest.mark.parametrize("running", [True, False])
+def test_a_retry_waits_again_for_a_member_that_did_not_come_back(monkeypatch, running):
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    step = {"service": ZOOKEEPER, "hosts": ENSEMBLE, "stores_change": False}
+    seen = {name: said(name) for name in NAMES}
+    with Run(of(seen)) as run, run.on(NAMES[0]):
+        clear_fact_cache()
+        commands = ensure_keystores_loaded._inner(**step, differs=lambda *_: "an old certificate")
+        _nothing, _restart, failing_wait = islice(commands, 3)
+    seen[NAMES[0]] = replace(said(NAMES[0], stores="f" * 64), running=running)
+    with Run(of(seen)) as run:
+        _start, wait = run.commands(NAMES[0], ensure_keystores_loaded, **step, differs=None)
+        assert wait == failing_wait.get_raw_value()
+        assert run.commands(NAMES[0], ensure_keystores_loaded, **step, differs=None) == []
 
 
 def test_the_leader_restarts_last(monkeypatch):
