@@ -77,7 +77,7 @@ def site(cluster: Cluster | None = None) -> None:
     hardening.record_software_checksums(host_site.hardening)
     barrier(name="wait for all hosts: hosts are prepared", label="hosts are prepared")
 
-    deploy_key_and_trust_stores(host_site.certificates)
+    deploy_key_and_trust_stores(host_site.certificates, host_site.list_certificates_of_all_hosts)
     for part in host.loop(host_site.parts):  # type: ignore[no-untyped-call]
         part.start()
     barrier(name="wait for all hosts: certificates are in place", label="certificates are in place")

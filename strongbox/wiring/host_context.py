@@ -161,6 +161,11 @@ class HostContext:
         """Return whether this run must write any of the keystores of a host's service."""
         return will_update_service_keystores(self.of.hosts[name].certificates)
 
+    def list_certificates_of_all_hosts(self) -> list[HostCertificates]:
+        """Return the certificates of all hosts, except those that the run leaves out as down."""
+        down = self.of.cluster.excluded_down_hosts
+        return [item.certificates for name, item in self.of.hosts.items() if name not in down]
+
     def has_usable_keystores(self, name: str) -> bool:
         """Return whether the keystores that a host had before this run are usable."""
         return has_usable_service_keystores(self.of.hosts[name].certificates)

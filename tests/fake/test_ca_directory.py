@@ -35,6 +35,15 @@ host = HostCertificates("@local", "payments", "kafka1.test", "java", settings, "
 {steps}
 """
 SITE = "deploy_key_and_trust_stores(host)"
+# The same beside a host that --limit leaves out, and whose stores are in another local folder.
+WITH_OTHER_HOST = """
+from dataclasses import replace
+from pyinfra import inventory
+
+inventory.get_host("@fake/other").get_fact = inventory.get_host("@local").get_fact
+other = replace(host, name="@fake/other", stores={{{base!r}: next(iter(stores.values()))}})
+deploy_key_and_trust_stores(host, lambda: [host, other])
+"""
 # What deploys/rotate_certs.py does with rotate=recover, before the restarts.
 RECOVER = """
 from strongbox.roles.tls.rotation import expiry_recovery
@@ -135,8 +144,8 @@ def test_a_released_directory_is_adopted_once(host):
     signing_keys.add_accepted_public_key(
         host.ca / "issued", "payments", signing_keys.generate_signing_key()
     )
-    assert "on trust" not in host.run(0, passphrase=WORDS, limit=True)
-    assert "on trust" not in host.changes_nothing(0)
+    assert "on trust" not in host.run(0, "stays unsigned", passphrase=WORDS, limit=True)
+    assert "on trust" not in host.changes_nothing(0, "stays unsigned")
     host.changes_nothing(0, "was not created: the passphrase", passphrase="not the right one")
 
     ca_directory.plant(host.ca, NAME, 2, RotationStage.ANNOUNCED)
@@ -160,6 +169,27 @@ def test_a_released_directory_is_adopted_once(host):
         path.unlink()
         host.changes_nothing(1, f"{path} is missing, though", passphrase=WORDS)
         path.write_bytes(signed)
+
+
+def test_a_new_host_under_limit_learns_from_the_others_that_manifests_were_removed(host):
+    ca_directory.as_released(host.ca)
+    for store in ("unmarked", "marked"):
+        (host.folder / store).mkdir()
+    (host.folder / "marked/ca-signed").touch()
+    marked, unmarked = (
+        WITH_OTHER_HOST.format(base=str(host.folder / store / "internal"))
+        for store in ("marked", "unmarked")
+    )
+    for how in ("-y", "--dry"):
+        host.changes_nothing(
+            1,
+            "manifest.json is missing, though",
+            how=how,
+            passphrase=WORDS,
+            steps=marked,
+            limit=True,
+        )
+    host.run(0, passphrase=WORDS, steps=unmarked, limit=True)
 
 
 def test_a_run_signs_the_retirement_that_a_killed_one_left_unsigned(host):

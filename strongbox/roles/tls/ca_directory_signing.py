@@ -6,7 +6,7 @@ directory would look like one from a release without manifests, and be signed ag
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import PurePosixPath
 
 from pyinfra import host, inventory, logger, state
@@ -18,11 +18,13 @@ from strongbox.engine.operations import (
     is_host_in_limit,
     once_per_run,
     report_change,
+    should_print_changes,
     write_file_command,
 )
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.host.keystore_probe import CA_SIGNED
 from strongbox.roles.tls.keystore_planning import (
+    CertificateError,
     get_keystores_at_run_start,
     get_renewal_reference_time,
 )
@@ -31,7 +33,35 @@ from strongbox.roles.tls.pki import ca_passphrase, cluster_cas, signed_directory
 from strongbox.roles.tls.pki.signed_directory_manifest import CaManifest
 from strongbox.roles.tls.store_specs import HostCertificates
 
+HOW_TO_SIGN = "run deploys/site.py with the CA passphrase and without --limit"
 _RECORD = b"The CA directory of this cluster is signed. strongbox refuses an unsigned one.\n"
+
+
+def reject_removed_manifests(
+    certificates: HostCertificates, all_hosts: Callable[[], Iterable[HostCertificates]]
+) -> None:
+    """Stop the run if a manifest is missing and a host that ``--limit`` leaves out has the marker.
+
+    The hosts within the limit check this for themselves, but they may all be new.
+
+    :param all_hosts: returns the certificates of every host that the run is connected to.
+    """
+
+    def find_problem() -> str:
+        left_out = [item for item in all_hosts() if not is_host_in_limit(item.name)]
+        unsigned = [item for item in _get_manifests(certificates) if not item.signed]
+        if not (unsigned and any(map(_has_marker, left_out))):
+            return ""
+        return str(signed_directory_manifest.make_missing_manifest_error(unsigned[0].path))
+
+    if problem := once_per_run("removed manifests", find_problem):
+        raise CertificateError(f"{problem}. Nothing was changed on any host")
+
+
+def _has_marker(certificates: HostCertificates) -> bool:
+    return any(
+        store.ca_signed for store in get_keystores_at_run_start(certificates).stores.values()
+    )
 
 
 def sign_ca_directory_if_unsigned(certificates: HostCertificates) -> None:
@@ -43,10 +73,8 @@ def sign_ca_directory_if_unsigned(certificates: HostCertificates) -> None:
     sign_manifests_and_mark_host(
         name="TLS: signed CA directory",
         certificates=certificates,
-        manifests=once_per_run("manifests", lambda: _load_all_manifests(certificates)),
-        recorded=any(
-            store.ca_signed for store in get_keystores_at_run_start(certificates).stores.values()
-        ),
+        manifests=_get_manifests(certificates),
+        recorded=_has_marker(certificates),
     )
 
 
@@ -71,6 +99,11 @@ def sign_manifests_and_mark_host(
     report_change("record that the CA directory is signed")
     path = str(folders[0] / CA_SIGNED)
     yield write_file_command(ManagedFile(path, _RECORD, "root", certificates.owner, MODE))
+
+
+def _get_manifests(certificates: HostCertificates) -> list[CaManifest]:
+    """Return each CA's manifest as it was when the run was planned."""
+    return once_per_run("manifests", lambda: _load_all_manifests(certificates))
 
 
 def _load_all_manifests(certificates: HostCertificates) -> list[CaManifest]:
@@ -101,6 +134,8 @@ def _sign_missing_manifests(
     if not (
         sees_all and ca_passphrase.is_passphrase_available(certificates.settings.passphrase_source)
     ):
+        if unsigned and should_print_changes():
+            logger.warning(f"{unsigned[0].path.parent} stays unsigned: {HOW_TO_SIGN}")
         return not unsigned
     keys = get_shared_ca_keyring(certificates.settings)
     for item in unsigned:

@@ -22,6 +22,7 @@ from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.tls import ca_directory_authentication
+from strongbox.roles.tls.ca_directory_signing import HOW_TO_SIGN
 from strongbox.roles.tls.ca_key_storage_check import CA_KEYS, check_ca_keys_not_exportable
 from strongbox.roles.tls.facts import CLOCK, make_keystores_probe
 from strongbox.roles.tls.keystore_planning import (
@@ -68,12 +69,8 @@ def find_unauthenticated_ca_files(
             for ca_manifest, trusted in manifests
             for item in ca_manifest.list_unauthenticated_generations(trusted)
         ]
-        unsigned = [
-            it
-            for ca_manifest, _ in manifests
-            if not ca_manifest.signed
-            for it in ca_manifest.external_root_and_writer_entries.values()
-        ]
+        missing = [ca_manifest for ca_manifest, _ in manifests if not ca_manifest.signed]
+        unsigned = [it for item in missing for it in item.external_root_and_writer_entries.values()]
     except OperatorError as error:
         return [str(error)]
     keys = {item.key_path for item in authorities.all_generations()}
@@ -84,7 +81,8 @@ def find_unauthenticated_ca_files(
         # with it.
         *(f"{path} has no certificate: unless a rotation was killed, remove it" for path in stray),
         *(f"no CA that the host trusts has signed {item.path}" for item in unproven),
-        *(f"{item} is not signed: run deploys/site.py with the CA passphrase" for item in unsigned),
+        *(f"{item.path} does not exist: {HOW_TO_SIGN}" for item in missing),
+        *(f"{item} is not signed: {HOW_TO_SIGN}" for item in unsigned),
     ]
 
 

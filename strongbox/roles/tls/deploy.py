@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from pyinfra import logger
 from pyinfra.api.operation import operation
@@ -12,7 +12,10 @@ from strongbox.engine.connect_and_lock import get_run_options
 from strongbox.engine.operations import Commands
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import ca_directory_authentication
-from strongbox.roles.tls.ca_directory_signing import sign_ca_directory_if_unsigned
+from strongbox.roles.tls.ca_directory_signing import (
+    reject_removed_manifests,
+    sign_ca_directory_if_unsigned,
+)
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.keystore_planning import (
@@ -37,15 +40,20 @@ from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates
 
 
-def deploy_key_and_trust_stores(certificates: HostCertificates) -> None:
+def deploy_key_and_trust_stores(
+    certificates: HostCertificates, all_hosts: Callable[[], Iterable[HostCertificates]] = tuple
+) -> None:
     """Write the host's keystores and truststores that are missing, incorrect or due for renewal.
 
     CA keys are opened before anything is changed on any host, and only if a certificate must be
     issued or the host gains a CA that nothing else authenticates. So a dry run, and a run that
     changes nothing, need no passphrase.
+
+    :param all_hosts: returns the certificates of every host, also of those outside ``--limit``.
     """
     before = get_cached_keystore_plan(certificates)
     require_ca_dir_matches_host(certificates, before.seen.stores)
+    reject_removed_manifests(certificates, all_hosts)
     reject_unusable_external_certs(certificates, before.decisions)
     issuers = {
         decision.wanted.spec.authority

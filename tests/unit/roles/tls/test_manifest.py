@@ -13,6 +13,7 @@ import pytest
 from strongbox.operator_io import atomic_write
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls import ca_directory_authentication, certificate_checks_role
+from strongbox.roles.tls.ca_directory_signing import HOW_TO_SIGN
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import (
     ca_lifecycle,
@@ -250,7 +251,7 @@ def test_a_released_directory_in_the_middle_of_a_rotation_works(folder, stage):
     rotate(folder, NAME, stage)
     as_released(folder)
     Host(folder).prove(NO_PASSPHRASE)
-    assert Host(folder).verify() == []
+    assert Host(folder).verify() == missing_manifests(folder)
     behind.prove()
     signed_directory_manifest.update_ca_manifest(load(folder), NAME, keyring(), NOW)
     behind.prove(keyring() if stage is RotationStage.ISSUING else NO_PASSPHRASE)
@@ -389,13 +390,20 @@ def test_an_expired_generation_alone_proves_nothing(folder):
         proven(folder)
 
 
-def test_verification_reports_writer_keys_that_were_never_signed(folder):
+def missing_manifests(folder):
+    paths = (signed_directory_manifest.manifest_path(folder, name) for name in Host(folder).seen)
+    return [f"{path} does not exist: {HOW_TO_SIGN}" for path in paths]
+
+
+def test_verification_reports_a_directory_and_writer_keys_that_were_never_signed(folder):
     as_released(folder)
-    assert Host(folder).verify() == []
+    assert Host(folder).verify() == missing_manifests(folder) != []
     signing_keys.add_accepted_public_key(
         folder / "issued", "orders", signing_keys.generate_signing_key()
     )
-    assert ["writer-orders.pem is not signed" in line for line in Host(folder).verify()] == [True]
+    *missing, unsigned = Host(folder).verify()
+    assert missing == missing_manifests(folder)
+    assert "writer-orders.pem is not signed" in unsigned
 
 
 def test_a_later_ca_gets_the_passphrase_of_the_rotated_ones(folder):
