@@ -99,10 +99,23 @@ def succeeds(cluster, deploy, *options):
     return output
 
 
+def assert_every_check_passes(cluster):
+    report, result = verify(cluster)
+    assert answers(report, "finding") | answers(report, "could not tell") == {}
+    assert result.returncode == 0
+
+
 def test_it_is_upgraded_and_rotated_under_load(upgraded, first_header, tmp_path):
+    before = upgraded.pids()
     with upgraded.under_load("upgrade", tmp_path / "done", RATE) as report:
-        assert succeeds(upgraded, SITE).count("pinned the LUKS header") == len(upgraded.hosts)
+        assert "will be signed" in succeeds(upgraded, SITE, "--dry", "--diff")
+        output = succeeds(upgraded, SITE)
+        assert output.count("pinned the LUKS header") == len(upgraded.hosts)
+        assert "manifest.json was signed" in output
+        assert [host for host, pid in upgraded.pids().items() if pid == before[host]] == []
         assert read_header(upgraded) == first_header
+        upgraded.assert_in_step()
+        assert_every_check_passes(upgraded)
         assert "pinned the LUKS header" not in succeeds(
             upgraded, ROTATE, "--data", "volumes_rotate=all"
         )
@@ -112,9 +125,7 @@ def test_it_is_upgraded_and_rotated_under_load(upgraded, first_header, tmp_path)
 
 def test_it_is_unlocked_after_a_power_cut(upgraded):
     outage.all_at_once(upgraded, "power cut", lambda: unlock(upgraded))
-    report, _ = verify(upgraded)
-    found = answers(report, "finding") | answers(report, "could not tell")
-    assert {check: evidence for (check, _), evidence in found.items() if "volumes" in check} == {}
+    assert_every_check_passes(upgraded)
 
 
 @pytest.mark.parametrize("attack", ["planted token", "old header", "null cipher"])
