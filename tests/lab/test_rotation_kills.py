@@ -20,7 +20,11 @@ from tests.lab.test_rotation import AT_ONCE, ROTATE, rotate
 def test_a_run_that_was_killed_is_finished_by_the_next(
     cluster: Cluster, tmp_path: Path, asked: tuple[str, ...]
 ) -> None:
-    """After each change of a host or an authority in turn."""
+    """After each change of a host or a CA in turn, until a run ends before its moment.
+
+    The number of moments varies between runs: a broker that has already loaded its new
+    certificates is not waited for.
+    """
     data = [word for item in asked for word in ("--data", item)]
     count = tmp_path / "count"
 
@@ -30,17 +34,16 @@ def test_a_run_that_was_killed_is_finished_by_the_next(
             INVENTORY, ROTATE, "-y", *data, *AT_ONCE,
         ).returncode  # fmt: skip
 
-    assert run(0) == 0
-    total, pids = int(count.read_text()), cluster.pids()
-    assert total > 20
-    restarted = {}
-    for moment in range(1, total):
-        assert run(moment) == -signal.SIGKILL, moment
+    moment, pids, restarted = 1, cluster.pids(), {}
+    while (status := run(moment)) == -signal.SIGKILL:
         rotate(cluster, *data)
         before, pids = pids, cluster.pids()
         if others := [host for host in pids if pids[host] != before[host]]:
             restarted[moment] = others
-        print(f"killed after change {moment} of {total}, finished by the next run", flush=True)
+        print(f"killed after change {moment}, finished by the next run", flush=True)
+        moment += 1
+    assert status == 0, moment
+    assert 20 < int(count.read_text()) < moment
     assert restarted == {}, "a process that takes its certificates over needs no restart"
     assert rotate(cluster) == {}
     cluster.assert_in_step()
