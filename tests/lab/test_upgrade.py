@@ -20,6 +20,7 @@ from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.luks2_header import AREA
 from strongbox.roles.volumes.token import Token
 from tests.examples import takes_long
+from tests.fake.conftest import ended
 from tests.lab import outage
 from tests.lab.conftest import INVENTORY, SITE, Cluster, changed, lab_beside, nothing_lost, said
 from tests.lab.test_verify import answers, verify
@@ -108,12 +109,13 @@ def assert_every_check_passes(cluster):
 def test_it_is_upgraded_and_rotated_under_load(upgraded, first_header, tmp_path):
     before = upgraded.pids()
     with upgraded.under_load("upgrade", tmp_path / "done", RATE) as report:
-        assert "will be signed" in succeeds(upgraded, SITE, "--dry", "--diff")
+        ended(upgraded.pyinfra("--dry", "--diff"), 0, "manifest.json will be signed")
         output = succeeds(upgraded, SITE)
         assert output.count("pinned the LUKS header") == len(upgraded.hosts)
         assert "manifest.json was signed" in output
         assert [host for host, pid in upgraded.pids().items() if pid == before[host]] == []
         assert read_header(upgraded) == first_header
+        succeeds(upgraded, SITE, "--data", "metrics_drop_host_sans=true")
         upgraded.assert_in_step()
         assert_every_check_passes(upgraded)
         assert "pinned the LUKS header" not in succeeds(
