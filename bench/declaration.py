@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from bench.figures import options
-from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.inventory.cluster import Cluster, RawInventoryHost, build_cluster
 from strongbox.wiring import get_host_context
 
 _ZOOKEEPERS = 5
@@ -42,18 +42,23 @@ def declare(count: int, archive: Path) -> dict[str, RawInventoryHost]:
     return hosts
 
 
+def plan(cluster: Cluster, name: str) -> tuple[object, object]:
+    """Return the host's files and certificates, which its context computes on first use."""
+    context = get_host_context(cluster, name)
+    return context.managed_files_and_dirs, context.certificates
+
+
 def main() -> None:
     count = options(__doc__, hosts=1000).hosts
     with tempfile.NamedTemporaryFile(suffix=".tgz") as archive:
         hosts = declare(count, Path(archive.name))
-        get_host_context(
-            build_cluster(declare(8, Path(archive.name))), "kafka5"
-        )  # reads templates and rules
+        # Reads the templates and rules.
+        plan(build_cluster(declare(8, Path(archive.name))), "kafka5")
         began = time.process_time()
         cluster = build_cluster(hosts)
         checked = time.process_time()
         for name in hosts:
-            get_host_context(cluster, name)
+            plan(cluster, name)
         planned = time.process_time()
     print(f"{count} hosts: {checked - began:.1f} s of processor time to check, "
           f"{planned - checked:.1f} s to plan")  # fmt: skip
