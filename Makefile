@@ -21,7 +21,7 @@ help:
 	@echo 'make lab       six hosts with their own kernels: ZooKeeper and Kafka, every connection TLS;'
 	@echo '               prints how to connect. STRONGBOX_LAB_DRIVER=nspawn makes them containers'
 	@echo 'make lab-down  removes them without a trace'
-	@echo 'make test      the main test suite, on hosts of its own: about 20 minutes'
+	@echo 'make test      the main test suite, on hosts of its own'
 	@echo 'make test-changed  the long tests that your change affects: [BASE=COMMIT] [MINUTES=N] [LIST=1]'
 	@echo 'make test-file FILE=tests/lab/test_kraft.py  one test file with its long tests'
 	@echo 'make test-long make test and all long tests: hours.'
