@@ -84,12 +84,17 @@ def declared(cluster: Cluster, tmp_path: Path) -> Iterator[Declared]:
     )
     made.write(kafka_users={"billing": {"sha512_file": made.password("billing")}})
     made.trust(ROOT)
+    forget_clients(cluster)  # another test's certificate for billing would collide with the user
     try:
         yield made
     finally:
         cluster.site()
-        for name in ("billing", "edge", "payroll"):  # no other test shall wait for them
-            cluster.python("-m", "strongbox", "client", "-i", INVENTORY, "--forget", name)
+        forget_clients(cluster)  # no other test shall wait for them
+
+
+def forget_clients(cluster: Cluster) -> None:
+    for name in ("billing", "edge", "payroll"):
+        cluster.python("-m", "strongbox", "client", "-i", INVENTORY, "--forget", name)
 
 
 def bundle(
