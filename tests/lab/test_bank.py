@@ -99,6 +99,11 @@ def assert_no_drift_and_no_finding(bank: Bank) -> None:
     assert {check["id"] for check in report["switched_off"]} == _SWITCHED_OFF
 
 
+def dead_letters(bank: Bank) -> list[str]:
+    """Connect writes a bad record at least once, so it can be there several times."""
+    return bank.kcat("-C", "-e", "-t", DEAD_LETTERS).splitlines()
+
+
 def test_a_bad_record_goes_to_the_dead_letter_queue_and_orders_go_on(bank: Bank) -> None:
     assert_listeners_chain_to(bank, (bank.ca_dir / "external/trusted.pem").read_text())
     bank.database.sql("shop", "insert into orders (amount) values (1)")
@@ -150,10 +155,12 @@ def test_the_external_root_is_replaced_under_load(bank: Bank) -> None:
             bank.run("site")
     assert bank.cluster.everywhere(_PIDS) == pids
     # Open connections outlive a truststore, so only new ones show that the workers have the root.
+    before = dead_letters(bank)
     for connector in bank.settings["connectors"]:
         assert bank.connectors("restart", connector).returncode == 0
     bank.database.sql("shop", "insert into orders (amount) values (3)")
     assert_each_order_arrived_once(bank)
+    assert dead_letters(bank) == before, "the sink did not resume at its committed offsets"
 
 
 def test_nothing_is_lost_and_every_check_passes(bank: Bank) -> None:
@@ -162,7 +169,7 @@ def test_nothing_is_lost_and_every_check_passes(bank: Bank) -> None:
         read = bank.application(name).load("--kept", "--topic", name, "--messages", count)
         kept = bank.cluster.run(*read)
         assert kept.returncode == 0, kept.stdout + kept.stderr
-    assert bank.kcat("-C", "-e", "-t", DEAD_LETTERS) == f"{BAD_RECORD}\n"
+    assert {*dead_letters(bank)} == {BAD_RECORD}
     assert_no_drift_and_no_finding(bank)
     checkpoints = str(bank.inventory.with_name("checkpoints.txt"))
     bank.strongbox("audit", "check", "--save", checkpoints)
