@@ -154,8 +154,8 @@ def test_the_external_root_is_replaced_under_load(bank: Bank) -> None:
             bank.trust_external(new)
             bank.run("site")
     assert bank.cluster.everywhere(_PIDS) == pids
-    # Open connections outlive a truststore, so only new ones show that the workers have the root.
     before = dead_letters(bank)
+    # Open connections outlive a truststore, so only new ones show that the workers have the root.
     for connector in bank.settings["connectors"]:
         assert bank.connectors("restart", connector).returncode == 0
     bank.database.sql("shop", "insert into orders (amount) values (3)")
