@@ -47,6 +47,9 @@ def serve():
             sys.stdin = open(0, closefd=False)  # noqa: SIM115 - as long as the process
             os.environ.update(run["variables"])
             os.chdir(run["cwd"])
+            # Recorded hosts never change their answer, but a lab's replicas need time to catch up.
+            if "STRONGBOX_LAB" not in run["variables"]:
+                lifecycle.SETTLES_S = 0.0
             words = run["words"]
             return words
         print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
@@ -87,7 +90,6 @@ def main():
 if __name__ == "__main__":
     aws_client.time = Clock()
     pyrage.passphrase = FastAge
-    lifecycle.SETTLES_S = 0.0  # recorded hosts say the same again
     for templates in (kafka._TEMPLATES, zookeeper._TEMPLATES):
         for name in templates.list_templates(extensions=["j2"]):
             templates.get_template(name)
