@@ -1,4 +1,4 @@
-"""Brokers that run but do not serve, and brokers that lost their data."""
+"""Brokers that do not serve, are out of sync, or have lost their data."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import re
 import pytest
 
 from tests.examples import takes_long
-from tests.lab.conftest import WAYS, Cluster, changed, said
+from tests.lab.conftest import WAYS, Cluster, changed, said, serves
 
 DATA = "/srv/strongbox/kafka/data"
 
@@ -38,6 +38,21 @@ def test_a_broker_that_runs_but_does_not_answer_is_waited_for(cluster: Cluster) 
     finally:
         cluster.ssh("kafka3", "systemctl kill -s CONT kafka")
     cluster.site()
+    cluster.assert_in_step()
+
+
+@takes_long
+def test_a_broker_is_not_restarted_while_another_is_out_of_sync(cluster: Cluster) -> None:
+    serves(cluster)  # creates a topic with a replica on each broker
+    before = cluster.pids(["kafka1"])
+    cluster.ssh("kafka3", "systemctl stop kafka")
+    try:
+        output = said(cluster.pyinfra("-y", "--limit", "kafka1", "--data", "kafka_heap=410m"))
+        assert "kafka1: not restarted" in output
+        assert "has no in-sync replica to spare: 2 of 3 replicas in sync" in output
+        assert cluster.pids(["kafka1"]) == before
+    finally:
+        cluster.site()
     cluster.assert_in_step()
 
 
