@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -28,6 +28,7 @@ from lab.state import NSPAWN, PROJECT, Lab
 from strongbox.roles.custody import age_identity
 from tests.examples import THOROUGH
 from tests.fake.conftest import forked_run, ready
+from tests.lab import server_logs
 from tests.lab.tool import traces
 from tests.speed import HANGS_S
 
@@ -366,6 +367,19 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         )
 
     items.sort(key=place)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item,
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Adds the servers' warnings to a failed test's report, as their logs go with the lab."""
+    report = yield
+    if report.failed and report.when == "call":
+        for fixture in getattr(item, "funcargs", {}).values():
+            if isinstance(fixture, Cluster):
+                report.sections += server_logs.report_sections(fixture.lab)
+    return report
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadScopeScheduling:
