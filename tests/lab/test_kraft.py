@@ -123,7 +123,8 @@ def test_controllers_come_and_go(kraft: Cluster, tmp_path: Path) -> None:
 def test_what_a_majority_has_lost_is_told(kraft: Cluster) -> None:
     kept = f"systemctl stop kafka-controller; mv {DATA} {DATA}.kept; install -d -m 700 "
     kept += f"-o kafka-controller -g kafka-controller {DATA}"
-    lost = ("controller1", "controller3")
+    # The active controller stays: it reports itself as the leader for a few more seconds.
+    lost = sorted({"controller1", "controller2", "controller3"} - {active(kraft)})
     kraft.everywhere(kept, lost)
     try:
         message = said(kraft.pyinfra("-y"))
@@ -131,7 +132,7 @@ def test_what_a_majority_has_lost_is_told(kraft: Cluster) -> None:
         assert set(kraft.everywhere(f"ls -A {DATA}", lost).values()) == {""}
     finally:
         kraft.everywhere(f"rmdir {DATA}; mv {DATA}.kept {DATA}", lost)
-    kraft.site()
+        kraft.site()
     serves(kraft, "after-lost-votes")
 
 

@@ -178,7 +178,11 @@ def start_stopped(
     """
     observed = CONTROLLER.observe_all(controllers, closed)
     with_others = any(node.quorum.with_others for node in controllers.values())
-    quorum_serves = first_quorum_status(observed.values()) is not None or with_others
+    quorum = first_quorum_status(observed.values())
+    stopped = [controllers[name].settings.id for name, item in observed.items() if not item.running]
+    quorum_serves = with_others or (
+        quorum is not None and restart_safety.has_running_majority(quorum, stopped)
+    )
     # A running controller that cannot be queried until its keystores are written may well be
     # serving.
     complete = (

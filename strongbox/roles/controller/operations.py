@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
 
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import StringCommand
@@ -128,7 +129,7 @@ def _format_controller_storage(controllers: Controllers, after_others: bool) -> 
     if after_others and (
         refusal := poll_until_no_problem(lambda: _find_stop_refusal(host.name, controllers, False))
     ):
-        raise OperationError(str(refusal))
+        raise OperationError(str(replace(refusal, verb="started")))
     observed = {
         name: CONTROLLER.observe_host_state(name, controllers, now=True) for name in controllers
     }

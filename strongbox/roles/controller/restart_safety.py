@@ -26,6 +26,16 @@ class QuorumRefusalReason(Enum):
     ALL_EMPTY = "no controller has any data, but the brokers do"
 
 
+def has_running_majority(quorum: ObservedQuorum, stopped: Collection[int]) -> bool:
+    """Return whether a majority of the voters is left without the controller IDs in *stopped*.
+
+    An active controller that has lost its majority still reports itself as the leader, for 1.5
+    times ``controller.quorum.fetch.timeout.ms``.
+    """
+    running = [item for item in quorum.voters if item.id not in stopped]
+    return len(running) >= majority_size(len(quorum.voters))
+
+
 def select_controllers_to_start_last(
     states: Mapping[str, ServiceState],
     has_leader: bool,
@@ -38,7 +48,7 @@ def select_controllers_to_start_last(
     makes an empty controller a voter only when a majority admits it, so empty ones never outvote
     the others. But if a majority has lost its data, a start would wait forever, so it is refused.
 
-    :param has_leader: the quorum has an active controller.
+    :param has_leader: the quorum has an active controller, and a majority of its voters runs.
     :param brokers_have_data: whether any broker has partitions, which a new cluster would not know.
     :param size: the total number of controllers, if some are outside this run and so not in
         *states*.

@@ -97,6 +97,17 @@ def test_controllers_on_rebuilt_machines_do_not_begin_while_brokers_have_data():
             deploy.start_stopped(CONTROLLERS, lambda: True, lambda _: False)
 
 
+@pytest.mark.parametrize("enabled", [True, False], ids=["lost disks", "rebuilt hosts"])
+def test_a_leader_that_has_not_resigned_yet_does_not_hide_a_lost_majority(enabled, monkeypatch):
+    seen = {name: replace(said(name, running=False, data=False), enabled=enabled) for name in NAMES}
+    seen[NAMES[2]] = said(NAMES[2])
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    with Run(of(seen)) as run, run.on(NAMES[0]):
+        clear_fact_cache()
+        with pytest.raises(OperationError, match="a majority of the controllers has lost its data"):
+            deploy.start_stopped(CONTROLLERS, lambda: True, lambda _: False)
+
+
 def test_controllers_come_to_one_that_cannot_be_asked_yet(monkeypatch):
     seen = {name: said(name, None, running=False, data=False) for name in NAMES}
     seen[NAMES[0]] = said(NAMES[0], None, askable=False)
@@ -118,7 +129,7 @@ def test_an_empty_one_waits_for_a_majority():
     lagging = replace(WELL, voters=[*WELL.voters[:2], QuorumReplica(1003, "a", 9000)])
     seen = {name: said(name, lagging) for name in NAMES}
     seen[NAMES[0]] = said(NAMES[0], None, running=False, data=False)
-    with pytest.raises(OperationError, match="too few caught-up voters"):
+    with pytest.raises(OperationError, match="not started, as without it, too few caught-up"):
         started(NAMES[0], seen, after_others=True)
 
 

@@ -11,6 +11,7 @@ from strongbox.roles.controller.restart_safety import (
     advise_on_undeclared_voters,
     find_lagging_broker_refusal,
     find_quorum_loss_refusal,
+    has_running_majority,
     majority_size,
     select_controllers_to_start_last,
 )
@@ -155,6 +156,13 @@ def test_what_a_majority_has_lost_is_not_waited_for():
     assert reason(found) is QuorumRefusalReason.DATA_MISSING
     assert str(found).startswith("c2, c3: not started, as a majority of the controllers has lost")
     assert select_controllers_to_start_last(one_left, has_leader=True) == ["c2", "c3"]
+
+
+def test_only_stopped_voters_count_against_the_majority():
+    assert has_running_majority(WELL, [1002])
+    assert not has_running_majority(WELL, [1002, 1003])
+    assert has_running_majority(WELL, [1002, 1004, 1005])
+    assert has_running_majority(quorum(), [1002, 1003])
 
 
 def test_a_rebuilt_machine_has_lost_what_the_brokers_rely_on():
