@@ -88,6 +88,7 @@ class EnsembleRefusalReason(Enum):
     RUNS_ALONE = "a server of the ensemble runs in standalone mode"
     TOO_FEW_SYNCED = "without it, too few synced servers would be left for a majority"
     DATA_MISSING = "a majority of the servers has lost its data"
+    SECOND_QUORUM = "they could elect a second leader"
     ENSEMBLE_EMPTY = "no ZooKeeper server has any data, but the brokers do"
 
 
@@ -248,7 +249,8 @@ def select_zookeepers_to_start_last(
     The others may already be running and still lack a majority. One server alone cannot serve, so
     servers are started together until there is a majority. While the ensemble serves, an empty
     server loads everything from the leader. But a majority of empty servers would elect one of
-    themselves, and make the others discard their data.
+    themselves, and make the others discard their data. While the ensemble grows, its leader needs
+    only a majority of the former members, so the rest could elect a second one.
 
     :param has_data: whether a server was ever in a quorum (``currentEpoch`` above 0) or has written
         transactions (a ``log.*`` file). One that only waited for others has not.
@@ -261,8 +263,22 @@ def select_zookeepers_to_start_last(
         return []
     if alone := _advise_on_standalone_server(states):
         return NodeRefusal(", ".join(stopped), EnsembleRefusalReason.RUNS_ALONE, alone, "started")
-    if any(state.role is ServerMode.LEADER for state in states.values()):
-        return []
+    declared = size or len(states)
+    if leader := next((item for item in states.values() if item.role is ServerMode.LEADER), None):
+        outside = sorted(name for name, state in states.items() if state.role not in SERVING)
+        if len(outside) < majority_size(declared):
+            return []
+        if leader.quorum_size and leader.quorum_size < declared:
+            return NodeRefusal(
+                ", ".join(stopped),
+                EnsembleRefusalReason.SECOND_QUORUM,
+                f"the running ensemble has {leader.quorum_size} voters, and {', '.join(outside)} "
+                f"do not follow its leader but are a majority of the {declared} declared servers; "
+                "run deploys/site.py without the new servers in the inventory, so that all present "
+                "ones serve, then add two per run",
+                "started",
+            )
+        # Otherwise the leader has lost its majority, and has not noticed yet.
     with_data = [name for name in states if has_data.get(name)]
     empty = sorted(name for name in states if not has_data.get(name))
     if not with_data and brokers_have_data:
@@ -274,8 +290,8 @@ def select_zookeepers_to_start_last(
             "folders too",
             "started",
         )
-    left_out = size is not None and size > len(states)
-    if empty and (with_data or left_out) and len(with_data) < majority_size(size or len(states)):
+    left_out = declared > len(states)
+    if empty and (with_data or left_out) and len(with_data) < majority_size(declared):
         have = (
             f"only {', '.join(sorted(with_data))} still has data"
             if with_data

@@ -397,6 +397,36 @@ def test_a_majority_of_empty_servers_is_not_started() -> None:
     assert "only c still has data" in str(refusal)
 
 
+def test_a_leader_that_has_not_resigned_yet_does_not_hide_a_lost_majority() -> None:
+    states = {"a": DOWN, "b": DOWN, "c": LEADER}
+    refusal = select_zookeepers_to_start_last(states, {"c": True})
+    assert isinstance(refusal, NodeRefusal)
+    assert refusal.reason is EnsembleRefusalReason.DATA_MISSING
+    assert select_zookeepers_to_start_last(states, {"b": True, "c": True}) == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("third", "new", "is_refused"),
+    [
+        (FOLLOWER, [DOWN] * 2, False),
+        (FOLLOWER, [DOWN] * 4, True),
+        (FOLLOWER, [LOOKING, LOOKING, LOOKING, DOWN], True),
+        (DOWN, [DOWN] * 2, True),
+        (LOOKING, [DOWN] * 2, True),
+        (SILENT, [DOWN] * 2, True),
+        (DOWN, [FOLLOWER] * 2, False),  # a run was killed during the rolling restart
+    ],
+)
+def test_a_growing_ensemble_never_gets_a_second_leader(third, new, is_refused) -> None:
+    present = {"zk1": LEADER, "zk2": FOLLOWER, "zk3": third}
+    states = present | {f"zk{number}": state for number, state in enumerate(new, 4)}
+    found = select_zookeepers_to_start_last(states, dict.fromkeys(present, True))
+    if is_refused:
+        assert "not started, as they could elect a second leader" in str(found)
+    else:
+        assert found == []
+
+
 def test_servers_that_are_left_out_count_for_the_majority() -> None:
     """Of five two are lost, and one that is here has lost its data: what only those three had seen
     would be gone."""
@@ -426,6 +456,10 @@ def test_only_empty_servers_start_later(
     if isinstance(found, NodeRefusal):
         if found.reason is EnsembleRefusalReason.RUNS_ALONE:
             assert any(state.role is ServerMode.STANDALONE for state in states.values())
+            return
+        if found.reason is EnsembleRefusalReason.SECOND_QUORUM:
+            outside = [state for state in states.values() if state.role not in SERVING]
+            assert majority_size(len(states)) <= len(outside) < len(states)
             return
         assert 0 < sum(has_data.values()) < majority_size(len(states))
         return

@@ -1,0 +1,57 @@
+"""A ZooKeeper ensemble grows under load, and never gets a second leader."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.examples import takes_long
+from tests.lab.conftest import WAYS, Cluster, lab_beside, nothing_lost, provisioned, said
+
+pytestmark = takes_long
+
+
+@pytest.fixture(scope="module")
+def growing(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
+    yield from provisioned(lab_beside("t"), ready, "--driver", "nspawn")
+
+
+def resize(cluster: Cluster, zookeepers: int) -> None:
+    cluster.hang_up()
+    cluster.resize("--zookeepers", str(zookeepers))
+
+
+def assert_refused_without_change(cluster: Cluster) -> None:
+    configuration = "cat /etc/strongbox/zookeeper/zoo.cfg 2>&1 || :"
+    before = cluster.pids(), cluster.everywhere(configuration)
+    for how in WAYS:
+        assert "not started, as they could elect a second leader" in said(cluster.pyinfra(how))
+    assert (cluster.pids(), cluster.everywhere(configuration)) == before
+
+
+def test_new_servers_that_are_a_majority_are_refused(growing: Cluster) -> None:
+    resize(growing, 7)
+    assert_refused_without_change(growing)
+
+
+def test_new_servers_that_are_a_majority_with_a_stopped_one_are_refused(growing: Cluster) -> None:
+    growing.ssh("zk1", "systemctl stop zookeeper")
+    try:
+        resize(growing, 5)
+        assert_refused_without_change(growing)
+    finally:
+        resize(growing, 3)
+        growing.site()
+
+
+def test_two_servers_join_and_no_message_is_lost(growing: Cluster, tmp_path: Path) -> None:
+    resize(growing, 5)
+    with growing.under_load("grown", tmp_path / "done", rate=50) as report:
+        growing.site()
+    nothing_lost(report)
+    growing.assert_in_step()
+    has_topic = "grep -rlsa /brokers/topics/grown /srv/strongbox/zookeeper/data/version-2"
+    assert all(growing.everywhere(has_topic, ("zk4", "zk5")).values())
