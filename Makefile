@@ -121,7 +121,7 @@ test-libraries: $(STAMP) | $(KAFKA_4)
 define on_labs
 @export STRONGBOX_LAB=test; \
   nice -n -5 $(BIN)/pytest -v -n $(2) --no-loadscope-reorder --durations=15 $(1); status=$$?; \
-  shopt -s nullglob; for left in .lab/test[b-w]; do \
+  shopt -s nullglob; for left in .lab/test[b-x]; do \
     said=$$($(BIN)/python -m lab --name $${left#*/} down 2>&1) || { status=1; echo "$$said"; }; \
   done; exit $$status
 endef
