@@ -11,13 +11,16 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from cryptography.hazmat.primitives import hashes, keywrap, serialization
+from cryptography.hazmat.primitives.asymmetric import padding
+
 sys.path.append(str(Path(__file__).parents[1] / "libraries" / "python" / "tests"))
 from openbao import PROGRAM, ROOT, OpenBao, running
 from servers import Answer, Headers, certificate, serving
 
 __all__ = [
-    "ROOT", "OpenBao", "Vault", "as_printed", "certificate", "running", "server_side",
-    "serving",
+    "ROOT", "OpenBao", "Vault", "as_printed", "certificate", "import_key", "running",
+    "server_side", "serving",
 ]  # fmt: skip
 
 
@@ -28,6 +31,21 @@ def as_printed(server: OpenBao, commands: str, folder: Path) -> subprocess.Compl
     told = {"VAULT_CACERT": str(server.ca), "VAULT_TOKEN": ROOT, "HOME": str(folder), "PATH": path}
     return subprocess.run(
         ["sh", "-c", commands], cwd=folder, env=told, capture_output=True, text=True, check=True
+    )
+
+
+def import_key(server: OpenBao, name: str, key_type: str, material: bytes) -> None:
+    """Imports a key into the transit engine, and allows its rotation there."""
+    public = server.call("transit/wrapping_key", "GET")["data"]["public_key"]
+    ephemeral = os.urandom(32)
+    oaep = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
+    wrapped = serialization.load_pem_public_key(public.encode()).encrypt(ephemeral, oaep)
+    wrapped += keywrap.aes_key_wrap_with_padding(ephemeral, material)
+    server.call(
+        f"transit/keys/{name}/import",
+        ciphertext=base64.b64encode(wrapped).decode(),
+        type=key_type,
+        allow_rotation=True,
     )
 
 

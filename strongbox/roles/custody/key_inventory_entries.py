@@ -160,6 +160,11 @@ def make_vault_key_entry(
             raise CustodyError(
                 f"{path} is not a symmetric key of a transit engine: correct the key's name"
             ) from None
+        if data.get("imported_key"):
+            raise CustodyError(
+                "its key material was imported, so it may be older than the Vault key: rotate the "
+                "key, or change to a key that Vault generates"
+            )
         is_aes = data.get("type") == "aes256-gcm96"
         return replace(
             found,

@@ -158,18 +158,31 @@ def list_client_cert_inventory_entries(authorities: ClusterCas) -> Iterator[Cert
             asset = make_cert_inventory_entry(
                 client.certificate, name, "mTLS client", "client bundle", "its holder"
             )
-            if not any(
-                keystore_diff.is_issued_by(client.certificate, ca)
-                for ca in authorities.all_certificates()
-            ):
+            if problem := _find_record_problem(client, authorities):
                 error = (
-                    f"its record in {authorities.folder / issued_client_certs.FOLDER} is not from "
-                    f"a CA of this cluster: restore that file, or run `{client.command}`"
+                    f"its record in {authorities.folder / issued_client_certs.FOLDER} {problem}: "
+                    f"restore that file, or run `{client.command}`"
                 )
                 asset = replace(asset, created=None, date_error=error, is_observed=False)
             yield replace(
                 asset, is_on_host=False, kind=KeyKind.CERTIFICATE, rotation=client.command
             )
+
+
+def _find_record_problem(
+    client: issued_client_certs.ClientIdentity, authorities: ClusterCas
+) -> str:
+    """Return why a client's unsigned record cannot date its key; empty if it can."""
+    issuers = {
+        ca.name
+        for ca in authorities.all_generations()
+        if keystore_diff.is_issued_by(client.certificate, ca.certificate)
+    }
+    if not issuers:
+        return "is not from a CA of this cluster"
+    if client.ca_name not in issuers or get_common_name(client.certificate.subject) != client.name:
+        return "holds the certificate of another client or host"
+    return ""
 
 
 class CertificateAssetsRole(HostRole):

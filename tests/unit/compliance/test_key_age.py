@@ -56,7 +56,7 @@ from tests.unit.roles.messages.test_bundles import ORDERS
 from tests.unit.roles.messages.test_bundles import site as site
 from tests.unit.simulated_volume import SimulatedVolume
 from tests.unit.tls_support import YEAR, make_cluster
-from tests.vault import ROOT, as_printed
+from tests.vault import ROOT, as_printed, import_key
 
 THEN = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=400)
 EVERY_KIND = dict.fromkeys(map(str, KeyKind), 365)
@@ -210,6 +210,15 @@ def test_a_vault_key(site, bao, kind, name):
     assert of_kind(kind, here).outcome is CheckOutcome.HOLDS
 
 
+def test_a_key_that_was_imported_into_vault_has_no_date_until_it_is_rotated(site, bao):
+    import_key(bao, "imported", "aes256-gcm96", bytes(range(32)))
+    here = broker(site, **vault_settings(site, bao, "imported", ROOT))
+    answer = of_kind("wrapping", here)
+    assert answer.outcome is CheckOutcome.UNKNOWN and "was imported" in answer.evidence[0]
+    bao.call("transit/keys/imported/rotate")
+    assert of_kind("wrapping", here).outcome is CheckOutcome.HOLDS
+
+
 def test_a_key_service_that_refuses_gives_no_date_until_the_printed_policy_is_applied(site, bao):
     here = broker(
         site, **vault_settings(site, bao, "kafka", bao.token("-policy=strongbox-payments"))
@@ -299,6 +308,17 @@ def test_a_client_certificate(site):
         judged(crypto_assets.list_client_cert_inventory_entries(authorities)).outcome
         is CheckOutcome.HOLDS
     )
+
+
+@pytest.mark.parametrize("victim", [{"name": "orders"}, {"operator": True}])
+def test_another_certificate_of_the_cluster_does_not_date_a_client_key(site, victim):
+    site.client("billing")
+    authorities = cluster_cas.load_cluster_cas("ca", "payments")
+    (issued,) = issued_client_certs.load_issued_cert_records(authorities.folder)
+    issued_client_certs.save_issued_cert_record(authorities.folder, replace(issued, **victim))
+    answer = judged(crypto_assets.list_client_cert_inventory_entries(authorities))
+    assert answer.outcome is CheckOutcome.UNKNOWN
+    assert "certificate of another client or host" in answer.evidence[0]
 
 
 def test_a_ca():

@@ -34,6 +34,7 @@ _EXPOSURE = {
     "allow_plaintext_backup": "allows plaintext backups",
     "imported_key": "was imported",
 }
+_ROTATED = "was rotated in Vault, which hides whether it was imported"
 
 
 class VaultTransitKeyService:
@@ -52,11 +53,14 @@ class VaultTransitKeyService:
         if response is None:
             return None
         exposure = tuple(text for flag, text in _EXPOSURE.items() if response.get(flag))
+        if str(response.get("latest_version")) != _VERSION:
+            exposure += (_ROTATED,)
         try:
             public_key = load_pem_public_key(response["keys"][_VERSION]["public_key"].encode())
         except (KeyError, TypeError, ValueError):
             return KeyInfo(None, exposure)
-        return KeyInfo(public_key, exposure)
+        unusable = self._describe_soft_deletion(name) if response.get("soft_deleted") else ""
+        return KeyInfo(public_key, exposure, unusable)
 
     def names(self, prefix: str) -> list[str]:
         response = self._call_vault("keys", "") or {}
@@ -128,6 +132,11 @@ path "{mount}/keys/{names}" {{
 }}
 END"""
 
+    def _describe_soft_deletion(self, name: str) -> str:
+        """Return the problem and the fix for a key that OpenBao has soft-deleted."""
+        path = f"{self._mount}/keys/{name}/soft-delete-restore"
+        return f"is soft-deleted: run `vault write -address={self._settings.address} -f {path}`"
+
     def _call_vault(
         self, action: str, name: str, body: Mapping[str, str] | None = None
     ) -> dict[str, Any] | None:
@@ -142,6 +151,11 @@ END"""
                 raise KeyServiceError(
                     f"{self} no longer signs with version {_VERSION} at {path}: set the key's "
                     "min_encryption_version to 0"
+                ) from None
+            if "soft-deleted" in error.text:
+                key = name.partition("/")[0]
+                raise KeyServiceError(
+                    f"the key {key} in {self} {self._describe_soft_deletion(key)}"
                 ) from None
             if isinstance(error, client.VaultInternalError):
                 raise KeyServiceUnavailableError(f"{self}: {error}") from None

@@ -3,11 +3,12 @@
 # ruff: noqa: F811 - imported fixtures
 import pkcs11
 import pytest
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable
 from strongbox.roles.tls.pki.private_keys import KeyType
-from tests import softhsm
+from tests import softhsm, vault
 from tests.unit.ca_directory import load, plant
 from tests.unit.ca_key_services import (  # noqa: F401
     EVERYWHERE,
@@ -58,6 +59,34 @@ def test_a_public_key_beside_another_private_key_is_a_finding(tmp_path, hsm):
     softhsm.import_key(ca.service, name, outside, ["public"])
     (wrong,) = ca.check().wrong
     assert wrong.startswith("cluster-g1") and "does not match the CA certificate" in wrong
+
+
+def test_a_rotation_in_vault_does_not_hide_an_import(tmp_path, transit, bao):
+    ca = Ca(tmp_path, transit).init()
+    path, name = ca.current.key_path, ca.current.reference.name
+    kept, outside = path.read_bytes(), plant(ca.folder, NAME, 1)
+    path.write_bytes(kept)
+    vault.as_printed(bao, ca.service.destroy_command(name), tmp_path)
+    material = outside.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
+    vault.import_key(bao, name, "ecdsa-p256", material)
+    (wrong,) = ca.check().wrong
+    assert "was imported" in wrong
+    bao.call(f"transit/keys/{name}/rotate")
+    (wrong,) = ca.check().wrong
+    assert "was rotated in Vault" in wrong
+
+
+def test_a_soft_deleted_key_is_a_finding(tmp_path, transit, bao):
+    ca = Ca(tmp_path, transit).init()
+    key = f"transit/keys/{ca.current.reference.name}"
+    bao.call(f"{key}/soft-delete", "DELETE")
+    (wrong,) = ca.check().wrong
+    assert "is soft-deleted" in wrong
+    with refused("is soft-deleted"):
+        ca.issue()
+    vault.as_printed(bao, wrong.split("`")[1], tmp_path)
+    assert not ca.check().wrong
+    ca.issue()
 
 
 @EVERYWHERE
