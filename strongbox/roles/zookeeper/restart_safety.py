@@ -237,6 +237,36 @@ def choose_start_action(state: ServerState, enabled: bool) -> StartAction:
     return StartAction.NOTHING if enabled else StartAction.START
 
 
+def _find_second_quorum_refusal(
+    states: Mapping[str, ServerState], declared: int
+) -> NodeRefusal | None:
+    """Return a refusal if starting servers could split a growing ensemble in two; else None.
+
+    The leader needs only a majority of the former members. The declared servers that are not known
+    to follow it, including those outside this run, must therefore not be a majority themselves.
+    """
+    leaders = [state for state in states.values() if state.role is ServerMode.LEADER]
+    followers = [state for state in states.values() if state.role is ServerMode.FOLLOWER]
+    voters = min((item.quorum_size or declared for item in leaders or followers), default=declared)
+    others = declared - len(leaders) - len(followers)
+    to_start = [
+        name
+        for name, state in sorted(states.items())
+        if choose_start_action(state, enabled=True) in (StartAction.START, StartAction.RESTART)
+    ]
+    if not to_start or voters >= declared or others < majority_size(declared):
+        return None
+    return NodeRefusal(
+        ", ".join(to_start),
+        EnsembleRefusalReason.SECOND_QUORUM,
+        f"the running ensemble has {voters} voters, and {others} of the {declared} declared "
+        "servers, a majority, are not known to serve in it. Stop any new server that has started "
+        "(sudo systemctl disable --now zookeeper), run deploys/site.py with the former inventory "
+        "and settings, then add two servers per run",
+        "started",
+    )
+
+
 def select_zookeepers_to_start_last(
     states: Mapping[str, ServerState],
     has_data: Mapping[str, bool],
@@ -249,8 +279,7 @@ def select_zookeepers_to_start_last(
     The others may already be running and still lack a majority. One server alone cannot serve, so
     servers are started together until there is a majority. While the ensemble serves, an empty
     server loads everything from the leader. But a majority of empty servers would elect one of
-    themselves, and make the others discard their data. While the ensemble grows, its leader needs
-    only a majority of the former members, so the rest could elect a second one.
+    themselves, and make the others discard their data.
 
     :param has_data: whether a server was ever in a quorum (``currentEpoch`` above 0) or has written
         transactions (a ``log.*`` file). One that only waited for others has not.
@@ -258,27 +287,19 @@ def select_zookeepers_to_start_last(
         know.
     :param size: the total number of servers, if some are outside this run and so not in *states*.
     """
+    declared = size or len(states)
+    if refusal := _find_second_quorum_refusal(states, declared):
+        return refusal
     stopped = sorted(name for name, state in states.items() if state.role is ServerMode.DOWN)
     if not stopped:
         return []
     if alone := _advise_on_standalone_server(states):
         return NodeRefusal(", ".join(stopped), EnsembleRefusalReason.RUNS_ALONE, alone, "started")
-    declared = size or len(states)
-    if leader := next((item for item in states.values() if item.role is ServerMode.LEADER), None):
-        outside = sorted(name for name, state in states.items() if state.role not in SERVING)
-        if len(outside) < majority_size(declared):
-            return []
-        if leader.quorum_size and leader.quorum_size < declared:
-            return NodeRefusal(
-                ", ".join(stopped),
-                EnsembleRefusalReason.SECOND_QUORUM,
-                f"the running ensemble has {leader.quorum_size} voters, and {', '.join(outside)} "
-                f"do not follow its leader but are a majority of the {declared} declared servers; "
-                "run deploys/site.py without the new servers in the inventory, so that all present "
-                "ones serve, then add two per run",
-                "started",
-            )
-        # Otherwise the leader has lost its majority, and has not noticed yet.
+    # A leader may have lost its majority, and not have noticed yet.
+    has_leader = any(state.role is ServerMode.LEADER for state in states.values())
+    not_serving = sum(state.role not in SERVING for state in states.values())
+    if has_leader and not_serving < majority_size(declared):
+        return []
     with_data = [name for name in states if has_data.get(name)]
     empty = sorted(name for name in states if not has_data.get(name))
     if not with_data and brokers_have_data:

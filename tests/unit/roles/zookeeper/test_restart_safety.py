@@ -427,6 +427,26 @@ def test_a_growing_ensemble_never_gets_a_second_leader(third, new, is_refused) -
         assert found == []
 
 
+FOLLOWER_OF_THREE = ServerState(ServerMode.FOLLOWER, synced=True, quorum_size=3)
+WAITING = ServerState(ServerMode.NOT_SERVING, as_declared=True)
+
+
+@pytest.mark.parametrize(
+    "servers",
+    [
+        pytest.param([DOWN, FOLLOWER_OF_THREE, DOWN, DOWN], id="the leader is left out"),
+        pytest.param([DOWN, FOLLOWER_OF_THREE, SILENT, DOWN, DOWN], id="the leader is silent"),
+        pytest.param([FOLLOWER_OF_THREE, LEADER, DOWN, DOWN], id="a follower is left out"),
+        pytest.param([LOOKING, FOLLOWER_OF_THREE, LEADER, WAITING, WAITING], id="a restart"),
+    ],
+)
+def test_an_interrupted_growth_never_gets_a_second_leader(servers) -> None:
+    states = {f"zk{number}": state for number, state in enumerate(servers, 1)}
+    refusal = select_zookeepers_to_start_last(states, dict.fromkeys(states, True), size=5)
+    assert isinstance(refusal, NodeRefusal)
+    assert refusal.reason is EnsembleRefusalReason.SECOND_QUORUM
+
+
 def test_servers_that_are_left_out_count_for_the_majority() -> None:
     """Of five two are lost, and one that is here has lost its data: what only those three had seen
     would be gone."""
