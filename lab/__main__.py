@@ -68,9 +68,9 @@ SIZE = [
     click.Option(
         ["--zookeepers"], type=int, help="Servers of ZooKeeper; 3 where there are no controllers."
     ),
-    click.Option(["--controllers"], default=0, help="They take ZooKeeper's place, with Kafka 4."),
+    click.Option(["--controllers"], default=0, help="Number of KRaft controllers."),
     click.Option(["--brokers"], default=3, show_default=True),
-    click.Option(["--workers"], default=0, help="Of Kafka Connect."),
+    click.Option(["--workers"], default=0, help="Number of Kafka Connect workers."),
     click.Option(
         ["--driver"], type=click.Choice(list(lifecycle.DRIVERS)),
         help="What runs the hosts: uml (a kernel and disks of their own) or nspawn (containers,"
@@ -90,7 +90,7 @@ SIZE = [
 @main.command(params=[*SIZE])
 @click.pass_obj
 def up(lab: Lab, /, **size: Any) -> None:
-    """Starts the hosts; those that run stay as they are."""
+    """Starts exactly these hosts, and removes any others."""
     lifecycle.up(lab, partial(lifecycle.plan, lab, **size), say)
 
 
