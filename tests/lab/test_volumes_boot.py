@@ -197,7 +197,7 @@ def test_a_host_waits_for_kms(booting: Booting, state: str) -> None:
     ]  # fmt: skip
     booting.aws("ok")
     booting.until(ACTIVE, "active")
-    # Said once, however often it is tried; a port that leads on has two.
+    # One line per cause, however often it is retried. A second cause is possible during boot.
     assert booting.log().count(SAID[state]) <= 2
 
 

@@ -15,6 +15,12 @@ SHORTEST_KEY, LONGEST_KEY = 16, 512  # bytes
 _LONGEST_CIPHERTEXT = 64 * 1024  # base64 characters: a thousand age recipients fit
 #: Scheme -> (its `custody_kind`, the setting that keeps it able to unwrap). Empty on hosts.
 KINDS: dict[str, tuple[str, str]] = {}
+#: When a server closes a connection, timing decides which of these the client gets. They must give
+#: one message, because the boot unlock service logs every change of message.
+CONNECTION_CLOSED_ERRORS = (
+    BrokenPipeError, ConnectionAbortedError, ConnectionResetError, ssl.SSLEOFError,
+    ssl.SSLZeroReturnError,
+)  # fmt: skip
 
 
 def read_credential_file(path: str, what: str) -> str:

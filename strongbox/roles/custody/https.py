@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from urllib.parse import urlsplit
 
+from strongbox.roles.custody.backend_validation_and_tls import CONNECTION_CLOSED_ERRORS
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError
 
 _STEP_S, _ANSWER_S = 10, 30
@@ -52,6 +53,8 @@ def send_http_request(
         ) from None
     except (OSError, HTTPException) as error:
         reason = getattr(error, "strerror", None) or type(error).__name__
+        if isinstance(error, CONNECTION_CLOSED_ERRORS):
+            reason = "Connection reset by peer"
         raise CustodyAway(
             f"{service} does not answer ({reason}) at {address}: check the network and "
             f"{settings}, then run it again"

@@ -18,6 +18,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import TypeVar
 
+from strongbox.roles.custody.backend_validation_and_tls import CONNECTION_CLOSED_ERRORS
+
 PORT = 5696
 #: Key IDs and names that are safe to print and to store, also in the form ``NAME=ID``.
 KEY = re.compile(r"[^=\x00-\x1f\x7f]{1,255}")
@@ -406,7 +408,7 @@ class KmipClient:
                     connection.settimeout(_seconds_until(deadline))
                     # A server that rejects our certificate may have closed already; its TLS alert
                     # can still be read.
-                    with suppress(ssl.SSLEOFError, ssl.SSLZeroReturnError, ConnectionError):
+                    with suppress(*CONNECTION_CLOSED_ERRORS):
                         connection.sendall(request)
                     data = _read_response(connection, deadline)
         except ssl.SSLCertVerificationError as error:
@@ -414,7 +416,7 @@ class KmipClient:
                 f"has a certificate that is not trusted ({error.verify_message}): check "
                 "custody_kmip_ca_file, and that the certificate is valid for that host name"
             ) from None
-        except (ssl.SSLEOFError, ssl.SSLZeroReturnError):
+        except CONNECTION_CLOSED_ERRORS:
             raise KmipUnavailableError(
                 "closes the connection (if it always does, it may not accept "
                 "custody_kmip_certificate)"
@@ -467,7 +469,11 @@ def _encode_request(
 
 
 def _read_response(connection: ssl.SSLSocket, end: float) -> bytes:
-    head = _receive_exactly(connection, _HEAD.size, end)
+    connection.settimeout(_seconds_until(end))
+    head = connection.recv(_HEAD.size)
+    if not head:
+        raise ConnectionResetError
+    head += _receive_exactly(connection, _HEAD.size - len(head), end)
     tag_and_type, length = _HEAD.unpack(head)
     if tag_and_type != Tag.RESPONSE_MESSAGE << 8 | ItemType.STRUCTURE:
         raise _invalid_response_error("is not a response message")
