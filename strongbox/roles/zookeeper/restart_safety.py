@@ -259,10 +259,9 @@ def _find_second_quorum_refusal(
     return NodeRefusal(
         ", ".join(to_start),
         EnsembleRefusalReason.SECOND_QUORUM,
-        f"the running ensemble has {voters} voters, and {others} of the {declared} declared "
-        "servers, a majority, are not known to serve in it. Stop any new server that has started "
-        "(sudo systemctl disable --now zookeeper), run deploys/site.py with the former inventory "
-        "and settings, then add two servers per run",
+        f"add two servers per run, while all {voters} present ones are serving. {others} of the "
+        f"{declared} declared servers, a majority, are new, not serving or outside this run. If a "
+        "present server is down, see strongbox help scaling. Nothing was changed",
         "started",
     )
 
