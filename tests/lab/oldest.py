@@ -28,11 +28,12 @@ VERSIONS = {
 }  # fmt: skip
 
 
-def unpacked(folder: Path) -> Path:
+def unpacked(
+    folder: Path, names: tuple[str, ...] = (*WHOLE, *PROGRAMS, "systemd", EXPORTER)
+) -> Path:
     """Download and unpack the packages; return the folder that has one folder for each."""
     debs = folder / "debs"
     debs.mkdir(parents=True)
-    names = (*WHOLE, *PROGRAMS, "systemd", EXPORTER)
     subprocess.run([*apt_of("bullseye", folder / "apt"), "download", *names], cwd=debs, check=True)
     for deb in sorted(debs.glob("*.deb")):
         subprocess.run(["dpkg-deb", "-x", deb, debs / deb.name.partition("_")[0]], check=True)

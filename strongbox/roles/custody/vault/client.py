@@ -75,7 +75,7 @@ def check_approle_secret_id(text: str, where: str) -> str:
     return text
 
 
-Login = Callable[[], str | AppRoleCredentials]
+Login = Callable[[], "str | AppRoleCredentials"]  # quoted for hosts with Python 3.9
 
 
 class VaultClient:

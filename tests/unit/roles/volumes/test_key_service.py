@@ -110,6 +110,7 @@ class Host:
     config: Path
     secrets: list[str]
     python: str = "-IS"
+    interpreter: str = sys.executable
 
     @property
     def disk(self) -> Path:
@@ -171,7 +172,7 @@ class Asked:
             connection, _ = listener.accept()
         with connection:
             self.process = subprocess.Popen(
-                [sys.executable, host.python, str(PROGRAM), "--config", str(host.config)],
+                [host.interpreter, host.python, str(PROGRAM), "--config", str(host.config)],
                 stdin=connection,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
@@ -456,7 +457,7 @@ def handed_over(
     except RuntimeError as error:
         return str(error)
     assert "systemd-creds encrypt" in seal.get_raw_value()
-    path = f"{Path(sys.executable).parent}:{os.defpath}"
+    path = f"{Path(host.interpreter).parent}:{os.defpath}"
     return subprocess.run(
         ["sh", "-c", trial.get_raw_value()],
         input=trial.connector_arguments["_stdin"],
