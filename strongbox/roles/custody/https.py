@@ -8,7 +8,7 @@ from __future__ import annotations
 import ssl
 import time
 from collections.abc import Mapping
-from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection, IncompleteRead
 from urllib.parse import urlsplit
 
 from strongbox.roles.custody.backend_validation_and_tls import CONNECTION_CLOSED_ERRORS
@@ -43,7 +43,12 @@ def send_http_request(
     else:
         connection = HTTPSConnection(*server, timeout=_STEP_S, context=tls)
     try:
-        connection.request(method, parts.path or "/", body, dict(headers))
+        connection.connect()
+        try:
+            connection.request(method, parts.path or "/", body, dict(headers))
+        except CONNECTION_CLOSED_ERRORS:
+            connection.sock.recv(1)  # raises the server's TLS alert, if it sent one
+            raise
         response = connection.getresponse()
         return response.status, _read_response_body(response)
     except ssl.SSLCertVerificationError as error:
@@ -53,7 +58,7 @@ def send_http_request(
         ) from None
     except (OSError, HTTPException) as error:
         reason = getattr(error, "strerror", None) or type(error).__name__
-        if isinstance(error, CONNECTION_CLOSED_ERRORS):
+        if isinstance(error, (*CONNECTION_CLOSED_ERRORS, IncompleteRead)):
             reason = "Connection reset by peer"
         raise CustodyAway(
             f"{service} does not answer ({reason}) at {address}: check the network and "
@@ -72,4 +77,6 @@ def _read_response_body(response: HTTPResponse) -> bytes:
             raise TimeoutError
     if response.length and len(content) <= _ANSWER_BYTES:
         raise ConnectionResetError
+    if response.status == 200 and response.length is None and not (content or response.chunked):
+        raise ConnectionResetError  # http.client accepts truncated headers
     return content

@@ -489,7 +489,10 @@ def _receive_exactly(connection: ssl.SSLSocket, length: int, end: float) -> byte
     data = bytearray()
     while len(data) < length:
         connection.settimeout(_seconds_until(end))
-        part = connection.recv(min(length - len(data), 65536))
+        try:
+            part = connection.recv(min(length - len(data), 65536))
+        except CONNECTION_CLOSED_ERRORS:
+            part = b""
         if not part:
             raise KmipUnavailableError("closes the connection in the middle of its response")
         data += part
