@@ -259,9 +259,10 @@ def _find_second_quorum_refusal(
     return NodeRefusal(
         ", ".join(to_start),
         EnsembleRefusalReason.SECOND_QUORUM,
-        f"add two servers per run, without --limit, while all {voters} present ones are serving. "
+        f"add two servers per run, without --limit, while all {voters} existing ones are serving. "
         f"{others} of the {declared} declared servers, a majority, are new, not serving or outside "
-        "this run. If a present server is down, see strongbox help scaling. Nothing was changed",
+        "this run. If an existing server is down, do not start it by hand: see strongbox help "
+        "scaling. Nothing was changed",
         "started",
     )
 
