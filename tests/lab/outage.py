@@ -39,7 +39,11 @@ def all_at_once(cluster: Cluster, how: str, unlock: Callable[[], None]) -> None:
     for host in cluster.hosts:
         until_active(cluster, host)
     until(lambda: _count(cluster, topic) == _MESSAGES, f"{_MESSAGES} messages are there")
+    # One broker can serve them all. Another may have exited because its former ZooKeeper session
+    # had not expired, and must be restarted by systemd.
+    until(lambda: fully_replicated(cluster), "every replica is in sync")
     after = cluster.run(*cluster.load("--topic", f"after-{topic}", "--messages", "300"))
+    assert after.stdout, after.stderr
     nothing_lost(json.loads(after.stdout))
 
 
