@@ -28,16 +28,19 @@ VERSIONS = {
 }  # fmt: skip
 
 
-def unpacked(
-    folder: Path, names: tuple[str, ...] = (*WHOLE, *PROGRAMS, "systemd", EXPORTER)
-) -> Path:
-    """Download and unpack the packages; return the folder that has one folder for each."""
+def download(folder: Path, names: tuple[str, ...]) -> list[Path]:
+    """Download Debian 11's packages into ``folder/debs`` and return their files."""
     debs = folder / "debs"
     debs.mkdir(parents=True)
     subprocess.run([*apt_of("bullseye", folder / "apt"), "download", *names], cwd=debs, check=True)
-    for deb in sorted(debs.glob("*.deb")):
-        subprocess.run(["dpkg-deb", "-x", deb, debs / deb.name.partition("_")[0]], check=True)
-    return debs
+    return sorted(debs.glob("*.deb"))
+
+
+def unpacked(folder: Path) -> Path:
+    """Download and unpack the packages; return the folder that has one folder for each."""
+    for deb in download(folder, (*WHOLE, *PROGRAMS, "systemd", EXPORTER)):
+        subprocess.run(["dpkg-deb", "-x", deb, deb.parent / deb.name.partition("_")[0]], check=True)
+    return folder / "debs"
 
 
 def as_usr(packages: Path, usr: Path) -> Path:

@@ -25,7 +25,7 @@ CRYPTOGRAPHY = ("python3-cryptography", "python3-cffi-backend", "python3-six")
 def python(tmp_path_factory):
     """Debian 11's interpreter, with the library that KMIP needs."""
     root = tmp_path_factory.mktemp("python")
-    for deb in oldest.unpacked(root, (*oldest.WHOLE, *CRYPTOGRAPHY)).glob("*.deb"):
+    for deb in oldest.download(root, (*oldest.WHOLE, *CRYPTOGRAPHY)):
         subprocess.run(["dpkg-deb", "-x", deb, root], check=True)
     (libraries,) = root.glob("usr/lib/*-linux-gnu")
     command = shlex.join(["env", f"LD_LIBRARY_PATH={libraries}", f"{root}/usr/bin/python3.9"])
