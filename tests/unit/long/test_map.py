@@ -36,12 +36,14 @@ def test_every_pattern_matches_a_file():
 
 
 def test_every_source_file_is_in_a_rule():
+    # That rule covers whole folders, and shows only that their code can run on Python 3.9.
+    rules = [it for it in MAP.rules if it.tests != ("tests/machine/test_oldest_python.py",)]
     unmapped = [
         path
         for path in FILES
         if path.startswith(("strongbox/", "lab/", "deploys/"))
         and not path.endswith(("/__init__.py", "/py.typed"))
-        and not any(rule.matches(path) for rule in MAP.rules)
+        and not any(rule.matches(path) for rule in rules)
     ]
     assert unmapped == []
 
