@@ -33,6 +33,8 @@ _EXPOSURE = {
     "exportable": "is exportable",
     "allow_plaintext_backup": "allows plaintext backups",
     "imported_key": "was imported",
+    # A backup contains the private key, and its flags can be edited before it is restored.
+    "restore_info": "was restored from a backup",
 }
 _ROTATED = "was rotated in Vault, which hides whether it was imported"
 

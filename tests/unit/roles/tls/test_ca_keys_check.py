@@ -1,6 +1,9 @@
 """What the check `stores.ca-keys` and the cryptographic inventory say of CA keys."""
 
 # ruff: noqa: F811 - imported fixtures
+import base64
+import json
+
 import pkcs11
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
@@ -74,6 +77,21 @@ def test_a_rotation_in_vault_does_not_hide_an_import(tmp_path, transit, bao):
     bao.call(f"transit/keys/{name}/rotate")
     (wrong,) = ca.check().wrong
     assert "was rotated in Vault" in wrong
+
+
+@pytest.mark.parametrize("history", [{}, {"backup_info": None, "restore_info": None}])
+def test_a_restore_in_vault_does_not_hide_a_backup(tmp_path, transit, bao, history):
+    ca = Ca(tmp_path, transit).init()
+    name = ca.current.reference.name
+    bao.call(f"transit/keys/{name}/config", exportable=True, allow_plaintext_backup=True)
+    backup = json.loads(
+        base64.b64decode(bao.call(f"transit/backup/{name}", "GET")["data"]["backup"])
+    )
+    backup["policy"] |= {"exportable": False, "allow_plaintext_backup": False, **history}
+    edited = base64.b64encode(json.dumps(backup).encode()).decode()
+    bao.call(f"transit/restore/{name}", backup=edited, force=True)
+    (wrong,) = ca.check().wrong
+    assert "was restored from a backup" in wrong
 
 
 def test_a_soft_deleted_key_is_a_finding(tmp_path, transit, bao):
