@@ -47,6 +47,19 @@ def test_new_servers_that_are_a_majority_with_a_stopped_one_are_refused(growing:
         growing.site()
 
 
+def test_growth_is_refused_while_no_running_server_responds(growing: Cluster) -> None:
+    frozen = "zk2", "zk3"
+    growing.ssh("zk1", "systemctl stop zookeeper")
+    growing.everywhere("systemctl kill --signal=STOP zookeeper", frozen)
+    try:
+        resize(growing, 5)
+        assert_refused_without_change(growing)
+    finally:
+        growing.everywhere("systemctl kill --signal=CONT zookeeper", frozen)
+        resize(growing, 3)
+        growing.site()
+
+
 def test_two_servers_join_and_no_message_is_lost(growing: Cluster, tmp_path: Path) -> None:
     resize(growing, 5)
     with growing.under_load("grown", tmp_path / "done", rate=50) as report:

@@ -254,6 +254,8 @@ def _find_second_quorum_refusal(
         for name, state in sorted(states.items())
         if choose_start_action(state, enabled=True) in (StartAction.START, StartAction.RESTART)
     ]
+    if to_start and not leaders and not followers:
+        return _find_silent_quorum_refusal(states, declared, to_start)
     if not to_start or voters >= declared or others < majority_size(declared):
         return None
     return NodeRefusal(
@@ -263,6 +265,29 @@ def _find_second_quorum_refusal(
         f"{others} of the {declared} declared servers, a majority, are new, not serving or outside "
         "this run. If an existing server is down, do not start it by hand: see strongbox help "
         "scaling. Nothing was changed",
+        "started",
+    )
+
+
+def _find_silent_quorum_refusal(
+    states: Mapping[str, ServerState], declared: int, to_start: list[str]
+) -> NodeRefusal | None:
+    """Return a refusal if servers that do not respond could be the quorum of a smaller ensemble,
+    and the other declared servers are a majority; else None.
+
+    Such a quorum has at least two servers, and a leader that was started with a former member list.
+    """
+    silent = sorted(name for name, state in states.items() if state.role is ServerMode.SILENT)
+    is_outdated = any(not states[name].as_declared for name in silent)
+    if len(silent) < 2 or not is_outdated or declared - len(silent) < majority_size(declared):
+        return None
+    return NodeRefusal(
+        ", ".join(to_start),
+        EnsembleRefusalReason.SECOND_QUORUM,
+        f"{', '.join(silent)} are running but not responding, and may be serving with a former "
+        "member list. If you are adding servers, first run with the former inventory and settings; "
+        "otherwise, run sudo systemctl stop zookeeper on those hosts and run again. Nothing was "
+        "changed",
         "started",
     )
 

@@ -429,6 +429,7 @@ def test_a_growing_ensemble_never_gets_a_second_leader(third, new, is_refused) -
 
 FOLLOWER_OF_THREE = ServerState(ServerMode.FOLLOWER, synced=True, quorum_size=3)
 WAITING = ServerState(ServerMode.NOT_SERVING, as_declared=True)
+SILENT_AS_DECLARED = ServerState(ServerMode.SILENT, as_declared=True)
 
 
 @pytest.mark.parametrize(
@@ -438,6 +439,8 @@ WAITING = ServerState(ServerMode.NOT_SERVING, as_declared=True)
         pytest.param([DOWN, FOLLOWER_OF_THREE, SILENT, DOWN, DOWN], id="the leader is silent"),
         pytest.param([FOLLOWER_OF_THREE, LEADER, DOWN, DOWN], id="a follower is left out"),
         pytest.param([LOOKING, FOLLOWER_OF_THREE, LEADER, WAITING, WAITING], id="a restart"),
+        pytest.param([SILENT, SILENT, DOWN, DOWN, DOWN], id="no server responds"),
+        pytest.param([SILENT, SILENT_AS_DECLARED, DOWN, DOWN], id="one silent server is outdated"),
     ],
 )
 def test_an_interrupted_growth_never_gets_a_second_leader(servers) -> None:
@@ -445,6 +448,20 @@ def test_an_interrupted_growth_never_gets_a_second_leader(servers) -> None:
     refusal = select_zookeepers_to_start_last(states, dict.fromkeys(states, True), size=5)
     assert isinstance(refusal, NodeRefusal)
     assert refusal.reason is EnsembleRefusalReason.SECOND_QUORUM
+
+
+@pytest.mark.parametrize(
+    "servers",
+    [
+        pytest.param([SILENT, DOWN, DOWN, DOWN, DOWN], id="one is no quorum"),
+        pytest.param([SILENT, SILENT, SILENT, DOWN, DOWN], id="the others are no majority"),
+        pytest.param([SILENT, SILENT, DOWN], id="an ensemble of three"),
+        pytest.param([SILENT_AS_DECLARED] * 2 + [DOWN] * 3, id="they know all members"),
+    ],
+)
+def test_silent_servers_that_cannot_be_a_second_quorum_do_not_block_a_start(servers) -> None:
+    states = {f"zk{number}": state for number, state in enumerate(servers, 1)}
+    assert select_zookeepers_to_start_last(states, dict.fromkeys(states, True)) == []
 
 
 def test_servers_that_are_left_out_count_for_the_majority() -> None:
