@@ -495,8 +495,12 @@ def test_only_empty_servers_start_later(
             assert any(state.role is ServerMode.STANDALONE for state in states.values())
             return
         if found.reason is EnsembleRefusalReason.SECOND_QUORUM:
-            outside = [state for state in states.values() if state.role not in SERVING]
-            assert majority_size(len(states)) <= len(outside) < len(states)
+            # A standalone server follows no leader. Silent ones count only if none reports one.
+            roles = [state.role for state in states.values()]
+            in_quorum = roles.count(ServerMode.LEADER) + roles.count(ServerMode.FOLLOWER)
+            silent = roles.count(ServerMode.SILENT)
+            assert in_quorum or silent >= 2
+            assert len(roles) - (in_quorum or silent) >= majority_size(len(roles))
             return
         assert 0 < sum(has_data.values()) < majority_size(len(states))
         return
