@@ -8,6 +8,7 @@ import sys
 
 import pkcs11
 import pytest
+from moto.kms.models import kms_backends
 from moto.server import ThreadedMotoServer
 
 from lab.state import PROJECT
@@ -69,6 +70,7 @@ def test_the_printed_command_destroys_a_retired_key_in_the_hsm(tmp_path, hsm):
 def test_the_printed_commands_destroy_keys_in_kms(
     tmp_path, credentials, monkeypatch, caplog, request
 ):
+    kms_backends.reset()  # all of a process's moto servers share their keys
     server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
     server.start()
     request.addfinalizer(server.stop)
