@@ -148,6 +148,42 @@ def test_a_connector_gets_no_secret_of_another(worker: Worker) -> None:
     assert worker.ask("/connectors/orders/config", "PATCH", taken)[0] == 403
 
 
+@pytest.mark.parametrize(
+    ("value", "reason"),
+    [
+        ("/sys/dev/char/1:3/../../../../../proc/self/root{key}", "not this connector's"),
+        ("/a/a:b/c/%2e%2e/%2e%2e/%2e%2e/%70roc/self/root{key}", "use the file's real path"),
+        ("{tls}/a-trust.pem:/../kafka.pem", "use the file's real path"),
+        ("/absent/absent/../../proc/self/root{key}", "use the file's real path"),
+        ("/proc/self/root{key}", "not this connector's"),
+        ("/proc/4194305/root{key}", "use the file's real path"),  # a thread that starts later
+        ("/proc/self/task/4194305/cwd{key}", "use the file's real path"),
+        ("/dev/fd/9999", "use the file's real path"),
+        ("file://localhost{key}", "not this connector's"),
+        ("file://localhost:1{key}", "not this connector's"),
+        ("-f{key}", "not this connector's"),
+    ],
+)
+def test_an_indirect_path_to_another_keystore_is_refused(
+    worker: Worker, value: str, reason: str
+) -> None:
+    location = value.format(tls=worker.tls, key=f"{worker.tls}/kafka.pem")
+    assert reason in refusal(worker, {"source.cluster.ssl.keystore.location": location})
+
+
+def test_values_that_only_resemble_such_paths_are_accepted(worker: Worker) -> None:
+    values = (
+        "..../../..",
+        "https://api.example.com/proc/1",
+        "/proc/orders",
+        "/var/spool/in/../done",
+        "yyyy/MM/dd",
+        "//",
+        f"file://localhost{worker.tls}/connector-orders.pem",
+    )
+    assert refusal(worker, {f"value.{index}": it for index, it in enumerate(values)}) == ""
+
+
 def test_operators_have_the_access_that_is_declared(worker: Worker) -> None:
     status, said = worker.ask("/connectors", who="unlisted")
     assert (status, "add it to connect_operators" in said["message"]) == (403, True)

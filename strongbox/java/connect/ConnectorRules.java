@@ -4,8 +4,10 @@ import com.fasterxml.jackson.databind.JsonNode;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.HashSet;
 import java.util.Iterator;
 import java.util.Optional;
+import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -25,6 +27,8 @@ final class ConnectorRules {
     private static final Pattern REFERENCE = Pattern.compile("\\$\\{dir:(?:([^}]*?):)?[^}]*}");
     // A path can be part of a value, such as a JDBC URL.
     private static final Pattern PATH = Pattern.compile("[\\w./-]++");
+    // What can precede an absolute path without a separator, as in file://localhost/ or -f/.
+    private static final Pattern HOST = Pattern.compile("^(?://)?[^/]++(?=/)");
     private static final Pattern ESCAPE = Pattern.compile("%([2-7]\\p{XDigit})");
 
     private final Path secretsFolder;
@@ -45,12 +49,18 @@ final class ConnectorRules {
                 return Optional.of(
                         key + " is refused: it can run code, read files or log messages");
             }
-            if (!usesOnlyOwnFiles(connector, value)
-                    || !usesOnlyOwnFiles(connector, percentDecode(value))) {
+            String decoded = percentDecode(value);
+            if (!usesOnlyOwnFiles(connector, value) || !usesOnlyOwnFiles(connector, decoded)) {
                 return Optional.of(
                         key
                                 + " refers to a secret or keystore that is not this connector's: "
                                 + "declare its own in 'secrets'");
+            }
+            if (hasIndirectPath(value) || hasIndirectPath(decoded)) {
+                return Optional.of(
+                        key
+                                + " has a path through '..', /proc or /dev/fd that could lead to "
+                                + "another connector's files: use the file's real path");
             }
         }
         return Optional.empty();
@@ -74,16 +84,44 @@ final class ConnectorRules {
             }
         }
         for (Matcher match = PATH.matcher(value); match.find(); ) {
-            if (!match.group().contains("/")) {
+            String text = match.group();
+            if (!text.contains("/")) {
                 continue;
             }
-            Path path = resolveLinks(Path.of(match.group()));
-            if (path.startsWith(secretsFolder) && !isOwnSecret(connector, path)
-                    || path.startsWith(storesFolder) && !isOwnStore(connector, path)) {
+            String withoutHost = HOST.matcher(text).replaceFirst("");
+            if (isForeignFile(connector, text) || isForeignFile(connector, withoutHost)) {
                 return false;
             }
         }
         return true;
+    }
+
+    /**
+     * Whether the value could reach a secret or keystore by a path that cannot be resolved here.
+     *
+     * <p>Where {@code ..} leads depends on where the path starts, which only the plugin knows: a
+     * directory's name can contain any character. Links in /proc change with the worker's threads
+     * and open files.
+     */
+    private boolean hasIndirectPath(String value) {
+        Set<String> names = new HashSet<>();
+        for (Matcher match = PATH.matcher(value); match.find(); ) {
+            if (match.group().contains("/")) {
+                Path.of(match.group()).forEach(name -> names.add(name.toString()));
+            }
+        }
+        boolean namesProtectedFolder =
+                names.contains(secretsFolder.getFileName().toString())
+                        || names.contains(storesFolder.getFileName().toString());
+        return names.contains("..") && namesProtectedFolder
+                || names.contains("proc") && (names.contains("root") || names.contains("cwd"))
+                || names.contains("fd") && (names.contains("proc") || names.contains("dev"));
+    }
+
+    private boolean isForeignFile(String connector, String text) {
+        Path path = resolveLinks(Path.of(text));
+        return path.startsWith(secretsFolder) && !isOwnSecret(connector, path)
+                || path.startsWith(storesFolder) && !isOwnStore(connector, path);
     }
 
     private boolean isOwnSecret(String connector, Path path) {
