@@ -19,6 +19,7 @@ from confluent_kafka import Consumer, TopicPartition
 from pyrage import x25519
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
+from strongbox.roles.audit.files import forwarder_keystore_path
 from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.connectors.host.reconcile import find_plaintext_secrets
 from strongbox.roles.connectors.plugins import EncryptionConverter
@@ -138,6 +139,9 @@ def test_a_connector_gets_no_secret_of_another(worker: Worker) -> None:
         f"${{dir:{worker.tls}:rest.password}}",
         f"jdbc:postgresql://db1/a?sslkey={secrets}//billing/1/password",
         f"{worker.tls}/./kafka.pem",
+        f"{forwarder_keystore_path(str(worker.folder))}.pem",
+        "${dir:\0:password}",
+        "${dir:\ud800:password}",
         f"jdbc:postgresql://db1/a?sslkey={quote(f'{secrets}/billing/1/password', safe='')}",
         f"file://{worker.tls.parent}/%74ls/kafka.pem",
     ):
@@ -158,6 +162,8 @@ def test_a_connector_gets_no_secret_of_another(worker: Worker) -> None:
         ("/proc/self/root{key}", "not this connector's"),
         ("/proc/4194305/root{key}", "use the file's real path"),  # a thread that starts later
         ("/proc/self/task/4194305/cwd{key}", "use the file's real path"),
+        ("-f../tls/kafka.pem", "use the file's real path"),
+        ("-f../host-audit-tls/sender.pem", "use the file's real path"),
         ("/dev/fd/9999", "use the file's real path"),
         ("file://localhost{key}", "not this connector's"),
         ("file://localhost:1{key}", "not this connector's"),
@@ -177,6 +183,8 @@ def test_values_that_only_resemble_such_paths_are_accepted(worker: Worker) -> No
         "https://api.example.com/proc/1",
         "/proc/orders",
         "/var/spool/in/../done",
+        "s3://lake/dev/fd/orders",
+        "hdfs://namenode/user/root/proc/in",
         "yyyy/MM/dd",
         "//",
         f"file://localhost{worker.tls}/connector-orders.pem",

@@ -3,6 +3,7 @@ package strongbox;
 import com.fasterxml.jackson.databind.JsonNode;
 import java.io.IOException;
 import java.nio.file.Files;
+import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
 import java.util.HashSet;
 import java.util.Iterator;
@@ -10,6 +11,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /**
  * Checks a connector's configuration for forbidden properties and other connectors' secrets.
@@ -24,19 +26,23 @@ final class ConnectorRules {
                     "(?s)(.*\\.)?(sasl\\.jaas\\.config|config\\.providers.*)"
                             + "|errors\\.log\\.include\\.messages");
     // As in Kafka's ConfigTransformer; the only provider is `dir`.
-    private static final Pattern REFERENCE = Pattern.compile("\\$\\{dir:(?:([^}]*?):)?[^}]*}");
+    private static final Pattern REFERENCE = Pattern.compile("\\$\\{dir:(?:([^}:]*+):)?+[^}]*+}");
     // A path can be part of a value, such as a JDBC URL.
     private static final Pattern PATH = Pattern.compile("[\\w./-]++");
     // What can precede an absolute path without a separator, as in file://localhost/ or -f/.
     private static final Pattern HOST = Pattern.compile("^(?://)?[^/]++(?=/)");
+    private static final Pattern NUMBER = Pattern.compile("\\d++");
     private static final Pattern ESCAPE = Pattern.compile("%([2-7]\\p{XDigit})");
 
     private final Path secretsFolder;
     private final Path storesFolder;
+    // The audit forwarder's private key for the SIEM, which the worker's group can read.
+    private final Path forwarderFolder;
 
     ConnectorRules(Path secretsFolder, Path storesFolder) {
         this.secretsFolder = resolveLinks(secretsFolder);
         this.storesFolder = resolveLinks(storesFolder);
+        this.forwarderFolder = resolveLinks(storesFolder.resolveSibling("host-audit-tls"));
     }
 
     /** Returns the reason to refuse the configuration, if any. It never quotes a value. */
@@ -79,7 +85,11 @@ final class ConnectorRules {
     private boolean usesOnlyOwnFiles(String connector, String value) {
         for (Matcher match = REFERENCE.matcher(value); match.find(); ) {
             String folder = match.group(1) == null ? "" : match.group(1);
-            if (folder.contains("\0") || !isOwnSecret(connector, resolveLinks(Path.of(folder)))) {
+            try {
+                if (!isOwnSecret(connector, resolveLinks(Path.of(folder)))) {
+                    return false;
+                }
+            } catch (InvalidPathException notAFolder) {
                 return false;
             }
         }
@@ -89,7 +99,8 @@ final class ConnectorRules {
                 continue;
             }
             String withoutHost = HOST.matcher(text).replaceFirst("");
-            if (isForeignFile(connector, text) || isForeignFile(connector, withoutHost)) {
+            if (isForeignFile(connector, text)
+                    || !withoutHost.equals(text) && isForeignFile(connector, withoutHost)) {
                 return false;
             }
         }
@@ -111,17 +122,20 @@ final class ConnectorRules {
             }
         }
         boolean namesProtectedFolder =
-                names.contains(secretsFolder.getFileName().toString())
-                        || names.contains(storesFolder.getFileName().toString());
-        return names.contains("..") && namesProtectedFolder
-                || names.contains("proc") && (names.contains("root") || names.contains("cwd"))
-                || names.contains("fd") && (names.contains("proc") || names.contains("dev"));
+                Stream.of(secretsFolder, storesFolder, forwarderFolder)
+                        .anyMatch(folder -> names.contains(folder.getFileName().toString()));
+        boolean namesParent = names.stream().anyMatch(name -> name.endsWith(".."));
+        boolean namesDescriptor =
+                names.contains("fd") && names.stream().anyMatch(NUMBER.asMatchPredicate());
+        return namesProtectedFolder && (namesParent || names.contains("proc"))
+                || namesDescriptor && (names.contains("proc") || names.contains("dev"));
     }
 
     private boolean isForeignFile(String connector, String text) {
         Path path = resolveLinks(Path.of(text));
         return path.startsWith(secretsFolder) && !isOwnSecret(connector, path)
-                || path.startsWith(storesFolder) && !isOwnStore(connector, path);
+                || path.startsWith(storesFolder) && !isOwnStore(connector, path)
+                || path.startsWith(forwarderFolder);
     }
 
     private boolean isOwnSecret(String connector, Path path) {
