@@ -192,14 +192,19 @@ class Cluster:
         return [*words[:at], *(word for item in kept for word in ("-o", item)), *words[at:]]
 
     def hang_up(self, *hosts: str) -> None:
-        """Ends the connections to hosts that go down: nothing would tell that they are dead."""
-        for host in hosts or [item.name for item in self.lab.hosts()]:
-            subprocess.run(
-                self.connected(host, "-O", "exit"),
-                capture_output=True,
-                check=False,
-                timeout=HANGS_S,
-            )
+        """Ends the connections to hosts that go down: nothing would tell that they are dead.
+
+        Without names it ends all, also those to hosts that the lab no longer has.
+        """
+        addresses = [self.lab.host(host).address for host in hosts] or ["*"]
+        for address in addresses:
+            for path in Path("/run").glob(f"{self.lab.namespace}-{address}"):
+                subprocess.run(
+                    ["ssh", "-F", "/dev/null", "-S", path, "-O", "exit", "any"],
+                    capture_output=True,
+                    check=False,
+                    timeout=HANGS_S,
+                )
 
     def tool(self, *words: str, **environment: str) -> str:
         """What ``python -m lab`` does."""
