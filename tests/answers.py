@@ -1,6 +1,10 @@
 """What recorded hosts say."""
 
 import json
+import subprocess
+from types import SimpleNamespace
+
+from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.engine.facts import END
 from strongbox.engine.host.probe_dispatcher import to_json_value
@@ -9,3 +13,27 @@ from strongbox.engine.host.probe_dispatcher import to_json_value
 def answer(value):
     """What a host prints for a question that a function answers there."""
     return [json.dumps({"answer": value}, default=to_json_value), END]
+
+
+def problem(message, kind="CallError"):
+    """What a host prints for a call whose function has raised an exception."""
+    return [json.dumps({"problem": message, "kind": kind}), END]
+
+
+def call_locally(call, *wrapper, **options):
+    """Make a `HostCall` on this machine, in a process of its own, as a host would.
+
+    :param wrapper: the words of a command to run it under, such as ``unshare --mount``.
+    :param options: for `subprocess.run`.
+    """
+
+    def run_shell_command(command, _stdin, **_):
+        done = subprocess.run(
+            [*wrapper, "sh", "-c", command.get_raw_value()], input="".join(_stdin),
+            capture_output=True, text=True, check=False, **options,
+        )  # fmt: skip
+        streams = {"stdout": done.stdout, "stderr": done.stderr}
+        lines = [OutputLine(name, it) for name, text in streams.items() for it in text.splitlines()]
+        return done.returncode == 0, CommandOutput(lines)
+
+    return call.run_on(SimpleNamespace(name="local", run_shell_command=run_shell_command))

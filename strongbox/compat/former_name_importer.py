@@ -14,6 +14,7 @@ from importlib import import_module
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec
+from pathlib import Path
 from pkgutil import resolve_name
 from types import ModuleType
 from typing import Any
@@ -94,6 +95,8 @@ def _resolve_former_name(module: ModuleType, name: str) -> Any:
     if name == "__all__" and names:  # for `from module import *`
         return [key for key in (*vars(module), *names) if key[0] != "_" and "." not in key]
     if not name.startswith("_"):  # Python and debuggers ask for many of those
+        if (retired := _find_retired_module(module)) and name in vars(retired):
+            return vars(retired)[name]
         if submodule := _find_former_submodule(module, name):
             return import_module(_PREFIX + submodule)
         # The module may import, by its current name, something that another module has renamed.
@@ -102,6 +105,14 @@ def _resolve_former_name(module: ModuleType, name: str) -> Any:
             if origin and _former_names_of(origin).get(name) == current:
                 return value
     raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+
+
+def _find_retired_module(module: ModuleType) -> ModuleType | None:
+    """Return the module of `retired` that has what was removed from *module*, if there is one."""
+    name = module.__name__.removeprefix(_PREFIX).replace(".", "_")
+    if not Path(__file__).with_name("retired").joinpath(f"{name}.py").exists():
+        return None
+    return import_module(f"{_PREFIX}compat.retired.{name}")
 
 
 def _find_former_submodule(package: ModuleType, name: str) -> str | None:

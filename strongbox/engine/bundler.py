@@ -31,11 +31,14 @@ class _Statement:
 
 
 @cache
-def bundle_program(path: Path) -> str:
-    """Return a module's source as a self-contained script, for a file or for ``python3 -I -c``."""
+def bundle_program(path: Path, also: frozenset[str] = frozenset()) -> str:
+    """Return a module's source as a self-contained script.
+
+    :param also: names of `list_available_names` to include, even if only annotations use them.
+    """
     docstring, *own = _split_statements(path)
     others = _imported_statements(path)
-    used_names = frozenset[str]().union(*(statement.uses for statement in own))
+    used_names = also.union(*(statement.uses for statement in own))
     while (
         more := used_names.union(
             *(statement.uses for statement in others if statement.defines & used_names)
@@ -47,6 +50,13 @@ def bundle_program(path: Path) -> str:
     imports = sorted({statement.text for statement in included if statement.imports})
     rest = [statement.text for statement in (*included, *own) if not statement.imports]
     return "".join([docstring.text, "\nfrom __future__ import annotations\n\n", *imports, *rest])
+
+
+@cache
+def list_available_names(path: Path) -> frozenset[str]:
+    """Return the names that a module or the project modules that it imports from define."""
+    statements = (*_split_statements(path), *_imported_statements(path))
+    return frozenset[str]().union(*(item.defines for item in statements if not item.imports))
 
 
 def bundled_program_command(path: Path, limit_s: int, *arguments: str) -> str:

@@ -22,14 +22,17 @@ from pyinfra.api.facts import FactBase
 from pyinfra.api.state import BaseStateCallback
 from typing_extensions import override
 
-from strongbox.engine.probes import (
-    Probe,
-    ProbeError,
-    ProbeFact,
-    ProbePayload,
-    build_probe_command,
-    parse_probe_results,
+from strongbox.engine.host.shell_command import run_shell
+from strongbox.engine.host_calls import (
+    DEFAULT_LIMIT_S,
+    CallCommand,
+    CallPayload,
+    HostCall,
+    HostCallError,
+    host_call,
+    parse_reply,
 )
+from strongbox.engine.probes import Probe, ProbeFact
 
 T = TypeVar("T")
 
@@ -48,21 +51,24 @@ class HostQuery(Generic[T]):
         """Run the query on a host, bypassing the cache. Return None if the host did not respond.
 
         :param options: pyinfra's global arguments, such as ``_ignore_errors``.
-        :raises ProbeError: with the reason, if a probe failed on the host.
+        :raises HostCallError: with the reason, if a probe failed on the host.
         """
-        answer: T | ProbeError | None = host.get_fact(self.fact, **self.arguments, **options)
-        if isinstance(answer, ProbeError):
-            raise ProbeError(f"{host.name}: the probe {self.arguments['asked']} failed: {answer}")
+        answer: T | HostCallError | None = host.get_fact(self.fact, **self.arguments, **options)
+        if isinstance(answer, HostCallError):
+            reason = f"the probe {self.arguments['asked']} failed: {answer.reason}"
+            raise HostCallError(reason, answer.kind, host.name)
         return answer
 
 
-def make_probe_query(function: Callable[..., T], *arguments: Any, blank: T) -> HostQuery[T]:
+def make_probe_query(
+    function: Callable[..., T], *arguments: Any, blank: T, limit_s: int = DEFAULT_LIMIT_S
+) -> HostQuery[T]:
     """Return a query that calls a function on a host and has its return value as the result.
 
     :param blank: the result to assume for a new host, which has no Python yet.
     """
-    probe = Probe(function, arguments, blank)
-    return HostQuery(ProbeFact, {"asked": probe, "_stdin": ProbePayload((probe,))})
+    probe = Probe(function, arguments, blank, limit_s=limit_s)
+    return HostQuery(ProbeFact, {"asked": probe, "_stdin": CallPayload((probe,))})
 
 
 @dataclass(frozen=True)
@@ -219,8 +225,7 @@ def _prefetch_registered_queries(name: str, question: HostQuery[Any], readings: 
     expected = readings.expected.get(name, ())
     missing = [item for item in expected if readings.find(name, item) is None]
     if question in missing and len(missing) > 1:
-        missing.sort(key=lambda item: item.fact is not ProbeFact)
-        payload = ProbePayload(probes) if (probes := _extract_probes(missing)) else None
+        payload = CallPayload([_as_call(item)[0] for item in missing])
         results = inventory.get_host(name).get_fact(
             BatchedQueries, questions=missing, _stdin=payload
         )
@@ -232,55 +237,38 @@ def _extract_probes(questions: Sequence[HostQuery[Any]]) -> list[Probe[Any]]:
     return [item.arguments["asked"] for item in questions if item.fact is ProbeFact]
 
 
+def _as_call(question: HostQuery[Any]) -> tuple[HostCall[Any], FactBase[Any] | None]:
+    """Return the call that runs a query, and the fact that parses a shell command's output."""
+    if question.fact is ProbeFact:
+        return question.arguments["asked"], None
+    fact = question.fact()
+    command = StringCommand(fact.command(**question.arguments)).get_raw_value()
+    return host_call(run_shell, command, ""), fact
+
+
 class BatchedQueries(FactBase[list[Any] | None]):
-    """The pyinfra fact that runs several queries in one command.
+    """The pyinfra fact that runs several queries in one process.
 
     An incomplete or unparsable result becomes None. That query is later run alone, and reports why.
 
-    + questions: first the probes, which run in one Python process that reads stdin; then other
-    facts, whose output must not depend on empty lines
+    + questions: probes, and facts that are shell commands
     """
-
-    # Each result is preceded by its number of lines, so that no line can pass for another result's.
-    # The shell does the counting, which needs no extra process.
-    _ONE = "set -- $(unset IFS; set +f\n", "\n); echo $#; [ $# = 0 ] || printf '%s\\n' \"$@\"\n"
 
     @override
     def command(self, questions: Sequence[HostQuery[Any]]) -> StringCommand:
-        self.asked = _extract_probes(questions)
-        others = questions[len(self.asked) :]
-        self.facts = [question.fact() for question in others]
-        commands: list[str | StringCommand] = (
-            [build_probe_command(self.asked)] if self.asked else []
-        )
-        commands += [
-            fact.command(**question.arguments)
-            for fact, question in zip(self.facts, others, strict=True)
-        ]
-        begin, end = self._ONE
-        parts: list[str | StringCommand] = []
-        for item in commands:
-            parts += begin, item, end
-        return StringCommand("IFS='\n'; set -f\n", *parts, _separator="")
+        self.calls, self.facts = zip(*map(_as_call, questions), strict=True)
+        return CallCommand(*self.calls)
 
     @override
     def process(self, output: list[str]) -> list[Any] | None:
-        parts, rest = [], output
-        while rest and rest[0].isdigit():
-            count = int(rest[0])
-            parts.append(rest[1 : count + 1] if len(rest) > count else [])
-            rest = rest[count + 1 :]
-        if rest or len(parts) != len(self.facts) + bool(self.asked):
-            return None
-        results: list[Any] = []
-        if self.asked:
-            probe_results = parse_probe_results(self.asked, parts.pop(0)) or [None] * len(
-                self.asked
-            )
-            results += (None if isinstance(item, ProbeError) else item for item in probe_results)
-        for fact, lines in zip(self.facts, parts, strict=True):
-            try:
-                results.append(fact.process(lines))
-            except FactProcessError:
-                results.append(None)
-        return results
+        results = parse_reply(self.calls, output)
+        return results and [*map(_parse_batched_result, self.facts, results)]
+
+
+def _parse_batched_result(fact: FactBase[Any] | None, result: Any) -> Any:
+    if isinstance(result, HostCallError):
+        return None
+    try:
+        return fact.process(result.stdout.removesuffix("\n").split("\n")) if fact else result
+    except FactProcessError:
+        return None

@@ -14,11 +14,11 @@ from pyinfra.api.exceptions import FactProcessError
 from pyinfra.api.facts import FactBase
 from typing_extensions import override
 
+from strongbox.engine.host.probe_dispatcher import END as END
 from strongbox.system.package_managers import Manager
 
 T = TypeVar("T")
 Missing = tuple[tuple[str, ...], tuple[str, ...]]  # packages and accounts
-END = "--end--"
 
 
 def lines_before_sentinel(output: list[str]) -> list[str] | None:

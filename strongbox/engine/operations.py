@@ -52,6 +52,7 @@ from strongbox.engine.file_plan import (
 )
 from strongbox.engine.host.path_probes import probe_paths
 from strongbox.engine.host.text_file_probes import probe_properties_file, read_files_masking_secrets
+from strongbox.engine.host_calls import NoResponseError as NoResponseError
 from strongbox.operator_io.mask_secrets import mask_config_secrets
 from strongbox.system.archive_spec import ZOOKEEPER, Archive, ArchiveError, verify_local_archive
 from strongbox.system.distros import Distro, explain_unsupported_hosts, find_distro
@@ -72,12 +73,6 @@ def is_host_in_limit(name: str) -> bool:
 def host_error(reason: str) -> OperationError:
     """Return an error that names the current host. Raising it stops the whole run."""
     return OperationError(f"{host.name}: {reason}")
-
-
-class NoResponseError(OperationError):
-    """A command on a host failed or got no response. The message is the reason, without the host's
-    name.
-    """
 
 
 def run_as_root_unlogged(of: Any, command: str, sent: str = "") -> str:

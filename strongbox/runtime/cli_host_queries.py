@@ -21,7 +21,8 @@ from pyinfra.api.state import State
 from pyinfra.context import ctx_config, ctx_state
 
 from strongbox.engine.connect_and_lock import tune_ssh_connection
-from strongbox.engine.operations import NoResponseError as NoResponseError
+from strongbox.engine.host_calls import HostCallError
+from strongbox.engine.host_calls import NoResponseError as NoResponseError
 from strongbox.engine.operations import make_properties_probe
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
@@ -56,6 +57,8 @@ class HostConnections:
                 host.connect(show_errors=False, raise_exceptions=True)
                 tune_ssh_connection(host)
             return question(host)
+        except HostCallError as error:
+            raise HostCallError(error.reason, error.kind) from None
         except PyinfraError as error:
             raise NoResponseError(str(error)) from None
         except (SSHException, EOFError, OSError) as error:

@@ -16,8 +16,7 @@ from pyinfra.api.util import print_host_combined_output
 from pyinfra.connectors.util import CommandOutput, OutputLine
 from typing_extensions import override
 
-from strongbox.engine.operations import NoResponseError, run_as_root_unlogged
-from strongbox.engine.probes import Probe, ProbeError, ProbePayload, build_probe_command
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.operator_io.text import escape_unprintable
@@ -108,14 +107,10 @@ def _fetch_logs(host: Any, attempt: StartAttempt) -> StartLogs | str:
     """
     # The probe takes a moment to start, during which the host's clock runs on.
     seconds = time.monotonic() - (attempt.began or 0) + 5
-    probe = Probe(probe_start_logs, (attempt.unit, attempt.logs, seconds), StartLogs())
-    command = build_probe_command([probe]).get_raw_value()
     try:
-        reply = run_as_root_unlogged(host, command, "".join(ProbePayload([probe])))
-    except NoResponseError as error:
-        return str(error)
-    logs = probe.parse_result(reply.strip().rpartition("\n")[2])
-    return str(logs) if isinstance(logs, ProbeError) else logs
+        return host_call(probe_start_logs, attempt.unit, attempt.logs, seconds).run_on(host)
+    except HostCallError as error:
+        return error.reason
 
 
 def explain_failed_start(

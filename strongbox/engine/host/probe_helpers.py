@@ -14,6 +14,10 @@ T = TypeVar("T")
 _COMMAND_TIMEOUT_S = 30
 
 
+class CallError(Exception):
+    """A failure whose message is written for the operator, who sees it without a type name."""
+
+
 def read_file_lines(path: Path | str, errors: str = "replace") -> list[str]:
     """Return the lines of a file, or an empty list if it does not exist."""
     text = Path(path).read_bytes().decode(errors=errors) if Path(path).exists() else ""

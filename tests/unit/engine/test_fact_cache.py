@@ -20,7 +20,9 @@ from strongbox.engine.fact_cache import (
     register_prefetch_queries,
 )
 from strongbox.engine.facts import END, lines_before_sentinel
+from strongbox.engine.host.shell_command import ShellResult
 from strongbox.engine.operations import NoResponseError, read_cached_or_recheck, run_and_parse_json
+from tests.answers import answer
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 
 ONE, TWO = NAMES[:2]
@@ -45,11 +47,17 @@ def question(script):
 
 
 NOW, THEN = question("now"), question("then")
-TOGETHER = ["2", "it is", END, "2", "it was", END]
+
+
+def batch_reply(*outputs):
+    return [answer(ShellResult(0, output, ""))[0] for output in outputs] + [END]
+
+
+TOGETHER = batch_reply(f"it is\n{END}\n", f"it was\n{END}\n")
 
 
 def run(*, executing, together=TOGETHER):
-    said = {"set -f": "\n".join(together), "now": f"it is\n{END}", "then": f"it was\n{END}"}
+    said = {"run_shell": "\n".join(together), "now": f"it is\n{END}", "then": f"it was\n{END}"}
     return Run(dict.fromkeys(NAMES, said), executing=executing)
 
 
@@ -184,7 +192,7 @@ def test_what_is_expected_is_asked_at_once_until_something_changes():
 
 
 @pytest.mark.parametrize(
-    "together", [["2", "it is", END, "1", "half"], ["2", "it is", END, "2", "nonsense", END]]
+    "together", [batch_reply(f"it is\n{END}", other) for other in ("half", f"nonsense\n{END}")]
 )
 def test_what_was_not_answered_whole_is_asked_by_itself(together):
     with run(executing=False, together=together) as made, made.on(ONE):
@@ -195,8 +203,11 @@ def test_what_was_not_answered_whole_is_asked_by_itself(together):
 
 def answers(shell, *scripts):
     fact = BatchedQueries()
-    command = fact.command([question(script) for script in scripts]).get_raw_value()
-    done = subprocess.run([shell, "-c", command], capture_output=True, text=True, check=True)
+    command = fact.command([question(script) for script in scripts])
+    done = subprocess.run(
+        [shell, "-c", command.get_raw_value()], input="".join(command.payload),
+        capture_output=True, text=True, check=True,
+    )  # fmt: skip
     return fact.process(done.stdout.splitlines())
 
 

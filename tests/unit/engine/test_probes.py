@@ -87,7 +87,7 @@ def test_all_that_is_expected_is_answered_by_one_process(here, monkeypatch):
         cached_probe_results(probe_systemd_config),
     ) == ([["/etc/passwd"]], [])
     (command,) = ran
-    assert command.count("set -- $(") == 2
+    assert command.count("python3 -I") == 1
 
 
 def test_what_cannot_be_read_says_why_and_is_no_answer(here):
@@ -116,11 +116,11 @@ def test_only_a_plan_goes_by_what_a_new_host_would_say(
 ):
     tools, software = tmp_path / "tools", tmp_path / "software"
     tools.mkdir()
-    for name in ("sh", "cat", "uname"):
+    for name in ("sh", "timeout", "uname"):
         (tools / name).symlink_to(f"/bin/{name}")
     if python:
         works = "*json*) exit 0 ;;" if python == "fails" else ""
-        script = f'#!/bin/sh\ncase "$*" in *THIS*) exit 1 ;; {works} esac; exit 1\n'
+        script = f'#!/bin/sh\ncase "$*" in *stdin*) exit 1 ;; {works} esac; exit 1\n'
         (tools / "python3").write_text(script)
         (tools / "python3").chmod(0o755)
     if there:
@@ -134,7 +134,7 @@ def test_only_a_plan_goes_by_what_a_new_host_would_say(
     )  # fmt: skip
     assert ("install it, then run again" in done.stderr) == there
     assert (done.returncode == 0) == (said is not None)
-    found = fact.process(done.stdout.splitlines())
+    found = fact.process(done.stdout.splitlines()) if done.returncode == 0 else None
     assert (str(found) if isinstance(found, ProbeError) else found) == said
 
 
@@ -155,7 +155,7 @@ def test_a_host_can_say_anything(line, why):
 def test_what_hosts_run_needs_no_more_than_an_older_python(path):
     text = bundle_program(path)
     ast.parse(text, feature_version=(3, 9))
-    sent = json.dumps({"modules": {"it": text}, "arguments": []})
+    sent = json.dumps({"it": text}) + "\n[]\n"
     words = [
         sys.executable,
         "-I",

@@ -1,0 +1,117 @@
+"""Encodes the arguments of a call to a host, and validates the host's reply. Pure.
+
+`engine.host.probe_dispatcher` is the other end.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import math
+from collections.abc import Callable, Container, Mapping
+from dataclasses import fields, is_dataclass
+from enum import Enum
+from functools import cache
+from typing import Any, TypeVar, get_type_hints
+
+from pydantic import TypeAdapter, ValidationError
+
+T = TypeVar("T")
+#: The most that a host may send in reply to one command.
+MAX_REPLY_BYTES = 32 * 1024 * 1024
+_EXCERPT = 100
+
+
+class ReplyError(ValueError):
+    """A reply has no result: the function failed, or the reply is malformed.
+
+    :param kind: the class name of the exception that the function raised, if it did.
+    """
+
+    def __init__(self, reason: str, kind: str = "") -> None:
+        super().__init__(reason)
+        self.kind = kind
+
+
+def encode_argument(value: Any, available: Container[str], used: set[str]) -> Any:
+    """Return a value as JSON data in which every object is tagged with its type.
+
+    :param available: the names that the called function's module can define on a host.
+    :param used: receives the names of the classes that the host needs.
+    :raises TypeError: if the host could not rebuild the value.
+    """
+
+    def encode(item: Any) -> Any:
+        return encode_argument(item, available, used)
+
+    name = type(value).__name__
+    if isinstance(value, Enum):
+        if name not in available:
+            return encode(value.value)
+        used.add(name)
+        return {"enum": [name, value.value]}
+    if value is None or isinstance(value, str | int | float):
+        return value
+    if isinstance(value, bytes):
+        return {"bytes": base64.b64encode(value).decode()}
+    if name in available and (is_dataclass(value) or hasattr(value, "_fields")):
+        used.add(name)
+        names = (
+            [it.name for it in fields(value) if it.init] if is_dataclass(value) else value._fields
+        )
+        return {"object": [name, encode({key: getattr(value, key) for key in names})]}
+    if isinstance(value, Mapping):
+        return {"dict": [[encode(key), encode(item)] for key, item in value.items()]}
+    if isinstance(value, list):
+        return [*map(encode, value)]
+    for container in (tuple, frozenset, set):
+        if isinstance(value, container):
+            return {container.__name__: [*map(encode, value)]}
+    raise TypeError(f"a {name} cannot be sent to a host: the called module must import its class")
+
+
+@cache
+def get_reply_adapter(function: Callable[..., T]) -> TypeAdapter[T]:
+    """Return the validator of a function's return type."""
+    return TypeAdapter(get_type_hints(function)["return"])
+
+
+def decode_reply(function: Callable[..., T], line: str) -> T:
+    """Return the result of a call to *function*, validated against its return type.
+
+    :raises ReplyError: with text that the host may have chosen.
+    """
+    if len(line) > MAX_REPLY_BYTES:
+        raise ReplyError(f"the reply is larger than {MAX_REPLY_BYTES >> 20} MiB")
+    try:
+        reply = json.loads(line, object_hook=_decode_bytes, parse_constant=_parse_constant)
+    except (ValueError, TypeError, RecursionError):
+        raise _unexpected(line[:_EXCERPT], "Invalid JSON") from None
+    if isinstance(reply, dict) and isinstance(reply.get("problem"), str):
+        kind = reply.get("kind")
+        raise ReplyError(reply["problem"], kind if isinstance(kind, str) else "")
+    if not isinstance(reply, dict) or "answer" not in reply:
+        raise _unexpected(line[:_EXCERPT], "neither a result nor an error")
+    adapter: TypeAdapter[T] = get_reply_adapter(function)
+    try:
+        return adapter.validate_python(reply["answer"])
+    except ValidationError as error:
+        first = error.errors(include_url=False, include_input=False)[0]
+        where = ".".join(map(str, first["loc"]))[:_EXCERPT] or "the result"
+        raise _unexpected(where, first["msg"]) from None
+    except (ValueError, TypeError, OverflowError, RecursionError) as error:  # in __post_init__
+        raise _unexpected("the result", str(error)) from None
+
+
+def _unexpected(where: str, why: str) -> ReplyError:
+    return ReplyError(f"unexpected output from the host: {where}: {why}")
+
+
+def _decode_bytes(item: dict[str, Any]) -> Any:
+    return base64.b64decode(item["$bytes"], validate=True) if [*item] == ["$bytes"] else item
+
+
+def _parse_constant(name: str) -> float:
+    if math.isnan(value := float(name)):  # it would pass every comparison with a limit
+        raise ValueError(name)
+    return value

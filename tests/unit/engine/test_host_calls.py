@@ -1,0 +1,47 @@
+"""Typed calls, made in a process of their own on this machine."""
+
+import pytest
+from pyinfra.api import Config, Inventory, State
+
+from strongbox.compat.retired.inline_calls import InlineCallFact
+from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
+from tests.answers import call_locally
+from tests.unit.engine.host_functions import Colour, Order, Point, echo, fail, sleep
+
+ORDER = Order(b"\0\xff", Colour.RED, (Point(1, 2),), {3: frozenset({"a"})}, "\udc80 é")
+
+
+def test_arguments_and_results_keep_their_types():
+    assert call_locally(host_call(echo, ORDER)) == ORDER
+
+
+def test_the_command_names_the_function_but_has_no_code_or_argument():
+    command = CallCommand(host_call(fail, "hunter2").labelled("data 1"))
+    assert "host_functions.fail 'data 1'" in command.get_raw_value()
+    shown = f"{command.get_raw_value()} {command.connector_arguments} {command.calls}"
+    assert "hunter2" not in shown and "def " not in shown
+
+
+def test_a_failure_names_the_host_and_is_escaped():
+    with pytest.raises(HostCallError) as raised:
+        call_locally(host_call(fail, "disk \x1b[2Jbusy"))
+    assert (str(raised.value), raised.value.kind) == (r"local: disk \x1b[2Jbusy", "BusyError")
+
+
+def test_the_host_ends_a_call_at_its_time_limit():
+    with pytest.raises(HostCallError, match=r"^local: no result within the time limit of 1 s$"):
+        call_locally(host_call(sleep, 3600).within(1))
+
+
+def test_an_argument_that_the_host_cannot_rebuild_is_refused_here():
+    with pytest.raises(TypeError, match="a State cannot be sent to a host"):
+        call_locally(host_call(echo, State()))
+
+
+def test_a_released_fact_class_makes_a_call():
+    class Echo(InlineCallFact):
+        def make_call(self, order):
+            return host_call(echo, order)
+
+    host = State(Inventory((["@local"], {})), Config()).inventory.get_host("@local")
+    assert host.get_fact(Echo, order=ORDER) == host.get_fact(Echo, ORDER) == ORDER
