@@ -1,15 +1,14 @@
 """Connects to a cluster's servers with a node's certificate and queries the first that responds.
 
-Runs on hosts, see `engine.bundler`. Brokers are reached on their INTERNAL listener. The *question*
-argument names the ``servers``, this host's own first, and for TLS the keystore and truststore: see
-`roles.kafka.shell_commands.build_broker_connection_json`.
+Runs on hosts, see `engine.bundler`. Brokers are reached on their INTERNAL listener.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import json
+from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
@@ -33,17 +32,49 @@ REACH_TOPIC_PREFIX = "strongbox-reach-"
 Answer = TypeVar("Answer")
 
 
+@dataclass(frozen=True)
+class ServerConnection:
+    """How a host connects to a cluster's brokers, controllers or ZooKeeper servers. Not secret.
+
+    :param servers: ``host:port`` of each, in the order to try them.
+    :param keystore: its path on the host; empty for a plaintext port.
+    :param password: the path of the stores' password file; empty for PEM stores.
+    """
+
+    servers: tuple[str, ...]
+    keystore: str = ""
+    truststore: str = ""
+    password: str = ""
+
+    @classmethod
+    def of(cls, given: ServerConnection | Mapping[str, Any] | str) -> ServerConnection:
+        """Return a connection, also from the JSON text or dict that earlier releases used."""
+        if isinstance(given, ServerConnection):
+            return given
+        values = json.loads(given) if isinstance(given, str) else given
+        stores = (values.get(kind, "") for kind in ("keystore", "truststore", "password"))
+        return cls(tuple(values.get("servers", ())), *stores)
+
+    @property
+    def uses_tls(self) -> bool:
+        return bool(self.keystore)
+
+    def to(self, *servers: str) -> ServerConnection:
+        """Return a connection to other servers, with the same keystore and truststore."""
+        return replace(self, servers=servers)
+
+
 def make_server_connect_function(
-    question: dict[str, Any],
+    question: ServerConnection | Mapping[str, Any],
 ) -> Callable[[str], AbstractContextManager[Transport]]:
     """Return a function that connects to a ``host:port`` with this host's keystore and truststore.
 
     :raises OSError: if the stores cannot be read.
     """
-    password, tls_context = question["password"], None
-    if question["keystore"]:
-        tls_context = make_tls_client_context(question["keystore"], password)
-        load_truststore(tls_context, question["truststore"], password)
+    connection, tls_context = ServerConnection.of(question), None
+    if connection.uses_tls:
+        tls_context = make_tls_client_context(connection.keystore, connection.password)
+        load_truststore(tls_context, connection.truststore, connection.password)
 
     def connect_to(server: str) -> AbstractContextManager[Transport]:
         name, port = server.rsplit(":", 1)
@@ -52,13 +83,15 @@ def make_server_connect_function(
     return connect_to
 
 
-def query_any_server(question: dict[str, Any], of: Callable[[Transport], Answer]) -> Answer:
+def query_any_server(
+    question: ServerConnection | Mapping[str, Any], of: Callable[[Transport], Answer]
+) -> Answer:
     """Run the query *of* against each server in turn, and return the first successful result.
 
     :raises OSError: if all fail, with each one's reason.
     """
     connect_to, problems = make_server_connect_function(question), []
-    for server in question["servers"]:
+    for server in ServerConnection.of(question).servers:
         try:
             with connect_to(server) as ask:
                 return of(ask)

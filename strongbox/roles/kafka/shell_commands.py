@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from strongbox.engine import bundler
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.services.broker_controller_common import keystore_credential_paths
 from strongbox.services.java_service import StoreFilePaths
@@ -18,6 +19,11 @@ _ASK, _USERS, _LARGEST = (
     Path(__file__).parent / f"host/{name}.py"
     for name in ("partition_state", "scram_users", "topic_sizes")
 )
+
+
+def build_broker_connection(host: BrokerHost) -> ServerConnection:
+    """Return how this broker's host connects to the brokers, its own first."""
+    return ServerConnection(tuple(host.bootstrap_servers), **_tls_stores_for_broker_queries(host))
 
 
 def build_broker_connection_json(host: BrokerHost) -> str:
