@@ -539,6 +539,13 @@ def ensure_archive_installed(archive: Archive) -> Commands:
         except ArchiveError as error:
             raise host_error(str(error)) from None
     report_change(f"install {archive.source} into {archive.directory}")
+    yield from install_archive_commands(archive)
+    if state.is_executing:
+        _warn_of_old_zookeeper(archive)
+
+
+def install_archive_commands(archive: Archive) -> Commands:
+    """Yield the commands that bring an archive to the host, check its digest and unpack it."""
     # A random name, and root checks the digest of its own copy: nobody can swap it in between.
     upload = f"/tmp/strongbox-{secrets.token_hex(8)}"  # noqa: S108
     if archive.is_url:
@@ -558,8 +565,6 @@ def ensure_archive_installed(archive: Archive) -> Commands:
         holds=archive.holds,
     )
     yield StringCommand(script, _stdin=archive.packed_zookeeper_jars)
-    if state.is_executing:
-        _warn_of_old_zookeeper(archive)
 
 
 def _warn_of_old_zookeeper(archive: Archive) -> None:
