@@ -47,6 +47,7 @@ from strongbox.services.restart_order import (
     predict_restart_sequence,
 )
 from strongbox.services.systemd_commands import (
+    ReadinessCheck,
     ServiceState,
     daemon_reload_command,
     record_loaded_keystores_command,
@@ -143,7 +144,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
     :param title: the service's name in output.
     :param wanted: returns its folders, configuration and unit.
     :param question: returns the query for its state on a host.
-    :param ready: returns a shell command that succeeds once it serves.
+    :param ready: returns the check that it serves.
     :param to_start: decides how to get it serving, from its state and whether it is outdated.
     :param refuses: the health check: returns why the named host cannot be stopped now, if so.
     :param leader: returns the host whose restart causes an election; None if there is none, or it
@@ -161,7 +162,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
     wanted: Callable[[Node], list[ManagedDirectory | ManagedFile]]
     started_with: Callable[[Node], Mapping[str, str]]
     question: Callable[[Node], HostQuery[Seen]]
-    ready: Callable[[Node], str]
+    ready: Callable[[Node], ReadinessCheck]
     refuses: Callable[[str, Mapping[str, Node]], object]
     leader: Callable[[Mapping[str, Node]], str | None]
     to_start: Callable[[Seen, bool], StartAction] = default_start_action

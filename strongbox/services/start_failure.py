@@ -16,7 +16,7 @@ from pyinfra.api.util import print_host_combined_output
 from pyinfra.connectors.util import CommandOutput, OutputLine
 from typing_extensions import override
 
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.operator_io.text import escape_unprintable
@@ -83,6 +83,14 @@ class StartCommand(WaitCommand):
         if state.print_output:  # pyinfra has then printed the command's own output, and no other
             print_host_combined_output(host, explained)
         return succeeded, explained
+
+
+class StartCallCommand(StartCommand, CallCommand):
+    """A `StartCommand` that makes a call instead of running a script."""
+
+    def __init__(self, call: HostCall[None], *, condition: str, attempt: StartAttempt) -> None:
+        CallCommand.__init__(self, call)
+        self.condition, self.attempt = condition, attempt
 
 
 def _report_first_crash(host: Any, attempt: StartAttempt) -> None:

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from pyinfra.api.command import StringCommand
 
+from strongbox.engine.host_calls import HostCall
 from strongbox.engine.operations import Commands
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.mask_secrets import mask_text_secrets
+from strongbox.services.host.readiness import StartWait
 from strongbox.services.host.service_state import RENEWED, STORES
 from strongbox.services.host.service_state import ServiceState as ServiceState  # re-exported
 from strongbox.services.java_service import fail_as_unmounted_command
-from strongbox.services.start_failure import Redact, StartAttempt, StartCommand
+from strongbox.services.start_failure import Redact, StartAttempt, StartCallCommand, StartCommand
 
+#: A shell command that succeeds once a service is ready, or a function that returns a call which
+#: waits for that with `host.readiness.wait_until_ready`.
+ReadinessCheck = str | Callable[[StartWait], HostCall[None]]
 #: Shell for the seconds since boot, a clock that cannot be set.
 UPTIME = "$(cut -d . -f 1 /proc/uptime)"
 _READ_CLOCK = "IFS=. read -r now _ </proc/uptime"  # the same, without a process
@@ -102,18 +109,17 @@ def daemon_reload_command(unit: str) -> str:
 def start_unit_commands(
     unit: str,
     verb: str,
-    ready: str,
+    ready: ReadinessCheck,
     timeout_s: int,
     hint: str,
     logs: str = "",
     redact: Redact = mask_text_secrets,
 ) -> Commands:
-    """Yield the commands that start or restart a unit and wait until the *ready* command succeeds.
+    """Yield the commands that start or restart a unit and wait until it is ready.
 
     If either fails, it names the cause and quotes the unit's logs.
 
     :param verb: ``start`` or ``restart``.
-    :param ready: a shell command, tried about twice a second; it must not hang.
     :param timeout_s: seconds until the start counts as failed, unless the process is still busy.
     :param hint: where the operator should look next, for the error.
     :param logs: the folder of the unit's log files, if it has any.
@@ -128,6 +134,11 @@ def start_unit_commands(
         condition=f"{unit} to {verb}",
         attempt=attempt,
     )
+    if not isinstance(ready, str):
+        wait = StartWait(unit, timeout_s, hint)
+        call = ready(wait).within(wait.longest_s).labelled(unit)
+        yield StartCallCommand(call, condition=f"{unit} to become ready", attempt=attempt)
+        return
     script = _WAIT.format(
         clock=_READ_CLOCK,
         ready=ready,

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from pathlib import Path
 
 from pyinfra import inventory
 
-from strongbox.engine import bundler
 from strongbox.engine.file_plan import NodeRefusal
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.operations import require_fact
 from strongbox.roles.connect import restart_safety
 from strongbox.roles.connect.facts import (
@@ -17,20 +16,19 @@ from strongbox.roles.connect.facts import (
     make_worker_probe,
 )
 from strongbox.roles.connect.files import ConnectHost, expected_start_digests, render_worker_files
-from strongbox.services.jvm_option_validation import port_listening_command
+from strongbox.roles.connect.host.readiness_check import wait_until_worker_healthy
 from strongbox.services.lifecycle import ServiceLifecycle
+from strongbox.services.systemd_commands import ReadinessCheck
 
 Workers = Mapping[str, ConnectHost]
-_READY = Path(__file__).parent / "host/readiness_check.py"
-_READY_S = 30
 
 
-def ready_command(node: ConnectHost) -> str:
-    """Return a root shell command that succeeds once the worker is healthy."""
-    health_check = bundler.bundled_program_command(
-        _READY, _READY_S, node.server, *node.rest_credential_paths
+def make_readiness_check(node: ConnectHost) -> ReadinessCheck:
+    """Return the check that a worker is healthy."""
+    identity = [*node.rest_credential_paths]
+    return lambda wait: host_call(
+        wait_until_worker_healthy, wait, node.worker.port, node.server, identity
     )
-    return f"{port_listening_command(node.worker.port)} && {health_check} 2>/dev/null"
 
 
 def _find_restart_refusal(name: str, workers: Workers) -> NodeRefusal | None:
@@ -45,7 +43,7 @@ CONNECT: ServiceLifecycle[ConnectHost, ObservedWorker] = ServiceLifecycle(
     wanted=render_worker_files,
     started_with=expected_start_digests,
     question=make_worker_probe,
-    ready=ready_command,
+    ready=make_readiness_check,
     refuses=_find_restart_refusal,
     leader=lambda _: None,  # which worker leads is of no consequence for a restart
 )

@@ -9,6 +9,8 @@ import gevent
 import pytest
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
+from strongbox.engine.host_calls import host_call
+from strongbox.roles.connect.host.readiness_check import wait_until_worker_healthy
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
 from strongbox.runtime.run_output_lines import format_step_failures
@@ -17,7 +19,7 @@ from strongbox.services.host import start_logs
 from strongbox.services.host.start_logs import JournalEntry, StartLogs
 from strongbox.services.start_failure import StartAttempt, explain_failed_start
 from strongbox.services.systemd_commands import start_unit_commands
-from tests.answers import answer
+from tests.answers import answer, problem
 
 RULES = load_redaction_rules()
 ATTEMPT = StartAttempt("kafka.service", "/logs", Redactor(RULES).redact)
@@ -204,3 +206,20 @@ def test_the_probe_reads_whole_lines_of_recent_regular_files(tmp_path):
     (tmp_path / "console.log.1").hardlink_to(tmp_path / "private")
     seen = start_logs.probe_start_logs("kafka.service", str(tmp_path), 3600)
     assert seen.files == {"server.log": "last\n"}
+
+
+def test_a_failed_wait_call_is_explained_like_a_failed_command():
+    def run_shell_command(command, **_):
+        logs = StartLogs([STARTING, exited("ExecStart")], COMMANDS)
+        lines = answer(logs) if "probe_start_logs" in str(command) else problem("it is late")
+        return True, CommandOutput([OutputLine("stdout", line) for line in lines])
+
+    host = SimpleNamespace(name="kafka1", run_shell_command=run_shell_command)
+    _, wait = start_unit_commands(
+        "kafka", "start", lambda it: host_call(wait_until_worker_healthy, it, 1, "", []), 600, ""
+    )
+    state = SimpleNamespace(print_output=False, print_input=False)
+    succeeded, output = wait.execute(state, host, {})
+    assert not succeeded and wait.limit_s > 6 * 600
+    assert output.output_lines[-2] == "it is late"
+    assert output.output_lines[-1].startswith("kafka failed: Java (")

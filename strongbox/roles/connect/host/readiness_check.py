@@ -1,14 +1,17 @@
-"""Exits with status 0 if a Connect worker is healthy.
-
-Runs on hosts: ``python3 -I -c THIS HOST:PORT KEYSTORE TRUSTSTORE PASSWORD``, see
-`engine.bundler`.
-"""
+"""Waits until a Connect worker that is starting is healthy. Runs on the host."""
 
 from __future__ import annotations
 
-import sys
-
+from strongbox.engine.host.probe_helpers import is_port_listening
 from strongbox.roles.connect.host.worker_probes import get_worker_health_error
+from strongbox.services.host.readiness import StartWait, wait_until_ready
 
-if __name__ == "__main__":
-    sys.exit(get_worker_health_error(sys.argv[1], sys.argv[2:]) or None)
+
+def wait_until_worker_healthy(wait: StartWait, port: int, server: str, identity: list[str]) -> None:
+    """Wait until this host's worker listens on *port*, and reports at *server* that it is healthy.
+
+    :param identity: the keystore, truststore and password file for the request.
+    """
+    wait_until_ready(
+        wait, lambda: is_port_listening(port) and not get_worker_health_error(server, identity)
+    )

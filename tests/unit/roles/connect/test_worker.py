@@ -1,19 +1,22 @@
 """What a worker's host asks of REST ports, over real TLS."""
 
 import datetime
+import os
 import ssl
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from pathlib import Path
 from typing import ClassVar
 
 import pytest
 
-from strongbox.engine import bundler
-from strongbox.roles.connect.host import readiness_check, worker_probes
+from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.roles.connect.host import worker_probes
+from strongbox.roles.connect.host.readiness_check import wait_until_worker_healthy
 from strongbox.roles.tls.pki import certificate_profiles, keystores
 from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.services.host.readiness import StartWait
+from tests.answers import call_locally
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 
@@ -127,15 +130,15 @@ def test_a_port_that_still_starts_does_not_tell_whom_it_lets_in(asked, monkeypat
         worker_probes.is_rejected_by_rest_api(server, identity)
 
 
-def test_the_program_that_waits_for_a_worker_tells_by_its_end(asked, monkeypatch):
+def test_the_wait_for_a_worker_succeeds_only_if_it_is_healthy(asked, monkeypatch, tmp_path):
     server, identity = asked
-
-    def ends(status):
-        monkeypatch.setattr(Answers, "said", {"/health": (status, b"")})
-        command = bundler.bundled_program_command(
-            Path(readiness_check.__file__), 30, server, *identity
-        )
-        return subprocess.run(["sh", "-c", command], capture_output=True, check=False).returncode
-
-    assert ends(200) == 0
-    assert ends(503) == 1
+    (tmp_path / "systemctl").write_text("#!/bin/sh\nexit 1\n")
+    (tmp_path / "systemctl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    wait, port = StartWait("kafka-connect", 0, "see its log"), int(server.partition(":")[2])
+    call = host_call(wait_until_worker_healthy, wait, port, server, identity)
+    monkeypatch.setattr(Answers, "said", {"/health": (200, b"")})
+    call_locally(call)
+    monkeypatch.setattr(Answers, "said", {"/health": (503, b"")})
+    with pytest.raises(HostCallError, match="kafka-connect did not come back within 0 s: see its"):
+        call_locally(call)

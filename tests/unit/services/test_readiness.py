@@ -1,0 +1,98 @@
+"""How long a starting service is waited for, on a simulated clock."""
+
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from strongbox.engine.host.probe_helpers import CallError
+from strongbox.services.host import readiness
+from strongbox.services.host.readiness import StartWait, wait_until_ready
+
+WAIT = StartWait("kafka", 60, "look at the log")
+
+
+class Service:
+    """Each pause takes 5 seconds, in which the main process uses ``ticks`` of CPU time."""
+
+    def __init__(self, folder):
+        self.folder, self.now, self.pid, self.used = folder, 0, 7, 0
+        self.ticks, self.state, self.step = 200, "S", lambda: None
+
+    def sleep(self, _):
+        self.now += 5
+        self.used += self.ticks
+        self.step()
+        (self.folder / "pid").write_text(f"{self.pid}\n")
+        stat = self.folder / f"proc/{self.pid}/stat"
+        stat.parent.mkdir(parents=True, exist_ok=True)
+        stat.write_text(
+            f"{self.pid} (java (x) y) {self.state} 1 1 1 0 -1 0 0 0 0 0 {self.used} 0 0"
+        )
+
+    def error(self, is_ready=lambda: False):
+        with pytest.raises(CallError) as raised:
+            wait_until_ready(WAIT, is_ready)
+        return str(raised.value)
+
+
+@pytest.fixture
+def service(tmp_path, monkeypatch):
+    made = Service(tmp_path)
+    (tmp_path / "systemctl").write_text(
+        f"#!/bin/sh\ncd {tmp_path}; if [ $1 = show ]; then cat pid; else test -e failed; fi\n"
+    )
+    (tmp_path / "systemctl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    clock = SimpleNamespace(monotonic=lambda: made.now, sleep=made.sleep)
+    monkeypatch.setattr(readiness, "time", clock)
+    monkeypatch.setattr(readiness, "Path", lambda path: tmp_path / path.lstrip("/"))
+    return made
+
+
+def test_an_idle_process_fails_at_the_timeout(service):
+    service.ticks = 50
+    assert service.error().endswith(": kafka did not come back within 60 s: look at the log")
+    assert 60 <= service.now < 70
+
+
+def test_a_frozen_process_is_reported_with_the_fix(service):
+    service.ticks, service.state = 0, "T"
+    why = "as it is frozen (systemctl kill --signal CONT kafka)"
+    assert f"kafka did not come back within 60 s, {why}: look at the log" in service.error()
+
+
+def test_a_busy_process_is_waited_for_after_the_timeout(service):
+    wait_until_ready(WAIT, lambda: service.now >= 300)
+    assert service.now == 300
+
+
+@pytest.mark.parametrize(
+    ("change", "least", "most"),
+    [
+        (lambda _: {}, 360, 370),
+        (lambda it: {"pid": it.pid + 1, "used": 300 * it.now}, 60, 70),
+        (lambda it: {"ticks": 200 * (it.now < 200)}, 200, 250),
+    ],
+    ids=["always busy", "crash loop", "becomes idle"],
+)
+def test_the_wait_has_a_limit(service, change, least, most):
+    service.step = lambda: vars(service).update(change(service))
+    assert "did not come back" in service.error()
+    assert least <= service.now <= most < WAIT.longest_s
+
+
+def test_a_failed_unit_is_not_waited_for(service):
+    (service.folder / "failed").touch()
+    assert service.error().endswith(": kafka has failed: look at the log")
+    assert service.now == 0
+
+
+def test_a_check_that_raises_counts_as_not_ready(service):
+    assert "did not come back" in service.error(lambda: {}["answer"])
+
+
+def test_a_unit_without_a_process_fails_at_the_timeout(service):
+    (service.folder / "systemctl").write_text('#!/bin/sh\necho 0; [ "$1" = show ]\n')
+    assert "did not come back" in service.error()
+    assert 60 <= service.now < 70
