@@ -4,25 +4,28 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 import click
 from rich.console import Console
 
 from strongbox.cli.common import EXIT_FINDINGS, EXIT_OK, build_table, inventory_option
 
+if TYPE_CHECKING:
+    from strongbox.roles.connectors.host.reconcile import ConnectorSummary
+
 _ACTIONS = ("pause", "resume", "restart")
 
 
-def _format_connector_state(item: Mapping[str, Any]) -> str:
+def _format_connector_state(item: ConnectorSummary) -> str:
     """Return a connector's state for display, taking its tasks into account.
 
     Connect reports a connector as RUNNING even when its tasks have failed.
     """
-    if item["state"] == "RUNNING" and not item["runs"]:
-        return "task failed" if item["why"] else "task not running"
-    return str(item["state"]).lower()
+    if item.state == "RUNNING" and not item.is_healthy:
+        return "task failed" if item.failures else "task not running"
+    return item.state.lower()
 
 
 @click.command()
@@ -55,20 +58,20 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
             f"name the connectors to {do}: `strongbox connectors -i INVENTORY` lists them"
         )
     if do:
-        connectors_rest_calls.run_connector_action(inventory, do, names)
+        connectors_rest_calls.request_connector_action(inventory, do, names)
         click.echo(f"{do}: {', '.join(names)}")
         return
-    statuses = connectors_rest_calls.run_connector_action(inventory, "look")["connectors"]
+    statuses = connectors_rest_calls.fetch_connector_summaries(inventory)
     if as_json:
-        click.echo(json.dumps(statuses, indent=2))
+        click.echo(json.dumps([status.to_json_object() for status in statuses], indent=2))
     else:
         rows = [
             (
-                escape_unprintable(status["name"]),
+                escape_unprintable(status.name),
                 _format_connector_state(status),
-                str(status["tasks"]),
-                escape_unprintable(", ".join(status["workers"])),
-                "\n".join(map(escape_unprintable, status["why"])),
+                str(status.tasks),
+                escape_unprintable(", ".join(status.workers)),
+                "\n".join(map(escape_unprintable, status.failures)),
             )
             for status in statuses
         ]
@@ -76,4 +79,4 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
         # No markup: a connector's error text can contain any character.
         console = Console(highlight=False, markup=False, emoji=False, width=width)
         console.print(build_table(("connector", "state", "tasks", "workers", ""), rows))
-    sys.exit(EXIT_OK if all(status["runs"] for status in statuses) else EXIT_FINDINGS)
+    sys.exit(EXIT_OK if all(status.is_healthy for status in statuses) else EXIT_FINDINGS)

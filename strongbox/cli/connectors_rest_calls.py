@@ -2,41 +2,55 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import TypeVar
 
-from strongbox.engine.operations import run_and_parse_json
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.connectors.operations import reconcile_script_command
+from strongbox.roles.connectors.host.reconcile import (
+    ConnectorSummary,
+    control_connectors,
+    list_connectors,
+)
+from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
+from strongbox.roles.connectors.operations import REST_LIMIT_S
 from strongbox.runtime.cli_host_queries import NoResponseError, open_inventory_connections
 from strongbox.wiring.connectors import rest_connection_by_worker
 
+T = TypeVar("T")
 
-def run_connector_action(inventory: str, step: str, names: Sequence[str] = ()) -> dict[str, Any]:
-    """Run a connector action on the first Connect worker that responds, and return its response.
 
-    :param step: ``look`` to list the connectors, or ``pause``, ``resume`` or ``restart`` for
-        `names`.
+def fetch_connector_summaries(inventory: str) -> list[ConnectorSummary]:
+    """Return the status of all connectors.
+
+    :raises OperatorError: if there are no workers, or none responds.
+    """
+    return _call_any_worker(inventory, lambda worker: host_call(list_connectors, worker))
+
+
+def request_connector_action(inventory: str, action: str, names: Sequence[str]) -> None:
+    """Pause, resume or restart the named connectors.
+
     :raises OperatorError: if there are no workers, none responds, or the action is refused.
     """
+    if refusal := _call_any_worker(
+        inventory, lambda worker: host_call(control_connectors, worker, action, names)
+    ):
+        raise OperatorError(refusal)
+
+
+def _call_any_worker(inventory: str, make_call: Callable[[WorkerConnection], HostCall[T]]) -> T:
     with open_inventory_connections(inventory) as hosts:
         workers = rest_connection_by_worker(hosts.cluster)
         if not workers:
             raise SettingsError(
                 "the inventory has no Kafka Connect workers: see `strongbox help connect`"
             )
-        request = json.dumps({"names": names})
         try:
-            _, response = hosts.query_first_available(
+            return hosts.query_first_available(
                 workers,
-                lambda host: run_and_parse_json(
-                    host, reconcile_script_command(workers[host.name], step), request
-                ),
-            )
+                lambda host: make_call(workers[host.name]).within(REST_LIMIT_S).run_on(host),
+            )[1]
         except NoResponseError as reason:
             raise OperatorError(str(reason)) from None
-        if "refused" in response:
-            raise OperatorError(response["refused"])
-        return response

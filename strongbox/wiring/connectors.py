@@ -20,9 +20,9 @@ from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnectio
 from strongbox.roles.connectors.operations import (
     DeclaredConnectors,
     fetch_newest_secret,
-    fetch_secret_versions,
+    query_secret_versions,
 )
-from strongbox.roles.connectors.plan import choose_secret_version
+from strongbox.roles.connectors.plan import plan_secret_version
 from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
 from strongbox.roles.connectors.role import ConnectorsHost
 from strongbox.roles.connectors.settings import mirror_connector_names
@@ -206,12 +206,12 @@ def load_declared_connectors(
     if unrecorded:
         open_manifest_signing_keys(stores(first), proven())
     stored_secrets = [
-        fetch_secret_versions(name, environment.secrets, USER, files)
+        query_secret_versions(name, environment.secrets, files)
         for name in build_connect_workers(cluster)
     ]
-    numbers = {name: choose_secret_version(item[name] for item in stored_secrets) for name in files}
+    numbers = {name: plan_secret_version([item[name] for item in stored_secrets]) for name in files}
     missing = {
-        name for name in files for item in stored_secrets if numbers[name] not in item[name]["same"]
+        name for name in files for item in stored_secrets if numbers[name] not in item[name].same
     }
     in_files = {
         name: [key for key, source in item.secrets.items() if source.as_file]

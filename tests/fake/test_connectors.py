@@ -1,18 +1,20 @@
 """What `deploys/connectors.py` says of a comparison, and `strongbox connectors` of all that run."""
 
 import json
+from dataclasses import replace
 
 import pytest
 from pyrage import x25519
 
+from strongbox.roles.connectors.host.reconcile import ConnectorDiff, ConnectorSummary
 from strongbox.roles.messages import signing_keys
+from tests import answers
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
 from tests.unit.tls_support import canary
 
 CONNECTORS = "deploys/connectors.py"
 LIST = ("-m", "strongbox", "connectors", "-i")
-SECRETS = "/srv/strongbox/kafka-connect/secrets kafka-connect"
 SHOP = {"class": "a.Source", "produces": ["shop.*"]}
 
 
@@ -32,20 +34,46 @@ def workers(inventory, tmp_path):
     return secret.read_text()
 
 
-def answer(inventory, kept=(1, 1), **changed):
-    """:param kept: number of the secret that each worker has."""
-    said = {"changes": [], "refused": [], "others": [], "rest": [], "kept": 1}
+def replies(**results):
+    """Recorded replies, by the name of the host function."""
+    return {f".{name}": "\n".join(answers.answer(value)) for name, value in results.items()}
+
+
+def answer(inventory, kept=(1, 1), there=(), **changed):
+    """:param kept: the version of the secret on each worker."""
+    diff = replace(ConnectorDiff([], [], [], [], 1), **changed)
     for number, latest in enumerate(kept, 1):
-        inventory.data(f"connect{number}")["fake_responses"] = {
-            f"look {SECRETS}": json.dumps({"shop-db": {"all": [latest], "same": [latest]}}),
-            f"old {SECRETS}": '{"old": []}',
-            "}' compare": json.dumps(said | changed),
-            "}' look": json.dumps({"connectors": changed.get("there", [])}),
-        }
+        inventory.data(f"connect{number}")["fake_responses"] = replies(
+            probe_secret_versions={"shop-db": {"all": [latest], "same": [latest]}},
+            probe_unused_secrets=[],
+            compare_connectors=diff,
+            list_connectors=there,
+        )
+
+
+@pytest.mark.parametrize("version", ["./../outside", -1, 0, 1.5, 10**30, None])
+def test_a_workers_secret_version_must_be_a_positive_integer(inventory, pyinfra, workers, version):
+    for name, versions in (("connect1", []), ("connect2", [version])):
+        inventory.data(name)["fake_responses"] |= replies(
+            probe_secret_versions={"shop-db": {"all": versions, "same": versions}}
+        )
+    said = ended(
+        pyinfra(inventory, CONNECTORS, "-y"), 1,
+        "@fake/connect2: the connectors' secrets could not be read: unexpected output",
+    )  # fmt: skip
+    assert "write the secrets" not in said
+
+
+@pytest.mark.parametrize("names", [[], ["shop-db", "../other"]])
+def test_a_worker_must_report_exactly_the_declared_connectors(inventory, pyinfra, workers, names):
+    inventory.data("connect2")["fake_responses"] |= replies(
+        probe_secret_versions={name: {"all": [1], "same": [1]} for name in names}
+    )
+    ended(pyinfra(inventory, CONNECTORS, "-y"), 1, "@fake/connect2: ", "does not list the declared")
 
 
 def test_the_difference_is_shown_and_no_secret(inventory, pyinfra, workers):
-    answer(inventory, (2, 1), changes=["+ shop-db: topic=a"], others=["old"], rest=["copy"])
+    answer(inventory, (2, 1), changes=["+ shop-db: topic=a"], undeclared=["old"], paused=["copy"])
     said = ended(
         pyinfra(inventory, CONNECTORS, "--dry", "-v"), 0,
         "+ shop-db: topic=a",
@@ -76,14 +104,17 @@ def test_a_signing_key_is_on_record_once_workers_have_it(inventory, pyinfra, wor
     hosts.record()
     stores = inventory.data("connect1")["fake_responses"]
 
-    def recorded(code, option, *said, variables=variables, **changed):
+    def recorded(code, option, *said, variables=variables, held=None, **changed):
         answer(inventory, changes=["+ connector shop-db"], **changed)
         for name in ("connect1", "connect2"):
-            inventory.data(name)["fake_responses"] |= {f"held {SECRETS}": "{}", **stores}
+            inventory.data(name)["fake_responses"] |= (
+                replies(probe_newest_secret=held or {}) | stores
+            )
         ended(pyinfra(inventory, CONNECTORS, option, variables=variables), code, *said)
         return [path.name for path in (tmp_path / "ca").rglob("writer-*")]
 
     assert recorded(1, "-y", "Nothing was changed", refused=["shop-db: topic is missing"]) == []
+    assert recorded(1, "-y", "secrets that were not requested", held={"other": "key"}) == []
     assert recorded(0, "--dry", "record the signing key of shop-db", variables={}) == []
     assert recorded(1, "-y", "no passphrase", "nothing was changed", variables={}) == []
     assert recorded(0, "-y") == ["writer-shop-db.pem"]
@@ -104,8 +135,19 @@ def test_without_workers_there_is_nothing_to_do(inventory, pyinfra):
 
 
 def test_connectors_are_listed(inventory, pyinfra, workers):
-    failed = {"name": "shop-db", "class": "a.Source", "state": "RUNNING", "runs": False, "tasks": 1,
-              "workers": ["connect1:8083"], "why": ["task 0 failed: no\x1b[2K"]}  # fmt: skip
+    why = ["task 0 failed: no\x1b[2K"]
+    failed = ConnectorSummary("shop-db", "a.Source", "RUNNING", False, 1, ["connect1:8083"], why)
     answer(inventory, there=[failed])
     said = ended(pyinfra(inventory, before=LIST), 2, "shop-db", r"task 0 failed: no\x1b[2K")
     assert "task failed" in said and "running" not in said
+    as_json = pyinfra(inventory, "--json", before=LIST)
+    assert json.loads(as_json.stdout) == [
+        {"name": "shop-db", "class": "a.Source", "state": "RUNNING", "runs": False, "tasks": 1,
+         "workers": ["connect1:8083"], "why": why}
+    ]  # fmt: skip
+
+
+def test_a_refused_action_is_an_error(inventory, pyinfra, workers):
+    for refusal, code in (("", 0), ("there is no connector a", 1)):
+        inventory.data("connect1")["fake_responses"] |= replies(control_connectors=refusal)
+        ended(pyinfra(inventory, "pause", "a", before=LIST), code, refusal or "pause: a")

@@ -1,6 +1,5 @@
 """Cryptoperiods of the keys that need a whole declared cluster, on recorded hosts."""
 
-import json
 import re
 import subprocess
 
@@ -20,7 +19,7 @@ from strongbox.wiring import get_host_context
 from strongbox.wiring.verification_inputs import build_expected_hosts
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import FAKE_KEYS, Recorded
-from tests.fake.test_connectors import CONNECTORS, SECRETS, SHOP, answer
+from tests.fake.test_connectors import CONNECTORS, SHOP, answer, replies
 from tests.fake.test_connectors import workers as workers
 from tests.unit.compliance.test_key_age import THEN, judged, rotation
 from tests.unit.tls_support import YEAR, make_cluster
@@ -48,9 +47,9 @@ def test_a_connector_s_signing_key(inventory, pyinfra, workers, tmp_path):
 
     def deploy(name):
         answer(inventory, changes=["+ connector shop-db"])
-        held = json.dumps(secret_files.read_newest_secret(secrets, ["shop-db"], "writer.pem"))
+        held = secret_files.read_newest_secret(secrets, ["shop-db"], "writer.pem")
         for worker in ("connect1", "connect2"):
-            inventory.data(worker)["fake_responses"] |= {f"held {SECRETS}": held, **stores}
+            inventory.data(worker)["fake_responses"] |= replies(probe_newest_secret=held) | stores
         ended(pyinfra(inventory, name, "-y", variables=variables), 0)
 
     def age():
@@ -66,7 +65,7 @@ def test_a_connector_s_signing_key(inventory, pyinfra, workers, tmp_path):
     assert age().outcome is CheckOutcome.UNKNOWN, "the workers had this key before"
     signing_keys.record_signing_key_date(issued, "shop-db", key, THEN.date())
     delete, rotate, _ = re.findall(r"`(.*?)`", rotation(age()))
-    words = delete.replace(SECRETS.split()[0], str(secrets))
+    words = delete.replace("/srv/strongbox/kafka-connect/secrets", str(secrets))
     assert words.startswith(f"rm -f {secrets}/")
     subprocess.run(["sh", "-c", words], check=True)
     deploy(rotate.split()[-1])

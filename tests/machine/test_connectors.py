@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,12 +12,21 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, To
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from strongbox.cli.mirror_progress import PartitionRange, _make_connect_rest_offset
-from strongbox.engine import bundler
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.config_and_acls import WorkerContext
 from strongbox.roles.connectors.host import reconcile, retrying_rest_client
+from strongbox.roles.connectors.host.reconcile import (
+    ConnectorDiff,
+    apply_connectors,
+    compare_connectors,
+    control_connectors,
+    list_connectors,
+    verify_connectors,
+)
 from strongbox.roles.connectors.plan import ConnectorStep, DesiredConnectors
 from strongbox.roles.connectors.settings import ConnectorsSettings
+from tests.answers import call_locally
 from tests.examples import takes_long
 from tests.machine.conftest import Broker, running
 from tests.machine.workers import HOST, Worker, working
@@ -27,7 +34,6 @@ from tests.speed import HANGS_S, until
 from tests.unit.tls_support import canary
 
 pytestmark = takes_long
-PROGRAM = Path(retrying_rest_client.__file__).parent / "reconcile.py"
 SOURCE = "org.apache.kafka.connect.file.FileStreamSourceConnector"
 SINK = "org.apache.kafka.connect.file.FileStreamSinkConnector"
 
@@ -46,32 +52,27 @@ class Declared:
     def with_stores(self, connectors: Mapping[str, Any]) -> dict[str, dict[str, str]]:
         return {name: {**it, **self.worker.own_stores(name)} for name, it in connectors.items()}
 
-    def run(self, step: str, **sent: Any) -> tuple[Any, str]:
-        """What the program prints, and what it fails with."""
-        question = self.question
-        if "connectors" in sent:
-            sent["connectors"] = self.with_stores(sent["connectors"])
-        said = subprocess.run(
-            [
-                "sh",
-                "-c",
-                bundler.bundled_program_command(PROGRAM, 300, json.dumps(question._asdict()), step),
-            ],
-            input=json.dumps(sent),
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        assert "Traceback" not in said.stderr, said.stderr
-        return json.loads(said.stdout or "null"), said.stderr.strip()
+    def desired(self, connectors=None, **more: Any) -> DesiredConnectors:
+        return DesiredConnectors(self.with_stores(connectors or {}), **more)
 
-    def compare(self, **sent: Any) -> dict[str, Any]:
-        found, problem = self.run("compare", **sent)
-        assert not problem
-        return dict(found)
+    def compare(self, secrets=None, **sent: Any) -> ConnectorDiff:
+        wanted = self.desired(**sent)
+        return call_locally(host_call(compare_connectors, self.question, wanted, secrets or {}, ()))
 
     def change(self, **sent: Any) -> str:
-        return self.run("change", **sent)[1]
+        """Why the change failed; empty if it succeeded."""
+        try:
+            call_locally(host_call(apply_connectors, self.question, self.desired(**sent), {}, ""))
+        except HostCallError as error:
+            assert error.kind == "CallError", error
+            return error.reason
+        return ""
+
+    def names(self) -> list[str]:
+        return [item.name for item in call_locally(host_call(list_connectors, self.question))]
+
+    def control(self, action: str, name: str) -> str:
+        return call_locally(host_call(control_connectors, self.question, action, [name]))
 
 
 @pytest.fixture(scope="module")
@@ -94,40 +95,39 @@ def test_connectors_come_change_and_go(declared: Declared, tmp_path: Path) -> No
     sink = {"connector.class": SINK, "tasks.max": "1", "file": str(copy), "topics": "lines",
             "name": "copy"}  # fmt: skip
     wanted = {"lines": source(lines), "copy": sink}
-    assert declared.compare(connectors=wanted) == {
-        "changes": [f"+ connector copy: {SINK}", f"+ connector lines: {SOURCE}"],
-        "refused": [], "others": [], "rest": [], "kept": 0,
-    }  # fmt: skip
-    assert declared.run("look")[0] == {"connectors": []}  # nothing was changed yet
+    assert declared.compare(connectors=wanted) == ConnectorDiff(
+        [f"+ connector copy: {SINK}", f"+ connector lines: {SOURCE}"], [], [], [], 0
+    )
+    assert declared.names() == []  # nothing was changed yet
     assert declared.change(connectors=wanted) == ""
     until(lambda: copy.exists() and copy.read_text() == "one\n", "the copy")
     # A second time nothing changes.
-    assert declared.compare(connectors=wanted)["changes"] == []
+    assert declared.compare(connectors=wanted).changes == []
     assert declared.change(connectors=wanted) == ""
 
     other = {"lines": source(lines, **{"batch.size": "5"})}
     found = declared.compare(connectors=other)
-    assert (found["changes"], found["others"]) == (["+ lines: batch.size=5"], ["copy"])
+    assert (found.changes, found.undeclared) == (["+ lines: batch.size=5"], ["copy"])
     assert declared.change(connectors=other) == ""
-    assert {item["name"] for item in declared.run("look")[0]["connectors"]} == {"lines", "copy"}
+    assert declared.names() == ["copy", "lines"]
+    found = call_locally(host_call(verify_connectors, declared.question, declared.desired(other)))
+    assert (found.connectors, found.drift) == (2, ["- connector copy: not declared"])
+    # The secrets of an undeclared connector are kept, even if its name contains a secret's text.
+    assert declared.compare(connectors=other, secrets={"x": {"a": "copy"}}).undeclared == ["copy"]
 
     # Who has paused a connector finds it so.
-    assert declared.run("pause", names=["lines"]) == ({}, "")
-    until(lambda: declared.compare(connectors=other)["rest"] == ["lines"], "the pause")
+    assert declared.control("pause", "lines") == ""
+    until(lambda: declared.compare(connectors=other).paused == ["lines"], "the pause")
     assert declared.change(connectors=other) == ""
-    assert declared.run("resume", names=["lines"]) == ({}, "")
-    nothing = declared.run("pause", names=["nothing"])[0]
-    assert nothing == {
-        "refused": "there is no connector nothing (existing connectors: copy, lines)"
-    }
+    assert declared.control("resume", "lines") == ""
+    refusal = declared.control("pause", "nothing")
+    assert refusal == "there is no connector nothing (existing connectors: copy, lines)"
 
     goes = ["- connector copy"]
-    until(
-        lambda: declared.compare(connectors=other, complete=True)["changes"] == goes, "its return"
-    )
+    until(lambda: declared.compare(connectors=other, complete=True).changes == goes, "its return")
     assert declared.change(connectors=other, complete=True) == ""
     assert declared.change(connectors={}, complete=True) == ""
-    until(lambda: declared.run("look")[0] == {"connectors": []}, "the end of all")
+    until(lambda: declared.names() == [], "the end of all")
 
 
 def test_a_connector_goes_on_where_it_was(declared: Declared, tmp_path: Path) -> None:
@@ -139,7 +139,7 @@ def test_a_connector_goes_on_where_it_was(declared: Declared, tmp_path: Path) ->
     wanted = {"lines": source(lines, topic="moved"), "copy": sink}
     place = {"partition": {"filename": str(lines)}, "offset": {"position": 4}}
     given = {"connectors": wanted, "places": {"lines": {"offsets": [place]}}}
-    assert declared.compare(**given)["changes"][1] == (
+    assert declared.compare(**given).changes[1] == (
         f"+ connector lines: {SOURCE}, which resumes from the imported offsets"
     )
     # One that a run had made before it was killed.
@@ -154,7 +154,7 @@ def test_a_connector_goes_on_where_it_was(declared: Declared, tmp_path: Path) ->
     )
     assert declared.change(**given) == ""
     until(lambda: copy.exists() and copy.read_text() == "two\n", "the second line")
-    assert declared.compare(**given)["changes"] == []
+    assert declared.compare(**given).changes == []
     assert declared.change(complete=True) == ""
 
 
@@ -171,7 +171,7 @@ def test_what_fails_is_restarted_once_and_then_says_why(declared: Declared, tmp_
     assert secret not in problem
     assert "********" in problem
     found = declared.compare(connectors={"copy": sink})
-    assert found["changes"][0].startswith("restart copy: task 0 failed: ")
+    assert found.changes[0].startswith("restart copy: task 0 failed: ")
     (Path(tmp_path) / secret).mkdir()
     assert declared.change(connectors={"copy": sink}) == ""
     assert secret not in declared.worker.ask("/connectors/copy")[1]["config"]["file"]
@@ -182,19 +182,19 @@ def test_a_connector_refuses_its_settings_before_anything_changes(declared: Decl
     secret = canary()
     wrong = {"connector.class": SOURCE, "tasks.max": "none", "name": "lines", "topic": ""}
     found = declared.compare(connectors={"lines": wrong}, secrets={"lines": {"file": secret}})
-    assert any("tasks.max" in line for line in found["refused"])
+    assert any("tasks.max" in line for line in found.refused)
     assert secret not in str(found)
     nobodys = {"connector.class": "org.example.Nothing", "tasks.max": "1", "name": "a"}
-    (line,) = declared.compare(connectors={"a": nobodys})["refused"]
+    (line,) = declared.compare(connectors={"a": nobodys}).refused
     assert "no worker has the class org.example.Nothing (available: " in line
-    assert declared.run("look")[0] == {"connectors": []}
+    assert declared.names() == []
 
 
 def test_a_property_that_only_validation_knows_is_no_error(declared: Declared) -> None:
     """Connect answers with a null definition for a producer's property on a consumer."""
     sink = {"connector.class": SINK, "tasks.max": "1", "topics": "lines", "name": "copy",
             "consumer.override.buffer.memory": "1000"}  # fmt: skip
-    assert declared.compare(connectors={"copy": sink})["refused"] == []
+    assert declared.compare(connectors={"copy": sink}).refused == []
 
 
 def test_mirrormaker_runs_as_connectors(

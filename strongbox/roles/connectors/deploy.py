@@ -11,10 +11,10 @@ from strongbox.engine.operations import barrier, host_error, is_host_in_limit, o
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
 from strongbox.roles.connectors.operations import (
     DeclaredConnectors,
-    fetch_connector_diff,
+    apply_connector_diff,
+    query_connector_diff,
     record_signing_keys,
     remove_unused_secrets,
-    sync_connectors,
     write_connector_secrets,
 )
 
@@ -41,9 +41,9 @@ def apply_declared_connectors(
         )
     declared = once_per_run("declared connectors", read)
     first = next(iter(workers))
-    diff = once_per_run("connectors", lambda: fetch_connector_diff(first, workers[first], declared))
-    if diff["refused"]:
-        raise OperationError("\n".join([*diff["refused"], "    Nothing was changed."]))
+    diff = once_per_run("connectors", lambda: query_connector_diff(first, workers[first], declared))
+    if diff.refused:
+        raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
     if host.name in workers:
         folder = workers[host.name].secrets
         write_connector_secrets(
@@ -54,15 +54,15 @@ def apply_declared_connectors(
         # Record the keys only once the workers have them: a refused or killed run would lose a
         # recorded key.
         record_signing_keys(name="Connectors: signing keys", declared=declared)
-        sync_connectors(
+        apply_connector_diff(
             name="Connectors: configuration",
-            question=workers[first],
+            connection=workers[first],
             declared=declared,
-            found=diff,
+            diff=diff,
         )
     barrier(name="wait for all hosts: connectors run", label="connectors run")
     if host.name in workers:
         remove_unused_secrets(
             name="Connectors: remove old secrets", folder=folder, group=group,
-            numbers=declared.numbers, stay=diff["others"],
+            numbers=declared.numbers, stay=diff.undeclared,
         )  # fmt: skip

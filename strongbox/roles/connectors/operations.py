@@ -5,30 +5,43 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from pyinfra import host, inventory, logger
-from pyinfra.api.command import FunctionCommand, StringCommand
+from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine import bundler
+from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,
-    NoResponseError,
     lock_holder_pid,
     report_change,
-    run_and_parse_json,
     should_print_changes,
 )
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
+from strongbox.roles.connectors.host.reconcile import (
+    ConnectorDiff,
+    ConnectorFindings,
+    apply_connectors,
+    compare_connectors,
+    verify_connectors,
+)
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
-from strongbox.roles.connectors.plan import Config
+from strongbox.roles.connectors.host.secret_files import (
+    delete_unused_secrets,
+    probe_newest_secret,
+    probe_secret_versions,
+    probe_unused_secrets,
+    store_secrets,
+)
+from strongbox.roles.connectors.plan import Config, DesiredConnectors, SecretVersions
 
-_HERE = Path(__file__).parent / "host"
-_KEEPS_S, _LIMIT_S = 60, 1800
+T = TypeVar("T")
+_SECRETS_LIMIT_S = 60
+#: The time limit of a call that uses the REST API.
+REST_LIMIT_S = 1800
 Files = Mapping[str, Mapping[str, str]]
 
 
@@ -57,52 +70,50 @@ class DeclaredConnectors:
     places: Mapping[str, Any] = field(default_factory=dict)
     unrecorded: Mapping[str, Callable[[], None]] = field(default_factory=dict, repr=False)
 
+    @property
+    def desired(self) -> DesiredConnectors:
+        return DesiredConnectors(self.connectors, self.complete, self.places)
+
     def to_json(self) -> str:
+        """Return the input of earlier releases' reconcile program."""
         names = ("connectors", "complete", "secrets", "unjudged", "places")
         return json.dumps({name: getattr(self, name) for name in names})
 
 
-def secret_files_script_command(step: str, folder: str, group: str) -> str:
-    return bundler.bundled_program_command(_HERE / "secret_files.py", _KEEPS_S, step, folder, group)
+def _query_secret_files(name: str, call: HostCall[T]) -> T:
+    try:
+        return call.within(_SECRETS_LIMIT_S).run_on(inventory.get_host(name))
+    except HostCallError as error:
+        raise _unreadable_secrets_error(name, error.reason) from None
 
 
-def reconcile_script_command(question: WorkerConnection, step: str, holder: str = "") -> str:
-    """Return the root shell command that runs the connector reconciliation script
-    (`host.reconcile`) on a worker, in one of its modes.
-    """
-    return bundler.bundled_program_command(
-        _HERE / "reconcile.py", _LIMIT_S, json.dumps(question._asdict()), step, holder
+def _unreadable_secrets_error(name: str, reason: str) -> OperationError:
+    return OperationError(
+        f"{name}: the connectors' secrets could not be read: {reason}. Fix that on the worker, "
+        "and run again"
     )
 
 
-def _query_secret_files(name: str, command: str, **sent: object) -> dict[str, Any]:
-    try:
-        return run_and_parse_json(inventory.get_host(name), command, json.dumps(sent))
-    except NoResponseError as error:
-        raise OperationError(
-            f"{name}: the connectors' secrets could not be read: {error}. Fix that on the worker, "
-            "and run again"
-        ) from None
-
-
-def fetch_secret_versions(name: str, folder: str, group: str, files: Files) -> dict[str, Any]:
+def query_secret_versions(name: str, folder: str, files: Files) -> dict[str, SecretVersions]:
     """Return which versions of each connector's secrets worker *name* has, and which
     equal *files*.
     """
-    return _query_secret_files(
-        name, secret_files_script_command("look", folder, group), files=files
-    )
+    versions = _query_secret_files(name, host_call(probe_secret_versions, folder, files))
+    if versions.keys() != files.keys():
+        raise _unreadable_secrets_error(name, "the reply does not list the declared connectors")
+    return versions
 
 
 def fetch_newest_secret(
     name: str, folder: str, group: str, of: Sequence[str], file: str
 ) -> dict[str, str]:
     """Return the newest content of the secret *file* on worker *name*, for each connector
-    in *of*.
+    in *of* that has it.
     """
-    return _query_secret_files(
-        name, secret_files_script_command("held", folder, group), names=of, file=file
-    )
+    found = _query_secret_files(name, host_call(probe_newest_secret, folder, of, file))
+    if not found.keys() <= {*of}:
+        raise _unreadable_secrets_error(name, "the reply has secrets that were not requested")
+    return found
 
 
 @operation()
@@ -110,18 +121,16 @@ def write_connector_secrets(folder: str, group: str, declared: DeclaredConnector
     """Write the connectors' secrets that the worker lacks. Changed secrets get a new version
     number.
     """
-    versions = fetch_secret_versions(host.name, folder, group, declared.files)
+    versions = query_secret_versions(host.name, folder, declared.files)
     outdated = [
-        name for name in declared.files if declared.numbers[name] not in versions[name]["same"]
+        name for name in declared.files if declared.numbers[name] not in versions[name].same
     ]
     if not outdated:
         host.noop("connectors' secrets are up to date")
         return
     report_change(f"write the secrets of {abbreviate(outdated)}")
-    payload = {"numbers": declared.numbers, "files": declared.files}
-    yield StringCommand(
-        secret_files_script_command("write", folder, group), _stdin=json.dumps(payload)
-    )
+    call = host_call(store_secrets, folder, group, declared.numbers, declared.files)
+    yield CallCommand(call.within(_SECRETS_LIMIT_S))
 
 
 @operation()
@@ -158,75 +167,62 @@ def remove_unused_secrets(
     folder: str, group: str, numbers: Mapping[str, int], stay: Sequence[str]
 ) -> Commands:
     """Remove the secrets that no connector refers to any more from the worker."""
-    request = {"numbers": numbers, "stay": stay}
-    unused = _query_secret_files(
-        host.name, secret_files_script_command("old", folder, group), **request
-    )["old"]
+    unused = _query_secret_files(host.name, host_call(probe_unused_secrets, folder, numbers, stay))
     if not unused:
         host.noop("there are no old connector secrets")
         return
     report_change(f"remove {abbreviate(unused)}")
-    yield StringCommand(
-        secret_files_script_command("clean", folder, group), _stdin=json.dumps(request)
+    call = host_call(delete_unused_secrets, folder, numbers, stay)
+    yield CallCommand(call.within(_SECRETS_LIMIT_S))
+
+
+def query_connector_diff(
+    name: str, connection: WorkerConnection, declared: DeclaredConnectors
+) -> ConnectorDiff:
+    """Have worker *name* compare the connectors with the declaration."""
+    call = host_call(
+        compare_connectors, connection, declared.desired, declared.secrets, declared.unjudged
     )
-
-
-def fetch_connector_diff(
-    name: str, question: WorkerConnection, declared: DeclaredConnectors
-) -> dict[str, Any]:
-    """Have worker *name* compare the connectors with the declaration.
-
-    See `host.reconcile.compare_connectors`.
-    """
     try:
-        return run_and_parse_json(
-            inventory.get_host(name),
-            reconcile_script_command(question, "compare"),
-            declared.to_json(),
-        )
-    except NoResponseError as error:
+        return call.within(REST_LIMIT_S).run_on(inventory.get_host(name))
+    except HostCallError as error:
         raise OperationError(
-            f"{name}: the connectors could not be compared, so nothing was changed: {error}. "
-            "If a worker is down, deploys/site.py starts it"
+            f"{name}: the connectors could not be compared, so nothing was changed: "
+            f"{error.reason}. If a worker is down, deploys/site.py starts it"
         ) from None
 
 
-def fetch_drift_and_secret_findings(
-    name: str, question: WorkerConnection, connectors: Mapping[str, Config]
-) -> dict[str, Any]:
-    """Have worker *name* report the connectors' drift and plaintext secrets.
-
-    See `host.reconcile.find_connector_drift` and `host.reconcile.find_plaintext_secrets`.
-    """
-    sent = json.dumps({"connectors": connectors})
-    return run_and_parse_json(
-        inventory.get_host(name), reconcile_script_command(question, "verify"), sent
-    )
+def query_connector_findings(
+    name: str, connection: WorkerConnection, connectors: Mapping[str, Config]
+) -> ConnectorFindings:
+    """Have worker *name* report the connectors' drift and plaintext secrets."""
+    call = host_call(verify_connectors, connection, DesiredConnectors(connectors))
+    return call.within(REST_LIMIT_S).run_on(inventory.get_host(name))
 
 
 @operation()
-def sync_connectors(
-    question: WorkerConnection, declared: DeclaredConnectors, found: Mapping[str, Any]
+def apply_connector_diff(
+    connection: WorkerConnection, declared: DeclaredConnectors, diff: ConnectorDiff
 ) -> Commands:
     """Create, change, restart and delete connectors until they are as declared."""
     if should_print_changes():
-        _log_diff(found)
-    if not found["changes"]:
+        _log_diff(diff)
+    if not diff.changes:
         host.noop("connectors are as declared")
         return
-    count = len(found["changes"])
+    count = len(diff.changes)
     report_change(f"{count} change{'s' if count > 1 else ''}")
-    yield StringCommand(
-        reconcile_script_command(question, "change", lock_holder_pid(host)),
-        _stdin=declared.to_json(),
+    call = host_call(
+        apply_connectors, connection, declared.desired, declared.secrets, lock_holder_pid(host)
     )
+    yield CallCommand(call.within(REST_LIMIT_S))
 
 
-def _log_diff(found: Mapping[str, Any]) -> None:
-    lines = [*found["changes"], f"unchanged: {found['kept']}"]
-    if found["others"]:
-        lines.append(f"undeclared connectors, which are kept: {abbreviate(found['others'])}")
-    if found["rest"]:
-        lines.append(f"paused or stopped, and not resumed: {abbreviate(found['rest'])}")
+def _log_diff(diff: ConnectorDiff) -> None:
+    lines = [*diff.changes, f"unchanged: {diff.unchanged}"]
+    if diff.undeclared:
+        lines.append(f"undeclared connectors, which are kept: {abbreviate(diff.undeclared)}")
+    if diff.paused:
+        lines.append(f"paused or stopped, and not resumed: {abbreviate(diff.paused)}")
     for line in lines:
         logger.info(f"{host.print_prefix}{line}")

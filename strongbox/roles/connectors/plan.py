@@ -83,6 +83,30 @@ class DesiredConnectors:
     places: Mapping[str, Any] = field(default_factory=dict)
 
 
+def check_secret_version(number: object) -> None:
+    """Raise ValueError unless *number* can be the version of a connector's secrets.
+
+    Workers report these numbers, and they become part of paths on all workers.
+    """
+    if type(number) is not int or not 0 < number < 10**9:
+        raise ValueError("a secret's version must be a positive integer of at most 9 digits")
+
+
+@dataclass(frozen=True)
+class SecretVersions:
+    """The versions of a connector's secrets that one worker stores.
+
+    :param same: those that have the desired content.
+    """
+
+    all: list[int]
+    same: list[int]
+
+    def __post_init__(self) -> None:
+        for number in (*self.all, *self.same):
+            check_secret_version(number)
+
+
 class ConnectorStep(NamedTuple):
     """One action on the connector ``name``.
 
@@ -235,14 +259,10 @@ def summarize_stack_trace(trace: str) -> str:
     return first if len(messages) == 1 else f"{first} ({last})"
 
 
-def choose_secret_version(kept: Iterable[Mapping[str, Collection[int]]]) -> int:
-    """Return the version number for a connector's secret files: the latest if they are unchanged,
-    else the next.
-
-    :param kept: for each worker, the version numbers that it stores (``all``) and those that have
-        the desired content (``same``).
+def plan_secret_version(stored: Collection[SecretVersions]) -> int:
+    """Return the version number for a connector's secret files: the latest that any worker stores
+    if they are unchanged, else the next.
     """
-    per_worker = [*kept]
-    latest = max((version for item in per_worker for version in item["all"]), default=0)
-    same = all(latest in item["same"] for item in per_worker if latest in item["all"])
+    latest = max((version for item in stored for version in item.all), default=0)
+    same = all(latest in item.same for item in stored if latest in item.all)
     return latest if latest and same else latest + 1

@@ -1,4 +1,4 @@
-"""Checks plugin archives, and installs the message encryption converter on workers.
+"""Checks plugin archives, and installs plugins and the message encryption converter on workers.
 
 The checks run before anything is changed.
 """
@@ -11,10 +11,12 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.fact_cache import make_probe_query
 from strongbox.engine.file_plan import PathKind
+from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.operations import (
     Commands,
     get_path_states,
     host_error,
+    install_archive_commands,
     once_per_run,
     report_change,
     require_fact,
@@ -25,12 +27,16 @@ from strongbox.roles.connectors.host.kafka_release_probes import (
     find_classes_in_jars,
     probe_kafka_libs_folder,
 )
-from strongbox.roles.connectors.host.unpack_plugin import detect_archive_layout
+from strongbox.roles.connectors.host.unpack_plugin import (
+    detect_archive_layout,
+    install_staged_plugin,
+)
 from strongbox.roles.connectors.missing_kafka_classes import find_missing_kafka_classes
 from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
-from strongbox.system.archive_spec import Archive
+from strongbox.system.archive_spec import Archive, ArchiveError, verify_local_archive
 
 _UNIT = f"/etc/systemd/system/{USER}.service"
+_UNPACK_LIMIT_S = 600
 
 
 def check_plugin_compatibility(plugin: PluginArchive, kafka: Archive) -> None:
@@ -85,8 +91,28 @@ def _warn_once(text: str) -> None:
     once_per_run(text, lambda: logger.warning(text))
 
 
-def _exists_on_host(path: str) -> bool:
-    return get_path_states([path])[path].kind is not PathKind.ABSENT
+def _exists_on_host(path: str, now: bool = False) -> bool:
+    return get_path_states([path], now)[path].kind is not PathKind.ABSENT
+
+
+@operation()
+def install_plugin(plugin: PluginArchive) -> Commands:
+    """Unpack a plugin into a folder named by its digest. A wrong digest installs nothing."""
+    marker = plugin.installed_marker_path
+    if _exists_on_host(marker) or _exists_on_host(marker, now=True):
+        host.noop(f"{plugin.directory} is installed")
+        return
+    if not plugin.is_url:
+        try:
+            once_per_run(f"digest of {plugin.source}", lambda: verify_local_archive(plugin))
+        except ArchiveError as error:
+            raise host_error(str(error)) from None
+    report_change(f"install {plugin.source} into {plugin.directory}")
+    yield from install_archive_commands(plugin.staged)
+    call = host_call(
+        install_staged_plugin, plugin.staged.directory, plugin.directory, plugin.is_jar
+    )
+    yield CallCommand(call.within(_UNPACK_LIMIT_S).labelled(plugin.directory))
 
 
 @operation()

@@ -16,12 +16,10 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from strongbox.engine import bundler
 from strongbox.roles.connect.files import PLUGINS
 from strongbox.system.archive_spec import Archive
 
 _HERE = Path(__file__).parent
-_UNPACKS_S = 600
 #: The converter's name among plugins; a declared plugin of that name replaces it.
 MESSAGES = "messages"
 _SERVICES = "META-INF/services"
@@ -40,6 +38,26 @@ jars=$(printf '%s:' {libs}/kafka-clients-*.jar {libs}/connect-api-*.jar {libs}/s
 (cd "$work/classes" && python3 -I -m zipfile -c ../dist/kafka-strongbox-messages.jar *)
 chmod 755 "$work/dist"; sync -f "$work/dist"
 mv -T "$work/dist" {target}"""
+
+
+@dataclass(frozen=True)
+class _StagedArchive(Archive):
+    folder: str = ""
+
+    @property
+    @override
+    def install_base_dir(self) -> str:
+        return self.folder
+
+    @property
+    @override
+    def directory(self) -> str:
+        return f"{self.folder}/.incoming.plugin"  # the next installation removes .incoming.*
+
+    @property
+    @override
+    def unpack_command(self) -> str:
+        return 'mv "$work/archive" "$work/dist/archive"'
 
 
 @dataclass(frozen=True)
@@ -66,10 +84,11 @@ class PluginArchive(Archive):
         return self.source.lower().endswith(".jar")
 
     @property
-    @override
-    def unpack_command(self) -> str:
-        unpack = bundler.bundled_program_command(_HERE / "host/unpack_plugin.py", _UNPACKS_S)
-        return f'{unpack} "$work/archive" "$work/dist"{" jar" * self.is_jar}'
+    def staged(self) -> Archive:
+        """This archive as one that is copied to the worker and verified, but not unpacked."""
+        return _StagedArchive(
+            self.source, self.sha512, holds="archive", folder=self.install_base_dir
+        )
 
     @property
     def has_encryption_converter(self) -> bool:

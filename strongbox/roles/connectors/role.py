@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
-from typing import Any
 
 from strongbox.compliance.check_types import (
     Check,
@@ -15,15 +14,16 @@ from strongbox.compliance.check_types import (
 )
 from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.operations import ensure_archive_installed
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.connect.files import USER, ConnectWorker
+from strongbox.roles.connectors.host.reconcile import ConnectorFindings
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
-from strongbox.roles.connectors.operations import fetch_drift_and_secret_findings
+from strongbox.roles.connectors.operations import query_connector_findings
 from strongbox.roles.connectors.plan import Config
 from strongbox.roles.connectors.plugin_installation import (
     check_plugin_compatibility,
     compile_encryption_converter,
+    install_plugin,
 )
 from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
 from strongbox.roles.tls.pki import certificate_profiles
@@ -83,7 +83,7 @@ class ConnectorsRole(HostRole):
 
     def install(self) -> None:
         for item in self._plugins:
-            ensure_archive_installed(name=f"Connectors: {item.source}", archive=item)
+            install_plugin(name=f"Connectors: {item.source}", plugin=item)
         for converter in self._encryption_converters:
             compile_encryption_converter(name="Connectors: message encryption", converter=converter)
 
@@ -131,32 +131,23 @@ class ConnectorsRole(HostRole):
         if self.host is None or self.host.question is None:
             return ()
         return (
-            RoleCheck(DECLARED, lambda: self._findings_to_check_result("deviations", "the tasks")),
+            RoleCheck(DECLARED, lambda: self._to_check_result(self._findings.drift, "the tasks")),
             RoleCheck(
                 SECRETS,
-                lambda: self._findings_to_check_result(
-                    "clear", f"{self._drift_and_secret_findings['properties']} properties"
+                lambda: self._to_check_result(
+                    self._findings.plaintext_secrets, f"{self._findings.properties} properties"
                 ),
             ),
         )
 
-    def _findings_to_check_result(self, findings: str, what: str) -> CheckResult:
-        """Return the result of the connector drift check or the plaintext secrets check, from a
-        worker's report.
-
-        :param findings: the key of that check's failures in the report.
-        """
-        count = self._drift_and_secret_findings["connectors"]
-        summary = f"{what} of {count_with_noun(count, 'connector')}"
+    def _to_check_result(self, failures: list[str], checked: str) -> CheckResult:
+        count = self._findings.connectors
+        summary = f"{checked} of {count_with_noun(count, 'connector')}"
         text = summary if count else "the REST API lists no connector"
-        return CheckResult(
-            self._drift_and_secret_findings[findings], PassEvidence(max(count, 1), text)
-        )
+        return CheckResult(failures, PassEvidence(max(count, 1), text))
 
     @cached_property
-    def _drift_and_secret_findings(self) -> dict[str, Any]:
+    def _findings(self) -> ConnectorFindings:
         assert self.host is not None
         assert self.host.question is not None
-        return fetch_drift_and_secret_findings(
-            self.here.name, self.host.question, self.host.configs()
-        )
+        return query_connector_findings(self.here.name, self.host.question, self.host.configs())

@@ -1,33 +1,27 @@
 """Compares a Connect cluster's connectors with the declaration, and applies the differences.
 
-Runs on a worker, as root: ``python3 -I -c THIS QUESTION look|verify|compare|change HOLDER``, see
-`engine.bundler`. The desired state comes on stdin.
-
-``look`` prints the connectors' status, and ``verify`` their drift and plaintext secrets.
-``compare`` prints the pending changes and has each plugin validate its configuration, which Connect
-does not store. ``change`` succeeds once all connectors run. Every attempt reads the state from
-Connect again, so a killed run needs no cleanup.
+Runs on a worker. Every attempt reads the state from Connect again, so a killed run needs no
+cleanup. Results and errors have the connectors' secrets masked.
 """
 
 from __future__ import annotations
 
-import json
-import sys
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import TypeVar
 from urllib.parse import quote
 
+from strongbox.engine.host.probe_helpers import CallError
 from strongbox.roles.connectors.host.retrying_rest_client import (
     ConnectRestError,
     RetryingRestClient,
     WorkerConnection,
     connector_rest_path,
     mask_secret_values,
-    parse_worker_connection,
+    mask_secrets_in,
     read_stored_secrets,
-    to_masked_json,
 )
 from strongbox.roles.connectors.plan import (
     PAUSED_OR_STOPPED,
@@ -55,6 +49,63 @@ _STARTS_S, _POLL_S = 180.0, 0.5
 # still shows as failed.
 _STEADY_S, _FAILS_S = 4.0, 10.0
 _ALL = "/connectors?expand=info&expand=status"
+
+
+Result = TypeVar("Result")
+
+
+@dataclass(frozen=True)
+class ConnectorDiff:
+    """The differences between the declared connectors and those in Connect.
+
+    :param changes: a line for each pending change.
+    :param refused: a line for each validation error.
+    :param undeclared: the connectors that are kept although they are not declared.
+    :param paused: the declared connectors that stay paused or stopped.
+    :param unchanged: the number of connectors whose configuration is as declared.
+    """
+
+    changes: list[str]
+    refused: list[str]
+    undeclared: list[str]
+    paused: list[str]
+    unchanged: int
+
+
+@dataclass(frozen=True)
+class ConnectorFindings:
+    """The results of `find_connector_drift` and `find_plaintext_secrets`, with the numbers of
+    connectors and properties that were checked.
+    """
+
+    connectors: int
+    properties: int
+    drift: list[str]
+    plaintext_secrets: list[str]
+
+
+@dataclass(frozen=True)
+class ConnectorSummary:
+    """A connector's status, for display.
+
+    :param failures: a line for each of its tasks, or the connector itself, that has failed.
+    """
+
+    name: str
+    class_name: str
+    state: str
+    is_healthy: bool
+    tasks: int
+    workers: list[str]
+    failures: list[str]
+
+    def to_json_object(self) -> dict[str, object]:
+        """Return the status with the keys of ``strongbox connectors --json``."""
+        return {
+            "name": self.name, "class": self.class_name, "state": self.state,
+            "runs": self.is_healthy, "tasks": self.tasks, "workers": self.workers,
+            "why": self.failures,
+        }  # fmt: skip
 
 
 def validate_connector_config(
@@ -91,12 +142,12 @@ def validate_connector_config(
     return list(dict.fromkeys(lines))
 
 
-def diff_and_validate_connectors(
+def diff_connectors(
     rest: RetryingRestClient,
     wanted: DesiredConnectors,
     secrets: Mapping[str, Mapping[str, str]],
     unjudged: Collection[str] = (),
-) -> dict[str, Any]:
+) -> ConnectorDiff:
     """Return the pending changes, the validation errors, and the undeclared, paused and unchanged
     connectors.
 
@@ -106,12 +157,12 @@ def diff_and_validate_connectors(
     steps = plan_connector_steps(observed, wanted)
     changed = [name for does, name in steps if does in ("set", "create")]
     not_running = connectors_still_starting(rest, steps, observed, wanted)
-    return {
-        "changes": [
+    return ConnectorDiff(
+        changes=[
             *format_connector_steps(steps, observed, wanted),
             *(f"wait for {name}: the connector or a task is not running" for name in not_running),
         ],
-        "refused": [
+        refused=[
             line
             for name in changed
             if name not in unjudged
@@ -119,15 +170,15 @@ def diff_and_validate_connectors(
                 rest, name, wanted.connectors[name], secrets.get(name, {})
             )
         ],
-        "others": [] if wanted.complete else undeclared_connectors(observed, wanted),
-        "rest": sorted(
+        undeclared=[] if wanted.complete else undeclared_connectors(observed, wanted),
+        paused=sorted(
             name
             for name in wanted.connectors
             if _is_paused_or_stopped(observed.get(name))
             and ConnectorStep("place", name) not in steps
         ),
-        "kept": len(wanted.connectors) - len(changed),
-    }
+        unchanged=len(wanted.connectors) - len(changed),
+    )
 
 
 def _is_paused_or_stopped(item: ObservedConnector | None) -> bool:
@@ -137,8 +188,9 @@ def _is_paused_or_stopped(item: ObservedConnector | None) -> bool:
 def apply_connector_step(
     rest: RetryingRestClient, step: ConnectorStep, wanted: DesiredConnectors
 ) -> None:
-    """Carry out one planned action on a connector, such as a restart, through the REST API. Exit if
-    Connect rejects it.
+    """Carry out one planned action on a connector, such as a restart, through the REST API.
+
+    :raises CallError: if Connect rejects it.
     """
     path = connector_rest_path(step.name)
     try:
@@ -159,7 +211,7 @@ def apply_connector_step(
         # a status, so it may be created twice.
         is_gone = step.does in ("restart", "delete") and refused.status == 404
         if not (is_gone or refused.exists):
-            sys.exit(f"{step.name}: {mask_embedded_secrets(str(refused))}")
+            raise CallError(f"{step.name}: {mask_embedded_secrets(str(refused))}") from None
 
 
 def reconcile_connectors(
@@ -167,7 +219,7 @@ def reconcile_connectors(
 ) -> None:
     """Create, update, restart and delete connectors until all are as declared and running.
 
-    A failed connector is restarted once. If it fails again, exit with its error.
+    A failed connector is restarted once. If it fails again, raise CallError with its error.
     """
     # steps that are not repeated, as their effect shows with a delay
     applied_at: dict[ConnectorStep, float] = {}
@@ -178,11 +230,11 @@ def reconcile_connectors(
         now = time.monotonic()
         if failed := [step for step in steps if step.does == "restart"
                       and now - applied_at.get(step, now) > _FAILS_S]:  # fmt: skip
-            sys.exit("\n".join(format_connector_steps(failed, observed, wanted)))
+            raise CallError("\n".join(format_connector_steps(failed, observed, wanted)))
         due = [step for step in steps if step not in applied_at]
         for step in due:
             if not Path("/proc", holder).exists():
-                sys.exit("aborted: the run that started this change has ended")
+                raise CallError("aborted: the run that started this change has ended")
             apply_connector_step(rest, step, wanted)
             if step.does in ("restart", "place"):
                 applied_at[step] = time.monotonic()
@@ -193,7 +245,7 @@ def reconcile_connectors(
         elif time.monotonic() >= steady_at:
             return
         if time.monotonic() > deadline:
-            sys.exit(
+            raise CallError(
                 f"{', '.join(late)}: the connector or a task is not running after {_STARTS_S:.0f} "
                 "seconds: `strongbox connectors -i INVENTORY` shows its state"
             )
@@ -315,26 +367,22 @@ def _contains_secret(value: str, secrets: Collection[str]) -> bool:
     return any(len(secret) > 3 and secret in value for secret in secrets)
 
 
-def summarize_connectors(
-    found: Mapping[str, ObservedConnector], living: Collection[str]
-) -> list[dict[str, Any]]:
-    """Return each connector's class, state, task count, workers and failure reasons, for
-    display.
-    """
-    return [
-        {
-            "name": name,
-            "class": item.config["connector.class"],
-            "state": item.state,
-            "runs": item.is_healthy(living),
-            "tasks": len(item.parts) - 1 if item.parts else 0,
-            "workers": sorted({part.worker for part in item.parts}),
-            "why": [
-                f"{part} failed: {summarize_stack_trace(part.why)}" for part in item.failed_statuses
-            ],
-        }
-        for name, item in sorted(found.items())
-    ]
+def summarize_connector(
+    name: str, connector: ObservedConnector, workers: Collection[str]
+) -> ConnectorSummary:
+    """Return a connector's status, given the workers that respond."""
+    return ConnectorSummary(
+        name,
+        connector.config["connector.class"],
+        connector.state,
+        connector.is_healthy(workers),
+        tasks=max(len(connector.parts) - 1, 0),
+        workers=sorted({part.worker for part in connector.parts}),
+        failures=[
+            f"{part} failed: {summarize_stack_trace(part.why)}"
+            for part in connector.failed_statuses
+        ],
+    )
 
 
 def pause_resume_restart_connectors(
@@ -358,48 +406,86 @@ def pause_resume_restart_connectors(
     return {}
 
 
-def main(question: WorkerConnection, step: str, holder: str = "") -> None:
-    request = json.loads(sys.stdin.read() or "{}")
-    secrets = request.get("secrets", {})
-    secret_values = [
-        *(text for item in secrets.values() for text in item.values()),
-        *read_stored_secrets(question.secrets),
-    ]
-    wanted = DesiredConnectors(
-        request.get("connectors", {}), request.get("complete", False), request.get("places", {})
-    )
+def _with_rest_client(
+    connection: WorkerConnection,
+    secrets: Mapping[str, Mapping[str, str]],
+    act: Callable[[RetryingRestClient], Result],
+    context: str = "Kafka Connect",
+) -> Result:
+    """Call *act*, and mask the stored secrets and *secrets* in its result or error."""
+    values = [text for item in secrets.values() for text in item.values()]
+    values += read_stored_secrets(connection.secrets)
     try:
-        rest = RetryingRestClient(question)
-        if step == "compare":
-            answer: object = diff_and_validate_connectors(
-                rest, wanted, secrets, request.get("unjudged", ())
-            )
-        elif step == "look":
-            observed = parse_connectors(rest("GET", _ALL))
-            answer = {"connectors": summarize_connectors(observed, rest.reachable_workers())}
-        elif step == "verify":
-            observed = parse_connectors(rest("GET", _ALL))
-            answer = {
-                "connectors": len(observed),
-                "properties": sum(len(item.config) for item in observed.values()),
-                "deviations": find_connector_drift(rest, wanted),
-                "clear": find_plaintext_secrets(rest, read_stored_secrets(question.secrets)),
-            }
-        elif step == "change":
-            reconcile_connectors(rest, wanted, holder)
-            return
-        else:
-            answer = pause_resume_restart_connectors(rest, step, request["names"])
+        result: Result = mask_secrets_in(act(RetryingRestClient(connection)), values)
+    except CallError as error:
+        raise CallError(mask_secret_values(str(error), values)) from None
     except (OSError, ConnectRestError) as error:
-        if step == "change":
-            sys.exit(
-                mask_secret_values(f"connectors are not as declared yet: {error}", secret_values)
-            )
-        answer = {"problem": f"Kafka Connect: {error}"}
-    except SystemExit as problem:
-        sys.exit(mask_secret_values(str(problem), secret_values))
-    print(to_masked_json(answer, secret_values))
+        raise CallError(mask_secret_values(f"{context}: {error}", values)) from None
+    return result
 
 
-if __name__ == "__main__":
-    main(parse_worker_connection(sys.argv[1]), *sys.argv[2:])
+def compare_connectors(
+    connection: WorkerConnection,
+    wanted: DesiredConnectors,
+    secrets: Mapping[str, Mapping[str, str]],
+    unjudged: Collection[str],
+) -> ConnectorDiff:
+    """Return the pending changes, and have each plugin validate its configuration, which Connect
+    does not store. See `diff_connectors`.
+    """
+    undeclared: list[str] = []
+
+    def compare(rest: RetryingRestClient) -> ConnectorDiff:
+        diff = diff_connectors(rest, wanted, secrets, unjudged)
+        undeclared.extend(diff.undeclared)
+        return diff
+
+    # These names decide whose secrets are kept, so one that contains a secret's text stays whole.
+    return replace(_with_rest_client(connection, secrets, compare), undeclared=undeclared)
+
+
+def apply_connectors(
+    connection: WorkerConnection,
+    wanted: DesiredConnectors,
+    secrets: Mapping[str, Mapping[str, str]],
+    holder: str,
+) -> None:
+    """Change the connectors until all run as declared, or the process *holder* has ended."""
+    _with_rest_client(
+        connection,
+        secrets,
+        lambda rest: reconcile_connectors(rest, wanted, holder),
+        "connectors are not as declared yet",
+    )
+
+
+def verify_connectors(connection: WorkerConnection, wanted: DesiredConnectors) -> ConnectorFindings:
+    """Return the connectors' drift and plaintext secrets."""
+
+    def verify(rest: RetryingRestClient) -> ConnectorFindings:
+        observed = parse_connectors(rest("GET", _ALL))
+        return ConnectorFindings(
+            len(observed),
+            sum(len(item.config) for item in observed.values()),
+            find_connector_drift(rest, wanted),
+            find_plaintext_secrets(rest, read_stored_secrets(connection.secrets)),
+        )
+
+    return _with_rest_client(connection, {}, verify)
+
+
+def list_connectors(connection: WorkerConnection) -> list[ConnectorSummary]:
+    """Return the status of all connectors, sorted by name."""
+
+    def summarize(rest: RetryingRestClient) -> list[ConnectorSummary]:
+        observed, workers = parse_connectors(rest("GET", _ALL)), rest.reachable_workers()
+        return [summarize_connector(name, observed[name], workers) for name in sorted(observed)]
+
+    return _with_rest_client(connection, {}, summarize)
+
+
+def control_connectors(connection: WorkerConnection, action: str, names: Collection[str]) -> str:
+    """Pause, resume or restart connectors. Return why that was refused; empty if it was done."""
+    return _with_rest_client(
+        connection, {}, lambda rest: pause_resume_restart_connectors(rest, action, names)
+    ).get("refused", "")

@@ -4,10 +4,10 @@ certificate.
 
 from __future__ import annotations
 
-import json
 import ssl
 import time
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable
+from dataclasses import is_dataclass, replace
 from itertools import cycle
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -131,27 +131,18 @@ def mask_secret_values(text: str, secrets: Iterable[str]) -> str:
     return text
 
 
-def to_masked_json(answer: object, secrets: Collection[str]) -> str:
-    """Return *answer* as JSON with the secrets masked. Masking comes first, as JSON escapes some
-    characters.
-    """
-
-    def mask_item(item: object) -> object:
-        if isinstance(item, dict):
-            return {name: mask_item(value) for name, value in item.items()}
-        if isinstance(item, list):
-            return [*map(mask_item, item)]
-        return mask_secret_values(item, secrets) if isinstance(item, str) else item
-
-    return json.dumps(mask_item(answer))
+def mask_secrets_in(item: Any, secrets: Collection[str]) -> Any:
+    """Return a copy of a list, dictionary or dataclass, with the secrets in its texts masked."""
+    if is_dataclass(item) and not isinstance(item, type):
+        return replace(item, **mask_secrets_in(vars(item), secrets))
+    if isinstance(item, dict):
+        return {name: mask_secrets_in(value, secrets) for name, value in item.items()}
+    if isinstance(item, list):
+        return [mask_secrets_in(value, secrets) for value in item]
+    return mask_secret_values(item, secrets) if isinstance(item, str) else item
 
 
 def read_stored_secrets(folder: str) -> list[str]:
     """Return the contents of all connectors' secret files on this host."""
     files = [file for file in Path(folder).glob("*/*/*") if file.is_file()]
     return [file.read_bytes().decode(errors="surrogateescape") for file in files]
-
-
-def parse_worker_connection(text: str) -> WorkerConnection:
-    found: Mapping[str, Any] = json.loads(text)
-    return WorkerConnection(**found)

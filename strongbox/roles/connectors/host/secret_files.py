@@ -1,25 +1,23 @@
 """Stores connectors' secrets as versioned files on a Connect worker.
 
-The worker and `roles.connectors.host.reconcile` read them.
+Runs on each worker. The worker and `roles.connectors.host.reconcile` read the files. In their
+texts, bytes that are not UTF-8 are lone surrogates.
 
-Runs on each worker, as root: ``python3 -I -c THIS look|held|write|old|clean FOLDER GROUP``, see
-`engine.bundler`. Secrets come on stdin, as ``{CONNECTOR: {FILE: TEXT}}``; bytes that are not UTF-8
-are lone surrogates in TEXT.
-
-They are stored in ``FOLDER/CONNECTOR/NUMBER/FILE`` and never modified. Changed secrets get a new
+Secrets are stored in ``FOLDER/CONNECTOR/NUMBER/FILE`` and never modified. Changed secrets get a new
 version number, which changes the connector's configuration and so restarts it.
 """
 
 from __future__ import annotations
 
 import grp
-import json
 import os
+import re
 import shutil
-import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+
+from strongbox.engine.host.probe_helpers import CallError
+from strongbox.roles.connectors.plan import SecretVersions, check_secret_version
 
 Files = Mapping[str, str]
 
@@ -35,22 +33,8 @@ def read_secret_versions(folder: Path) -> dict[int, dict[str, str]]:
             file.name: file.read_bytes().decode(errors="surrogateescape") for file in item.iterdir()
         }
         for item in folder.iterdir()
-        if item.name.isdecimal()
+        if re.fullmatch("[1-9][0-9]*", item.name)
     }
-
-
-def find_matching_secret_versions(folder: Path, wanted: Mapping[str, Files]) -> dict[str, Any]:
-    """Return each connector's stored version numbers (``all``), and those with the desired files
-    (``same``).
-    """
-    result = {}
-    for name, files in wanted.items():
-        versions = read_secret_versions(folder / name)
-        result[name] = {
-            "all": sorted(versions),
-            "same": sorted(number for number, item in versions.items() if item == files),
-        }
-    return result
 
 
 def write_secret_versions(
@@ -60,12 +44,17 @@ def write_secret_versions(
     permissions.
     """
     for name, files in wanted.items():
+        check_secret_version(numbers[name])
+        for part in (name, *files):
+            if part in ("", ".", "..") or "/" in part:
+                raise CallError(f"{part!r} cannot be the name of a connector's folder or secret")
+    for name, files in wanted.items():
         parent, number = folder / name, numbers[name]
         versions = read_secret_versions(parent)
         if versions.get(number) == files:
             continue
         if number in versions:
-            sys.exit(
+            raise CallError(
                 f"{parent}/{number} was written with different secrets in the meantime: run again"
             )
         new = parent / f".{number}"
@@ -94,6 +83,8 @@ def find_unused_secrets(
     :param numbers: the version in use, by declared connector.
     :param stay: existing connectors that are not declared; their secrets are kept.
     """
+    for number in numbers.values():
+        check_secret_version(number)
     unused = []
     for connector_folder in sorted(folder.iterdir()) if folder.exists() else ():
         if connector_folder.name in numbers:
@@ -116,37 +107,47 @@ def read_newest_secret(folder: Path, names: Sequence[str], file: str) -> dict[st
     return {name: files[file] for name, files in newest.items() if file in files}
 
 
-def main(step: str, folder: str, group: str) -> None:
-    request = json.loads(sys.stdin.read())
-    root = Path(folder)
-    if not root.is_dir():
-        sys.exit(
-            f"{root} does not exist: run deploys/unlock.py if the volumes are locked, or "
+def _require_secrets_folder(folder: str) -> Path:
+    if not Path(folder).is_dir():
+        raise CallError(
+            f"{folder} does not exist: run deploys/unlock.py if the volumes are locked, or "
             "deploys/site.py to create it"
         )
-    if step == "look":
-        print(json.dumps(find_matching_secret_versions(root, request["files"])))
-    elif step == "write":
-        write_secret_versions(
-            root, grp.getgrnam(group).gr_gid, request["numbers"], request["files"]
-        )
-    elif step == "held":
-        print(json.dumps(read_newest_secret(root, request["names"], request["file"])))
-    elif step == "old":
-        print(
-            json.dumps(
-                {
-                    "old": [
-                        str(item)
-                        for item in find_unused_secrets(root, request["numbers"], request["stay"])
-                    ]
-                }
-            )
-        )
-    else:
-        for item in find_unused_secrets(root, request["numbers"], request["stay"]):
-            shutil.rmtree(item)
+    return Path(folder)
 
 
-if __name__ == "__main__":
-    main(*sys.argv[1:])
+def compare_secret_versions(folder: Path, files: Files) -> SecretVersions:
+    """Return the versions in a connector's secrets folder, and which of them have *files*."""
+    versions = read_secret_versions(folder)
+    same = [number for number, item in versions.items() if item == files]
+    return SecretVersions(sorted(versions), sorted(same))
+
+
+def probe_secret_versions(folder: str, wanted: Mapping[str, Files]) -> dict[str, SecretVersions]:
+    """Return the stored versions of each connector's secrets."""
+    root = _require_secrets_folder(folder)
+    return {name: compare_secret_versions(root / name, files) for name, files in wanted.items()}
+
+
+def probe_newest_secret(folder: str, names: Sequence[str], file: str) -> dict[str, str]:
+    """Return the secret *file* of the named connectors; see `read_newest_secret`."""
+    return read_newest_secret(_require_secrets_folder(folder), names, file)
+
+
+def probe_unused_secrets(folder: str, numbers: Mapping[str, int], stay: Sequence[str]) -> list[str]:
+    """Return the paths that `delete_unused_secrets` would delete."""
+    return [*map(str, find_unused_secrets(_require_secrets_folder(folder), numbers, stay))]
+
+
+def store_secrets(
+    folder: str, group: str, numbers: Mapping[str, int], wanted: Mapping[str, Files]
+) -> None:
+    """Write the connectors' secrets, readable by *group*; see `write_secret_versions`."""
+    root = _require_secrets_folder(folder)
+    write_secret_versions(root, grp.getgrnam(group).gr_gid, numbers, wanted)
+
+
+def delete_unused_secrets(folder: str, numbers: Mapping[str, int], stay: Sequence[str]) -> None:
+    """Delete the secrets that no connector refers to; see `find_unused_secrets`."""
+    for path in probe_unused_secrets(folder, numbers, stay):
+        shutil.rmtree(path)

@@ -1,18 +1,20 @@
-"""Unpacks a Connect plugin's jar, zip or tar file: ``python3 -I -c THIS ARCHIVE FOLDER [jar]``.
+"""Unpacks a Connect plugin's jar, zip or tar file. Runs on workers.
 
-See `engine.bundler`. The operator's machine calls `detect_archive_layout` too, to refuse an archive
-before any host is changed.
+The operator's machine calls `detect_archive_layout` too, to refuse an archive before any host
+is changed.
 """
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
-import sys
 import tarfile
 import zipfile
 import zlib
 from pathlib import Path
+
+from strongbox.engine.host.probe_helpers import CallError
 
 JAR, ZIP, TAR, TAR_OF_FOLDER = "jar", "zip", "tar", "tar of one folder"
 _USE = "use a jar, or a zip or gzipped tar file of jars"
@@ -52,16 +54,33 @@ def unpack_plugin(archive: str, folder: str, is_jar: bool = False) -> None:
         with zipfile.ZipFile(archive) as zipped:
             zipped.extractall(folder)
     else:
-        subprocess.run(
-            ["tar", "--extract", "--gzip", "--no-same-owner", "--no-same-permissions",
-             f"--strip-components={int(kind == TAR_OF_FOLDER)}", "--directory", folder,
-             "--file", archive],
-            check=True,
+        _run_or_raise(
+            "tar", "--extract", "--gzip", "--no-same-owner", "--no-same-permissions",
+            f"--strip-components={int(kind == TAR_OF_FOLDER)}", "--directory", folder,
+            "--file", archive,
         )  # fmt: skip
 
 
-if __name__ == "__main__":
+def _run_or_raise(*command: str) -> None:
+    done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
+    if done.returncode:
+        raise CallError(f"{done.stderr.strip()}; nothing was installed")
+
+
+def install_staged_plugin(staging: str, target: str, is_jar: bool) -> None:
+    """Unpack the file ``archive`` in the folder *staging*, and delete that folder.
+
+    *target* appears by one rename, so it is complete if it exists.
+    """
+    os.umask(0o022)
+    unpacked = Path(staging, "unpacked")
     try:
-        unpack_plugin(sys.argv[1], sys.argv[2], "jar" in sys.argv[3:])
+        unpacked.mkdir()
+        unpack_plugin(f"{staging}/archive", str(unpacked), is_jar)
+        unpacked.chmod(0o755)
+        _run_or_raise("sync", "-f", str(unpacked))
+        unpacked.rename(target)
     except ValueError as error:
-        sys.exit(f"the plugin's archive {error}; nothing was installed")
+        raise CallError(f"the plugin's archive {error}; nothing was installed") from None
+    finally:
+        shutil.rmtree(staging)

@@ -1,12 +1,10 @@
 """What a verification finds of connectors, by what Connect answers."""
 
-import json
-
 import pytest
 
 from strongbox.roles.connectors.host import retrying_rest_client
 from strongbox.roles.connectors.host.reconcile import (
-    diff_and_validate_connectors,
+    diff_connectors,
     find_connector_drift,
     find_plaintext_secrets,
     validate_connector_config,
@@ -74,14 +72,14 @@ def test_what_is_not_as_declared_is_found(there, found):
 
 
 def test_a_run_that_was_killed_while_it_waited_is_finished():
-    found = diff_and_validate_connectors(
+    found = diff_connectors(
         Rest(**{"shop-db": (CONFIG, "UNASSIGNED")}), DesiredConnectors({"shop-db": CONFIG}), {}
     )
-    assert found["changes"] == ["wait for shop-db: the connector or a task is not running"]
-    paused = diff_and_validate_connectors(
+    assert found.changes == ["wait for shop-db: the connector or a task is not running"]
+    paused = diff_connectors(
         Rest(**{"shop-db": (CONFIG, "PAUSED")}), DesiredConnectors({"shop-db": CONFIG}), {}
     )
-    assert (paused["changes"], paused["rest"]) == ([], ["shop-db"])
+    assert (paused.changes, paused.paused) == ([], ["shop-db"])
 
 
 def test_another_worker_answers_for_one_that_is_down(monkeypatch):
@@ -103,10 +101,10 @@ def test_another_worker_answers_for_one_that_is_down(monkeypatch):
 
 def test_a_secret_is_masked_however_json_writes_it():
     secret = f'{canary()}"\\ä'
-    said = retrying_rest_client.to_masked_json(
+    said = retrying_rest_client.mask_secrets_in(
         {"why": [f"no login with {secret}"], "kept": 1}, [secret, "kept"]
     )
-    assert json.loads(said) == {"why": ["no login with ********"], "kept": 1}
+    assert said == {"why": ["no login with ********"], "kept": 1}
 
 
 def test_a_secret_in_clear_is_found_by_its_setting_or_its_text():

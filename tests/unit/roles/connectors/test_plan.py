@@ -1,7 +1,6 @@
 """What has to change for connectors to be as declared, and where their secrets lie."""
 
-import io
-import json
+import grp
 import os
 import stat
 
@@ -9,19 +8,23 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.engine.host.probe_helpers import CallError
+from strongbox.engine.host_calls import host_call
 from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.connectors.plan import (
     ConnectorStep,
     DesiredConnectors,
     ObservedConnector,
+    SecretVersions,
     TaskStatus,
-    choose_secret_version,
     format_connector_steps,
     parse_connectors,
     plan_connector_steps,
+    plan_secret_version,
     strip_secret_versions,
     summarize_stack_trace,
 )
+from tests.answers import call_locally
 from tests.unit.tls_support import canary
 
 CONFIG = {"connector.class": "a.Source", "topic": "a"}
@@ -148,21 +151,20 @@ def test_the_number_of_secrets_does_not_count_where_nobody_read_them():
 def test_no_worker_has_other_secrets_under_the_number(workers):
     """Whatever killed runs have left on each."""
     kept = [
-        {"all": [*item], "same": [at for at, text in item.items() if text == "a"]}
+        SecretVersions([*item], [at for at, text in item.items() if text == "a"])
         for item in workers
     ]
-    found = choose_secret_version(kept)
+    found = plan_secret_version(kept)
     assert all(item.get(found, "a") == "a" for item in workers)
     # Once all have it, it stays.
     for item in workers:
         item[found] = "a"
-    assert choose_secret_version([{"all": [*item], "same": [found]} for item in workers]) == found
+    assert plan_secret_version([SecretVersions([*item], [found]) for item in workers]) == found
 
 
-def test_secrets_wait_for_their_volume(tmp_path, monkeypatch):
-    monkeypatch.setattr("sys.stdin", io.StringIO('{"files": {}}'))
-    with pytest.raises(SystemExit, match=r"deploys/unlock\.py if the volumes are locked"):
-        secret_files.main("look", str(tmp_path / "secrets"), "root")
+def test_secrets_wait_for_their_volume(tmp_path):
+    with pytest.raises(CallError, match=r"deploys/unlock\.py if the volumes are locked"):
+        secret_files.probe_secret_versions(str(tmp_path / "secrets"), {})
 
 
 def test_secrets_are_kept_for_workers_alone(tmp_path):
@@ -179,13 +181,13 @@ def test_secrets_are_kept_for_workers_alone(tmp_path):
         stat.S_IMODE(path.stat().st_mode) for path in (file, file.parent, tmp_path / "shop-db")
     ]
     assert modes == [0o640, 0o750, 0o750]
-    assert secret_files.find_matching_secret_versions(tmp_path, files) == {
-        "shop-db": {"all": [1], "same": [1]}
+    assert secret_files.probe_secret_versions(str(tmp_path), files) == {
+        "shop-db": SecretVersions([1], [1])
     }
-    assert secret_files.find_matching_secret_versions(tmp_path, {"new": {}}) == {
-        "new": {"all": [], "same": []}
+    assert secret_files.probe_secret_versions(str(tmp_path), {"new": {}}) == {
+        "new": SecretVersions([], [])
     }
-    with pytest.raises(SystemExit, match="was written with different secrets"):
+    with pytest.raises(CallError, match="was written with different secrets"):
         secret_files.write_secret_versions(
             tmp_path, gid, {"shop-db": 1}, {"shop-db": {"database.password": "other"}}
         )
@@ -205,4 +207,34 @@ def test_secrets_are_kept_for_workers_alone(tmp_path):
         tmp_path / "other",
         tmp_path / "shop-db/2",
     ]
-    assert json.dumps(secret_files.find_matching_secret_versions(tmp_path, files))
+    call_locally(host_call(secret_files.delete_unused_secrets, str(tmp_path), {"shop-db": 2}, []))
+    assert [*tmp_path.glob("*/*")] == [tmp_path / "shop-db/2"]
+
+
+def test_a_secret_that_is_not_utf_8_survives_the_call(tmp_path):
+    folder, files = str(tmp_path), {"a": {"key": b"\xff\n".decode(errors="surrogateescape")}}
+    group = grp.getgrgid(os.getgid()).gr_name
+    call_locally(host_call(secret_files.store_secrets, folder, group, {"a": 1}, files))
+    assert (tmp_path / "a/1/key").read_bytes() == b"\xff\n"
+    found = call_locally(host_call(secret_files.probe_newest_secret, folder, ["a"], "key"))
+    assert found == {"a": files["a"]["key"]}
+    found = call_locally(host_call(secret_files.probe_secret_versions, folder, files))
+    assert found == {"a": SecretVersions([1], [1])}
+
+
+@pytest.mark.parametrize(
+    ("name", "version", "file"),
+    [
+        *(("a", version, "key") for version in ("./../outside", "1", 0, -1, True, 1.5)),
+        ("../outside", 1, "key"),
+        ("a", 1, "../../../outside/key"),
+    ],
+)
+def test_no_version_or_name_leads_out_of_the_secrets_folder(tmp_path, name, version, file):
+    for folder in ("secrets", "outside"):
+        (tmp_path / folder).mkdir()
+    with pytest.raises((ValueError, CallError), match=r"positive integer|cannot be the name"):
+        secret_files.write_secret_versions(
+            tmp_path / "secrets", os.getgid(), {name: version}, {name: {file: "secret"}}
+        )
+    assert sorted(path.name for path in tmp_path.rglob("*")) == ["outside", "secrets"]

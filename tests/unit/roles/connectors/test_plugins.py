@@ -3,6 +3,7 @@
 import hashlib
 import io
 import re
+import shutil
 import struct
 import subprocess
 import tarfile
@@ -11,14 +12,18 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine.operations import _UNPACK
+from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.operations import install_archive_commands
 from strongbox.roles import connectors
+from strongbox.roles.connectors import plugins
 from strongbox.roles.connectors.host.kafka_release_probes import (
     find_classes_in_jars,
     probe_kafka_libs_folder,
 )
+from strongbox.roles.connectors.host.unpack_plugin import install_staged_plugin
 from strongbox.roles.connectors.missing_kafka_classes import find_missing_kafka_classes
 from strongbox.roles.connectors.plugins import PluginArchive
+from tests.answers import call_locally
 from tests.installed import PROJECT
 from tests.unit.host_files import written
 from tests.unit.roles.connect.test_files import host, render_worker_files
@@ -65,22 +70,36 @@ PACKED = [
 IDS = [name for name, *_ in PACKED]
 
 
-def install(folder, name, content):
-    (folder / name).write_bytes(content)
-    archive = PluginArchive(name, hashlib.sha512(content).hexdigest(), holds=".")
-    script = _UNPACK.format(
-        base=folder / "host", upload=folder / "upload", fetch=f'cp {folder / name} "$work/archive"',
-        sha512=archive.sha512, unpack=archive.unpack_command, renew=":", holds=".",
-        target=folder / "host/sink",
-    )  # fmt: skip
-    return subprocess.run(["sh", "-c", script], input="", capture_output=True, text=True)
+@pytest.fixture
+def install(tmp_path, monkeypatch):
+    """Runs the commands of an installation under umask 077, and returns the error, if any."""
+    monkeypatch.setattr(plugins, "PLUGINS", str(tmp_path / "host"))
+
+    def run(name, content):
+        (tmp_path / name).write_bytes(content)
+        digest = hashlib.sha512(content).hexdigest()
+        plugin = PluginArchive(str(tmp_path / name), digest, holds=".", plugin="sink")
+        Path(plugin.staged.directory, "left by a killed run").mkdir(parents=True)
+        upload, stage = install_archive_commands(plugin.staged)
+        shutil.copyfile(upload.src, upload.dest)
+        subprocess.run(["sh", "-c", stage.get_raw_value()], input=b"", check=True)
+        folders = plugin.staged.directory, plugin.directory
+        try:
+            call_locally(host_call(install_staged_plugin, *folders, plugin.is_jar), umask=0o077)
+        except HostCallError as error:
+            return error.reason
+        return ""
+
+    return run
 
 
 @pytest.mark.parametrize(("name", "content", "arrives"), PACKED, ids=IDS)
-def test_its_jars_arrive(tmp_path, name, content, arrives):
-    assert install(tmp_path, name, content).stderr == ""
-    assert [*(tmp_path / "host").rglob("*.jar")] == [tmp_path / "host/sink" / arrives]
-    assert (tmp_path / "host/sink" / arrives).read_bytes() == JAR
+def test_its_jars_arrive(tmp_path, install, name, content, arrives):
+    assert install(name, content) == ""
+    (folder,) = tmp_path.glob("host/*/*")
+    assert folder.name == "sink" and [*folder.rglob("*.jar")] == [folder / arrives]
+    assert (folder / arrives).read_bytes() == JAR
+    assert all(path.stat().st_mode & 0o004 for path in (folder, *folder.rglob("*")))
 
 
 @pytest.mark.parametrize(
@@ -92,9 +111,9 @@ def test_its_jars_arrive(tmp_path, name, content, arrives):
     ],
     ids=["page", "cut", "empty"],
 )
-def test_what_is_no_plugin_is_not_installed(tmp_path, content, said):
-    assert said in install(tmp_path, "sink.zip", content).stderr
-    assert not [*(tmp_path / "host").iterdir()]
+def test_what_is_no_plugin_is_not_installed(tmp_path, install, content, said):
+    assert said in install("sink.zip", content)
+    assert not [*tmp_path.glob("host/*/*")]
 
 
 @pytest.mark.parametrize("content", [content for _, content, _ in PACKED], ids=IDS)

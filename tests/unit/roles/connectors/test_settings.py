@@ -257,15 +257,13 @@ def test_a_secret_file_arrives_unchanged(tmp_path, content, arrives):
     file = tmp_path / "client.pk8"
     file.touch(0o600)
     file.write_bytes(content)
-    for number, source in enumerate(({"file": str(file)}, {"command": ["cat", str(file)]})):
+    for number, source in enumerate(({"file": str(file)}, {"command": ["cat", str(file)]}), 1):
         item = declared(secrets={"database.sslkey": source | {"as_file": True}})
         read = {key: it.reveal() for key, it in item.read_secrets("shop-db").items()}
         sent = json.loads(json.dumps({"shop-db": read}).encode())
         secret_files.write_secret_versions(tmp_path, 0, {"shop-db": number}, sent)
         assert (tmp_path / f"shop-db/{number}/database.sslkey").read_bytes() == (arrives or content)
-        assert (
-            number in secret_files.find_matching_secret_versions(tmp_path, sent)["shop-db"]["same"]
-        )
+        assert number in secret_files.probe_secret_versions(str(tmp_path), sent)["shop-db"].same
         assert read["database.sslkey"] in read_stored_secrets(str(tmp_path))
 
 
