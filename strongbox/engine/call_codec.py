@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import json
 import math
+import re
 from collections.abc import Callable, Container, Mapping
 from dataclasses import fields, is_dataclass
 from enum import Enum
@@ -16,10 +17,15 @@ from typing import Any, TypeVar, get_type_hints
 
 from pydantic import TypeAdapter, ValidationError
 
+from strongbox.operator_io.text import escape_unprintable
+
 T = TypeVar("T")
 #: The most that a host may send in reply to one command.
 MAX_REPLY_BYTES = 32 * 1024 * 1024
 _EXCERPT = 100
+# In JSON text: the characters that move a terminal's cursor or begin an escape sequence. An escaped
+# backslash is matched too, so that what follows it is not taken for an escape.
+_TERMINAL_CONTROL = re.compile(r"\\\\|(\\b|\\r(?!\\n)|\\u00(?i:08|0d|1b|[89][0-9a-f])|[\x80-\x9f])")
 
 
 class ReplyError(ValueError):
@@ -79,12 +85,15 @@ def get_reply_adapter(function: Callable[..., T]) -> TypeAdapter[T]:
 def decode_reply(function: Callable[..., T], line: str) -> T:
     """Return the result of a call to *function*, validated against its return type.
 
+    Terminal controls in its strings are escaped, so data that must stay exact is sent as bytes.
+
     :raises ReplyError: with text that the host may have chosen.
     """
     if len(line) > MAX_REPLY_BYTES:
         raise ReplyError(f"the reply is larger than {MAX_REPLY_BYTES >> 20} MiB")
     try:
-        reply = json.loads(line, object_hook=_decode_bytes, parse_constant=_parse_constant)
+        escaped = _TERMINAL_CONTROL.sub(_escape_control, line)
+        reply = json.loads(escaped, object_hook=_decode_bytes, parse_constant=_parse_constant)
     except (ValueError, TypeError, RecursionError):
         raise _unexpected(line[:_EXCERPT], "Invalid JSON") from None
     if isinstance(reply, dict) and isinstance(reply.get("problem"), str):
@@ -105,6 +114,12 @@ def decode_reply(function: Callable[..., T], line: str) -> T:
 
 def _unexpected(where: str, why: str) -> ReplyError:
     return ReplyError(f"unexpected output from the host: {where}: {why}")
+
+
+def _escape_control(found: re.Match[str]) -> str:
+    return (
+        json.dumps(escape_unprintable(json.loads(f'"{found[1]}"')))[1:-1] if found[1] else found[0]
+    )
 
 
 def _decode_bytes(item: dict[str, Any]) -> Any:

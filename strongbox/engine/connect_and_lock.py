@@ -7,7 +7,7 @@ import os
 import re
 import socket
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -20,9 +20,10 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.state import BaseStateCallback
 
 from strongbox import version
+from strongbox.engine import ssh_channel
 from strongbox.engine.operations import once_per_run
-from strongbox.operator_io.text import abbreviate
-from strongbox.protocol.operator_attribution import RUN_VARIABLE, current_operator_deploy_tag
+from strongbox.engine.ssh_frame import FramedCommand, FrameError
+from strongbox.operator_io.text import escape_unprintable
 from strongbox.system.distros import explain_unsupported_hosts, find_distro
 
 KEEPALIVE_S = 30
@@ -39,13 +40,14 @@ _PRINT_HOST_INFO = (
 )
 _CONFLICT = 75
 _BEAT_S = 10
+_MAX_LINE = 300
 # The lock is held by a process that reads this channel until it closes, so however the run ends,
 # even by SIGKILL, the lock ends with the connection. After each read timeout it prints a heartbeat,
 # which makes the host's kernel notice a peer that has silently vanished. The peer's kernel
 # acknowledges heartbeats, so an operator who waits at a prompt keeps the lock. A line on the
 # channel is the version of a run that has changed the host.
-HOLD_LOCK_COMMAND = (
-    f"sudo -n bash -c 'umask 077; exec 9>>{LOCK}; chmod 600 {LOCK}; "
+_HOLD_LOCK = (
+    f"bash -c 'umask 077; exec 9>>{LOCK}; chmod 600 {LOCK}; "
     f"flock --nonblock 9 || {{ cat {LOCK}.by; "
     f'exit {_CONFLICT}; }}; IFS= read -r who; printf "%s\\n" "$who, held here by process $$" '
     f">{LOCK}.by; echo held $$ $({_PRINT_HOST_INFO}); "
@@ -54,11 +56,7 @@ HOLD_LOCK_COMMAND = (
     f'echo "$version" >{VERSION_FILE}); '
     f"echo; done'"
 )
-# Prints which pipes or sockets are standard input and output, without sudo and with it. To record
-# a stream, sudo must put a pipe of its own in between, whatever rule or plugin asks for that.
-_SHOW_STREAMS = """sh -c 'for fd in 0 1; do stat -c "stream %d:%i" - <&$fd; done'"""
-COMPARE_STREAMS_COMMAND = f"{_SHOW_STREAMS} && sudo -n {_SHOW_STREAMS}"
-_MAX_REPLY = 1 << 16
+HOLD_LOCK_COMMAND = f"sudo -n {_HOLD_LOCK}"
 
 
 class SessionError(PyinfraError):
@@ -78,7 +76,8 @@ class RunOptions:
 
 
 def tune_ssh_connection(host: Any) -> None:
-    """Set TCP_NODELAY, keepalive and a timeout for unacknowledged data on a host's SSH connection.
+    """Put a host's SSH connection under `ssh_channel`, and set TCP_NODELAY, keepalive and a timeout
+    for unacknowledged data.
 
     paramiko leaves Nagle's algorithm on, which costs about 40 ms for each command. Without
     keepalive, firewalls would drop hosts that wait at a barrier.
@@ -86,6 +85,7 @@ def tune_ssh_connection(host: Any) -> None:
     transport = _get_ssh_transport(host)
     if transport is None:
         return
+    ssh_channel.use_ssh_channel(host)
     transport.set_keepalive(KEEPALIVE_S)
     transport.open_channel = partial(_open_ssh_channel, transport.open_channel)
     # a connection through a jump host has none
@@ -128,7 +128,7 @@ def connect_and_lock_hosts(exclusive: bool = True) -> None:
 
     :param exclusive: hold each host's lock for as long as this run is connected; a read-only deploy
         passes False. A dry run never locks, as that would be a side effect.
-    :raises SessionError: if sudo does not work or records sessions, or another run holds a lock.
+    :raises SessionError: if sudo does not work, or another run holds a lock.
     """
     once_per_run("session", lambda: _connect_and_lock_all(exclusive))
 
@@ -168,41 +168,8 @@ def _connect_and_lock_all(exclusive: bool) -> None:
     # Every run locks the same host first, so of two simultaneous runs one gets all the locks.
     _run_on_all_hosts(acquire, everyone[:1])
     _run_on_all_hosts(acquire, everyone[1:])
-    _refuse_recording_sudo(everyone)
     _warn_if_downgraded(everyone)
     state.add_callback_handler(_VersionRecorder())  # type: ignore[no-untyped-call]
-
-
-def _refuse_recording_sudo(hosts: Sequence[Any]) -> None:
-    """Refuse hosts whose sudo logs input or output, as keys and passwords travel there."""
-    users: dict[str, str] = {}
-
-    def check(host: Any) -> None:
-        transport = _get_ssh_transport(host)
-        if transport is not None and _is_sudo_recording(host, transport):
-            users[host.name] = transport.get_username()
-
-    _run_on_all_hosts(check, hosts)
-    if users:
-        raise SessionError(
-            f"{abbreviate(sorted(users))}: sudo records the input or output of commands, so it "
-            "would store keys and passwords unencrypted: add 'Defaults:"
-            f"{','.join(sorted({*users.values()}))} !log_input,!log_output' to the file that "
-            "sorts last in /etc/sudoers.d. If that does not help, or an earlier run was recorded, "
-            "see 'sudo I/O logging' in `strongbox help reach-hosts`; nothing was changed"
-        )
-
-
-def _is_sudo_recording(host: Any, transport: Any) -> bool:
-    channel = transport.open_session()
-    channel.exec_command(COMPARE_STREAMS_COMMAND)
-    streams = re.findall(rb"stream (\d+:\d+)", channel.makefile("rb").read(_MAX_REPLY))
-    if len(streams) != 4:
-        raise SessionError(
-            f"{host.name}: could not check whether sudo records its input and output: make sure "
-            "that `sudo -n sh -c 'stat -'` works there; nothing was changed"
-        )
-    return streams[:2] != streams[2:]
 
 
 def _warn_if_downgraded(hosts: Sequence[Any]) -> None:
@@ -256,6 +223,8 @@ def _run_on_all_hosts(act: Callable[[Any], None], hosts: Sequence[Any]) -> None:
 def _call_translating_ssh_errors(act: Callable[[Any], None], host: Any) -> None:
     try:
         act(host)
+    except FrameError as error:
+        raise SessionError(f"{host.name}: {error}; nothing was changed") from None
     except (SSHException, EOFError, OSError) as error:
         why = str(error) or "closed by the host or the network"
         raise SessionError(
@@ -291,7 +260,10 @@ def relock_after_reboot(host: Any) -> None:
     :raises SessionError: if another run has taken the lock meanwhile.
     """
     tune_ssh_connection(host)
-    _acquire_host_lock(host)
+    try:
+        _acquire_host_lock(host)
+    except FrameError as error:
+        raise SessionError(f"{host.name}: {error}") from None
 
 
 def _get_ssh_transport(host: Any) -> Any:
@@ -300,41 +272,17 @@ def _get_ssh_transport(host: Any) -> Any:
     return client.get_transport() if client is not None else None
 
 
-def _make_sudo_error(host: Any, channel: Any, printed: str = "") -> SessionError:
-    stderr = channel.makefile_stderr("rb").read().decode(errors="replace").strip()
-    user = channel.get_transport().get_username()
-    detail = f" ({stderr.splitlines()[0] if stderr else printed})" if stderr or printed else ""
-    install = "install the package sudo there, and " if "not found" in stderr else ""
-    without, line = "a password", f"{user} ALL=(ALL) NOPASSWD: ALL"
-    if "must have a tty" in stderr:
-        without, line = "a terminal", f"Defaults:{user} !requiretty"
-    return SessionError(
-        f"{host.name}: sudo does not work for {user} without {without}{detail}: {install}allow it "
-        f"with '{line}' in /etc/sudoers.d; nothing was changed"
-    )
-
-
-def _tag_sudo_with_operator_and_deploy(command: str) -> str:
-    """Put the operator and deploy into a session's first sudo command. The host's audit log
-    attributes the session's later commands to them."""
-    if not current_operator_deploy_tag():
-        return command
-    return command.replace(
-        "sudo -n ", f"sudo -n env {RUN_VARIABLE}={current_operator_deploy_tag()} ", 1
-    )
-
-
 def _check_sudo(host: Any) -> None:
-    transport = _get_ssh_transport(host)
-    if transport is None:
-        return
-    channel = transport.open_session()
-    channel.exec_command(
-        _tag_sudo_with_operator_and_deploy(f"sudo -n sh -c '{_PRINT_HOST_INFO} || true'")
-    )
-    if channel.recv_exit_status() != 0:
-        raise _make_sudo_error(host, channel)
-    _store_os_and_strongbox_version(host, channel.makefile("rb").read().decode(errors="replace"))
+    if _get_ssh_transport(host) is not None:
+        with closing(FramedCommand(f"echo $({_PRINT_HOST_INFO})")) as command:
+            _store_os_and_strongbox_version(host, _start_and_read_line(host, command))
+
+
+def _start_and_read_line(host: Any, command: FramedCommand, stdin: str = "") -> str:
+    """Start a command as root, and return the first line that it prints."""
+    ssh_channel.start_command(host, command, {"_sudo": True})
+    command.send(stdin.encode())
+    return escape_unprintable((command.read_line() or b"")[:_MAX_LINE].decode(errors="replace"))
 
 
 def _store_os_and_strongbox_version(host: Any, told: str) -> None:
@@ -344,26 +292,25 @@ def _store_os_and_strongbox_version(host: Any, told: str) -> None:
 
 
 def _acquire_host_lock(host: Any) -> None:
-    transport = _get_ssh_transport(host)
-    if transport is None:
+    if _get_ssh_transport(host) is None:
         return
-    channel = transport.open_session()
-    channel.exec_command(_tag_sudo_with_operator_and_deploy(HOLD_LOCK_COMMAND))
+    command = FramedCommand(_HOLD_LOCK, reads_stdin=True, lingers=False)
     holder = f"{getpass.getuser()}@{socket.gethostname()}, process {os.getpid()}"
-    channel.sendall(f"{holder}\n".encode())
-    first = channel.makefile("rb").readline().decode(errors="replace").strip()
-    if first.startswith("held "):
-        host.connector.strongbox_lock = channel  # keep a reference, or paramiko closes it
-        _, host.connector.strongbox_holder, host_info = first.split(maxsplit=2)
-        _store_os_and_strongbox_version(host, host_info)
+    first = _start_and_read_line(host, command, f"{holder}\n")
+    if held := re.fullmatch("held ([0-9]+) (.*)", first):
+        host.connector.strongbox_lock = command.channel  # keep a reference, or paramiko closes it
+        host.connector.strongbox_holder = held[1]
+        _store_os_and_strongbox_version(host, held[2])
         return
-    if channel.recv_exit_status() == _CONFLICT:
-        with suppress(OSError):
-            channel.close()
+    with closing(command):
+        errors = escape_unprintable(
+            b" ".join(command.read_stderr())[-_MAX_LINE:].decode(errors="replace")
+        )
+    if command.status == _CONFLICT:
         raise SessionError(
             f"{host.name}: another run holds the lock on this host ({first or 'unknown holder'}): "
             "wait until it ends. The lock is released when its SSH connection closes; if the "
             "machine that started it is lost, end the process that holds the lock on "
             f"{host.name}. Nothing was changed"
         )
-    raise _make_sudo_error(host, channel, first)
+    raise FrameError(f"{LOCK} could not be locked ({errors or first}): check bash and flock there")

@@ -33,6 +33,7 @@ from strongbox.engine.host_calls import (
     parse_reply,
 )
 from strongbox.engine.probes import Probe, ProbeFact
+from strongbox.engine.ssh_channel import use_ssh_channel
 
 T = TypeVar("T")
 
@@ -53,6 +54,7 @@ class HostQuery(Generic[T]):
         :param options: pyinfra's global arguments, such as ``_ignore_errors``.
         :raises HostCallError: with the reason, if a probe failed on the host.
         """
+        use_ssh_channel(host)  # also in a deploy that has not called begin_deploy()
         answer: T | HostCallError | None = host.get_fact(self.fact, **self.arguments, **options)
         if isinstance(answer, HostCallError):
             reason = f"the probe {self.arguments['asked']} failed: {answer.reason}"
@@ -226,6 +228,7 @@ def _prefetch_registered_queries(name: str, question: HostQuery[Any], readings: 
     missing = [item for item in expected if readings.find(name, item) is None]
     if question in missing and len(missing) > 1:
         payload = CallPayload([_as_call(item)[0] for item in missing])
+        use_ssh_channel(inventory.get_host(name))
         results = inventory.get_host(name).get_fact(
             BatchedQueries, questions=missing, _stdin=payload
         )

@@ -2,8 +2,8 @@
 
 None of these is part of pyinfra's interface, which is why ``pyproject.toml`` pins its minor
 release: check this module before raising the pin. The replacements themselves are in the packages
-`inventory` and `runtime`. ``pyinfra_cli`` is imported only where it is needed, because importing it
-patches the standard library for gevent.
+`engine`, `inventory` and `runtime`. ``pyinfra_cli`` is imported only where it is needed, because
+importing it patches the standard library for gevent.
 """
 
 from __future__ import annotations
@@ -51,6 +51,15 @@ def replace_ssh_client(client: type, get_host_key_policy: Function) -> None:
 def replace_known_hosts_reader(read_known_hosts: Function) -> None:
     """Replace the reader of ``known_hosts``, as pyinfra's trusts keys marked ``@revoked``."""
     ssh_client.get_host_keys = read_known_hosts
+
+
+def replace_ssh_commands(connector: Any, run_command: Function, upload_file: Function) -> None:
+    """Replace how one host's SSH connector runs commands and uploads files.
+
+    pyinfra's takes a login message for a command's output, sends stdin in clear through sudo, and
+    puts a sudo password on the command line.
+    """
+    connector.run_shell_command, connector._put_file = run_command, upload_file
 
 
 def speed_up_planning() -> None:

@@ -35,6 +35,7 @@ from strongbox.engine.setting_aliases import (
     replace_setting_names,
 )
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.secret_source import parse_command_setting
 from strongbox.system.distros import PackageNeed
 
 CLUSTER_NAME = re.compile(r"[a-z][a-z0-9-]{0,29}")
@@ -480,6 +481,19 @@ class CommonSettings(RoleSettings):
         "offers. `java` means the distribution's Java 21, or 17 if it has no other; a host that "
         "has 17 keeps it. curl downloads archives that are given by URL. openssl and python3 are "
         "required for the brokers' health checks.",
+    )
+    sudo_password_file: str | None = Field(
+        default=None,
+        description="File on the operator's machine with the SSH user's sudo password, readable "
+        "only by its owner. Without this or common_sudo_password_command, a run asks on the "
+        "terminal if sudo needs a password.",
+    )
+    sudo_password_command: Annotated[
+        tuple[str, ...] | None, BeforeValidator(parse_command_setting)
+    ] = Field(
+        default=None,
+        description="Command that prints the SSH user's sudo password, such as `pass show sudo`. "
+        "It runs once, without a shell, and takes precedence over common_sudo_password_file.",
     )
     java: RemotePath = Field(
         default="/usr/bin/java",

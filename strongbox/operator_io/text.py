@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import re
 from collections.abc import Sequence
 
 _MARKS = {
@@ -16,6 +17,8 @@ _MARKS = {
 _MARK = "\ufeff"
 # Invisible characters that `str.strip` does not remove.
 _UNSEEN = f"{_MARK}\u200b\u200c\u200d\u2060"
+# C0 and C1 controls, the characters that reorder text, and surrogates, which cannot be encoded.
+_CONTROLS = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]+")
 
 
 def decode_text(data: bytes, errors: str = "strict") -> str:
@@ -66,3 +69,8 @@ def escape_unprintable(text: str) -> str:
         letter if letter.isprintable() else letter.encode("unicode_escape").decode()
         for letter in text
     )
+
+
+def escape_controls(text: str) -> str:
+    """Return the text with all that could control a terminal escaped, except line ends and tabs."""
+    return _CONTROLS.sub(lambda found: escape_unprintable(found[0]), text)

@@ -10,6 +10,7 @@ from io import TextIOWrapper
 import click
 
 from strongbox.operator_io.mask_secrets import mask_tokens_and_urls
+from strongbox.operator_io.text import escape_controls
 from strongbox.runtime.run_output_lines import wrap_line
 
 _DEFAULT_COLUMNS = 80
@@ -26,13 +27,17 @@ def style_text(text: str, colour: str | None = None, bold: bool | None = None) -
     return text if os.environ.get("NO_COLOR") else click.style(text, colour, bold=bold)
 
 
-def print_message(text: str, colour: str | None = None) -> None:
-    """Print `text` to standard error, masking secrets that are recognisable by their format.
+def print_message(text: str, colour: str | None = None, bold: str = "") -> None:
+    """Print `text` to standard error, masking secrets that are recognisable by their format, and
+    escaping control characters, which a host may have chosen.
 
     Write errors are ignored, so that a run continues when its pipe is closed or the log's disk is
     full.
+
+    :param bold: a part of the text to print in bold.
     """
-    text = mask_tokens_and_urls(text)
+    text = escape_controls(mask_tokens_and_urls(text))
+    text = text.replace(bold, style_text(bold, bold=True), 1) if bold else text
     with suppress(OSError):
         click.echo(style_text(text, colour) if colour else text, err=True)
 
@@ -52,7 +57,7 @@ def print_wrapped_step(text: str, name: str) -> None:
     """Print `text` wrapped to the terminal's width, with its leading `name` in bold."""
     width = get_terminal_width()
     folded = wrap_line(text, width) if width else text
-    print_message(folded.replace(name, style_text(name, bold=True), 1))
+    print_message(folded, bold=name)
 
 
 def erase_previous_line() -> None:
@@ -74,6 +79,6 @@ def show_progress(text: str) -> None:
     if width and is_progress_enabled():
         if isinstance(stream, TextIOWrapper) and stream.write_through:  # with PYTHONUNBUFFERED
             stream.reconfigure(line_buffering=True, write_through=False)
-        stream.write(f"{text[: width - 1]}\r")
+        stream.write(f"{escape_controls(text)[: width - 1]}\r")
         stream.flush()
         stream.write("\033[K")

@@ -13,7 +13,7 @@ import pytest
 from strongbox.roles.tls.pki import ca_lifecycle
 from strongbox.roles.tls.pki.ca_passphrase import Passphrase
 from tests.examples import takes_long
-from tests.lab.conftest import PROJECT, SITE, WAYS, Cluster, Running, said, serves
+from tests.lab.conftest import INVENTORY, PROJECT, SITE, WAYS, Cluster, Running, said, serves
 from tests.speed import until
 
 UNLOCK = "deploys/unlock.py"
@@ -157,36 +157,37 @@ def test_a_changed_or_revoked_host_key_is_refused(cluster: Cluster) -> None:
         known.write_text(right)
 
 
-def test_sudo_that_records_sessions_is_refused_until_the_printed_fix(cluster: Cluster) -> None:
-    rules = "/etc/sudoers.d/recording"
-    cluster.ssh("kafka2", f"echo 'Defaults use_pty,log_input' >{rules}")
-    try:
-        refusal = said(cluster.pyinfra("-y"))
-        assert "kafka2: sudo records the input or output of commands" in refusal
-        recorded = cluster.ssh(
-            "kafka2", "find /var/log/sudo-io -name stdin -exec zcat -q {} + || :"
+def test_sudo_with_a_password_works_and_a_wrong_one_is_tried_once(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    hosts, password = ("kafka2", "kafka3"), "CANARY of sudo's ü"
+    file = tmp_path / "password"
+    file.touch(0o600)
+    source = ("--data", f"common_sudo_password_file={file}")
+
+    def as_root(script: str) -> str:
+        enter = (["nsenter", "-t", str(cluster.pid(host)), "-a"] for host in hosts)
+        return "".join(
+            subprocess.check_output([*words, "sh", "-c", script], text=True) for words in enter
         )
-        assert len(recorded) < 200, "only the name of the lock's holder was sent"
-        fix = refusal.split("add '")[1].partition("'")[0]
-        cluster.ssh("kafka2", f"echo '{fix}' >>{rules}")
-        cluster.assert_in_step()
-    finally:
-        cluster.ssh("kafka2", f"rm -r {rules} /var/log/sudo-io")
 
-
-def test_sudo_that_asks_for_a_password_is_told(cluster: Cluster) -> None:
-    cluster.ssh("kafka2", "sed -i 's/NOPASSWD: //' /etc/sudoers.d/deploy")
+    hashed = subprocess.check_output(["openssl", "passwd", "-6", password], text=True).strip()
+    as_root(f"usermod -p '{hashed}' deploy; sed -i 's/NOPASSWD: //' /etc/sudoers.d/deploy")
     try:
-        for way in WAYS:
-            output = said(cluster.pyinfra(way))
-            assert "kafka2: sudo does not work for deploy without a password" in output
+        without_terminal = ("setsid", sys.executable, "-m", "pyinfra", INVENTORY, SITE, "-y")
+        output = said(cluster.run(*without_terminal))
+        assert "sudo does not work for deploy without a password, and there is no term" in output
+        file.write_text("wrong\n")
+        assert "did not accept the password of deploy" in said(cluster.pyinfra("-y", *source))
+        failures = "journalctl --sync; journalctl -t sudo | grep 'authentication failure' || :"
+        assert len(as_root(failures).splitlines()) == 1
+        file.write_text(f"{password}\n")
+        cluster.site(*source)
+        recorded = "find /var/log/sudo-io -type f -exec zcat -fq {} + | grep -ac CANARY.of.sudo"
+        assert as_root(f"{recorded} || :").split() == ["0", "0"]
     finally:
-        pid = str(cluster.pid("kafka2"))
-        subprocess.run(
-            ["nsenter", "-t", pid, "-m", "sed", "-i", "s/ALL$/NOPASSWD: ALL/",
-             "/etc/sudoers.d/deploy"], check=True,
-        )  # fmt: skip
-    assert cluster.ssh("kafka2", "id -u").strip() == "0"
+        as_root("usermod -p '!' deploy; sed -i 's/) ALL$/) NOPASSWD: ALL/' /etc/sudoers.d/deploy")
+    cluster.assert_in_step()
 
 
 @takes_long

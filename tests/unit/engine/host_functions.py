@@ -44,3 +44,7 @@ def fail(message: str) -> None:
 
 def sleep(seconds: int) -> None:
     time.sleep(seconds)
+
+
+def repeat(text: str, count: int) -> str:
+    return text * count

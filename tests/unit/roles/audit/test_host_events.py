@@ -6,6 +6,7 @@ import pwd
 import subprocess
 import sys
 import time
+from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
@@ -32,6 +33,7 @@ from strongbox.roles.audit.host.search import (
 )
 from strongbox.roles.redaction.rules import load_redaction_rules
 from tests.speed import HANGS_S
+from tests.ssh_host import SshHost
 from tests.unit.roles.audit.test_journal import SSH, entry, ran
 
 RULES = [compile_redaction_rule(rule.pattern) for rule in load_redaction_rules()]
@@ -272,12 +274,11 @@ def test_the_last_event_stays_readable_behind_an_empty_file(tmp_path):
     assert last.exists()
 
 
-def test_the_lock_of_a_run_announces_it(monkeypatch):
+def test_the_first_command_of_a_run_announces_it(tmp_path, monkeypatch):
     monkeypatch.setenv("LOGNAME", "anna")
-    with set_operator_deploy_tag("site.py"):
-        command = connect_and_lock._tag_sudo_with_operator_and_deploy(
-            connect_and_lock.HOLD_LOCK_COMMAND
-        ).removeprefix("sudo -n ")
+    with set_operator_deploy_tag("site.py"), closing(SshHost(tmp_path / "kafka1")) as server:
+        connect_and_lock._check_sudo(server.host)
+    command = server.read("commands").decode().strip()
     assert events(ran(command))[0]["unmapped"]["deploy"] == "site.py"
 
 

@@ -1,0 +1,226 @@
+"""Carries every command and upload of a run over SSH, in place of pyinfra's connector methods.
+
+Each command is framed (`ssh_frame`) and has a sudo invocation of its own (`sudo`), so that sudo
+logs each step. A call's arguments and reply travel through TLS (`host.tls_tunnel`). A shell command
+with stdin becomes a call, so nothing that is sent on stdin is readable in a session recording.
+"""
+
+from __future__ import annotations
+
+import datetime
+import io
+import secrets
+import shlex
+import ssl
+from collections.abc import Mapping
+from contextlib import closing
+from functools import cache, partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import SimpleNamespace
+from typing import Any
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from paramiko import SSHException
+from pyinfra.api.command import StringCommand
+from pyinfra.api.output import echo
+from pyinfra.api.util import get_file_io
+from pyinfra.connectors.ssh import SSHConnector
+from pyinfra.connectors.util import CommandOutput, OutputLine, make_unix_command, write_stdin
+
+from strongbox.engine import bundler, pyinfra_patches, sudo
+from strongbox.engine.host import tls_tunnel
+from strongbox.engine.host.shell_command import run_shell
+from strongbox.engine.host_calls import NEW_HOST, CallCommand, HostCallError, host_call
+from strongbox.engine.ssh_frame import FramedCommand, FrameError, LateError
+from strongbox.operator_io.text import escape_controls
+from strongbox.protocol.operator_attribution import RUN_VARIABLE, current_operator_deploy_tag
+
+#: After a call's time limit, the host has this long to report it.
+GRACE_S = 60
+_SHELL_LIMIT_S = 24 * 3600
+_MAX_LINES = 500_000
+# pyinfra's options that choose the user, and those that cannot work with a frame.
+_USER_OPTIONS = (
+    "_sudo", "_sudo_user", "_preserve_sudo_env", "_su_user", "_use_su_login", "_su_shell",
+    "_preserve_su_env", "_doas", "_doas_user", "_dzdo", "_dzdo_user",
+)  # fmt: skip
+_UNFRAMED_OPTIONS = ("_get_pty", "_use_sudo_login", "_su_password")
+
+
+def use_ssh_channel(host: Any) -> None:
+    """Send a host's commands and uploads through this module, if it is an SSH host."""
+    if isinstance(getattr(host, "connector", None), SSHConnector):
+        pyinfra_patches.replace_ssh_commands(
+            host.connector, partial(_run_command, host), partial(_upload_file, host)
+        )
+
+
+def start_command(host: Any, command: FramedCommand, options: Mapping[str, Any]) -> None:
+    """Start a command on a connected SSH host, as the user that pyinfra's *options* choose.
+
+    :raises FrameError: if the login or sudo does not run it.
+    """
+    transport = host.connector.client.get_transport()
+    if transport is None:
+        raise SSHException("the SSH connection is closed")
+    tag = current_operator_deploy_tag()
+    framed = command.build_command_line(*([f"{RUN_VARIABLE}={tag}"] if tag else []))
+    user = {name: options[name] for name in _USER_OPTIONS if name in options}
+    line = make_unix_command(StringCommand(framed), _shell_executable=None, **user).get_raw_value()
+    if options.get("_sudo"):
+        sudo.start_with_sudo(host, transport, command, line)
+    else:
+        command.start(transport, line)
+
+
+def _run_command(
+    host: Any, command: StringCommand | str, print_output: bool = False, print_input: bool = False,
+    **options: Any,
+) -> tuple[bool, CommandOutput]:  # fmt: skip
+    """Run a command as ``SSHConnector.run_shell_command`` does."""
+    if not options.get("_stdin") and any(map(options.get, _UNFRAMED_OPTIONS)):
+        return SSHConnector.run_shell_command(
+            host.connector, StringCommand(command), print_output, print_input, **options
+        )
+    if print_input:
+        echo(f"{host.print_prefix}>>> {StringCommand(command)}", err=True)
+    shell = options.get("_shell_executable", "sh")
+    script = make_unix_command(
+        StringCommand(command), options.get("_env"), options.get("_chdir"),
+        None if shell == "sh" else shell,
+    ).get_raw_value()  # fmt: skip
+    try:
+        if isinstance(command, CallCommand):
+            status, output = _make_calls(host, command, options)
+        elif options.get("_stdin"):
+            status, output = _run_shell_as_call(host, script, options)
+        else:
+            status, output = _run_shell(host, script, options)
+    except LateError:
+        raise TimeoutError from None
+    except FrameError as error:
+        status, output = -1, CommandOutput([OutputLine("stderr", str(error))])
+    for line in output.output_lines if print_output else ():
+        echo(f"{host.print_prefix}{escape_controls(line)}", err=True)
+    return status in (options.get("_success_exit_codes") or (0,)), output
+
+
+def _run_shell(host: Any, script: str, options: Mapping[str, Any]) -> tuple[int, CommandOutput]:
+    with closing(FramedCommand(script)) as command:
+        start_command(host, command, options)
+        command.seconds_left = options.get("_timeout") or _SHELL_LIMIT_S
+        return _finish(command, [*iter(command.read_line, None)])
+
+
+def _run_shell_as_call(
+    host: Any, script: str, options: Mapping[str, Any]
+) -> tuple[int, CommandOutput]:
+    stdin = io.BytesIO()
+    write_stdin(options["_stdin"], SimpleNamespace(write=stdin.write, close=lambda: None))
+    call = host_call(run_shell, script, stdin.getvalue().decode()).labelled(script)
+    command = CallCommand(call.within(options.get("_timeout") or _SHELL_LIMIT_S))
+    status, output = _make_calls(host, command, options)
+    (result,) = command.parse_output(status == 0, output)
+    if isinstance(result, HostCallError):
+        raise FrameError(result.reason)
+    stdout, stderr = (
+        text.removesuffix("\n").split("\n", _MAX_LINES) if text else []
+        for text in (result.stdout, result.stderr)
+    )
+    return result.status, _to_output(result.status, stdout, stderr)
+
+
+def _make_calls(
+    host: Any, calls: CallCommand, options: Mapping[str, Any]
+) -> tuple[int, CommandOutput]:
+    sources, arguments = calls.payload.sources_and_calls
+    program = ascii(bundler.bundle_program(Path(tls_tunnel.__file__)))
+    with closing(FramedCommand(calls.get_raw_value(), reads_stdin=True)) as command:
+        start_command(host, command, options)
+        command.seconds_left = calls.limit_s + GRACE_S
+        last_line = b""
+
+        def read_line() -> bytes | None:
+            nonlocal last_line
+            line = command.read_line()
+            last_line = last_line if line is None else line
+            return line
+
+        try:
+            command.send(f"{program}\n{sources}\n".encode())
+            tunnel = tls_tunnel.TlsTunnel(
+                _get_tls_context(), read_line, lambda lines: command.send(b"".join(lines))
+            )
+            tunnel.send(arguments.encode())
+            reply = tunnel.receive().removesuffix(b"\n").split(b"\n", len(calls.calls) + 1)
+        except EOFError:  # the program failed, or the host has no Python
+            reply = [last_line] if last_line == NEW_HOST.encode() else []
+        except ssl.SSLError as error:
+            raise FrameError(f"the reply was damaged on its way ({error.reason})") from None
+        except LateError:
+            raise FrameError(f"no result within the time limit of {calls.limit_s} s") from None
+        status, output = _finish(command, reply)
+    if not reply and status == 0:
+        raise FrameError("the reply is incomplete")
+    return status, output
+
+
+def _finish(command: FramedCommand, stdout: list[bytes]) -> tuple[int, CommandOutput]:
+    stderr = command.read_stderr()
+    assert command.status is not None
+    lines = ([line.decode(errors="replace") for line in stream] for stream in (stdout, stderr))
+    return command.status, _to_output(command.status, *lines)
+
+
+def _to_output(status: int, stdout: list[str], stderr: list[str]) -> CommandOutput:
+    """Return a command's output for pyinfra, which prints it unescaped if the command failed."""
+    return CommandOutput(
+        [OutputLine("stdout", escape_controls(line) if status else line) for line in stdout]
+        + [OutputLine("stderr", escape_controls(line)) for line in stderr]
+    )
+
+
+def _upload_file(host: Any, source: Any, path: str) -> None:
+    """Write a file as the SSH user, as ``SSHConnector._put_file`` does.
+
+    SFTP would fail if the login prints anything. No sudo is involved, so nothing is recorded.
+    """
+    command = FramedCommand(f"cat >{shlex.quote(path)}", reads_stdin=True, lingers=False)
+    with get_file_io(source) as file, closing(command):
+        try:
+            start_command(host, command, {})
+            while data := file.read(1 << 20):
+                command.send(data if isinstance(data, bytes) else data.encode())
+            command.channel.shutdown_write()
+            status, output = _finish(command, [])
+        except FrameError as error:
+            raise OSError(str(error)) from None
+    if status:
+        raise OSError(f"{path} could not be written: {output.stderr}")
+
+
+@cache
+def _get_tls_context() -> ssl.SSLContext:
+    """Return the operator's end of TLS, with a key that exists only in this process.
+
+    Each connection agrees on keys of its own, so this one could not decrypt a recording either.
+    """
+    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=run")
+    now = datetime.datetime.now(datetime.UTC)
+    certificate = x509.CertificateBuilder(
+        name, name, key.public_key(), x509.random_serial_number(), now, now
+    ).sign(key, hashes.SHA256())
+    password, pem = secrets.token_hex(32).encode(), serialization.Encoding.PEM
+    encrypted_key = key.private_bytes(
+        pem, serialization.PrivateFormat.PKCS8, serialization.BestAvailableEncryption(password)
+    )
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version, context.num_tickets = ssl.TLSVersion.TLSv1_3, 0
+    with TemporaryDirectory() as folder:  # the standard library loads keys only from files
+        file = Path(folder, "key.pem")
+        file.write_bytes(certificate.public_bytes(pem) + encrypted_key)
+        context.load_cert_chain(file, password=password)
+    return context

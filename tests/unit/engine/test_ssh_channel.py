@@ -1,0 +1,255 @@
+"""Commands over SSH to hosts whose login prints, whose sudo records, or which misbehave."""
+
+import base64
+import io
+import os
+import re
+
+import pytest
+
+from strongbox.engine import connect_and_lock, ssh_channel, ssh_frame, sudo
+from strongbox.engine.connect_and_lock import SessionError
+from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.protocol.operator_attribution import set_operator_deploy_tag
+from tests.ssh_host import SshHost
+from tests.unit.engine.host_functions import Colour, Order, Point, echo, fail, repeat
+
+SECRET = "CANARY-0123456789"
+ORDER = Order(SECRET.encode(), Colour.RED, (Point(1, 2),), {3: frozenset("a")}, SECRET)
+PLAIN = '#!/bin/sh\nshift 2; exec "$@"\n'
+LOGINS = {
+    "quiet": "",
+    "message": "echo 'Authorised use only'; echo 'Activity is recorded' >&2",
+    "no line end": r"printf '\xff\033[1mWelcome'",
+    "trace": "set -x",
+    "one stream": "exec 2>&1",
+    "no stderr": "exec 2>/dev/null",
+    "logout message": "trap 'echo bye; echo bye >&2' EXIT",
+}
+
+
+@pytest.fixture
+def connect(tmp_path, monkeypatch):
+    monkeypatch.setattr(sudo, "_passwords", {})
+    monkeypatch.setattr(sudo, "_ask_on_terminal", lambda _: pytest.fail("asked on the terminal"))
+    servers = []
+
+    def connect(name="kafka1", password=None, **options):
+        servers.append(server := SshHost(tmp_path / name, **options))
+        if password:
+            (server.folder / "password").write_text(password)
+        return server
+
+    yield connect
+    for server in servers:
+        server.close()
+
+
+def run(server, command, **options):
+    succeeded, output = server.host.run_shell_command(command, _sudo=True, **options)
+    return succeeded, output.stdout_lines, output.stderr_lines
+
+
+def begin(*servers):
+    connect_and_lock._run_on_all_hosts(connect_and_lock._check_sudo, [it.host for it in servers])
+
+
+def is_readable(secret, recording):
+    """Whether a secret is in a recording, also in base64 at any alignment."""
+    runs = re.findall(rb"[A-Za-z0-9+/]{16,}", recording)
+    parts = [it[at:] for it in runs for at in range(4)]
+    decoded = [base64.b64decode(it[: len(it) // 4 * 4]) for it in parts]
+    return any(secret.encode() in data for data in (recording, *decoded))
+
+
+@pytest.mark.parametrize("login", LOGINS.values(), ids=LOGINS)
+def test_what_a_login_prints_is_not_taken_for_output(connect, login):
+    server = connect(login=login)
+    assert run(server, "echo a; printf b; echo c >&2") == (True, ["a", "b"], ["c"])
+    assert run(server, "cat; exit 3") == (False, [], [])
+    assert run(server, "cat; echo d >&2", _stdin="e") == (True, ["e"], ["d"])
+    assert host_call(echo, ORDER).run_on(server.host) == ORDER
+    begin(server)
+    assert re.fullmatch(r"[a-z]+ [\d.]*", server.host.connector.strongbox_system)
+
+
+def test_a_background_job_of_the_login_does_not_damage_a_call(connect):
+    server = connect(
+        login="for i in $(seq 300); do echo 'tls: tick'; sleep .002; done &", sudo=PLAIN
+    )
+    assert host_call(repeat, "x", 10**6).run_on(server.host) == "x" * 10**6
+
+
+def test_a_file_is_uploaded_past_a_noisy_login_and_without_sudo(connect):
+    server, data = connect(login=LOGINS["message"]), os.urandom(5 << 20)
+    assert server.host.put_file(io.BytesIO(data), "a b")
+    assert (server.read("a b"), server.read("commands")) == (data, b"")
+    with pytest.raises(OSError, match=r"none/a could not be written: .*none/a"):
+        server.host.put_file(io.BytesIO(data), "none/a")
+
+
+def test_the_lock_is_taken_past_a_noisy_login(connect, tmp_path, monkeypatch):
+    script = connect_and_lock._HOLD_LOCK.replace(connect_and_lock.LOCK, str(tmp_path / "lock"))
+    monkeypatch.setattr(connect_and_lock, "_HOLD_LOCK", script)
+    first, second = (connect(name, login=LOGINS["no line end"]) for name in ("a", "b"))
+    connect_and_lock._acquire_host_lock(first.host)
+    holder = first.host.connector.strongbox_holder
+    with pytest.raises(SessionError, match=f"^b: another run .* held here by process {holder}"):
+        connect_and_lock._acquire_host_lock(second.host)
+
+
+def test_a_recording_has_the_code_but_no_argument_reply_or_stdin(connect):
+    server = connect()
+    assert host_call(echo, ORDER).run_on(server.host) == ORDER
+    assert run(server, "cat; cat >&2", _stdin=SECRET)[1] == [SECRET]
+    with pytest.raises(HostCallError, match=SECRET):
+        host_call(fail, SECRET).run_on(server.host)
+    assert b"def echo(" in server.read("recording")
+    assert not is_readable(SECRET, server.read("recording") + server.read("commands"))
+    run(server, f"echo -n x{SECRET} | base64")
+    assert is_readable(SECRET, server.read("recording")), "the search can find a secret"
+
+
+def test_the_log_of_sudo_begins_with_the_operator_and_the_step(connect, monkeypatch):
+    monkeypatch.setenv("LOGNAME", "anna")
+    server = connect()
+    with set_operator_deploy_tag("site.py"):
+        assert run(server, "echo $STRONGBOX_RUN", _stdin="a")[1] == ["anna:site.py"]
+        run(server, "true restart kafka")
+    call, shell = re.findall(
+        "(?m)^env STRONGBOX_RUN=anna:site.py .*", server.read("commands").decode()
+    )
+    assert "run_shell 'echo $STRONGBOX_RUN'" in call[:300]
+    assert "true restart kafka" in shell[:100]
+
+
+def test_pyinfra_options_apply(connect):
+    options = {"_env": {"A": "b c"}, "_chdir": "/usr", "_shell_executable": "bash"}
+    for stdin in (None, "x"):
+        result = run(
+            connect(f"host-{stdin}"), "echo $A $PWD ${BASH##*/}; exit 4",
+            _success_exit_codes=[4], _stdin=stdin, **options,
+        )  # fmt: skip
+        assert result == (True, ["b c /usr bash"], [])
+
+
+def test_a_timeout_of_pyinfra_applies(connect):
+    with pytest.raises(TimeoutError):
+        run(connect(), "sleep 5", _timeout=0.1)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (
+            {"sudo": "", "login": "ln -s /usr/bin/env; PATH=$PWD"},
+            "sudo does not work for deploy .*: install the package sudo there",
+        ),
+        (
+            {"sudo": "#!/bin/sh\necho 'sudo: sorry, you must have a tty to run sudo' >&2; exit 1"},
+            "sudo does not work for deploy .*: allow it with 'Defaults:deploy !requiretty'",
+        ),
+        (
+            {"sudo": "#!/bin/sh\necho 'deploy is not in the sudoers file.' >&2; exit 1"},
+            "sudo does not work for deploy .*: allow it with 'deploy ALL=",
+        ),
+        (
+            {"login": r"printf 'Your password has \033[2Jexpired.' >&2; exit 1"},
+            r"the host did not run the command: Your password has \\x1b\[2Jexpired.; check that",
+        ),
+        ({"login": "yes | head -c 9000000"}, "its login prints more than 1 MiB: y y"),
+        (
+            {"login": "echo Accept?; read a; exit"},
+            r"its login .* wait for input \(printed: Accept\?\)",
+        ),
+    ],
+)
+def test_a_command_that_does_not_start_is_explained(connect, monkeypatch, options, message):
+    if "read a" in options.get("login", ""):
+        monkeypatch.setattr(ssh_frame, "START_LIMIT_S", 3)
+    server = connect(**options)
+    with pytest.raises(SessionError, match=f"^kafka1: {message}"):
+        begin(server)
+
+
+@pytest.mark.parametrize(
+    ("python", "message"),
+    [
+        ("exit 0", "the reply is incomplete"),
+        ("yes tls:AAAAAAAA | head -99", "the reply was damaged on its way"),
+        ("cat /dev/zero", "the reply is larger than 32 MiB"),
+        ("yes", "the reply is larger than 32 MiB"),
+        ('/usr/bin/python3 "$@" | sed -u 4q', "it failed without|the reply is incomplete|Broken"),
+        ("kill -9 $(ps -o ppid= $(ps -o ppid= $PPID))", "the output is incomplete"),
+    ],
+)
+def test_a_host_that_misbehaves_gives_one_error(connect, python, message):
+    server = connect(sudo=PLAIN)
+    (server.folder / "python3").write_text(f'#!/bin/sh\n[ "$1" = -c ] && exit\n{python}\n')
+    (server.folder / "python3").chmod(0o755)
+    with pytest.raises(HostCallError, match=f"^kafka1: ({message})[^\n]*$"):
+        host_call(repeat, "x", 10**6).run_on(server.host)
+
+
+def test_a_host_that_ignores_the_time_limit_is_given_up(connect, monkeypatch):
+    monkeypatch.setattr(ssh_channel, "GRACE_S", 0)
+    server = connect()
+    (server.folder / "timeout").write_text("#!/bin/sh\ncat >/dev/null\n")
+    (server.folder / "timeout").chmod(0o755)
+    with pytest.raises(HostCallError, match=r"^kafka1: no result within the time limit of 1 s$"):
+        host_call(echo, ORDER).within(1).run_on(server.host)
+
+
+def test_the_output_of_a_failed_command_is_escaped(connect):
+    command = r"printf '\033[A'; printf '\033[K' >&2; exit 1"
+    assert run(connect(), command) == (False, [r"\x1b[A"], [r"\x1b[K"])
+
+
+@pytest.fixture
+def password(tmp_path):
+    file = tmp_path / "secret"
+    file.write_text(f"{SECRET}\r\n")
+    file.chmod(0o600)
+    return {"common_sudo_password_file": str(file)}
+
+
+@pytest.mark.parametrize("login", ["quiet", "trace", "one stream"])
+def test_the_password_goes_only_to_the_prompt(connect, password, login):
+    server = connect(password=SECRET, login=LOGINS[login], **password)
+    assert run(server, "cat") == (True, [], [])
+    assert run(server, "cat", _stdin="a") == (True, ["a"], [])
+    (server.folder / "password").unlink()  # sudo has stopped asking
+    assert run(server, "cat", _stdin="b") == (True, ["b"], [])
+    assert server.read("attempts").split() == [SECRET.encode()] * 2
+    assert not is_readable(SECRET, server.read("recording") + server.read("commands"))
+
+
+def test_a_wrong_password_is_tried_once_for_all_hosts(connect, password):
+    servers = [connect(f"kafka{number}", password="other", **password) for number in (1, 2, 3)]
+    with pytest.raises(
+        SessionError, match=r"did not accept the password of deploy, and it was not"
+    ):
+        begin(*servers)
+    assert not any(run(server, "true")[0] for server in servers)
+    assert b"".join(server.read("attempts") for server in servers).split() == [SECRET.encode()]
+
+
+def test_the_password_is_asked_for_once(connect, monkeypatch):
+    prompts = []
+    monkeypatch.setattr(sudo, "_ask_on_terminal", lambda user: prompts.append(user) or SECRET)
+    begin(*(connect(name, password=SECRET) for name in "abc"), connect("d"))
+    assert prompts == ["deploy"]
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        (r"printf 'a\nnotes\n'", "the sudo password is empty, or has more than one line"),
+        ("false", "sudo password command 'false' failed with exit code 1"),
+    ],
+)
+def test_an_unusable_password_is_not_sent(connect, command, message):
+    server = connect(password="a", common_sudo_password_command=command)
+    with pytest.raises(SessionError, match=f"^kafka1: {message}"):
+        begin(server)
+    assert server.read("attempts") == b""
