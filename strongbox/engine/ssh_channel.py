@@ -119,7 +119,7 @@ def _run_shell_as_call(
     host: Any, script: str, options: Mapping[str, Any]
 ) -> tuple[int, CommandOutput]:
     stdin = io.BytesIO()
-    write_stdin(options["_stdin"], SimpleNamespace(write=stdin.write, close=lambda: None))
+    write_stdin(options["_stdin"], SimpleNamespace(write=stdin.write, close=lambda: None))  # type: ignore[no-untyped-call]
     call = host_call(run_shell, script, stdin.getvalue().decode()).labelled(script)
     command = CallCommand(call.within(options.get("_timeout") or _SHELL_LIMIT_S))
     status, output = _make_calls(host, command, options)
