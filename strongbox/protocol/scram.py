@@ -8,10 +8,17 @@ import hmac
 import re
 import secrets
 
-from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, ProtocolError, Transport
+from strongbox.protocol.kafka_api import (
+    AUTHENTICATE,
+    HANDSHAKE,
+    ProtocolError,
+    ScramCredential,
+    Transport,
+)
 
 REFUSED = 58  # SASL_AUTHENTICATION_FAILED
 _LEAST = 4096  # iterations; with fewer, a fake broker could guess the password
+_MOST = 16384  # iterations that Kafka accepts
 
 
 def _hash_name(mechanism: str) -> str:
@@ -20,6 +27,16 @@ def _hash_name(mechanism: str) -> str:
 
 def derive_salted_password(mechanism: str, password: str, salt: bytes, iterations: int) -> bytes:
     return hashlib.pbkdf2_hmac(_hash_name(mechanism), password.encode(), salt, iterations)
+
+
+def derive_credential(cluster: str, name: str, mechanism: str, password: str) -> ScramCredential:
+    """Return the credential that a cluster stores for a user's password.
+
+    The salt is public, and follows from the names. So a run can test a password without sending it
+    to a host, and without deriving a key from a salt or an iteration count that a host has chosen.
+    """
+    salt = hashlib.sha256("\0".join(("strongbox", cluster, name, mechanism)).encode()).digest()
+    return ScramCredential(_MOST, salt, derive_salted_password(mechanism, password, salt, _MOST))
 
 
 def sasl_handshake(ask: Transport, mechanism: str) -> None:
@@ -32,9 +49,10 @@ def sasl_handshake(ask: Transport, mechanism: str) -> None:
         raise ProtocolError(", ".join(response["mechanisms"]), response["result"])
 
 
-def scram_login(ask: Transport, name: str, mechanism: str, password: str) -> None:
+def scram_login(ask: Transport, name: str, mechanism: str, password: str | ScramCredential) -> None:
     """Log in to a broker with SCRAM, and verify the broker's signature.
 
+    :param password: a credential is refused unless the broker has the same salt and iterations.
     :raises OSError, ProtocolError: if the login is refused, or the server fails to prove that it is
         a broker.
     """
@@ -49,9 +67,11 @@ def scram_login(ask: Transport, name: str, mechanism: str, password: str) -> Non
             "not be a real broker"
         )
     digest = _hash_name(mechanism)
-    key = derive_salted_password(
-        mechanism, password, base64.b64decode(challenge[2]), int(challenge[3])
-    )
+    if isinstance(password, str):
+        salt = base64.b64decode(challenge[2])
+        key = derive_salted_password(mechanism, password, salt, int(challenge[3]))
+    else:
+        key = password.password
     client_final = f"c=biws,r={challenge[1]}"
     auth_message = f"{client_first},{server_first},{client_final}".encode()
     proof = base64.b64encode(_compute_client_proof(digest, key, auth_message)).decode()

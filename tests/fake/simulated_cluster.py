@@ -17,11 +17,12 @@ from pyinfra.connectors.util import CommandOutput, OutputLine
 from strongbox.engine.facts import END
 from strongbox.engine.operations import once_per_run
 from strongbox.roles.kafka.facts import ObservedBroker
-from strongbox.roles.kafka.host.partition_state import encode_as_compressed_json
+from strongbox.roles.kafka.host.partition_state import ReportedCluster, ReportedTopic
+from strongbox.roles.kafka.host.resync_disk_space import ResyncEstimate
 from strongbox.roles.patches import operations as patches
 from strongbox.roles.zookeeper.facts import ObservedZookeeper
 from strongbox.wiring import get_host_context
-from tests.answers import answer
+from tests.answers import answer, problem
 
 STORES = "0" * 64
 
@@ -79,7 +80,7 @@ class _Cluster:
 
     def reply(self, name, here, text):
         now = self.now
-        if "did not come back" in text:
+        if "did not come back" in text or ".wait_until_" in text:
             return self.wait(name)
         if found := re.search(r"systemctl (stop|restart) \w+\.service", text):
             now["events"].append(f"stop {name}")
@@ -98,14 +99,14 @@ class _Cluster:
             return [json.dumps({"packages": ["vim"] if " apt " in text[-80:] else []}), END]
         elif "broker_probe.probe_broker" in text or "server_probe.probe_zookeeper" in text:
             return answer(self.service(name, here))
-        elif "fetch_leader_replica_sizes" in text:
-            return [json.dumps({"free": 1, "topics": {}})]
-        elif '"servers"' in text:
+        elif "estimate_resync" in text:
+            return answer(ResyncEstimate(1, {}))
+        elif "read_partition_state" in text:
             now["events"].append("ask")
             gevent.idle()  # the other hosts of a batch reach the safety check meanwhile
-            return [self.described(), END]
-        elif "StorageTool" in text:
-            return [END]
+            return self.described()
+        elif "find_config_error" in text:
+            return answer("")
         return []
 
     def wait(self, name):
@@ -121,7 +122,7 @@ class _Cluster:
         now["down"].remove(name)
         now["events"].append(f"ready {name}")
         now.update(change)
-        return []
+        return answer(None)
 
     def service(self, name, here):
         old = {"config": "1" * 64} if name in self.now["outdated"] else {}
@@ -142,12 +143,11 @@ class _Cluster:
     def described(self):
         now = self.now
         if now["mute"]:
-            return json.dumps({"problem": "timed out"})
-        out, partitions = {*now["down"], *now["behind"]}, []
+            return problem("timed out")
+        out, topics = {*now["down"], *now["behind"]}, []
         for topic, number, replicas, min_isr in now["partitions"]:
             isr = [broker for broker in replicas if f"kafka{broker}" not in out]
             leader = next(iter(isr), None)
-            partitions.append([topic, number, leader, replicas, isr, min_isr, min_isr or 2])
-        return encode_as_compressed_json(
-            {"partitions": partitions} | {it: now[it] for it in ("controller", "racks")}
-        )
+            partition = (number, leader, replicas, isr)
+            topics.append(ReportedTopic(topic, min_isr, min_isr or 2, [partition]))
+        return answer(ReportedCluster(now["controller"], topics, dict(now["racks"])))

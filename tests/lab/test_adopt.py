@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import re
+import secrets
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
@@ -99,6 +100,19 @@ class Taken:
         text = base64.b64encode(packed.stdout).decode()
         self.ours.ssh("kafka1", "base64 -d | tar -C /tmp -x", stdin=text)
         return f"/tmp/{name}/client.properties"
+
+    def declare_scram_user(self, name: str) -> None:
+        password = self.inventory.with_name("password")
+        password.touch(0o600)
+        password.write_text(secrets.token_hex(24))
+        with self.inventory.with_name("declared.py").open("a") as declared:
+            declared.write(
+                "kafka_listeners = {'PARTNERS': {'port': 9095, 'auth': 'scram'}}\n"
+                f"kafka_users = {{{name!r}: {{'sha512_file': {str(password)!r}}}}}\n"
+            )
+
+    def scram_users(self) -> str:
+        return self.ours.kafka("configs", "--describe", "--entity-type", "users")
 
     def copies(self) -> bool:
         """Whether messages are on their way."""
@@ -217,8 +231,9 @@ def test_a_cluster_is_taken_to_the_end(taken: Taken, tmp_path: Path) -> None:
     ours, old, declared = taken.ours, taken.theirs, taken.inventory.with_name("declared.py")
     at_once = ("--data", "adopt_quiet_hours=0.01")  # the least that brokers tell apart
     final = ("--data", "adopt_finalise=lab")
+    taken.declare_scram_user("partner")
     with ours.under_load("orders", tmp_path / "before", 100, "--replicas", "2") as before:
-        taken.phase()
+        assert "the passwords of partner are not set or changed until" in taken.phase()
         taken.java(1000, f"--producer-props bootstrap.servers={old.address} client.id=java-1")
         taken.phase()
         taken.phase()
@@ -272,9 +287,11 @@ def test_a_cluster_is_taken_to_the_end(taken: Taken, tmp_path: Path) -> None:
             more.write("access_complete = ['rights']\n")
         taken.phase(deploy="deploys/access.py")
         assert "adopt_finalise" in said(taken.run("-y", *at_once))
+        assert "partner" not in taken.scram_users()
         taken.interrupted(*at_once, *final)
         closed = taken.run("-y", *at_once, *final)
         assert closed.returncode == 0, closed.stderr
+        assert ("partner" in taken.scram_users()) is not old.kind.has_ensemble
         java.result()
         assert taken.count("java") == 31_000
         for port, is_open in ((9192, False), (9094, True)):
@@ -285,6 +302,9 @@ def test_a_cluster_is_taken_to_the_end(taken: Taken, tmp_path: Path) -> None:
             for _ in range(4):
                 taken.phase("--data", "migrate_finalise=lab", deploy=MIGRATE)
             old.end("zookeeper")
+            assert "partner" not in taken.scram_users()
+            taken.phase(deploy="deploys/site.py")
+            assert "partner" in taken.scram_users()
         else:
             told = re.search(r"sudo (kafka-cli features upgrade .*?)\. This", closed.stderr)
             assert told, closed.stderr

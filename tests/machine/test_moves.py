@@ -1,23 +1,19 @@
 """What a run that moves partitions leaves on a real broker."""
 
-import json
-import subprocess
-import sys
-
+from strongbox.engine.host_calls import host_call
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.moves import admin_client
+from strongbox.roles.moves.host.kafka_request_relay import relay_requests
+from tests.answers import call_locally
 
 
 def test_a_broker_of_kafka_3_keeps_nothing_of_a_run(broker):
     """It takes a setting that it does not know, and would follow it once it is upgraded."""
 
     def run(frames):
-        question = json.dumps({"servers": [broker.address], "keystore": "", "password": ""})
-        words = [sys.executable, "-m", "strongbox.roles.moves.host.kafka_request_relay", question]
-        return subprocess.run(
-            words, input=frames, capture_output=True, text=True, check=True
-        ).stdout
+        return call_locally(host_call(relay_requests, ServerConnection(()), frames))
 
-    relay = admin_client.BrokerRelay(run, [broker.address])
+    relay = admin_client.BrokerRelay(admin_client.RelayHost(run), [broker.address])
     seen = admin_client.fetch_assignment(relay)
     admin_client.set_brokers_cordoned(relay, seen, [1])
     assert admin_client.find_leftover_throttles(relay, seen).closed == [1]

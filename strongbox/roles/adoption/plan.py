@@ -111,6 +111,25 @@ def find_durability_warnings(topics: Mapping[str, Sequence[ConfigEntry]]) -> lis
     ]
 
 
+def describe_untrusted_scram_users(
+    existing: Iterable[str], declared: Collection[str], has_zookeeper: bool
+) -> list[str]:
+    """Return a line for each SCRAM user that must be removed before the plaintext ports close.
+
+    Anyone could have set its password. With KRaft, the run that closes the ports replaces those of
+    declared users. With ZooKeeper it cannot, as they would be sent there in plaintext.
+    """
+    advice = (
+        " (declared, but its password cannot be set before the migration from the old ZooKeeper: "
+        "leave it out of kafka_users until then, and remove it)"
+    )
+    return [
+        f"user {name}{advice if name in declared else ''}"
+        for name in sorted({*existing})
+        if has_zookeeper or name not in declared
+    ]
+
+
 def current_adoption_phase(of: AdoptionStatus) -> Phase:
     """Return the takeover's current phase, from the configuration, replica placement and voters."""
     if of.configured >= Phase.ALONE:

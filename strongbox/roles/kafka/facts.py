@@ -1,29 +1,22 @@
-"""Probes and pyinfra facts for the state of a broker and of the cluster's partitions."""
+"""Probes for the state of a broker, and the report on the cluster's partitions."""
 
 from __future__ import annotations
 
-import base64
-import json
-import zlib
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from pyinfra.api.command import StringCommand
-from typing_extensions import override
-
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
-from strongbox.engine.facts import END, SentinelFact
 from strongbox.roles.kafka.host.broker_probe import ObservedBroker as ObservedBroker
 from strongbox.roles.kafka.host.broker_probe import (
     is_running_kafka_3,
     probe_broker,
     read_cluster_join_date,
 )
+from strongbox.roles.kafka.host.partition_state import ReportedCluster
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.restart_safety import PartitionStatus
-from strongbox.roles.kafka.shell_commands import largest_topics_command, partition_state_command
 
 
 def make_broker_probe(node: BrokerHost) -> HostQuery[ObservedBroker]:
@@ -53,20 +46,6 @@ def make_join_date_probe(folder: str) -> HostQuery[str]:
     return make_probe_query(read_cluster_join_date, folder, blank="")
 
 
-class LargestTopics(SentinelFact[list[tuple[str, int, Mapping[str, str | None]]]]):
-    """The largest topics on a broker's disks, each with its bytes and retention settings.
-
-    The settings are empty if no broker could be queried.
-    """
-
-    @override
-    def command(self, node: BrokerHost) -> StringCommand:
-        return StringCommand(f"{largest_topics_command(node)} && echo {END}")
-
-    def read(self, lines: list[str]) -> list[tuple[str, int, Mapping[str, str | None]]]:
-        return [(name, size, retention) for name, size, retention in json.loads(lines[-1])]
-
-
 @dataclass(frozen=True)
 class ClusterReport:
     """The partitions, controller and racks that the brokers report.
@@ -90,26 +69,10 @@ class ClusterReport:
         return dict(by_broker)
 
 
-class ClusterState(SentinelFact[ClusterReport]):
-    """The pyinfra fact that reports the active controller and the state of every partition."""
-
-    @override
-    def command(self, node: BrokerHost) -> StringCommand:
-        # A failed query is a result too: each caller decides what it means.
-        return StringCommand(f"{partition_state_command(node)} 2>&1; echo; echo {END}")
-
-    def read(self, lines: list[str]) -> ClusterReport:
-        last_line = next(filter(None, reversed(lines)), '{"problem": "no answer in time"}')
-        try:
-            answer = json.loads(last_line)
-            if "zlib" in answer:
-                answer = json.loads(zlib.decompress(base64.b64decode(answer["zlib"])))
-        except (ValueError, zlib.error):
-            answer = {"problem": last_line[:300]}
-        if "problem" in answer:
-            return ClusterReport(None, problem=answer["problem"])
-        partitions = [
-            PartitionStatus(topic, number, leader, tuple(replicas), frozenset(isr), *min_isr)
-            for topic, number, leader, replicas, isr, *min_isr in answer["partitions"]
-        ]
-        return ClusterReport(partitions, answer["controller"], racks=dict(answer.get("racks", ())))
+def build_cluster_report(reported: ReportedCluster) -> ClusterReport:
+    partitions = [
+        PartitionStatus(name, number, leader, tuple(replicas), frozenset(isr), own_min_isr, min_isr)
+        for name, own_min_isr, min_isr, of_topic in reported.topics
+        for number, leader, replicas, isr in of_topic
+    ]
+    return ClusterReport(partitions, reported.controller, racks=reported.racks)

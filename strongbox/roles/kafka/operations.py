@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from pathlib import Path
+from functools import partial
 
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import QuoteString, StringCommand
@@ -14,48 +13,49 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat.former_argument_names import accepts_former_args
-from strongbox.engine import bundler
+from strongbox.compat.retired.roles_kafka_operations import (
+    build_in_sync_check_command as build_in_sync_check_command,
+)
+from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,
-    NoResponseError,
     is_host_in_limit,
     once_per_run,
     report_change,
-    run_and_parse_json,
 )
-from strongbox.engine.wait_status import WaitCommand
+from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.secret_source import SecretError
-from strongbox.operator_io.text import abbreviate
+from strongbox.operator_io.text import abbreviate, escape_unprintable
+from strongbox.protocol.kafka_api import ScramCredential, ScramUserKey
 from strongbox.roles.kafka import replica_placement_analysis, restart_safety, scram_user_settings
 from strongbox.roles.kafka.facts import (
     ClusterReport,
-    ClusterState,
-    LargestTopics,
     ObservedBroker,
+    build_cluster_report,
     make_broker_probe,
 )
 from strongbox.roles.kafka.files import expected_start_digests, render_broker_files
+from strongbox.roles.kafka.host.partition_state import wait_until_out_of_isrs
+from strongbox.roles.kafka.host.resync_disk_space import estimate_resync
+from strongbox.roles.kafka.host.scram_users import ScramDiff, compare_credentials, set_credentials
+from strongbox.roles.kafka.host.topic_sizes import find_largest_topics
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.shell_commands import (
-    build_broker_connection_json,
-    listeners_ready_command,
-    partition_state_command,
-    scram_users_command,
+    QUERY_S,
+    build_broker_access,
+    build_broker_connection,
+    build_scram_target,
+    derive_scram_credentials,
+    make_partition_state_call,
+    make_readiness_wait,
 )
+from strongbox.roles.kafka.shell_commands import make_in_sync_call as make_in_sync_call
 from strongbox.services.lifecycle import BatchRestartHooks, ServiceLifecycle
 from strongbox.services.restart_batches import ReplicaPlacement
-from strongbox.services.systemd_commands import UPTIME
 
 Brokers = Mapping[str, BrokerHost]
-_REFILL, _REFILL_S = Path(__file__).parent / "host/resync_disk_space.py", 120
 _GIB = 1 << 30
 _MAX_QUERY_HOSTS = 3  # each of these hosts tries all brokers
-
-
-def build_in_sync_check_command(node: BrokerHost) -> str:
-    """Return a shell command that succeeds once the broker is in the ISR of all its partitions."""
-    listening = listeners_ready_command(node)
-    return f"{{ {listening}; }} && {partition_state_command(node, 'in')} 2>/dev/null"
 
 
 def find_unsafe_broker_changes(seen: Mapping[str, ObservedBroker], brokers: Brokers) -> list[str]:
@@ -154,12 +154,12 @@ def _prepare_empty_broker_start(brokers: Brokers, after_others: bool) -> Command
     """
     node = brokers[host.name]
     if after_others:
-        yield from _wait_until_out_of_isrs(node, brokers)
+        _require_out_of_isrs(node, brokers)
     if node.is_kraft_mode and node.quorum:
         yield StringCommand(node.quorum.format_storage_command(node, node.properties))
 
 
-def _wait_until_out_of_isrs(node: BrokerHost, brokers: Brokers) -> Commands:
+def _require_out_of_isrs(node: BrokerHost, brokers: Brokers) -> None:
     """Wait until this empty broker is in no partition's ISR.
 
     The brokers with data are serving by now. Where this broker led, they have elected another
@@ -186,23 +186,23 @@ def _wait_until_out_of_isrs(node: BrokerHost, brokers: Brokers) -> Commands:
     if not still_in_isr:
         return
     timeout_s = node.settings.start_timeout_s
-    yield WaitCommand(
-        f"deadline=$(({UPTIME} + {timeout_s})); "
-        f"until {partition_state_command(node, 'out')} 2>/dev/null; do "
-        f"if [ {UPTIME} -ge $deadline ]; then "
-        'echo "$(uname -n): kafka not started, as its data folder is empty and it is still in an '
-        f'ISR after {timeout_s} s: see sudo kafka-cli topics --describe" >&2; exit 1; '
-        "fi; sleep 1; done",
-        condition="this empty broker to leave all ISRs before it starts",
-    )
+    wait = host_call(wait_until_out_of_isrs, build_broker_access(node), timeout_s)
+    with track_wait_status("this empty broker to leave all ISRs before it starts"):
+        has_left = wait.within(timeout_s + QUERY_S).run_on(host)
+    if not has_left:
+        raise OperationError(
+            f"{host.name}: kafka not started, as its data folder is empty and it is still in an "
+            f"ISR after {timeout_s} s: see sudo kafka-cli topics --describe"
+        )
 
 
 def fetch_cluster_partition_state(asked: str, brokers: Brokers) -> ClusterReport:
     """Query the brokers from the host *asked*, and return the state of the partitions."""
-    report = inventory.get_host(asked).get_fact(ClusterState, node=brokers[asked])
-    return report or ClusterReport(
-        None, problem="the host could not be queried; see the error above"
-    )
+    try:
+        reported = make_partition_state_call(brokers[asked]).run_on(inventory.get_host(asked))
+    except HostCallError as error:  # a result too: each caller decides what it means
+        return ClusterReport(None, problem=str(error))
+    return build_cluster_report(reported)
 
 
 def _fetch_partitions_via_any_host(name: str, brokers: Brokers) -> ClusterReport:
@@ -388,42 +388,71 @@ def check_restarts_possible(
 def sync_scram_users(node: BrokerHost) -> Commands:
     """Set the declared SCRAM passwords that do not work yet, and remove undeclared credentials.
 
-    Users that are not declared at all are removed only with kafka_users_complete.
+    Users that are not declared at all are removed only with kafka_users_complete. During a
+    takeover, declared users are left as they are until no plaintext port carries the metadata.
 
     + node: the broker through which the changes are made
     """
+    target, wanted = build_scram_target(node), _select_credentials_to_send(node)
+    # During planning, the SCRAM listener may not exist yet.
+    diff = ScramDiff([*wanted], [])
+    if wanted or target.complete:
+        with suppress(HostCallError):
+            diff = host_call(compare_credentials, target, wanted).run_on(host)
+    to_set = [slot for slot in wanted if slot in diff.to_set]
+    if not to_set and not diff.to_remove:
+        host.noop(
+            "no password is set during this phase of the takeover"
+            if target.untouched
+            else "every user has the declared password"
+        )
+        return
+    for verb, slots in (("set", to_set), ("remove", diff.to_remove)):
+        for name, mechanism in slots:
+            report_change(escape_unprintable(f"{verb} the password of {name} for {mechanism}"))
+    yield CallCommand(host_call(set_credentials, target, wanted))
+
+
+def _select_credentials_to_send(node: BrokerHost) -> dict[ScramUserKey, ScramCredential]:
+    """Return the declared users' salted passwords; none, with a warning, if Kafka would pass them
+    on in plaintext.
+    """
     settings = node.settings
+    if settings.users and settings.is_metadata_exposed:
+        until = (
+            "the migration from the old ZooKeeper is finalised"
+            if settings.joins and settings.joins.zookeeper
+            else "the plaintext ports are closed"
+        )
+        line = (
+            f"kafka_users: the passwords of {abbreviate([*settings.users])} are not set or changed "
+            f"until {until}, as they would cross the network unencrypted. Until then, give these "
+            "applications certificates: see `strongbox help adopt`"
+        )
+        once_per_run(line, partial(logger.warning, line))
+        return {}
     try:
-        declared = once_per_run(
-            "passwords of users", lambda: scram_user_settings.read_scram_passwords(settings.users)
+        return once_per_run(
+            "passwords of users",
+            lambda: derive_scram_credentials(
+                node.common.cluster, scram_user_settings.read_scram_passwords(settings.users)
+            ),
         )
     except SecretError as error:
         raise OperationError(str(error)) from None
-    passwords = json.dumps({
-        name: {mechanism: secret.reveal() for mechanism, secret in slots.items()}
-        for name, slots in declared.items()
-    })  # fmt: skip
-    diff: dict[str, list[tuple[str, str]]] = {}
-    with suppress(NoResponseError):
-        diff = run_and_parse_json(host, scram_users_command(node, "look"), passwords)
-    # During planning, the SCRAM listener may not exist yet.
-    to_set = diff.get("due", [(name, item) for name, slots in declared.items() for item in slots])
-    if not to_set and not diff.get("gone"):
-        host.noop("every user has the declared password")
-        return
-    for name, mechanism in to_set:
-        report_change(f"set the password of {name} for {mechanism}")
-    for name, mechanism in diff.get("gone", ()):
-        report_change(f"remove the password of {name} for {mechanism}")
-    yield StringCommand(scram_users_command(node, "set"), _stdin=passwords)
 
 
 def _describe_largest_topics(name: str, brokers: Brokers) -> str:
     """Return the end of a disk usage warning that names the broker's largest topics, if known."""
-    broker_host = inventory.get_host(name)
-    largest = broker_host.get_fact(LargestTopics, node=brokers[name], _ignore_errors=True)
+    node = brokers[name]
+    call = host_call(find_largest_topics, build_broker_connection(node), node.log_dirs)
+    try:
+        largest = call.within(QUERY_S).run_on(inventory.get_host(name))
+    except HostCallError:
+        return ""
     topics = "; ".join(
-        restart_safety.format_topic_size_and_retention(*item) for item in largest or ()
+        restart_safety.format_topic_size_and_retention(item.name, item.size, item.settings)
+        for item in largest
     )
     return f", mostly with {topics}: see `strongbox help operations`" if topics else ""
 
@@ -433,14 +462,13 @@ def _find_resync_space_problem(name: str, brokers: Brokers) -> str:
     else empty.
     """
     node = brokers[name]
-    command = bundler.bundled_program_command(
-        _REFILL, _REFILL_S, build_broker_connection_json(node), *node.log_dirs
-    )
+    connection, broker = build_broker_connection(node), node.settings.broker_id
+    call = host_call(estimate_resync, connection, broker, node.log_dirs)
     try:
-        estimate = run_and_parse_json(inventory.get_host(name), command)
-    except NoResponseError:  # no broker is up to replicate from
+        estimate = call.within(QUERY_S).run_on(inventory.get_host(name))
+    except HostCallError:  # no broker is up to replicate from
         return ""
-    free, topics = estimate["free"], Counter[str](estimate["topics"])
+    free, topics = estimate.free, Counter(estimate.topics)
     comes = sum(topics.values())
     if comes <= free:
         return ""
@@ -460,7 +488,7 @@ KAFKA: ServiceLifecycle[BrokerHost, ObservedBroker] = ServiceLifecycle(
     wanted=render_broker_files,
     started_with=expected_start_digests,
     question=make_broker_probe,
-    ready=build_in_sync_check_command,
+    ready=lambda node: partial(make_readiness_wait, node),
     refuses=_explain_unsafe_restart,
     leader=_find_controller_broker,
     prepare=_prepare_empty_broker_start,

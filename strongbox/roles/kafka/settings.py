@@ -536,6 +536,14 @@ class KafkaSettings(ServiceSettings):
         return self.joins is not None and self.joins.takeover_phase < TakeoverPhase.ALONE
 
     @property
+    def is_metadata_exposed(self) -> bool:
+        """Whether the metadata, which includes SCRAM credentials, can cross a plaintext port.
+
+        In a takeover it can until those ports close or, with ZooKeeper, until no node uses that.
+        """
+        return bool(self.plaintext_listener_ports or (self.joins and self.joins.zookeeper))
+
+    @property
     def plaintext_listener_ports(self) -> Mapping[str, int]:
         """The ports of the adopted cluster's plaintext listeners by name, while they are open."""
         return (

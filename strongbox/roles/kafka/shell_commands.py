@@ -1,24 +1,32 @@
-"""Builds the shell commands that query and change a running broker. Pure."""
+"""Builds the calls that query and change a running broker. Pure."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
-from pathlib import Path
+from collections.abc import Mapping
 
-from strongbox.engine import bundler
+from strongbox.engine.host_calls import HostCall, host_call
+from strongbox.operator_io.secret_source import Secret
 from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.protocol.kafka_api import ScramCredential, ScramUserKey
+from strongbox.protocol.scram import derive_credential
+from strongbox.roles.kafka.host.broker_readiness import (
+    TlsListener,
+    is_broker_ready,
+    wait_until_broker_ready,
+)
+from strongbox.roles.kafka.host.partition_state import (
+    BrokerAccess,
+    ReportedCluster,
+    read_partition_state,
+)
+from strongbox.roles.kafka.host.scram_users import ScramTarget
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.services.broker_controller_common import keystore_credential_paths
-from strongbox.services.java_service import StoreFilePaths
-from strongbox.services.jvm_option_validation import port_listening_command
+from strongbox.services.host.readiness import StartWait
 
-_ANSWER_S, _ASK_S = 5, 120
-_LOGINS_S = 900  # a hundred logins take only seconds
-_ASK, _USERS, _LARGEST = (
-    Path(__file__).parent / f"host/{name}.py"
-    for name in ("partition_state", "scram_users", "topic_sizes")
-)
+#: The time limit of one query to the brokers.
+QUERY_S = 120
 
 
 def build_broker_connection(host: BrokerHost) -> ServerConnection:
@@ -45,93 +53,65 @@ def _tls_stores_for_broker_queries(host: BrokerHost) -> dict[str, str]:
     )
 
 
-def build_scram_program_argument(host: BrokerHost) -> str:
-    """Return the JSON argument of `roles/kafka/host/scram_users.py`. The broker needs a SCRAM
-    listener.
-    """
-    listener = host.settings.scram_listeners[0]
+def build_broker_access(host: BrokerHost) -> BrokerAccess:
+    controllers = host.quorum.servers if host.quorum and host.is_kraft_mode else ()
+    return BrokerAccess(host.settings.broker_id, build_broker_connection(host), tuple(controllers))
+
+
+def make_partition_state_call(host: BrokerHost) -> HostCall[ReportedCluster]:
+    return host_call(read_partition_state, build_broker_access(host)).within(QUERY_S)
+
+
+def list_checked_listeners(host: BrokerHost) -> list[TlsListener]:
+    """Return the INTERNAL and CLIENT listeners, which must serve for a broker to be ready."""
+    name, internal, client = host.common.hostname, host.stores.internal, host.stores.client
+    return [
+        TlsListener(
+            name, host.settings.internal_port, (internal.truststore,), internal.password,
+            internal.keystore,
+        ),
+        # This certificate may come from a CA that only the listener's clients trust. The broker has
+        # no client certificate for it, so it aborts and logs the handshake.
+        TlsListener(
+            name, host.settings.client_port, (client.truststore, client.keystore), client.password
+        ),
+    ]  # fmt: skip
+
+
+def make_in_sync_call(host: BrokerHost) -> HostCall[bool]:
+    """Return the call that tests once whether the broker serves and is in all its ISRs."""
+    listeners, access = list_checked_listeners(host), build_broker_access(host)
+    return host_call(is_broker_ready, listeners, access).within(QUERY_S)
+
+
+def make_readiness_wait(host: BrokerHost, wait: StartWait) -> HostCall[None]:
+    """Return the call that waits until the broker serves and is in all its ISRs."""
+    listeners, access = list_checked_listeners(host), build_broker_access(host)
+    return host_call(wait_until_broker_ready, wait, listeners, access)
+
+
+def build_scram_target(host: BrokerHost) -> ScramTarget:
+    """Return where the broker's host tests and changes credentials. It needs a SCRAM listener."""
+    settings, listener = host.settings, host.settings.scram_listeners[0]
     store = host.stores.stores_by_listener_name[listener.name]
-    return json.dumps({
-        "host": host.common.hostname,
-        "servers": host.bootstrap_servers,
-        "login": listener.port,
-        "shown": [store.keystore, store.password],
-        **_tls_stores_for_broker_queries(host),
-        "complete": host.settings.users_complete,
-    })  # fmt: skip
+    own = (f"{host.common.hostname}:{listener.port}",)
+    return ScramTarget(
+        build_broker_connection(host),
+        ServerConnection(own, store.keystore, password=store.password),
+        settings.users_complete,
+        untouched=tuple(settings.users) if settings.is_metadata_exposed else (),
+    )
 
 
-def scram_users_command(host: BrokerHost, step: str) -> str:
-    """Return the root shell command that tests or sets the SCRAM passwords on its stdin.
+def derive_scram_credentials(
+    cluster: str, passwords: Mapping[str, Mapping[str, Secret]]
+) -> dict[ScramUserKey, ScramCredential]:
+    """Return the salted passwords, which are all that a host receives.
 
-    :param step: ``look`` to test them, ``set`` to set them.
+    :param passwords: by user and mechanism.
     """
-    return bundler.bundled_program_command(
-        _USERS, _LOGINS_S, build_scram_program_argument(host), step
-    )
-
-
-def partition_state_command(host: BrokerHost, until: str = "") -> str:
-    """Return the root shell command that prints the state of all partitions, within two minutes.
-
-    :param until: ``in`` or ``out``, to test the broker's ISR membership instead of printing; see
-        `roles/kafka/host/partition_state.py`.
-    """
-    return bundler.bundled_program_command(
-        _ASK, _ASK_S, build_broker_connection_json(host), *([until] if until else [])
-    )
-
-
-def largest_topics_command(host: BrokerHost) -> str:
-    """Return the root shell command that prints the largest topics on the broker's disks."""
-    return bundler.bundled_program_command(
-        _LARGEST, _ASK_S, build_broker_connection_json(host), *host.log_dirs
-    )
-
-
-def listeners_ready_command(host: BrokerHost) -> str:
-    """Return a root shell command that succeeds once the INTERNAL and CLIENT listeners serve.
-
-    It does a TLS handshake and verifies the broker's host name, within 5 seconds per listener.
-    """
-    internal, client = host.stores.internal, host.stores.client
-    # The broker has no client certificate, so it aborts and logs the second handshake. That happens
-    # only once, as the listeners open together.
-    port, client_port = host.settings.internal_port, host.settings.client_port
-    return (
-        f"{port_listening_command(port)} && "
-        f"{_tls_handshake_test_command(host, internal, port, _client_cert_options(internal))} && "
-        f"{_tls_handshake_test_command(host, client, client_port, vouching=(client.keystore,))}"
-    )
-
-
-def _client_cert_options(store: StoreFilePaths) -> str:
-    """Return the ``openssl s_client`` options that present the store's certificate."""
-    options = f" -cert {store.keystore} -key {store.keystore}"
-    return f"{options} -pass file:{store.password}" if store.password else options
-
-
-def _tls_handshake_test_command(
-    host: BrokerHost, store: StoreFilePaths, port: int, own: str = "", vouching: Sequence[str] = ()
-) -> str:
-    """Return a shell command that succeeds if a verified TLS handshake with the port does.
-
-    :param own: the options that present a client certificate.
-    :param vouching: further stores to trust, as the listener's certificate may come from a CA that
-        only its clients trust.
-    """
-    name, files = host.common.hostname, (store.truststore, *vouching)
-    s_client = (
-        f"timeout {_ANSWER_S} openssl s_client -connect {name}:{port} -servername {name} "
-        f"-verify_return_error -verify_hostname {name}{own} -partial_chain"
-    )
-    # s_client cannot read a PKCS#12 truststore, so the CAs are piped in, never written to a file.
-    trusted = (
-        " ".join(
-            f"openssl pkcs12 -in {file} -nokeys -passin file:{store.password} 2>/dev/null;"
-            for file in files
-        )
-        if store.password
-        else f"sed -n '/-BEGIN CERT/,/-END CERT/p' {' '.join(files)};"
-    )
-    return f"{{ {trusted} }} | {s_client} -CAfile /dev/fd/3 3<&0 </dev/null >/dev/null 2>&1"
+    return {
+        (name, mechanism): derive_credential(cluster, name, mechanism, password.reveal())
+        for name, slots in passwords.items()
+        for mechanism, password in slots.items()
+    }

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import base64
-import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, TypeVar
 
+from strongbox.compat.retired.roles_moves_host_kafka_request_relay import send_as_json
+from strongbox.operator_io.text import escape_unprintable
 from strongbox.protocol.any_server_query import REACH_TOPIC_PREFIX
 from strongbox.protocol.kafka_api import (
     ALTER_CONFIGS,
@@ -40,6 +41,7 @@ T = TypeVar("T")
 Settings = Mapping[str, str | None]
 _TIMEOUT_MS = 20_000
 _TOPICS_PER_REQUEST = 200
+_FULL_CONFIGS_PER_CALL = 4000  # topics, whose settings take a third of what a host may send
 _PARTITIONS_PER_REQUEST = 1000  # a controller rejects a request with more than 10,000 changes
 _INVALID_CONFIG, _NOT_MOVING, _NOT_THERE_YET, _NOT_REGISTERED = 40, 85, 9, 102
 _CORDONED = "cordoned.log.dirs"
@@ -82,30 +84,43 @@ _UNREGISTER = KafkaApi(64, 0, "id:int32", f"{DELAY} {ERROR}", flexible=True)
 
 
 @dataclass(frozen=True)
-class BrokerRelay:
-    """Sends Kafka requests to brokers through a relay program on one broker's host.
+class RelayHost:
+    """The host that relays requests. ``send`` calls `host.kafka_request_relay.relay_requests`."""
 
-    :param run: runs the program `roles.moves.host.kafka_request_relay` with the given stdin, and
-        returns its output.
+    send: Callable[[dict[str, list[bytes]]], list[list[bytes] | str]]
+
+
+@dataclass(frozen=True)
+class BrokerRelay:
+    """Sends Kafka requests to brokers through one broker's host.
+
+    :param run: the host or, as in earlier releases, a function that exchanges JSON with it.
     :param servers: ``host:port`` of every broker, including those that are down.
     :param old: some brokers may be older than Kafka 3.3, in an adopted cluster.
     """
 
-    run: Callable[[str], str]
+    run: RelayHost | Callable[[str], str]
     servers: Sequence[str]
     old: bool = False
 
     def send_requests(self, frames: Mapping[str, Sequence[bytes]]) -> dict[str, list[bytes] | str]:
-        """Send the request frames, and return each server's responses or an error message."""
-        encoded = {
-            server: [base64.b64encode(frame).decode() for frame in requests]
-            for server, requests in frames.items()
-        }
+        """Send the request frames, and return each server's responses or an error message.
+
+        :raises ProtocolError: if the host's reply does not have one response for each request.
+        """
+        send = self.run.send if isinstance(self.run, RelayHost) else partial(send_as_json, self.run)
+        results = send({server: [*requests] for server, requests in frames.items()})
+        if len(results) != len(frames) or any(
+            not isinstance(result, str) and len(result) != len(requests)
+            for result, requests in zip(results, frames.values(), strict=True)
+        ):
+            raise ProtocolError(
+                "the host that queries the brokers did not return one response for each request: "
+                "check that host, then run again"
+            )
         return {
-            server: result
-            if isinstance(result, str)
-            else [base64.b64decode(response) for response in result]
-            for server, result in json.loads(self.run(json.dumps(encoded))).items()
+            server: f"{server}: {escape_unprintable(result)}" if isinstance(result, str) else result
+            for server, result in zip(frames, results, strict=True)
         }
 
     def transport_to(self, server: str) -> Transport:
@@ -487,14 +502,18 @@ def find_topic_configs_to_preserve(
     for name, id_ in seen.leaders.items():
         if name.topic in topics:
             by_leader.setdefault(id_, set()).add(name.topic)
-    frames = {
-        seen.addresses[id_]: [
-            describe_configs_request(TOPIC, *some) for some in _split_into_batches(sorted(names))
-        ]
+    responses = (
+        response
         for id_, names in by_leader.items()
-    }
+        for part in _split_into_batches(sorted(names), _FULL_CONFIGS_PER_CALL)
+        for response in relay.send_requests_or_raise({
+            seen.addresses[id_]: [
+                describe_configs_request(TOPIC, *some) for some in _split_into_batches(part)
+            ]
+        })
+    )  # fmt: skip
     overrides: dict[str, dict[str, str | None]] = {}
-    for topic, settings in _parse_config_responses(relay.send_requests_or_raise(frames)):
+    for topic, settings in _parse_config_responses(responses):
         topic_overrides = overrides.setdefault(topic, {})
         for item in settings:
             if item.name in differing and item.source != OF_TOPIC:

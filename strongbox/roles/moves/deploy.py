@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pyinfra import host
 
 from strongbox.engine.operations import barrier, host_error, is_host_in_limit
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.moves.operations import (
     cancel_all_reassignments,
     make_kafka_request_relay,
@@ -17,8 +18,10 @@ from strongbox.roles.moves.operations import (
 )
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 
+Connections = Mapping[str, ServerConnection | str]
 
-def check_broker_connectivity(wanted: DesiredPlacement, questions: Mapping[str, str]) -> None:
+
+def check_broker_connectivity(wanted: DesiredPlacement, questions: Connections) -> None:
     """Test that every broker can replicate from every other one. Call on every host."""
     if host.name == (relay_host := next(iter(questions))):
         run_broker_replication_test(
@@ -32,7 +35,7 @@ def check_broker_connectivity(wanted: DesiredPlacement, questions: Mapping[str, 
     )
 
 
-def unregister_removed_brokers(wanted: DesiredPlacement, questions: Mapping[str, str]) -> None:
+def unregister_removed_brokers(wanted: DesiredPlacement, questions: Connections) -> None:
     """Unregister the decommissioned brokers. Call on every host once they are stopped."""
     if host.name == (relay_host := next(iter(questions))):
         broker_relay = make_kafka_request_relay(relay_host, questions[relay_host])
@@ -42,11 +45,11 @@ def unregister_removed_brokers(wanted: DesiredPlacement, questions: Mapping[str,
 
 
 def move_partitions_and_drain(
-    wanted: DesiredPlacement, questions: Mapping[str, str], cancel: bool = False
+    wanted: DesiredPlacement, questions: Connections, cancel: bool = False
 ) -> None:
     """Reassign partitions, then stop and unregister the drained brokers. Call on every host.
 
-    :param questions: by host, the JSON with which the relay program there connects to the brokers.
+    :param questions: by host, how it connects to the brokers.
     :param cancel: only cancel the reassignments in progress.
     """
     to_remove = set[str]() if wanted.old else {wanted.names[id_] for id_ in wanted.off}

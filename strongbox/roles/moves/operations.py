@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 from pyinfra import host, inventory, logger
@@ -14,40 +12,43 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine import bundler
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,
-    NoResponseError,
     is_host_lock_lost,
     report_change,
-    run_as_root_unlogged,
     should_print_changes,
 )
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.roles.moves import admin_client, executor, reassignment_assessment
-from strongbox.roles.moves.admin_client import BrokerRelay
+from strongbox.roles.moves.admin_client import BrokerRelay, RelayHost
+from strongbox.roles.moves.host.kafka_request_relay import relay_requests
+from strongbox.roles.moves.host.unit_state import is_stopped_and_disabled
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 from strongbox.roles.moves.replication_precheck import replicate_test_topic
 
-_RELAY = Path(__file__).parent / "host/kafka_request_relay.py"
 _LIMIT_S = 300
 
 
-def make_kafka_request_relay(name: str, question: str) -> BrokerRelay:
-    """Return a relay that sends Kafka requests through the named host."""
-    command = bundler.bundled_program_command(_RELAY, _LIMIT_S, question)
+def make_kafka_request_relay(name: str, question: ServerConnection | str) -> BrokerRelay:
+    """Return a relay that sends Kafka requests through the named host.
 
-    def run(frames: str) -> str:
+    :param question: how that host connects to the brokers.
+    """
+    connection = ServerConnection.of(question)
+
+    def run(frames: dict[str, list[bytes]]) -> list[list[bytes] | str]:
+        call = host_call(relay_requests, connection, frames).within(_LIMIT_S)
         try:
-            return run_as_root_unlogged(inventory.get_host(name), command, frames)
-        except NoResponseError as error:
+            return call.run_on(inventory.get_host(name))
+        except HostCallError as error:
             raise ProtocolError(
-                f"{name} could not query the brokers: {error}. Check that host and the SSH "
+                f"{name} could not query the brokers: {error.reason}. Check that host and the SSH "
                 "connection to it, then run again"
             ) from None
 
-    query = json.loads(question)
-    return BrokerRelay(run, query["servers"], old=not query["keystore"])
+    return BrokerRelay(RelayHost(run), connection.servers, old=not connection.uses_tls)
 
 
 def _run_and_log_progress(state: Any, host: Any, lines: Callable[[], Iterator[str]]) -> bool:
@@ -116,15 +117,10 @@ def cancel_all_reassignments(ask: BrokerRelay) -> Commands:
 @operation()
 def stop_and_disable_service(unit: str) -> Commands:
     """Stop and disable the systemd service of a decommissioned host."""
-    is_off_command = (
-        f"found=$(systemctl show -p ActiveState -p UnitFileState {unit}) && "
-        "case $found in *=active*|*=activating*|*=reloading*|*=enabled*) exit 1; esac"
-    )
-    if host.run_shell_command(StringCommand(is_off_command), print_output=False, print_input=False)[
-        0
-    ]:
-        host.noop("the service is stopped")
-        return
+    with suppress(HostCallError):  # stopping it again does no harm
+        if host_call(is_stopped_and_disabled, unit).run_on(host):
+            host.noop("the service is stopped")
+            return
     report_change("stop and disable the service")
     yield StringCommand(f"systemctl disable --quiet --now {unit}.service")
 

@@ -16,7 +16,6 @@ from strongbox.roles.access.host import reconcile
 from strongbox.roles.clients.standalone import check_connection, oidc_login
 from strongbox.roles.custody.backend_base import list_boot_unwrap_modules
 from strongbox.roles.evidence import host
-from strongbox.roles.kafka.host import partition_state, scram_users
 from strongbox.roles.volumes.boot import unlock_key_server, verify_unlock_credential
 from strongbox.roles.volumes.boot.files import PIN_MODULES
 from strongbox.services.host import quorum_admin, zookeeper_migration_state
@@ -24,10 +23,8 @@ from tests.speed import HANGS_S
 
 PROGRAMS = [
     *(path for path in Path(host.__file__).parent.glob("*.py") if path.name != "__init__.py"),
-    Path(partition_state.__file__),
     Path(quorum_admin.__file__),
     Path(zookeeper_migration_state.__file__),
-    Path(scram_users.__file__),
     Path(reconcile.__file__),
 ]
 PACKAGE = Path(strongbox.__file__).parent

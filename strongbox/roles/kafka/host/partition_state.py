@@ -1,29 +1,18 @@
 """Reports the leader and ISR of every partition, or tests whether a broker is in sync.
 
-Runs on hosts, as root: ``python3 -I -c THIS QUESTION [in|out]``, see `engine.bundler`. It
-takes a few hundredths of a second, where Kafka's own tools start a JVM. QUESTION is JSON, see
-`roles.kafka.shell_commands.build_broker_connection_json`.
-
-Prints one line of JSON: ``controller`` (None while there is none) and ``partitions``, each with
-topic, number, leader (None while offline), replicas, ISR, the topic's own ``min.insync.replicas``
-(None if unset) and the effective one; or ``problem``, if no broker answered. ``racks`` lists the ID
-and rack of each live broker. Long output is compressed, see `encode_as_compressed_json`.
-
-With ``in`` it prints nothing, and succeeds if this host's broker itself reports that it is in the
-ISR of all its partitions. With ``out`` it succeeds if a broker reports that this one is in no ISR.
+Runs on hosts. It takes a few hundredths of a second, where Kafka's own tools start a JVM.
 """
 
 from __future__ import annotations
 
-import base64
-import json
-import sys
 import time
-import zlib
 from contextlib import suppress
-from typing import Any
+from dataclasses import dataclass
+from typing import NamedTuple
 
+from strongbox.engine.host.probe_helpers import CallError
 from strongbox.protocol.any_server_query import (
+    ServerConnection,
     Transport,
     fetch_cluster_metadata,
     fetch_quorum,
@@ -42,13 +31,55 @@ from strongbox.protocol.kafka_api import (
 
 _TOPICS_PER_REQUEST = 500
 _PAUSE_S = 0.5
-_PLAIN_BYTES = 64 << 10
 _CATCH_UP_ATTEMPTS = 10  # all brokers lag briefly after the active controller changes
 
 
-def limit_to_caught_up_brokers(question: dict[str, Any]) -> dict[str, Any]:
-    """Return the query with its servers limited to brokers that have caught up with the metadata
-    log.
+@dataclass(frozen=True)
+class BrokerAccess:
+    """How a broker's host queries the cluster.
+
+    :param broker: that broker's ID.
+    :param connection: to the brokers, its own first.
+    :param controllers: ``host:port`` of each; empty unless the broker runs in KRaft mode.
+    """
+
+    broker: int
+    connection: ServerConnection
+    controllers: tuple[str, ...] = ()
+
+
+# Named tuples travel without their field names, so that a large cluster fits in one reply.
+class ReportedPartition(NamedTuple):
+    """A partition of a topic. ``leader`` is None while it is offline."""
+
+    number: int
+    leader: int | None
+    replicas: list[int]
+    isr: list[int]
+
+
+class ReportedTopic(NamedTuple):
+    """A topic with its own min.insync.replicas (None if unset) and the effective value."""
+
+    name: str
+    own_min_isr: int | None
+    min_isr: int
+    partitions: list[ReportedPartition]
+
+
+@dataclass(frozen=True)
+class ReportedCluster:
+    """The active controller (None while there is none), the topics and each live broker's rack."""
+
+    controller: int | None
+    topics: list[ReportedTopic]
+    racks: dict[int, str]
+
+
+def select_caught_up_brokers(
+    connection: ServerConnection, controllers: tuple[str, ...]
+) -> ServerConnection:
+    """Return the connection to those of its brokers that have caught up with the metadata log.
 
     A broker that has lost the controllers keeps serving, and answers with stale metadata
     (KAFKA-20025). So the controllers are asked directly: brokers in ZooKeeper mode do not forward
@@ -56,19 +87,19 @@ def limit_to_caught_up_brokers(question: dict[str, Any]) -> dict[str, Any]:
 
     :raises OSError: if no reachable broker has caught up.
     """
-    if not question["quorum"]:
-        return question
+    if not controllers:
+        return connection
     for _ in range(_CATCH_UP_ATTEMPTS):
-        cluster_metadata = query_any_server(question, fetch_cluster_metadata)
-        quorum = query_any_server(question | {"servers": question["quorum"]}, fetch_quorum)
+        cluster_metadata = query_any_server(connection, fetch_cluster_metadata)
+        quorum = query_any_server(connection.to(*controllers), fetch_quorum)
         caught_up = [
             server
             for node, server in cluster_metadata.brokers.items()
             # In an adopted cluster, a broker may also be a controller.
             if quorum.is_node_caught_up(node, False) or quorum.is_node_caught_up(node, True)
         ]
-        if servers := [server for server in question["servers"] if server in caught_up]:
-            return question | {"servers": servers}
+        if servers := [server for server in connection.servers if server in caught_up]:
+            return connection.to(*servers)
         time.sleep(_PAUSE_S)
     raise OSError(
         "no reachable broker has caught up with the metadata log (the brokers may still be "
@@ -76,28 +107,33 @@ def limit_to_caught_up_brokers(question: dict[str, Any]) -> dict[str, Any]:
     )
 
 
-def describe_partition_state(ask: Transport) -> dict[str, Any]:
-    """Return the controller, the partitions and the racks of the live brokers."""
+def read_partition_state(access: BrokerAccess) -> ReportedCluster:
+    """Return the state of all partitions, from the first broker that can report it.
+
+    :raises CallError: if none can.
+    """
+    try:
+        brokers = select_caught_up_brokers(access.connection, access.controllers)
+        return query_any_server(brokers, fetch_reported_cluster)
+    except OSError as error:
+        raise CallError(error) from None
+
+
+def fetch_reported_cluster(ask: Transport) -> ReportedCluster:
     meta = fetch_cluster_metadata(ask)
     min_isr_of = fetch_min_isr(ask, sorted({item.topic for item in meta.partitions}))
-    return {
-        "controller": meta.controller if meta.controller >= 0 else None,
-        "partitions": [
-            [item.topic, item.number, item.leader if item.leader >= 0 else None, item.replicas,
-             item.isr, *min_isr_of[item.topic]]
-            for item in meta.partitions
-            if item.topic in min_isr_of
-        ],
-        "racks": [(broker, meta.racks.get(broker, "")) for broker in meta.brokers],
-    }  # fmt: skip
-
-
-def encode_as_compressed_json(answer: dict[str, Any]) -> str:
-    """Return the result as one line of JSON, compressed if long, as it can reach megabytes."""
-    text = json.dumps(answer)
-    if len(text) <= _PLAIN_BYTES:
-        return text
-    return json.dumps({"zlib": base64.b64encode(zlib.compress(text.encode(), 4)).decode()})
+    topics = {name: ReportedTopic(name, *min_isr, []) for name, min_isr in min_isr_of.items()}
+    for item in meta.partitions:
+        if item.topic in topics:
+            leader = item.leader if item.leader >= 0 else None
+            topics[item.topic].partitions.append(
+                ReportedPartition(item.number, leader, item.replicas, item.isr)
+            )
+    return ReportedCluster(
+        meta.controller if meta.controller >= 0 else None,
+        [*topics.values()],
+        {broker: meta.racks.get(broker, "") for broker in meta.brokers},
+    )
 
 
 def fetch_min_isr(ask: Transport, topics: list[str]) -> dict[str, tuple[int | None, int]]:
@@ -135,37 +171,29 @@ def is_out_of_all_isrs(known: ClusterMetadata, broker: int) -> bool:
     return not any(broker in (item.isr or item.replicas) for item in known.partitions)
 
 
-def check_isr_membership_once(question: dict[str, Any], until: str) -> bool:
-    """Test once whether the broker is in all its ISRs (``in``) or in none (``out``).
+def has_joined_all_isrs(access: BrokerAccess) -> bool:
+    """Return whether this host's broker itself reports that it is in all its ISRs.
 
-    Sleeps briefly before returning False, so that callers can loop.
+    The others may not have noticed yet that it was down.
     """
-    condition = {"in": is_broker_in_sync, "out": is_out_of_all_isrs}[until]
-    if until == "in":
-        # Ask only this broker: the others may not have noticed yet that it was down.
-        question = question | {"servers": question["servers"][:1]}
-    with suppress(OSError):
-        if condition(
-            query_any_server(limit_to_caught_up_brokers(question), fetch_cluster_metadata),
-            question["broker"],
-        ):
+    known = _try_fetch_metadata(access.connection.to(access.connection.servers[0]), access)
+    return known is not None and is_broker_in_sync(known, access.broker)
+
+
+def wait_until_out_of_isrs(access: BrokerAccess, timeout_s: int) -> bool:
+    """Wait until a broker reports that this host's broker is in no ISR; False if none does."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        known = _try_fetch_metadata(access.connection, access)
+        if known is not None and is_out_of_all_isrs(known, access.broker):
             return True
-    time.sleep(_PAUSE_S)
-    return False
+        if time.monotonic() >= deadline:
+            return False
+        time.sleep(2 * _PAUSE_S)
 
 
-def main(question: dict[str, Any], until: str = "") -> None:
-    if until:
-        sys.exit(not check_isr_membership_once(question, until))
-    try:
-        print(
-            encode_as_compressed_json(
-                query_any_server(limit_to_caught_up_brokers(question), describe_partition_state)
-            )
-        )
-    except OSError as error:
-        print(json.dumps({"problem": str(error)}))
-
-
-if __name__ == "__main__":
-    main(json.loads(sys.argv[1]), *sys.argv[2:])
+def _try_fetch_metadata(asked: ServerConnection, access: BrokerAccess) -> ClusterMetadata | None:
+    with suppress(OSError):
+        brokers = select_caught_up_brokers(asked, access.controllers)
+        return query_any_server(brokers, fetch_cluster_metadata)
+    return None

@@ -1,26 +1,21 @@
-"""Finds the SCRAM passwords that differ from the declared ones, and sets them.
+"""Finds the SCRAM credentials that differ from the declared ones, and sets them.
 
-Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|set``, see `engine.bundler`.
-QUESTION is JSON, see `roles.kafka.shell_commands.build_scram_program_argument`. The passwords come
-on stdin as JSON, by user and mechanism.
-
-With ``look`` it prints one line of JSON: ``due`` lists the user and mechanism of each password to
-set, and ``gone`` of each to remove; or ``problem``, if the broker could not be queried. With
-``set`` it prints nothing, and succeeds once all changes have taken effect.
-
-Brokers reveal neither a password nor its hash, so only a login shows whether a password is set.
+Runs on a broker, which receives salted passwords only. Brokers reveal neither a password nor its
+hash, so only a login shows whether one is set.
 """
 
 from __future__ import annotations
 
-import json
-import secrets
-import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from dataclasses import dataclass
 
-from strongbox.protocol.any_server_query import PATIENCE_S, make_server_connect_function
+from strongbox.engine.host.probe_helpers import CallError
+from strongbox.protocol.any_server_query import (
+    PATIENCE_S,
+    ServerConnection,
+    make_server_connect_function,
+)
 from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import (
     ProtocolError,
@@ -29,26 +24,51 @@ from strongbox.protocol.kafka_api import (
     alter_scram_users,
     fetch_scram_users,
 )
-from strongbox.protocol.scram import REFUSED, derive_salted_password, scram_login
+from strongbox.protocol.scram import REFUSED, scram_login
 
 _SETTLES_S, _PAUSE_S = 60.0, 0.2
-_ITERATIONS = 16384  # Kafka's maximum
 _NO_SUCH_MECHANISM = 33
 _NOT_CONTROLLER = 41
-Passwords = dict[ScramUserKey, str]
 
 
-def can_log_in(question: dict[str, Any], slot: ScramUserKey, password: str) -> bool:
-    """Return whether this broker accepts the password for a user and SCRAM mechanism.
+@dataclass(frozen=True)
+class ScramTarget:
+    """Where a broker's host tests and changes SCRAM credentials.
+
+    :param connection: to the brokers, its own first.
+    :param listener: the broker's own SCRAM listener, and that listener's keystore.
+    :param complete: users that are not declared are removed.
+    :param untouched: declared users whose credentials are left as they are.
+    """
+
+    connection: ServerConnection
+    listener: ServerConnection
+    complete: bool = False
+    untouched: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class ScramDiff:
+    """The user and mechanism of each credential to set, and of each to remove."""
+
+    to_set: list[ScramUserKey]
+    to_remove: list[ScramUserKey]
+
+
+def is_login_accepted(
+    listener: ServerConnection, slot: ScramUserKey, password: ScramCredential | str
+) -> bool:
+    """Return whether this broker accepts a login for a user and SCRAM mechanism.
 
     :raises OSError: if the broker cannot be reached.
     """
     name, mechanism = slot
-    tls = make_tls_client_context(*question["shown"])
+    host, _, port = listener.servers[0].rpartition(":")
+    tls = make_tls_client_context(listener.keystore, listener.password)
     # Trust only the broker's own keystore, so that no other server gets the login, whichever CA
     # signed the certificate.
-    load_truststore(tls, *question["shown"])
-    with open_transport(question["host"], question["login"], tls, PATIENCE_S) as ask:
+    load_truststore(tls, listener.keystore, listener.password)
+    with open_transport(host, int(port), tls, PATIENCE_S) as ask:
         try:
             scram_login(ask, name, mechanism, password)
         except ProtocolError as error:
@@ -58,7 +78,7 @@ def can_log_in(question: dict[str, Any], slot: ScramUserKey, password: str) -> b
             if error.code == _NO_SUCH_MECHANISM:
                 why = f"the listener accepts only {why}"
             raise ProtocolError(
-                f"the {mechanism} login of {name} at {question['host']}:{question['login']} could "
+                f"the {mechanism} login of {name} at {host}:{port} could "
                 f"not be tested: {why}; check that this broker listens on that port, and see its "
                 "server.log",
                 error.code,
@@ -66,32 +86,32 @@ def can_log_in(question: dict[str, Any], slot: ScramUserKey, password: str) -> b
     return True
 
 
-def diff_scram_credentials(
-    question: dict[str, Any], wanted: Passwords
-) -> tuple[list[ScramUserKey], list[ScramUserKey]]:
-    """Return the SCRAM credentials to set and those to remove, as (user, mechanism) pairs.
+def compare_credentials(
+    target: ScramTarget, wanted: Mapping[ScramUserKey, ScramCredential | str]
+) -> ScramDiff:
+    """Return how the cluster's SCRAM credentials differ from the wanted ones.
 
     :raises OSError, ProtocolError: if the broker cannot be queried.
     """
-    with make_server_connect_function(question)(question["servers"][0]) as ask:
+    with make_server_connect_function(target.connection)(target.connection.servers[0]) as ask:
         existing = fetch_scram_users(ask)
     to_set = [
         slot
-        for slot, password in wanted.items()
+        for slot, credential in wanted.items()
         # Failed logins are logged, so credentials that do not exist are not tried.
-        if slot not in existing or not can_log_in(question, slot, password)
+        if slot not in existing or not is_login_accepted(target.listener, slot, credential)
     ]
     declared_users = {name for name, _ in wanted}
     to_remove = [
         slot
         for slot in sorted(existing - wanted.keys())
-        if question["complete"] or slot[0] in declared_users
+        if slot[0] not in target.untouched and (target.complete or slot[0] in declared_users)
     ]
-    return to_set, to_remove
+    return ScramDiff(to_set, to_remove)
 
 
-def alter_scram_credentials(
-    question: dict[str, Any],
+def send_credential_changes(
+    connection: ServerConnection,
     gone: Sequence[ScramUserKey],
     new: Mapping[ScramUserKey, ScramCredential],
 ) -> None:
@@ -99,11 +119,13 @@ def alter_scram_credentials(
 
     :raises OSError, ProtocolError: if the controller refuses, or none is found in time.
     """
+    if new and not connection.uses_tls:
+        raise ProtocolError("the brokers still use a plaintext port: finish the takeover first")
     deadline = time.monotonic() + _SETTLES_S
     while True:
-        for server in question["servers"]:
+        for server in connection.servers:
             try:
-                with make_server_connect_function(question)(server) as ask:
+                with make_server_connect_function(connection)(server) as ask:
                     return alter_scram_users(ask, gone, new)
             except (OSError, ProtocolError) as error:
                 is_retriable = isinstance(error, OSError) or error.code == _NOT_CONTROLLER
@@ -127,23 +149,17 @@ def batch_without_repeated_users(slots: Iterable[ScramUserKey]) -> list[list[Scr
     return [list(part.values()) for part in parts]
 
 
-def apply_scram_passwords(question: dict[str, Any], wanted: Passwords) -> None:
+def apply_credentials(target: ScramTarget, wanted: Mapping[ScramUserKey, ScramCredential]) -> None:
     """Set and remove SCRAM credentials as declared, and wait until this broker reflects that.
 
     :raises OSError, ProtocolError: if the broker refuses.
     """
-    to_set, to_remove = diff_scram_credentials(question, wanted)
-    new = {}
-    for slot in to_set:
-        salt = secrets.token_bytes(32)
-        new[slot] = ScramCredential(
-            _ITERATIONS, salt, derive_salted_password(slot[1], wanted[slot], salt, _ITERATIONS)
-        )
-    for part in batch_without_repeated_users([*new, *to_remove]):
-        changed = {slot: new[slot] for slot in part if slot in new}
-        alter_scram_credentials(question, [slot for slot in part if slot not in new], changed)
+    diff = compare_credentials(target, wanted)
+    for part in batch_without_repeated_users([*diff.to_set, *diff.to_remove]):
+        new = {slot: wanted[slot] for slot in part if slot in wanted}
+        send_credential_changes(target.connection, [it for it in part if it not in new], new)
     deadline = time.monotonic() + _SETTLES_S
-    while any(diff_scram_credentials(question, wanted)):
+    while compare_credentials(target, wanted) != ScramDiff([], []):
         if time.monotonic() > deadline:
             raise ProtocolError(
                 f"the broker accepted the change, but it had not taken effect after {_SETTLES_S:g} "
@@ -152,24 +168,10 @@ def apply_scram_passwords(question: dict[str, Any], wanted: Passwords) -> None:
         time.sleep(_PAUSE_S)
 
 
-def main(question: dict[str, Any], step: str) -> None:
-    desired = {
-        (name, mechanism): password
-        for name, slots in json.load(sys.stdin).items()
-        for mechanism, password in slots.items()
-    }
+def set_credentials(target: ScramTarget, wanted: Mapping[ScramUserKey, ScramCredential]) -> None:
+    """Call `apply_credentials`, and word its errors for the operator."""
     try:
-        if step == "set":
-            apply_scram_passwords(question, desired)
-        else:
-            due, gone = diff_scram_credentials(question, desired)
-            print(json.dumps({"due": due, "gone": gone}))
+        apply_credentials(target, wanted)
     except (OSError, ProtocolError) as error:
         reason = getattr(error, "strerror", None) or error
-        if step == "set":
-            sys.exit(f"the SCRAM passwords were not set: {reason}")
-        print(json.dumps({"problem": str(reason)}))
-
-
-if __name__ == "__main__":
-    main(json.loads(sys.argv[1]), *sys.argv[2:])
+        raise CallError(f"the SCRAM passwords were not set: {reason}") from None

@@ -1,21 +1,17 @@
 """Reports the largest topics on a broker's disks, with their retention settings.
 
-Runs on the broker's host, even if Kafka is down there: ``python3 -I -c THIS QUESTION FOLDER…``, see
-`engine.bundler`. QUESTION is as for `protocol.bootstrap`; any broker can supply the
-topics' settings. Prints one line of JSON: a list of name, bytes and settings.
+Runs on the broker's host, even if Kafka is down there: any broker can supply the settings.
 """
 
 from __future__ import annotations
 
-import json
 import re
-import sys
 from collections import Counter
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-from strongbox.protocol.any_server_query import query_any_server
+from strongbox.protocol.any_server_query import ServerConnection, query_any_server
 from strongbox.protocol.kafka_api import (
     TOPIC,
     ProtocolError,
@@ -24,7 +20,33 @@ from strongbox.protocol.kafka_api import (
 )
 
 _TOPICS_REPORTED = 3
-_RETENTION_SETTINGS = ("cleanup.policy", "retention.ms", "retention.bytes")
+
+
+@dataclass(frozen=True)
+class TopicRetention:
+    policy: str
+    ms: int
+    max_bytes: int
+
+
+@dataclass(frozen=True)
+class TopicSize:
+    """A topic's bytes on a broker's disks. ``retention`` is None if no broker reported it."""
+
+    name: str
+    size: int
+    retention: TopicRetention | None = None
+
+    @property
+    def settings(self) -> dict[str, str | None]:
+        """The retention under Kafka's names."""
+        if (kept := self.retention) is None:
+            return {}
+        return {
+            "cleanup.policy": kept.policy,
+            "retention.ms": str(kept.ms),
+            "retention.bytes": str(kept.max_bytes),
+        }
 
 
 def measure_topic_sizes(folders: list[str]) -> Counter[str]:
@@ -45,20 +67,20 @@ def _file_disk_usage(file: Path) -> int:
         return 0
 
 
-def main(question: dict[str, Any], *folders: str) -> None:
-    largest = measure_topic_sizes([*folders]).most_common(_TOPICS_REPORTED)
-    retention: dict[str, dict[str, str | None]] = {}
+def find_largest_topics(connection: ServerConnection, folders: list[str]) -> list[TopicSize]:
+    """Return the largest topics in the given log directories, the largest first."""
+    largest = measure_topic_sizes(folders).most_common(_TOPICS_REPORTED)
+    retention = {}
     with suppress(OSError):  # if no broker answers, report the sizes only
         request = describe_configs_request(TOPIC, *(name for name, _ in largest))
         for name, settings in query_any_server(
-            question, lambda ask: parse_configs_by_resource(ask(request))
+            connection, lambda ask: parse_configs_by_resource(ask(request))
         ).items():
             if not isinstance(settings, ProtocolError):
-                retention[name] = {
-                    item.name: item.value for item in settings if item.name in _RETENTION_SETTINGS
-                }
-    print(json.dumps([(name, size, retention.get(name, {})) for name, size in largest]))
-
-
-if __name__ == "__main__":
-    main(json.loads(sys.argv[1]), *sys.argv[2:])
+                values = {item.name: item.value for item in settings}
+                retention[name] = TopicRetention(
+                    values.get("cleanup.policy") or "",
+                    int(values.get("retention.ms") or -1),
+                    int(values.get("retention.bytes") or -1),
+                )
+    return [TopicSize(name, size, retention.get(name)) for name, size in largest]

@@ -1,40 +1,28 @@
 """Relays Kafka requests from the operator's machine to the brokers, and their responses back.
 
-Runs on a broker, as root: ``python3 -I -c SOURCE CONFIG`` (see `engine.bundler`), where CONFIG
-tells `protocol.bootstrap` how to connect. Stdin has the encoded requests by server, in base64:
-``{"HOST:PORT": [REQUEST, …]}``. The responses are printed in the same form, with an error text in
-place of a failed server's list.
+Runs on a broker.
 """
 
 from __future__ import annotations
 
-import base64
-import json
-import sys
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
 
-from strongbox.protocol.any_server_query import make_server_connect_function
+from strongbox.protocol.any_server_query import ServerConnection, make_server_connect_function
 
 _AT_ONCE = 16
 
 
-def main(question: dict[str, Any]) -> None:
-    frames = json.loads(sys.stdin.read())
+def relay_requests(
+    connection: ServerConnection, frames: dict[str, list[bytes]]
+) -> list[list[bytes] | str]:
+    """Send each server its requests. Return, in their order, each one's responses or an error."""
 
-    def relay_to(server: str) -> list[str] | str:
+    def relay_to(server: str) -> list[bytes] | str:
         try:
-            with make_server_connect_function(question)(server) as ask:
-                return [
-                    base64.b64encode(ask(base64.b64decode(frame))).decode()
-                    for frame in frames[server]
-                ]
+            with make_server_connect_function(connection)(server) as ask:
+                return [*map(ask, frames[server])]
         except OSError as error:
-            return f"{server}: {getattr(error, 'strerror', None) or error}"
+            return str(error.strerror or error)
 
     with ThreadPoolExecutor(_AT_ONCE) as pool:
-        print(json.dumps(dict(zip(frames, pool.map(relay_to, frames)))))
-
-
-if __name__ == "__main__":
-    main(json.loads(sys.argv[1]))
+        return [*pool.map(relay_to, frames)]

@@ -29,6 +29,7 @@ from strongbox.roles.adoption.plan import (
     Phase,
     broker_adoption_phase,
     current_adoption_phase,
+    describe_untrusted_scram_users,
     find_durability_warnings,
     next_adoption_phase,
 )
@@ -402,3 +403,11 @@ def test_settings_are_those_of_topics_that_are_still_there() -> None:
         found | {"orders": [replace(own, value="2")], "bills": [replace(own, source=4)]}
     )
     assert line.startswith("clicks: the topic-level min.insync.replicas=1 is kept")
+
+
+def test_a_declared_scram_user_is_trusted_only_if_the_closing_run_sets_its_password():
+    existing = ["stranger", "billing", "billing"]
+    assert describe_untrusted_scram_users(existing, {"billing"}, False) == ["user stranger"]
+    declared, undeclared = describe_untrusted_scram_users(existing, {"billing", "new"}, True)
+    assert declared.startswith("user billing (declared, but its password cannot be set")
+    assert undeclared == "user stranger"

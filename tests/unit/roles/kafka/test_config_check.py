@@ -1,7 +1,13 @@
 import pytest
+from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.facts import END
-from strongbox.roles.kafka.config_precheck import ConfigCheckFact
+from strongbox.engine.fact_cache import clear_fact_cache
+from strongbox.engine.host_calls import host_call
+from strongbox.roles.kafka import deploy
+from strongbox.roles.kafka.config_precheck import build_config_check
+from strongbox.roles.kafka.host.config_check import find_config_error, summarize_config_error
+from tests.answers import call_locally
+from tests.unit.roles.kafka.test_operations import NAMES, Run, broker, outdated
 
 NOISE = ["[0.004s][info][gc] Using G1", "log4j:WARN No appenders could be found for logger"]
 
@@ -10,6 +16,7 @@ NOISE = ["[0.004s][info][gc] Using G1", "log4j:WARN No appenders could be found 
     ("said", "why"),
     [
         ([], ""),
+        (["Found log directory:", "  /srv/data"], ""),
         (NOISE, ""),  # it was ended before it came to a verdict
         (
             [
@@ -28,8 +35,15 @@ NOISE = ["[0.004s][info][gc] Using G1", "log4j:WARN No appenders could be found 
     ],
 )
 def test_what_kafka_says_is_one_line(said, why):
-    assert ConfigCheckFact().process([*said, "", END]) == why
+    assert summarize_config_error("\n".join([*said, ""])) == why
 
 
 def test_a_connection_that_ended_gives_no_verdict():
-    assert ConfigCheckFact().process(NOISE) is None
+    with Run({NAMES[0]: {"find_config_error": NOISE}}) as run, run.on(NAMES[0]):
+        clear_fact_cache()
+        with pytest.raises(OperationError, match="find_config_error failed"):
+            deploy._check_config_would_start(outdated(broker(1)), broker(1))
+
+
+def test_nothing_is_checked_before_kafka_is_installed():
+    assert call_locally(host_call(find_config_error, build_config_check(broker(1)))) == ""

@@ -5,7 +5,6 @@ import subprocess
 
 import pytest
 
-from strongbox.roles.kafka.facts import ClusterState
 from strongbox.roles.kafka.host import broker_probe
 from strongbox.roles.tls.pki.keystores import StoreType
 from tests.unit.roles.kafka import test_partition_state
@@ -137,7 +136,3 @@ def test_since_when_a_broker_is_in_its_cluster(machine):
     said = subprocess.check_output(["stat", "-c", "%y", data / "meta.properties"], text=True)
     assert broker_probe.read_cluster_join_date(str(data)) == said.split()[0]
     assert broker_probe.read_cluster_join_date("/none") == ""
-
-
-def test_a_host_that_was_not_reached_has_no_answer():
-    assert ClusterState().process([]) is None

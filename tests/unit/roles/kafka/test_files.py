@@ -16,7 +16,7 @@ from strongbox.roles.kafka.cli_tool_list import TOOLS
 from strongbox.roles.kafka.files import expected_start_digests, render_broker_files
 from strongbox.roles.kafka.layout import CHROOT, BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.kafka.shell_commands import listeners_ready_command
+from strongbox.roles.kafka.shell_commands import list_checked_listeners
 from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from tests import signing_ca
@@ -332,11 +332,16 @@ def test_what_only_the_tools_use_needs_no_restart():
 
 @pytest.mark.parametrize("of", [PEM, PKCS12])
 def test_readiness_is_a_verified_handshake_on_both_listeners(of):
-    command = listeners_ready_command(host(of))
-    subprocess.run(["sh", "-n", "-c", command], check=True)
-    assert command.count("timeout 5 openssl s_client") == command.count("s_client") == 2
-    assert command.count("-verify_return_error -verify_hostname kafka1.example.test") == 2
-    assert {":9093", ":9094"} == set(re.findall(r":90\d\d", command))
+    internal, client = list_checked_listeners(host(of))
+    assert [(item.name, item.port) for item in (internal, client)] == [
+        ("kafka1.example.test", 9093),
+        ("kafka1.example.test", 9094),
+    ]
+    assert (internal.keystore, internal.trusted) == (
+        of.internal.keystore,
+        (of.internal.truststore,),
+    )
+    assert (client.keystore, client.trusted) == ("", (of.client.truststore, of.client.keystore))
 
 
 class Cli:

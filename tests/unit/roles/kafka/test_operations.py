@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import shlex
 import subprocess
+import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
@@ -19,35 +21,42 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.state import StateStage
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
+from strongbox.engine.call_codec import decode_reply
 from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.settings import CommonSettings
 from strongbox.roles.kafka import deploy, operations
-from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker
+from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker, build_cluster_report
 from strongbox.roles.kafka.files import expected_start_digests
+from strongbox.roles.kafka.host.partition_state import (
+    ReportedCluster,
+    ReportedTopic,
+    read_partition_state,
+)
+from strongbox.roles.kafka.host.topic_sizes import TopicRetention, TopicSize
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import KAFKA, find_unsafe_broker_changes
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.services import lifecycle
+from strongbox.services.host.readiness import StartWait
 from strongbox.services.lifecycle import (
     ensure_keystores_loaded,
     ensure_service_started,
     restart_if_outdated,
 )
 from strongbox.services.restart_order import TurnCandidate
-from tests.answers import answer
+from tests.answers import answer, problem
 from tests.unit.roles.kafka.test_files import PEM, host
-from tests.unit.tls_support import canary
 
 NAMES = [f"@fake/kafka{number}" for number in (1, 2, 3)]
 STORES = "0" * 64
-ASKED = '"servers"'  # in the question that `partition_state.py` gets
+ASKED = "read_partition_state"
 
 
 def described(
     replicas: Sequence[int] = (1, 2, 3), isr: Sequence[int] = (1, 2, 3), leader: int | None = 2
-) -> str:
-    """What `partition_state.py` prints of a cluster with one partition."""
-    return json.dumps({"controller": 1, "partitions": [["t", 0, leader, replicas, isr, 2, 2]]})
+) -> list[str]:
+    """A host's reply for a cluster with one partition."""
+    return answer(ReportedCluster(1, [ReportedTopic("t", 2, 2, [(0, leader, replicas, isr)])], {}))
 
 
 def broker(number: int, **settings: Any) -> BrokerHost:
@@ -79,7 +88,7 @@ class Run:
 
     def __enter__(self) -> Run:
         data = {"fake_delay": 0.0, "fake_delay_jitter": 0.0}
-        nobody = {"fetch_leader_replica_sizes": '{"problem": "nobody serves"}'}
+        nobody = {"estimate_resync": problem("nobody serves")}
         hosts = [
             (name, {**data, "fake_responses": nobody | self.answers.get(name, {})})
             for name in NAMES
@@ -114,10 +123,12 @@ class Run:
         return found
 
 
-def answers(seen: Mapping[str, ObservedBroker], partitions: str = "") -> dict[str, dict[str, Any]]:
+def answers(
+    seen: Mapping[str, ObservedBroker], partitions: Sequence[str] = ()
+) -> dict[str, dict[str, Any]]:
     return {
         name: {
-            ASKED: f"{partitions or described()}\n\n--end--",
+            ASKED: partitions or described(),
             "broker_probe.probe_broker": answer(item),
         }
         for name, item in seen.items()
@@ -275,7 +286,8 @@ def test_a_silent_broker_is_waited_for(nodes: dict[str, BrokerHost], executing: 
     begin, wait = start_of(observed(nodes[NAMES[0]], silent=True), nodes, executing=executing)
     assert "systemctl start kafka.service" in begin
     assert "restart" not in begin
-    assert "did not come back within 300 s" in wait
+    assert "wait_until_broker_ready" in wait
+    assert f"t={StartWait('kafka', 300, '').longest_s};" in wait
 
 
 def test_a_silent_broker_that_is_outdated_waits_for_its_restart(
@@ -318,13 +330,20 @@ def test_an_empty_broker_starts_at_once_when_no_partition_counts_on_it(
     assert "systemctl start" in found[0]
 
 
-def test_an_empty_broker_waits_until_it_is_out_of_sync(nodes: dict[str, BrokerHost]) -> None:
-    wait, begin, _ = start_of(
-        empty(nodes[NAMES[0]]), nodes, after_others=True, partitions=described()
-    )
-    assert " out 2>/dev/null; do" in wait
-    assert "kafka not started" in wait
-    assert "systemctl start" in begin
+@pytest.mark.parametrize("leaves", [True, False])
+def test_an_empty_broker_waits_until_it_is_out_of_sync(
+    nodes: dict[str, BrokerHost], leaves: bool
+) -> None:
+    told = answers({NAMES[0]: empty(nodes[NAMES[0]])})
+    told[NAMES[0]]["wait_until_out_of_isrs"] = answer(leaves)
+    arguments = {"service": KAFKA, "hosts": nodes, "after_others": True}
+    with Run(told) as run:
+        if leaves:
+            begin, _ = run.commands(NAMES[0], ensure_service_started, **arguments)
+            assert "systemctl start" in begin
+        else:
+            with pytest.raises(OperationError, match=r"kafka not started, .* ISR after 300 s"):
+                run.commands(NAMES[0], ensure_service_started, **arguments)
 
 
 @pytest.mark.parametrize("isr", [(1,), ()], ids=["ZooKeeper", "controllers"])
@@ -341,7 +360,7 @@ def test_an_empty_broker_that_alone_was_in_sync_is_refused(
 def test_an_empty_broker_is_refused_when_nobody_can_tell(nodes: dict[str, BrokerHost]) -> None:
     seen = {NAMES[0]: empty(nodes[NAMES[0]])}
     told = answers(seen)
-    told[NAMES[0]][ASKED] = '{"problem": "kafka1:9093: timed out"}\n\n--end--'
+    told[NAMES[0]][ASKED] = problem("kafka1:9093: timed out")
     with (
         Run(told) as run,
         pytest.raises(OperationError, match=r"not started, .* kafka1:9093: timed out"),
@@ -358,10 +377,10 @@ def outdated(node: BrokerHost, **more: Any) -> ObservedBroker:
 def test_the_gate_tells_why_it_could_not_be_asked(nodes: dict[str, BrokerHost]) -> None:
     told = answers({NAMES[0]: outdated(nodes[NAMES[0]])})
     for said, why in (
-        ('{"problem": "kafka1:9093: timed out"}\n\n--end--', "kafka1:9093: timed out"),
-        ("", "the host could not be queried"),
-        ("\n--end--", "no answer in time"),
-        ("sh: 1: python3: not found\n\n--end--", "python3: not found"),
+        (problem("kafka1:9093: timed out"), "kafka1:9093: timed out"),
+        ("", "the reply is incomplete"),
+        ("--end--", "the reply is incomplete"),
+        ("new", "python3 is not installed"),
     ):
         told[NAMES[0]][ASKED] = said
         with Run(told) as run, pytest.raises(OperationError) as raised:
@@ -383,7 +402,7 @@ def test_the_gate_can_be_opened_without_an_answer() -> None:
 def planned(
     seen: dict[str, ObservedBroker],
     nodes: dict[str, BrokerHost],
-    partitions: str,
+    partitions: Sequence[str],
     limit: Sequence[str] | None = None,
 ) -> None:
     state.__dict__.pop("_strongbox_shared", None)
@@ -429,7 +448,7 @@ def test_a_broker_that_has_crashed_again_before_its_turn_is_waited_for(
         begin, wait = run.commands(
             NAMES[0], restart_if_outdated, service=KAFKA, hosts=nodes, of=NAMES[:1]
         )
-    assert "systemctl start kafka.service" in begin and "did not come back" in wait
+    assert "systemctl start kafka.service" in begin and "wait_until_broker_ready" in wait
 
 
 def test_a_broker_that_was_stopped_before_its_turn_stays_down(
@@ -554,7 +573,7 @@ def test_a_broker_that_may_still_be_starting_is_given_its_time(
 ) -> None:
     uses, *serves = taken_over(nodes, seen_as={"silent": silent})
     assert f"+ {patience_s})" in uses
-    assert ["did not come back" in command for command in serves] == [True] * silent
+    assert ["wait_until_broker_ready" in command for command in serves] == [True] * silent
 
 
 @pytest.mark.parametrize(
@@ -578,7 +597,7 @@ def test_who_would_need_a_restart_for_new_stores(
 def test_a_silent_broker_that_has_them_is_waited_for(nodes: dict[str, BrokerHost]) -> None:
     silent = {"silent": True}
     (wait,) = taken_over(nodes, stores=STORES, seen_as=silent)
-    assert "did not come back" in wait
+    assert "wait_until_broker_ready" in wait
     assert taken_over(nodes, stores=STORES, seen_as=silent, executing=False) == []
 
 
@@ -616,10 +635,9 @@ def test_partitions_get_a_moment_to_come_into_step(
 def test_a_disk_with_little_room_is_told_with_what_takes_it(nodes: dict[str, BrokerHost]) -> None:
     full = {name: {"/srv/data": 93} for name in NAMES[:2]}
     seen = answers({name: observed(it, full=full.get(name, {})) for name, it in nodes.items()})
-    kept = {"cleanup.policy": "delete", "retention.ms": "604800000", "retention.bytes": "-1"}
-    largest = f"{json.dumps([['orders', 3 << 30, kept]])}\n--end--"
-    seen[NAMES[0]] = {"retention.ms": largest, **seen[NAMES[0]]}
-    seen[NAMES[1]] = {"retention.ms": "", **seen[NAMES[1]]}  # nobody could tell
+    largest = [TopicSize("orders", 3 << 30, TopicRetention("delete", 604800000, -1))]
+    seen[NAMES[0]]["find_largest_topics"] = answer(largest)
+    seen[NAMES[1]]["find_largest_topics"] = ""  # nobody could tell
     with Run(seen) as run, run.on(NAMES[0]):
         clear_fact_cache()
         told = [KAFKA.list_nearly_full_volumes(name, nodes) for name in NAMES]
@@ -636,34 +654,22 @@ def test_nothing_is_taken_over_when_nothing_changed(nodes: dict[str, BrokerHost]
     assert taken_over(nodes, stores=STORES, change=True, executing=False) != []
 
 
-@pytest.mark.parametrize("executing", [True, False])
-@pytest.mark.parametrize(
-    ("said", "sets"),
-    [
-        ({"due": [], "gone": []}, False),
-        ({"due": [["billing", "SCRAM-SHA-512"]], "gone": []}, True),
-        ({"due": [], "gone": [["billing", "SCRAM-SHA-256"]]}, True),
-        ({"problem": "Connection refused"}, True),
-    ],
-)
-def test_passwords_are_set_when_they_are_not_in_force(
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    said: dict[str, Any],
-    sets: bool,
-    executing: bool,
-) -> None:
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
-    password = tmp_path / "billing"
-    password.touch(0o600)
-    password.write_text(canary())
-    node = host(
-        replace(PEM, added={"PARTNERS": PEM.client}),
-        kafka_listeners={"PARTNERS": {"port": 9095, "auth": "scram"}},
-        kafka_users={"billing": {"sha512_file": str(password)}},
+def test_a_compressed_reply_is_not_unpacked(nodes: dict[str, BrokerHost]) -> None:
+    """A few kilobytes could take all memory."""
+    packed = zlib.compress(b'{"controller": 1, "partitions": []}'.ljust(64 << 20))
+    reply = [json.dumps({"zlib": base64.b64encode(packed).decode()}), "--end--"]
+    with Run({NAMES[0]: {"python3": reply}}) as run, run.on(NAMES[0]):
+        report = operations.fetch_cluster_partition_state(NAMES[0], nodes)
+    assert report.partitions is None
+    assert report.problem.startswith("@fake/kafka1: unexpected output from the host")
+
+
+def test_a_reply_holds_100000_partitions_with_the_longest_topic_names() -> None:
+    on = [1001, 1002, 1003]
+    topics = [ReportedTopic(f"{n:0249}", None, 2, [(0, 1001, on, on)]) for n in range(100_000)]
+    line, _ = answer(ReportedCluster(1001, topics, {1001: "a"}))
+    report = build_cluster_report(decode_reply(read_partition_state, line))
+    assert (len(report.partitions), report.racks) == (100_000, {1001: "a"})
+    assert report.partitions[-1] == PartitionStatus(
+        f"{99_999:0249}", 0, 1001, tuple(on), frozenset(on), None, 2
     )
-    answer = {NAMES[0]: {'"login"': json.dumps(said)}}
-    with Run(answer, executing=executing) as run:
-        commands = run.commands(NAMES[0], operations.sync_scram_users, node=node)
-        assert len(commands) == sets
-        assert password.read_text() not in str(commands + run.asked(NAMES[0]))

@@ -1,8 +1,7 @@
-"""The program that asks brokers, run as on a host, against listeners that answer as Kafka does."""
+"""The host functions that query brokers, against listeners that answer as Kafka does."""
 
 import datetime
 import io
-import json
 import shlex
 import socket
 import ssl
@@ -20,12 +19,20 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.engine.host.probe_helpers import CallError
 from strongbox.engine.settings import CommonSettings
 from strongbox.protocol import kafka_api
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
 from strongbox.roles.kafka.host import partition_state
+from strongbox.roles.kafka.host.broker_readiness import is_broker_ready
+from strongbox.roles.kafka.host.partition_state import ReportedCluster
 from strongbox.roles.kafka.layout import ListenerStores
-from strongbox.roles.kafka.shell_commands import partition_state_command
+from strongbox.roles.kafka.shell_commands import (
+    build_broker_access,
+    make_in_sync_call,
+    make_partition_state_call,
+)
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.keystores import (
@@ -37,6 +44,7 @@ from strongbox.roles.tls.pki.keystores import (
     encode_pkcs12_truststore,
 )
 from strongbox.services.broker_controller_common import QuorumAccess
+from tests.answers import call_locally
 from tests.examples import examples
 from tests.speed import HANGS_S, nobody
 from tests.unit.protocol.test_kafka_api import (
@@ -149,23 +157,31 @@ def at_once(command):
     )
 
 
-def ask(stores, ports, until="", controllers=None, how=at_once):
-    """As broker 1, which asks itself first."""
+def first_broker(stores, ports, controllers=None, **settings):
+    """Broker 1, which asks itself first."""
     common = CommonSettings(cluster=CLUSTER, hostname="localhost")
-    node = host(stores, common, kafka_internal_port=ports[0])
-    node = replace(
+    node = host(stores, common, kafka_internal_port=ports[0], **settings)
+    return replace(
         node,
         brokers=[f"localhost:{port}" for port in ports],
         quorum=controllers,
         ensemble=None if controllers else node.ensemble,
-    )  # fmt: skip
-    return how(partition_state_command(node, until))
+    )
 
 
-def told(stores, *ports, how=at_once):
-    said = ask(stores, ports, how=how)
-    assert said.returncode == 0, said.stderr
-    return dict(json.loads(said.stdout))
+def ask(stores, ports, until="", controllers=None):
+    access = build_broker_access(first_broker(stores, ports, controllers))
+    if until == "in":
+        return partition_state.has_joined_all_isrs(access)
+    if until == "out":
+        return partition_state.wait_until_out_of_isrs(access, 0)
+    return partition_state.read_partition_state(access)
+
+
+def problem_of(stores, *ports):
+    with pytest.raises(CallError) as raised:
+        ask(stores, ports)
+    return str(raised.value)
 
 
 @pytest.mark.parametrize("stores", StoreType, indirect=True)
@@ -175,14 +191,9 @@ def test_partitions_and_the_controller_are_told(stores):
         DESCRIBE_CONFIGS: min_isr_answer({"orders": ("2", 1)}),
     }
     with broker(stores, answers) as port:
-        assert told(stores, port, how=on_host) == {
-            "controller": 2,
-            "partitions": [
-                ["orders", 0, 2, [1, 2], [2, 1], 2, 2],
-                ["orders", 1, None, [2, 1], [2], 2, 2],
-            ],
-            "racks": [[1, ""], [2, ""]],
-        }
+        found = call_locally(make_partition_state_call(first_broker(stores, [port])))
+    partitions = [(0, 2, [1, 2], [2, 1]), (1, None, [2, 1], [2])]
+    assert found == ReportedCluster(2, [("orders", 2, 2, partitions)], {1: "", 2: ""})
 
 
 @pytest.mark.parametrize(
@@ -196,8 +207,8 @@ def test_the_minimum_in_force_is_told(stores, answer, expected):
         DESCRIBE_CONFIGS: min_isr_answer({"orders": answer}),
     }
     with broker(stores, answers) as port:
-        found = [item[5:] for item in told(stores, port)["partitions"]]
-    assert found == ([expected] * 2 if expected else [])
+        found = [[item.own_min_isr, item.min_isr] for item in ask(stores, [port]).topics]
+    assert found == ([expected] if expected else [])
 
 
 NOBODY = {METADATA: cluster_answer(ClusterMetadata({}, -1, []))}
@@ -212,10 +223,9 @@ def test_the_next_broker_is_asked_when_one_cannot_tell(stores, early):
     new = {METADATA: EMPTY, DESCRIBE_LOG_DIRS: log_dirs_answer(old=True)}
     with nobody() as (_, down):
         with broker(stores, early) as first, broker(stores, new) as second:
-            found = told(stores, down, first, second)
-            assert found == {"controller": None, "partitions": [], "racks": [[1, ""]]}
+            assert ask(stores, [down, first, second]) == ReportedCluster(None, [], {1: ""})
         with broker(stores, early) as first:
-            problem = told(stores, down, first)["problem"]
+            problem = problem_of(stores, down, first)
     assert f"localhost:{down}: Connection refused" in problem
     assert f"localhost:{first}: the broker has not received the cluster's metadata yet" in problem
 
@@ -237,14 +247,13 @@ def test_another_server_is_not_believed(stores, tmp_path, name, why):
     (tmp_path / "trusted.pem").write_bytes((own / "trusted.pem").read_bytes())
     there = build_store_paths(str(tmp_path / "internal"), StoreType.PEM)
     with broker(ListenerStores(there, there), {METADATA: cluster_answer(CLUSTER_OF_TWO)}) as port:
-        assert why in told(stores, port)["problem"]
+        assert why in problem_of(stores, port)
 
 
 def test_missing_stores_are_told(stores, tmp_path):
     absent = build_store_paths(str(tmp_path / "internal"), StoreType.PEM)
-    assert (
-        f"No such file or directory: '{absent.keystore}'"
-        in told(ListenerStores(absent, absent), 1)["problem"]
+    assert f"No such file or directory: '{absent.keystore}'" in problem_of(
+        ListenerStores(absent, absent), 1
     )
 
 
@@ -262,7 +271,7 @@ def test_it_tells_when_a_wait_is_over(stores, isr, until, succeeds):
     known = replace(CLUSTER_OF_TWO, partitions=[PartitionState("orders", 0, 2, [1, 2], isr)])
     with broker(stores, {METADATA: cluster_answer(known)}) as port:
         said = ask(stores, [port], until)
-    assert (said.returncode, said.stdout, said.stderr) == (0 if succeeds else 1, "", "")
+    assert said is succeeds
 
 
 @pytest.mark.parametrize("until", ["in", "out"])
@@ -270,7 +279,7 @@ def test_it_tells_when_a_wait_is_over(stores, isr, until, succeeds):
 def test_a_wait_goes_on_while_nobody_can_tell(stores, until, early):
     with broker(stores, early) as port:
         said = ask(stores, [port], until)
-    assert (said.returncode, said.stderr) == (1, "")
+    assert said is False
 
 
 def test_only_a_broker_itself_says_that_it_is_in_sync(stores):
@@ -278,7 +287,7 @@ def test_only_a_broker_itself_says_that_it_is_in_sync(stores):
     known = ClusterMetadata(BOTH, 2, [PartitionState("orders", 0, 2, [1, 2], [1, 2])])
     with broker(stores, NOBODY) as own, broker(stores, {METADATA: cluster_answer(known)}) as other:
         said = ask(stores, [own, other], "in")
-    assert (said.returncode, said.stderr) == (1, "")
+    assert said is False
 
 
 def following(*brokers):
@@ -308,9 +317,9 @@ def test_a_broker_that_has_lost_the_controllers_is_not_believed(stores, until):
         controllers = QuorumAccess([f"localhost:{fresh}"], stores.internal, 1)
         said = ask(stores, [stale, fresh], until, controllers)
     if until:
-        assert said.returncode == 1
+        assert said is False
     else:
-        assert json.loads(said.stdout)["partitions"][0][4] == [1, 2]
+        assert said.topics[0].partitions[0].isr == [1, 2]
 
 
 def test_nobody_can_tell_when_all_have_lost_the_controllers(monkeypatch):
@@ -321,8 +330,8 @@ def test_nobody_can_tell_when_all_have_lost_the_controllers(monkeypatch):
     }
     monkeypatch.setattr(partition_state, "query_any_server", lambda _, of: told[of])
     with pytest.raises(OSError, match="no reachable broker has caught up"):
-        partition_state.limit_to_caught_up_brokers(
-            {"quorum": ["controller:9096"], "servers": list(BOTH.values())}
+        partition_state.select_caught_up_brokers(
+            ServerConnection(tuple(BOTH.values())), ("controller:9096",)
         )
 
 
@@ -334,8 +343,39 @@ def test_a_broker_that_is_a_controller_too_has_all_metadata(monkeypatch):
         partition_state.fetch_quorum: kafka_api.parse_quorum(ACTIVE),
     }
     monkeypatch.setattr(partition_state, "query_any_server", lambda _, of: told[of])
-    asked = {"quorum": ["old:9093"], "servers": ["new:9092", "old:9092"]}
-    assert partition_state.limit_to_caught_up_brokers(asked)["servers"] == ["old:9092"]
+    asked = ServerConnection(("new:9092", "old:9092"))
+    assert partition_state.select_caught_up_brokers(asked, ("old:9093",)).servers == ("old:9092",)
+
+
+def test_the_wait_ends_when_the_broker_has_left_the_isr(stores, monkeypatch):
+    def with_isr(*isr):
+        partitions = [PartitionState("orders", 0, 2, [1, 2], [*isr])]
+        return cluster_answer(replace(CLUSTER_OF_TWO, partitions=partitions))
+
+    answers = {METADATA: with_isr(1, 2)}
+    clock = SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: answers.update(left))
+    left = {METADATA: with_isr(2)}
+    monkeypatch.setattr(partition_state, "time", clock)
+    with broker(stores, answers) as port:
+        access = build_broker_access(first_broker(stores, [port]))
+        assert partition_state.wait_until_out_of_isrs(access, 1)
+    assert answers == left
+
+
+@pytest.mark.parametrize("stores", StoreType, indirect=True)
+def test_a_broker_is_ready_when_both_listeners_serve_and_it_is_in_sync(stores):
+    in_sync = replace(CLUSTER_OF_TWO, partitions=CLUSTER_OF_TWO.partitions[:1])
+    answers = {METADATA: cluster_answer(in_sync)}
+    with broker(stores, answers) as internal:
+        with broker(stores, {}) as client:
+            node = first_broker(stores, [internal], kafka_client_port=client)
+            assert call_locally(make_in_sync_call(node))
+            (listener, _), access = make_in_sync_call(node).arguments
+            assert not is_broker_ready([replace(listener, name="127.0.0.1")], access)
+            answers[METADATA] = cluster_answer(CLUSTER_OF_TWO)
+            assert not call_locally(make_in_sync_call(node))
+        answers[METADATA] = cluster_answer(in_sync)
+        assert not call_locally(make_in_sync_call(node))
 
 
 IDS = st.integers(1, 4)

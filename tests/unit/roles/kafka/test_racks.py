@@ -6,14 +6,12 @@ import pytest
 from pyinfra import state
 
 from strongbox.compliance.check_types import InspectionError
-from strongbox.engine.facts import END
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.ebs import ec2_host_discovery
 from strongbox.roles.ebs.aws_resource_types import Ec2Instance
 from strongbox.roles.kafka import operations
-from strongbox.roles.kafka.facts import ClusterReport, ClusterState
+from strongbox.roles.kafka.facts import ClusterReport
 from strongbox.roles.kafka.files import expected_start_digests, render_server_properties
-from strongbox.roles.kafka.host import partition_state
 from strongbox.roles.kafka.rack_check import evaluate_rack_placement
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.kafka.settings import problems
@@ -139,15 +137,3 @@ def test_the_check_does_not_pass_without_an_answer():
     with pytest.raises(InspectionError, match="timed out"):
         evaluate_rack_placement(ClusterReport(None, problem="timed out"), RACKS)
     assert not evaluate_rack_placement(told({}, (1, 2, 3)), RACKS).seen
-
-
-def test_a_long_answer_is_compressed_and_read_back():
-    rows = [["orders", number, 1, [1, 2, 3], [1, 2, 3], None, 2] for number in range(3000)]
-    line = partition_state.encode_as_compressed_json(
-        {"controller": 1, "partitions": rows, "racks": [[1, "a"]]}
-    )
-    assert len(line) < 20_000
-    found = ClusterState().process([line, END])
-    assert [item.number for item in found.partitions] == [*range(3000)]
-    assert found.racks == {1: "a"}
-    assert ClusterState().process(['{"zlib": "AAAA"}', END]).partitions is None

@@ -1,17 +1,17 @@
 """What a broker that is down would copy, and whether its disks have room for that."""
 
-import json
 from types import SimpleNamespace
 
 import pytest
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
 from strongbox.roles.kafka.host import resync_disk_space
 from strongbox.roles.kafka.operations import KAFKA
 from strongbox.services.broker_controller_common import keystore_credential_paths
 from strongbox.services.lifecycle import ensure_service_started
-from tests.answers import answer
+from tests.answers import answer, problem
 from tests.unit.protocol.test_kafka_api import cluster_answer, log_dirs_answer
 from tests.unit.roles.kafka import test_partition_state
 from tests.unit.roles.kafka.test_operations import NAMES, Run, brokers, observed
@@ -20,7 +20,7 @@ stores = test_partition_state.stores
 GIB = 1 << 30
 
 
-def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatch, capsys):
+def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatch):
     """Of partitions that are there nothing is certain to come."""
     names = ["orders", "bills", "others", "here"]
     answers = {test_partition_state.DESCRIBE_LOG_DIRS: log_dirs_answer(*names, old=True)}
@@ -38,11 +38,11 @@ def test_what_a_broker_lacks_comes_from_its_leaders(stores, tmp_path, monkeypatc
             PartitionState("here", 0, 2, [1, 2], [2]),
         ])  # fmt: skip
         answers[test_partition_state.METADATA] = cluster_answer(known)
-        question = {"broker": 1, "servers": [f"localhost:{down}", f"localhost:{port}"],
-                    **keystore_credential_paths(stores.internal)}  # fmt: skip
-        resync_disk_space.main(question, str(tmp_path), str(tmp_path / "b"))  # both are on one disk
-    told = json.loads(capsys.readouterr().out)
-    assert told == {"free": 3 * 4096, "topics": {"orders": 1 << 40}}
+        servers = (f"localhost:{down}", f"localhost:{port}")
+        connection = ServerConnection(servers, **keystore_credential_paths(stores.internal))
+        folders = [str(tmp_path), str(tmp_path / "b")]  # both are on one disk
+        told = resync_disk_space.estimate_resync(connection, 1, folders)
+    assert told == resync_disk_space.ResyncEstimate(3 * 4096, {"orders": 1 << 40})
 
 
 def begin(told, **seen):
@@ -51,7 +51,7 @@ def begin(told, **seen):
     with Run(
         {
             NAMES[0]: {
-                "fetch_leader_replica_sizes": json.dumps(told),
+                "estimate_resync": problem(told["problem"]) if "problem" in told else answer(told),
                 "broker_probe.probe_broker": state,
             }
         }

@@ -1,5 +1,6 @@
 """Users who log in with passwords: what is declared, and where a password comes from."""
 
+import hashlib
 from contextlib import contextmanager
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.protocol import kafka_api, scram
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, ProtocolError
 from strongbox.roles.kafka.host import scram_users
 from strongbox.roles.kafka.scram_user_settings import read_scram_passwords
@@ -95,9 +97,8 @@ def test_the_active_controller_is_asked_whichever_it_is(monkeypatch, other):
         yield lambda _: answered(kafka_api._ALTER_USERS, [])
 
     monkeypatch.setattr(scram_users, "make_server_connect_function", lambda _: talk)
-    scram_users.alter_scram_credentials(
-        {"servers": ["kafka1:9093", "kafka3:9093", "kafka2:9093"]}, [], {}
-    )
+    servers = ("kafka1:9093", "kafka3:9093", "kafka2:9093")
+    scram_users.send_credential_changes(ServerConnection(servers), [], {})
     assert asked == ["kafka1:9093", "kafka3:9093"]
 
 
@@ -107,7 +108,27 @@ def test_another_refusal_is_told_at_once(monkeypatch):
 
     monkeypatch.setattr(scram_users, "make_server_connect_function", lambda _: refuse)
     with pytest.raises(ProtocolError, match="may not"):
-        scram_users.alter_scram_credentials({"servers": ["kafka1:9093"]}, [], {})
+        scram_users.send_credential_changes(ServerConnection(("kafka1:9093",)), [], {})
+
+
+def test_a_host_sends_no_credential_to_a_plaintext_port(monkeypatch):
+    monkeypatch.setattr(scram_users, "make_server_connect_function", pytest.fail)
+    slot = ("billing", "SCRAM-SHA-512")
+    new = {slot: scram.derive_credential("payments", *slot, canary())}
+    with pytest.raises(ProtocolError, match="still use a plaintext port"):
+        scram_users.send_credential_changes(ServerConnection(("kafka1:9092",)), [], new)
+
+
+def test_each_cluster_user_and_mechanism_has_its_own_lasting_salt():
+    names = [
+        (cluster, user, mechanism)
+        for cluster, user in (("a", "bc"), ("ab", "c"), ("a", "c"))
+        for mechanism in ("SCRAM-SHA-512", "SCRAM-SHA-256")
+    ]
+    salts = [scram.derive_credential(*item, "pencil").salt for item in names]
+    assert len({*salts}) == len(names)
+    # Another salt would make every cluster set its passwords again.
+    assert salts[0] == hashlib.sha256(b"strongbox\0a\0bc\0SCRAM-SHA-512").digest()
 
 
 def test_no_request_changes_a_user_twice():

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import base64
-import json
 import struct
 from collections.abc import Callable
 from types import SimpleNamespace
@@ -14,7 +12,7 @@ import pytest
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState, ProtocolError
 from strongbox.roles.moves import admin_client, executor, operations
-from strongbox.roles.moves.admin_client import BrokerRelay, LeftoverThrottles
+from strongbox.roles.moves.admin_client import BrokerRelay, LeftoverThrottles, RelayHost
 from strongbox.roles.moves.plan import TopicPartition
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement, MoveAssessment
 from tests.unit.protocol.test_kafka_api import (
@@ -36,7 +34,7 @@ class Kafka:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.replicas, self.looks, self.now = [1], 0, 0.0
         self.partitions, self.fails, self.fails_next = True, set[int](), set[int]()
-        self.relay = BrokerRelay(self.run, ["kafka1:9093", "kafka2:9093"])
+        self.relay = BrokerRelay(RelayHost(self.run), ["kafka1:9093", "kafka2:9093"])
         self.answers: dict[int, Callable[[], bytes]] = {
             METADATA: self.metadata, REASSIGN: self.reassign, REASSIGNMENTS: self.reassignments,
             CONFIGS: lambda: answered(kafka_api._DESCRIBE_CONFIGS, []),
@@ -54,15 +52,15 @@ class Kafka:
         self.now += seconds
         assert self.now < 1000, "it does not end"
 
-    def run(self, sent: str) -> str:
-        return json.dumps({server: self.answer(some) for server, some in json.loads(sent).items()})
+    def run(self, frames: dict[str, list[bytes]]) -> list[Any]:
+        return [*map(self.answer, frames.values())]
 
-    def answer(self, some: list[str]) -> Any:
-        keys = [struct.unpack_from(">h", base64.b64decode(frame))[0] for frame in some]
+    def answer(self, some: list[bytes]) -> Any:
+        keys = [struct.unpack_from(">h", frame)[0] for frame in some]
         if self.fails & {*keys}:
             self.fails.clear()
             return "closed in the middle of an answer"
-        return [base64.b64encode(self.answers[key]()).decode() for key in keys]
+        return [self.answers[key]() for key in keys]
 
     def metadata(self) -> bytes:
         there = [PartitionState("orders", 0, 1, self.replicas, self.replicas)] * self.partitions
@@ -122,15 +120,19 @@ def test_a_partition_that_was_deleted_does_not_move(monkeypatch: pytest.MonkeyPa
 def test_half_an_answer_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
     """As when the host that asks is lost while it answers."""
     half = False, SimpleNamespace(stdout='{"kafka1:9093": ["AAAA', stderr="")
-    host = SimpleNamespace(run_shell_command=lambda *_, **__: half)
+    host = SimpleNamespace(name="kafka1", run_shell_command=lambda *_, **__: half)
     monkeypatch.setattr(operations, "inventory", SimpleNamespace(get_host=lambda _: host))
     relay = operations.make_kafka_request_relay(
         "kafka1", '{"servers": ["kafka1:9093"], "keystore": "internal.pem"}'
     )
-    with pytest.raises(
-        ProtocolError, match="kafka1 could not query the brokers: the command failed"
-    ):
+    with pytest.raises(ProtocolError, match="kafka1 could not query the brokers: it failed"):
         relay.send_requests({})
+
+
+@pytest.mark.parametrize("reply", [[], [[]], [[b"a", b"b"]], [[b"a"], [b"b"]]])
+def test_a_host_must_return_one_response_for_each_request(reply: list[Any]) -> None:
+    with pytest.raises(ProtocolError, match="one response for each request"):
+        BrokerRelay(RelayHost(lambda _: reply), []).send_requests({"kafka1:9093": [b"request"]})
 
 
 def test_a_topic_whose_settings_are_not_known_does_not_move(

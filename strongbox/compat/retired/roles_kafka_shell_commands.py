@@ -1,0 +1,57 @@
+"""The shell commands that `roles.kafka.shell_commands` built."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from dataclasses import asdict
+from pathlib import Path
+
+from strongbox.compat.retired.inline_calls import inline_call_command
+from strongbox.engine.bundler import bundled_program_command
+from strongbox.engine.host_calls import DEFAULT_LIMIT_S, host_call
+from strongbox.roles.kafka.host.broker_readiness import are_listeners_serving
+from strongbox.roles.kafka.layout import BrokerHost
+from strongbox.roles.kafka.shell_commands import (
+    QUERY_S,
+    build_broker_connection_json,
+    build_scram_target,
+    list_checked_listeners,
+)
+
+
+def _program_command(name: str, limit_s: int, *arguments: str) -> str:
+    path = Path(__file__).with_name(f"roles_kafka_host_{name}.py")
+    return bundled_program_command(path, limit_s, *arguments)
+
+
+def build_scram_program_argument(host: BrokerHost) -> str:
+    target = build_scram_target(host)
+    return json.dumps({
+        "cluster": host.common.cluster,
+        "host": host.common.hostname,
+        "login": host.settings.scram_listeners[0].port,
+        "shown": [target.listener.keystore, target.listener.password],
+        "complete": target.complete,
+        **asdict(target.connection),
+    })  # fmt: skip
+
+
+def scram_users_command(host: BrokerHost, step: str) -> str:
+    argument = build_scram_program_argument(host)
+    return _program_command("scram_users", DEFAULT_LIMIT_S, argument, step)
+
+
+def partition_state_command(host: BrokerHost, until: str = "") -> str:
+    argument = build_broker_connection_json(host)
+    return _program_command("partition_state", QUERY_S, argument, *filter(None, [until]))
+
+
+def largest_topics_command(host: BrokerHost) -> str:
+    argument = build_broker_connection_json(host)
+    return _program_command("topic_sizes", QUERY_S, argument, *host.log_dirs)
+
+
+def listeners_ready_command(host: BrokerHost) -> str:
+    call = host_call(are_listeners_serving, list_checked_listeners(host))
+    return f"""sh -c {shlex.quote(inline_call_command(call))} | grep -qx '{{"answer": true}}'"""

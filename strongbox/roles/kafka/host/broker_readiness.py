@@ -1,0 +1,55 @@
+"""Tests whether this host's broker serves and is in sync. Runs on the host."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from strongbox.engine.host.probe_helpers import is_port_listening
+from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
+from strongbox.roles.kafka.host.partition_state import BrokerAccess, has_joined_all_isrs
+from strongbox.services.host.readiness import StartWait, wait_until_ready
+
+_HANDSHAKE_S = 5
+
+
+@dataclass(frozen=True)
+class TlsListener:
+    """One of the broker's listeners, and the stores for a handshake with it.
+
+    :param trusted: the stores that may vouch for its certificate.
+    :param password: the path of the stores' password file; empty for PEM stores.
+    :param keystore: the client certificate to present, if any.
+    """
+
+    name: str
+    port: int
+    trusted: tuple[str, ...]
+    password: str = ""
+    keystore: str = ""
+
+
+def are_listeners_serving(listeners: list[TlsListener]) -> bool:
+    """Return whether each listener completes a TLS handshake that verifies its host name."""
+    return all(is_port_listening(item.port) and _completes_handshake(item) for item in listeners)
+
+
+def _completes_handshake(listener: TlsListener) -> bool:
+    try:
+        tls = make_tls_client_context(listener.keystore, listener.keystore and listener.password)
+        for store in listener.trusted:
+            load_truststore(tls, store, listener.password)
+        with open_transport(listener.name, listener.port, tls, _HANDSHAKE_S):
+            return True
+    except OSError:
+        return False
+
+
+def is_broker_ready(listeners: list[TlsListener], access: BrokerAccess) -> bool:
+    """Return whether the broker serves, and is in the ISR of all its partitions."""
+    return are_listeners_serving(listeners) and has_joined_all_isrs(access)
+
+
+def wait_until_broker_ready(
+    wait: StartWait, listeners: list[TlsListener], access: BrokerAccess
+) -> None:
+    wait_until_ready(wait, lambda: is_broker_ready(listeners, access))
