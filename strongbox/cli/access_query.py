@@ -8,14 +8,12 @@ from __future__ import annotations
 import datetime
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import acl_format, revocation_list
 from strongbox.roles.access.client_usage_log import (
     ANONYMOUS,
@@ -24,7 +22,8 @@ from strongbox.roles.access.client_usage_log import (
     filter_application_usage,
     merge_usage_logs,
 )
-from strongbox.roles.access.operations import ClientUsageFact, query_acls_quotas_scram_users
+from strongbox.roles.access.host.reconcile import AccessListing
+from strongbox.roles.access.operations import fetch_usage_log, query_access_listing
 from strongbox.roles.access.plan import find_revocation_acls
 from strongbox.roles.kafka.facts import make_is_running_kafka_3_probe
 from strongbox.roles.kafka.settings import KafkaSettings
@@ -37,7 +36,7 @@ from strongbox.runtime.cli_host_queries import (
 )
 from strongbox.services.broker_controller_common import BROKER_PRINCIPAL
 from strongbox.wiring.access import (
-    admin_connection_by_broker,
+    build_broker_connections,
     client_usage_log_paths,
     declared_super_users,
 )
@@ -79,7 +78,7 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
     """Return the cluster's name, and all principals with their access, sorted by name."""
     with open_inventory_connections(inventory) as hosts:
         cluster = hosts.cluster
-        _, broker_state = query_broker_access(hosts, "no broker listed its ACLs")
+        _, listing = query_any_broker_for_access(hosts, "no broker listed its ACLs")
     kafka = cluster.kafka
     assert kafka is not None
     principals: dict[str, PrincipalAccess] = {}
@@ -90,16 +89,16 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
     for name, method in _list_auth_methods(
         kafka,
         issued_client_certs.load_issued_cert_records(cluster.ca_folder),
-        broker_state["logins"],
+        listing.scram_users,
         now,
     ):
         get_principal(name).ways_in.append(method)
     for name in cluster.connect_principals:
         get_principal(name).ways_in.append(AuthMethod("certificate on each worker", "CLIENT"))
-    acls = {Acl(*item) for item in broker_state["rights"]}
+    acls = listing.acls
     for name, acl_lines in acl_format.format_acls(acls).items():
         get_principal(name).rights.extend(acl_lines)
-    for entity, values in broker_state["quotas"]:
+    for entity, values in listing.quotas:
         name, _, client = acl_format.format_quota_entity(entity).partition("/")
         get_principal(name or "*").quotas.extend(
             f"{f'{client}: ' if client else ''}{key}={value:.15g}" for key, value in values.items()
@@ -159,10 +158,7 @@ def fetch_usage_report(inventory: str, plaintext: bool) -> UsageReport:
     """
     with open_inventory_connections(inventory) as hosts:
         files = client_usage_log_paths(hosts.cluster)
-        responses = hosts.query_all(
-            files,
-            lambda host: host.get_fact(ClientUsageFact, file=files[host.name], _ignore_errors=True),
-        )
+        responses = hosts.query_all(files, lambda host: fetch_usage_log(host, files[host.name]))
         super_user_names, settings = declared_super_users(hosts.cluster), hosts.cluster.kafka
         key = hosts.cluster.restore_former_keys_in_message("access_acls")
         lockout_warnings = [] if plaintext else _find_kafka_4_lockouts(hosts, responses)
@@ -205,16 +201,16 @@ def _find_kafka_4_lockouts(hosts: HostConnections, notes: Mapping[str, object]) 
     return [] if all(item is False for item in runs_kafka_3.values()) else warnings
 
 
-def query_broker_access(hosts: HostConnections, without: str) -> tuple[str, dict[str, Any]]:
+def query_any_broker_for_access(hosts: HostConnections, without: str) -> tuple[str, AccessListing]:
     """Return the name of the first broker that responds, and the ACLs, quotas and SCRAM users it
     reports.
 
     :param without: the first line of the error that is raised if no broker responds.
     """
-    by_name = admin_connection_by_broker(hosts.cluster)
+    by_name = build_broker_connections(hosts.cluster)
     try:
         return hosts.query_first_available(
-            by_name, lambda host: query_acls_quotas_scram_users(host, by_name[host.name])
+            by_name, lambda host: query_access_listing(host, by_name[host.name])
         )
     except NoResponseError as reasons:
         raise OperatorError(f"{without}:\n{reasons}") from None

@@ -11,17 +11,22 @@ from dataclasses import dataclass
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.cli.access_query import query_broker_access
-from strongbox.engine.operations import run_as_root_unlogged
+from strongbox.cli.access_query import query_any_broker_for_access
+from strongbox.engine.host_calls import host_call
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
 from strongbox.roles.access.host.super_users import SuperUsers
+from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.access.plan import DesiredAccess, revocation_acls
 from strongbox.roles.access.revocation_list import RevocationListError
-from strongbox.roles.access.shell_commands import build_acl_copy_arguments, reconcile_command
+from strongbox.roles.access.shell_commands import build_acl_copy_arguments
 from strongbox.roles.connect import rest_access
+from strongbox.roles.connect.host.operator_revocations import (
+    lift_operator_revocation,
+    revoke_operator,
+)
 from strongbox.roles.kafka.principal_mapping import ExternalApplication
 from strongbox.roles.kafka.scram_user_settings import ScramUser
 from strongbox.roles.tls.pki import issued_client_certs
@@ -31,7 +36,7 @@ from strongbox.runtime.cli_host_queries import (
     open_inventory_connections,
 )
 from strongbox.wiring.access import (
-    admin_connection_by_broker,
+    build_broker_connections,
     load_cluster_revocations,
     super_user_probes,
 )
@@ -109,10 +114,10 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
             for item in all_listeners
             if item.name in external_applications or (user and item.login)
         ]
-        broker, broker_state = query_broker_access(
+        broker, listing = query_any_broker_for_access(
             hosts, "no broker answered, so nothing was revoked"
         )
-        before = {Acl(*item) for item in broker_state["rights"]}
+        before = listing.acls
         if not (
             user
             or external_applications
@@ -181,10 +186,10 @@ def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tup
                 "remove its may_not entries first"
             )
         listed = principal in revocation_list.load(folder).principals
-        broker, broker_state = query_broker_access(
+        broker, listing = query_any_broker_for_access(
             hosts, "no broker answered, so nothing was lifted"
         )
-        is_revoked = listed or denied <= {Acl(*item) for item in broker_state["rights"]}
+        is_revoked = listed or denied <= listing.acls
         if is_revoked and not dry:
             # Keep it listed until the last ACL is gone, so that a rerun finishes a killed command.
             revocation_list.update(folder, add=[principal])
@@ -202,15 +207,15 @@ def _block_on_connect_workers(
 
     :return: a message for each worker that may still accept the principal.
     """
-    block = rest_access.revoke_operator_command(principal, dry)
-    answers = hosts.query_all(names, lambda host: run_as_root_unlogged(host, block))
+    block = host_call(revoke_operator, rest_access.describe_revocation_file(principal), dry)
+    answers = hosts.query_all(names, block.labelled(principal).run_on)
     return [
         f"{name}: {answer}: stop that worker, or run this again once its host is reachable"
         if isinstance(answer, NoResponseError)
         else f"{name}: the worker is starting, or was installed by an earlier release, which "
         "accepts every operator: run `pyinfra INVENTORY deploys/site.py`, then this again"
         for name, answer in answers.items()
-        if isinstance(answer, NoResponseError) or rest_access.OUTDATED in answer
+        if answer is not True
     ]
 
 
@@ -221,8 +226,8 @@ def _unblock_on_connect_workers(hosts: HostConnections, principal: str, dry: boo
     :raises RevokeError: if a worker is unreachable.
     """
     names = hosts.cluster.connect_workers if principal.endswith(rest_access.SUFFIX) else ()
-    lifts = rest_access.lift_revocation_command(principal, dry)
-    answers = hosts.query_all(names, lambda host: run_as_root_unlogged(host, lifts))
+    lift = host_call(lift_operator_revocation, rest_access.describe_revocation_file(principal), dry)
+    answers = hosts.query_all(names, lift.labelled(principal).run_on)
     for name, answer in answers.items():
         if isinstance(answer, NoResponseError):
             raise RevokeError(
@@ -256,11 +261,11 @@ def _is_on_revocation_list(cluster: Cluster, principal: str) -> bool:
 
 
 def _apply_acl_change(hosts: HostConnections, broker: str, wanted: DesiredAccess) -> None:
-    change = reconcile_command(admin_connection_by_broker(hosts.cluster)[broker], "change")
+    change = make_access_change_call(build_broker_connections(hosts.cluster)[broker], wanted)
     try:
-        hosts.query(broker, lambda host: run_as_root_unlogged(host, change, wanted.to_json()))
+        hosts.query(broker, change.run_on)
     except NoResponseError as reason:
-        # The program's own advice is for a deploy, and would not finish this command.
+        # The call's own advice is for a deploy, and would not finish this command.
         cause = str(reason).partition("; run deploys/access.py")[0]
         raise RevokeError(
             f"{broker}: the DENY ACLs could not be changed: {cause}; check that this host is "

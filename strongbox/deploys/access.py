@@ -13,7 +13,7 @@ from strongbox.engine.operations import once_per_run
 from strongbox.roles.access.deploy import apply_declared_access, restore_revocation_list_and_acls
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring.access import (
-    admin_connection_by_broker,
+    build_broker_connections,
     desired_access_state,
     load_cluster_revocations,
 )
@@ -22,8 +22,8 @@ from strongbox.wiring.access import (
 def access() -> None:
     cluster = begin_deploy()
     revoked = once_per_run("revocations", lambda: load_cluster_revocations(cluster))
-    restore_revocation_list_and_acls(revoked, admin_connection_by_broker(cluster), in_kafka=False)
+    restore_revocation_list_and_acls(revoked, build_broker_connections(cluster), in_kafka=False)
     apply_declared_access(
         once_per_run("declared access", lambda: desired_access_state(cluster)),
-        admin_connection_by_broker(cluster),
+        build_broker_connections(cluster),
     )

@@ -34,7 +34,7 @@ from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
 from strongbox.wiring.access import (
-    admin_connection_by_broker,
+    build_broker_connections,
     connect_worker_acls,
     load_cluster_revocations,
 )
@@ -123,7 +123,7 @@ def site(cluster: Cluster | None = None) -> None:
     kafka.set_scram_passwords(host_site.brokers)
     if host_site.workers:
         grant_service_acls(
-            "Connect's workers", connect_worker_acls(cluster), admin_connection_by_broker(cluster)
+            "Connect's workers", connect_worker_acls(cluster), build_broker_connections(cluster)
         )
         barrier(name="wait for all hosts: workers have their ACLs", label="workers have their ACLs")
         connect.roll_workers(host_site.workers, host_site.needs_new_keystores)
@@ -131,6 +131,6 @@ def site(cluster: Cluster | None = None) -> None:
     if cluster.brokers:
         restore_revocation_list_and_acls(
             once_per_run("revocations", lambda: load_cluster_revocations(cluster)),
-            admin_connection_by_broker(cluster),
+            build_broker_connections(cluster),
         )
     clean_up_stores_and_check_csrs(host_site.certificates)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.inventory.cluster import Cluster
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import DesiredAccess
@@ -12,9 +13,18 @@ from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.role import AccessRole
 from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.connect.files import PRINCIPAL, worker_acls
-from strongbox.roles.kafka.shell_commands import build_broker_connection_json
+from strongbox.roles.kafka.shell_commands import (
+    build_broker_connection,
+    build_broker_connection_json,
+)
 from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
 from strongbox.wiring.host_context import get_host_context
+
+
+def build_broker_connections(cluster: Cluster) -> dict[str, ServerConnection]:
+    """Return, by broker name, how that broker's host connects to all brokers."""
+    brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
+    return {name: build_broker_connection(node) for name, node in brokers.items()}
 
 
 def admin_connection_by_broker(cluster: Cluster) -> dict[str, str]:

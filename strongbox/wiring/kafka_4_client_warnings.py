@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 
 from pyinfra import host, inventory, logger
 
+from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
@@ -14,7 +16,7 @@ from strongbox.roles.access.client_usage_log import (
     filter_application_usage,
     format_utc_minute,
 )
-from strongbox.roles.access.operations import ClientUsageFact
+from strongbox.roles.access.operations import fetch_usage_log
 from strongbox.roles.kafka import kafka_4_client_compat
 from strongbox.roles.kafka.facts import make_is_running_kafka_3_probe
 from strongbox.roles.kafka.operations import KAFKA
@@ -72,10 +74,10 @@ def warn_of_incompatible_clients(cluster: Cluster) -> None:
             return
         uses: list[UsageRecord] = []
         for name, node in brokers.items():
-            broker_host = inventory.get_host(name)
-            if usage := broker_host.get_fact(
-                ClientUsageFact, file=node.layout.uses, _ignore_errors=True
-            ):
+            usage = None
+            with suppress(HostCallError):
+                usage = fetch_usage_log(inventory.get_host(name), node.layout.uses)
+            if usage:
                 uses += usage.uses
             else:
                 logger.warning(

@@ -13,11 +13,10 @@ from typing import Any
 from pyinfra import inventory, logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import NoResponseError
+from strongbox.engine.host_calls import HostCallError
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
 from strongbox.protocol.kafka_api import (
     TOPIC,
-    Acl,
     ConfigEntry,
     ProtocolError,
     Transport,
@@ -27,13 +26,14 @@ from strongbox.protocol.kafka_api import (
 from strongbox.roles.access.acl_format import format_acls
 from strongbox.roles.access.client_usage_log import (
     ANONYMOUS,
+    UsageLog,
     filter_application_usage,
     find_missing_acls,
     format_utc_minute,
     merge_usage_logs,
 )
 from strongbox.roles.access.host.reconcile import split_into_requests
-from strongbox.roles.access.operations import ClientUsageFact, query_acls_quotas_scram_users
+from strongbox.roles.access.operations import fetch_usage_log, query_access_listing
 from strongbox.roles.access.plan import ObservedAccess
 from strongbox.roles.access.plan import undeclared_acls as plan_undeclared_acls
 from strongbox.roles.adoption.plan import (
@@ -64,6 +64,7 @@ from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 from strongbox.wiring import shared_role_inputs
 from strongbox.wiring.access import (
     admin_connection_by_broker,
+    build_broker_connections,
     client_usage_log_paths,
     declared_super_users,
     desired_access_state,
@@ -195,7 +196,7 @@ def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
             old=_find_brokers_outside_inventory(cluster, observed.addresses),
         )  # fmt: skip
         if current_adoption_phase(status) in _CLIENT_CHECK_PHASES and not back:
-            status = replace(status, **_find_clients_blocking_takeover(cluster, name, question))
+            status = replace(status, **_find_clients_blocking_takeover(cluster, name))
             with suppress(ProtocolError):  # the next run prints the warnings
                 for line in find_durability_warnings(
                     _fetch_topic_configs(ask.transport_to(observed.controller), observed.partitions)
@@ -281,26 +282,28 @@ def _find_brokers_outside_inventory(
     return {id_: server for id_, server in all_brokers.items() if id_ not in declared}
 
 
-def _find_clients_blocking_takeover(cluster: Cluster, name: str, question: str) -> dict[str, Any]:
+def _find_clients_blocking_takeover(cluster: Cluster, name: str) -> dict[str, Any]:
     """Return the fields of `AdoptionStatus` that name the clients that hold up the takeover, from
     the last ``adopt_quiet_hours``.
 
     These are the plaintext clients or, if there are none and the old ports are about to close, the
     requests that no ACL allows and the undeclared ACLs and users.
 
-    :param name: the broker that reads the ACLs, using the connection details in *question*.
+    :param name: the broker that reads the ACLs.
     """
-    usage = {
-        host: inventory.get_host(host).get_fact(ClientUsageFact, file=file, _ignore_errors=True)
-        for host, file in client_usage_log_paths(cluster).items()
-    }
-    if silent := [host for host, record in usage.items() if record is None]:
-        return {
-            "plaintext": [
-                f"{', '.join(silent)} did not report client activity: run deploys/site.py"
-            ]
-        }
-    begun, uses = merge_usage_logs(filter(None, usage.values()))
+    logs: list[UsageLog] = []
+    unknown = []
+    for host, file in client_usage_log_paths(cluster).items():
+        try:
+            if log := fetch_usage_log(inventory.get_host(host), file):
+                logs.append(log)
+            else:
+                unknown.append(f"{host} did not report client activity: run deploys/site.py")
+        except HostCallError as error:
+            unknown.append(f"{host} did not report client activity: {error.reason}")
+    if unknown:
+        return {"plaintext": unknown}
+    begun, uses = merge_usage_logs(logs)
     hours = cluster.any_host.adopt.quiet_hours
     since = time.time() - hours * 3600
     recent_uses = filter_application_usage(
@@ -323,18 +326,18 @@ def _find_clients_blocking_takeover(cluster: Cluster, name: str, question: str) 
     if lines or require_adopted_cluster(cluster).takeover_phase < Phase.ALONE:
         return {"plaintext": lines}
     try:
-        access_state = query_acls_quotas_scram_users(inventory.get_host(name), question)
-    except NoResponseError as error:
+        listing = query_access_listing(
+            inventory.get_host(name), build_broker_connections(cluster)[name]
+        )
+    except HostCallError as error:
         raise OperationError(
-            f"{name}: the ACLs could not be read from any broker: {error}. Check that the brokers "
-            "are running, then run again"
+            f"{name}: the ACLs could not be read from any broker: {error.reason}. Check that the "
+            "brokers are running, then run again"
         ) from None
-    acls, declared = {Acl(*it) for it in access_state["rights"]}, desired_access_state(cluster)
+    acls, declared = listing.acls, desired_access_state(cluster)
     missing = find_missing_acls([use for use in recent_uses if use.who != ANONYMOUS], acls)
-    undeclared_acls = format_acls(
-        plan_undeclared_acls(ObservedAccess(acls=frozenset(acls)), declared)
-    )
-    users = {user for user, _ in access_state["logins"]} - {
+    undeclared_acls = format_acls(plan_undeclared_acls(ObservedAccess(acls=acls), declared))
+    users = {user for user, _ in listing.scram_users} - {
         *(cluster.kafka.users if cluster.kafka else ())
     }
     return {

@@ -4,8 +4,11 @@
 import json
 from pathlib import Path
 
+import pytest
+
 from strongbox.engine.facts import END
-from tests import signing_ca
+from strongbox.roles.access.host.reconcile import AccessListing
+from tests import answers, signing_ca
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded
 from tests.unit.roles.kafka.test_settings import staff
@@ -24,8 +27,8 @@ def answer(inventory, **changed):
             "kept": {"topics": 1, "rights": 9998, "quotas": 0},
             "replicas": [], "absent": []}  # fmt: skip
     inventory.data("kafka1")["fake_responses"] = {
-        "}' compare": json.dumps(said | changed),
-        "}' look": json.dumps({"rights": [], "quotas": [], "logins": []}),
+        ".compare_access": answers.answer(said | changed),
+        ".list_access": answers.answer(AccessListing()),
         "def collect_host_state(": f"{{}}\n{END}",
     }
 
@@ -102,7 +105,7 @@ def test_who_gets_in_and_what_each_may_do(inventory, pyinfra, tmp_path):
         ["TOPIC", "*"], ["GROUP", "*"], ["TRANSACTIONAL_ID", "*"], ["CLUSTER", "kafka-cluster"]
     ]  # fmt: skip
     said = {
-        "rights": [
+        "acls": [
             ["TOPIC", "orders", "LITERAL", "User:orders", "*", "WRITE", True],
             ["TOPIC", "orders", "PREFIXED", "User:gone", "*", "READ", True],
             ["GROUP", "[/batch]etl", "LITERAL", "User:gone", "*", "READ", True],
@@ -111,11 +114,11 @@ def test_who_gets_in_and_what_each_may_do(inventory, pyinfra, tmp_path):
             *([*what, "LITERAL", "User:leaked", "*", "ALL", False] for what in denied),
         ],
         "quotas": [[[["client-id", "etl"], ["user", "billing"]], {"consumer_byte_rate": 1e6}]],
-        "logins": [["billing", "SCRAM-SHA-512"]],
+        "scram_users": [["billing", "SCRAM-SHA-512"]],
     }
     # One that cannot tell is no reason not to ask the next.
-    inventory.data("kafka1")["fake_responses"] = {"}' look": json.dumps({"problem": "away"})}
-    inventory.data("kafka2")["fake_responses"] = {"}' look": json.dumps(said)}
+    inventory.data("kafka1")["fake_responses"] = {".list_access": answers.problem("away")}
+    inventory.data("kafka2")["fake_responses"] = {".list_access": answers.answer(said)}
     found = holders(recorded, pyinfra)
     assert {name: item["problem"] for name, item in found.items()} == {
         "admin@operators": "", "broker@cluster": "", "orders": "", "billing": "",
@@ -158,8 +161,8 @@ def test_workers_and_connectors_get_in_with_certificates_of_their_hosts(
     inventory.everywhere(connectors={"shop-db": {"class": "a.Source", "produces": ["shop.*"]}})
     rights = [["TOPIC", "a", "LITERAL", f"User:{name}", "*", "WRITE", True]
               for name in ("connect", "shop-db")]  # fmt: skip
-    said = {"rights": rights, "quotas": [], "logins": []}
-    inventory.data("kafka1")["fake_responses"] = {"}' look": json.dumps(said)}
+    said = {"acls": rights, "quotas": [], "scram_users": []}
+    inventory.data("kafka1")["fake_responses"] = {".list_access": answers.answer(said)}
     found = holders(Recorded(inventory, tmp_path / "ca"), pyinfra)
     assert [found[name]["problem"] for name in ("connect", "shop-db")] == ["", ""]
 
@@ -173,8 +176,8 @@ def test_whoever_gets_in_may_do_everything_while_a_cluster_is_taken_over(
     inventory.everywhere(kafka_joins=joins)
     recorded = Recorded(inventory, tmp_path / "ca")
     recorded.give("orders")
-    said = {"rights": [], "quotas": [], "logins": []}
-    inventory.data("kafka1")["fake_responses"] = {"}' look": json.dumps(said)}
+    said = {"acls": [], "quotas": [], "scram_users": []}
+    inventory.data("kafka1")["fake_responses"] = {".list_access": answers.answer(said)}
     found = holders(recorded, pyinfra)
     for name in ("orders", "ANONYMOUS"):
         assert found[name]["rights"] == ["everything, until the old ports close"]
@@ -183,10 +186,28 @@ def test_whoever_gets_in_may_do_everything_while_a_cluster_is_taken_over(
 
 def test_used_acls_are_printed_by_the_name_that_the_folder_has(inventory, pyinfra):
     """Appended under another name, they would be refused."""
-    inventory.everywhere(fake_responses={"/uses": f"1\n{END}"})
+    inventory.everywhere(fake_responses={".read_usage_log": answers.answer([1, []])})
     assert pyinfra(inventory, "--used", before=LIST).stdout == "access_acls = {\n}\n"
     inventory.everywhere(access_rights={})
     assert pyinfra(inventory, "--used", before=LIST).stdout == "access_rights = {\n}\n"
+
+
+@pytest.mark.parametrize("log", [[10**20, []], [1, [[10**20, *"abcdefgh"]]]])
+def test_a_usage_log_with_an_impossible_time_is_reported(inventory, pyinfra, log):
+    inventory.everywhere(fake_responses={".read_usage_log": answers.answer(log)})
+    ended(pyinfra(inventory, "--used", before=LIST), 1, "kafka1 reported no usage", "impossible")
+
+
+def test_a_comparison_that_lacks_a_part_is_refused(inventory, pyinfra):
+    answer(inventory, kept={"topics": 1})
+    ended(pyinfra(inventory, ACCESS, "--dry"), 1, "@fake/kafka1: ", "unexpected output")
+
+
+def test_a_brokers_estimate_cannot_remove_the_time_limit(inventory, pyinfra):
+    answer(inventory, changes=BOTH, lasts_s=-1800)
+    ended(pyinfra(inventory, ACCESS, "-y", "-vv"), 0, "t=3600; timeout")
+    answer(inventory, changes=BOTH, lasts_s=float("inf"))
+    ended(pyinfra(inventory, ACCESS, "-y"), 0)
 
 
 def test_nobody_is_said_to_have_no_rights_when_no_broker_tells(inventory, pyinfra):
@@ -202,8 +223,8 @@ def test_a_verification_tells_what_is_not_as_declared(inventory, pyinfra, tmp_pa
         inventory.everywhere(**declared)
         result = pyinfra(inventory, "deploys/verify.py", "--json")
         claims = {item["id"]: item for item in json.loads(result.stdout)["claims"]}
-        answers = claims["access.declared"]["answers"] if "access.declared" in claims else []
-        return [line for item in answers for line in item["evidence"]]
+        found = claims["access.declared"]["answers"] if "access.declared" in claims else []
+        return [line for item in found for line in item["evidence"]]
 
     answer(inventory, changes=BOTH, others=NOTHING | {"topics": ["old"]})
     assert claimed() == [], "nothing is declared"

@@ -11,10 +11,10 @@ from tests.unit.roles.connectors.test_plugins import JAR, KAFKA, MOVED
 ALLOW = """\
 from strongbox.roles.access.deploy import grant_service_acls
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring.access import connect_worker_acls, admin_connection_by_broker
+from strongbox.wiring.access import connect_worker_acls, build_broker_connections
 
 cluster = begin_deploy()
-grant_service_acls("workers", connect_worker_acls(cluster), admin_connection_by_broker(cluster))
+grant_service_acls("workers", connect_worker_acls(cluster), build_broker_connections(cluster))
 """
 
 

@@ -8,7 +8,7 @@ from strongbox.roles.access import revocation_list
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import revocation_acls
 from strongbox.roles.access.revocation_list import FILE
-from tests.answers import answer
+from tests.answers import answer, problem
 from tests.fake import test_access
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
@@ -20,10 +20,10 @@ FAILS = {"success": False, "stderr": "asked to change ACLs"}
 STEP = """\
 from strongbox.roles.access.deploy import restore_revocation_list_and_acls
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring.access import admin_connection_by_broker, load_cluster_revocations
+from strongbox.wiring.access import build_broker_connections, load_cluster_revocations
 cluster = begin_deploy()
 revocations = load_cluster_revocations(cluster)
-restore_revocation_list_and_acls(revocations, admin_connection_by_broker(cluster))
+restore_revocation_list_and_acls(revocations, build_broker_connections(cluster))
 """
 
 
@@ -43,8 +43,8 @@ def kafka_has(inventory, acls, change=FAILS, **servers):
     test_access.answer(inventory)
     for name in ("kafka1", "kafka2", "kafka3"):
         inventory.data(name).setdefault("fake_responses", {}).update({
-            "}' look": json.dumps({"rights": acls, "quotas": [], "logins": []}),
-            "}' change": change,
+            ".list_access": answer({"acls": acls}),
+            ".apply_access": change,
             "super_users.probe_super_users": answer(servers.get(name, SuperUsers()) or "nonsense"),
         })  # fmt: skip
 
@@ -103,7 +103,7 @@ def test_planted_entries_are_reported(inventory, pyinfra, folder, step, verified
 
 def test_brokers_that_do_not_answer_prove_nothing(inventory, pyinfra, step, verified):
     kafka_has(inventory, [])
-    inventory.data("kafka1")["fake_responses"]["}' look"] = json.dumps({"problem": "away"})
+    inventory.data("kafka1")["fake_responses"][".list_access"] = problem("away")
     assert "could not tell: @fake/kafka1: no broker listed its ACLs" in verified()
     ended(pyinfra(inventory, step, "--dry"), 0)
     ended(pyinfra(inventory, step, "-y"), 1, "revocations could not be checked")
@@ -122,19 +122,19 @@ def test_no_acl_is_added_during_a_takeover(inventory, pyinfra, folder, step):
 
 
 def test_revoke_lists_the_principal_without_a_passphrase(inventory, pyinfra, folder):
-    kafka_has(inventory, DENIED[1:], change={})
+    kafka_has(inventory, DENIED[1:], change=answer(None))
     ended(pyinfra(inventory, "billing", "--dry", before=REVOKE), 0)
     assert not listed(folder)
     ended(pyinfra(inventory, "billing", before=REVOKE), 0, "billing is denied: everything\n")
     assert listed(folder) == {"billing"}
     # The list is all that still knows the name.
-    kafka_has(inventory, [], change={})
+    kafka_has(inventory, [], change=answer(None))
     ended(pyinfra(inventory, "billing", before=REVOKE), 0, "billing is denied")
 
 
 def test_a_broken_list_does_not_stop_the_deny_acls(inventory, pyinfra, folder):
     (folder / FILE).mkdir(parents=True)
-    kafka_has(inventory, DENIED[1:], change={})
+    kafka_has(inventory, DENIED[1:], change=answer(None))
     ended(pyinfra(inventory, "billing", before=REVOKE), 1, "billing has its DENY ACLs, but")
 
 
@@ -145,7 +145,7 @@ def test_only_lift_ends_a_revocation(inventory, pyinfra, folder):
     assert not listed(folder)
     ended(pyinfra(inventory, *lift, before=REVOKE), 1, FAILS["stderr"])
     assert listed(folder) == {"billing"}, "so that the same command finishes it"
-    kafka_has(inventory, DENIED[2:], change={})
+    kafka_has(inventory, DENIED[2:], change=answer(None))
     ended(pyinfra(inventory, *lift, before=REVOKE), 0, "billing is no longer revoked")
     assert not listed(folder)
     kafka_has(inventory, [])
@@ -169,7 +169,7 @@ def test_super_users_are_those_of_the_running_brokers(
 ):
     recorded = Recorded(inventory, tmp_path / "ca")
     recorded.give("anna", admin=True)
-    kafka_has(inventory, [], change={}, kafka3=reported)
+    kafka_has(inventory, [], change=answer(None), kafka3=reported)
     output = ended(pyinfra(inventory, "anna@operators", before=REVOKE), code, said)
     assert ("is denied" in output) == (code == 0)
     assert listed(recorded.authorities.folder) == {"anna@operators"}
@@ -178,8 +178,8 @@ def test_super_users_are_those_of_the_running_brokers(
 @pytest.mark.parametrize(
     ("response", "code", "said"),
     [
-        ("", 0, "it is denied at the Connect REST API of @fake/connect1"),
-        ("outdated", 1, "installed by an earlier release, which accepts every operator"),
+        (answer(True), 0, "it is denied at the Connect REST API of @fake/connect1"),
+        (answer(False), 1, "installed by an earlier release, which accepts every operator"),
         ({"success": False, "stderr": "disk full"}, 1, "@fake/connect1: disk full: stop that"),
     ],
 )
@@ -190,8 +190,8 @@ def test_a_revoked_operator_loses_connect(inventory, pyinfra, tmp_path, response
     shared = {key: inventory.data("kafka1")[key] for key in ("common_cluster", "tls_authority_dir")}
     worker = {"common_hostname": "connect1", **software, **shared}
     inventory.groups["connect"] = [("@fake/connect1", worker)]
-    kafka_has(inventory, [], change={})
-    worker["fake_responses"] = {"revoked-anna@operators": response}
+    kafka_has(inventory, [], change=answer(None))
+    worker["fake_responses"] = {".operator_revocations.": response}
     ended(pyinfra(inventory, "anna@operators", before=REVOKE), code, said)
     assert listed(recorded.authorities.folder) == {"anna@operators"}
     fails = isinstance(response, dict)

@@ -21,7 +21,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -54,12 +54,14 @@ from pydantic import ValidationError
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.load import prepare, read_properties
+from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.settings import CommonSettings
 from strongbox.operator_io.secret_source import Secret
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import make_tls_client_context, open_transport
+from strongbox.roles.access.host.reconcile import compare_access, list_access
+from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.access.plan import DesiredAccess, Topic, revocation_acls
-from strongbox.roles.access.shell_commands import reconcile_command
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.event_fields import parse_event
 from strongbox.roles.audit.host.hash_chain import verify_export_chains
@@ -79,7 +81,7 @@ from strongbox.roles.kafka.layout import (
     broker_directories,
 )
 from strongbox.roles.kafka.shell_commands import (
-    build_broker_connection_json,
+    build_broker_connection,
     build_scram_program_argument,
     scram_users_command,
 )
@@ -108,6 +110,7 @@ from strongbox.services.log4j_redaction import RedactedLogConfig
 from strongbox.services.systemd_commands import wait_for_keystore_reload_command
 from strongbox.wiring.access import desired_access_state
 from tests import signing_ca
+from tests.answers import call_locally
 from tests.examples import THOROUGH, examples, takes_long
 from tests.machine.conftest import free_ports
 from tests.machine.software import compiled, jars
@@ -1174,12 +1177,10 @@ def declared_access(**settings: Any) -> DesiredAccess:
 
 def access(broker: Running, step: str, declared: DesiredAccess) -> dict[str, Any]:
     """What is said of it; after ``change`` what would still change."""
-    said = subprocess.run(
-        ["sh", "-c", reconcile_command(build_broker_connection_json(broker.node), step)],
-        input=declared.to_json(), capture_output=True, text=True, check=False,
-    )  # fmt: skip
-    assert said.returncode == 0, said.stderr
-    return dict(json.loads(said.stdout)) if said.stdout else access(broker, "compare", declared)
+    connection = build_broker_connection(broker.node)
+    if step == "change":
+        call_locally(make_access_change_call(connection, declared))
+    return asdict(call_locally(host_call(compare_access, connection, declared)))
 
 
 def kafka_cli(broker: Running, libs: Path, tool: str, *words: str) -> str:
@@ -1238,6 +1239,8 @@ def test_topics_rights_and_quotas_become_as_declared(broker: Running) -> None:
     assert "+ billing: Read group billing" in found["changes"]
     assert found["refused"] == []
     found = access(broker, "change", first)
+    listing = call_locally(host_call(list_access, build_broker_connection(broker.node)))
+    assert first.acls <= listing.acls and first.quotas.items() <= dict(listing.quotas).items()
     assert (found["changes"], found["refused"]) == ([], [])
     assert found["kept"] == {"topics": 2, "rights": 18, "quotas": 7}
 
@@ -1529,10 +1532,11 @@ def test_a_run_that_was_killed_is_finished_by_the_next(broker: Running) -> None:
     declared = declared_access(
         rights={f"app{number}": {"produces": f"t{number}"} for number in range(count)}
     )
-    words = ["sh", "-c", reconcile_command(build_broker_connection_json(broker.node), "change")]
+    command = CallCommand(make_access_change_call(build_broker_connection(broker.node), declared))
+    words = ["sh", "-c", command.get_raw_value().replace("timeout $t", "timeout --foreground $t")]
     with subprocess.Popen(words, stdin=subprocess.PIPE, start_new_session=True) as run:
         assert run.stdin is not None
-        run.stdin.write(declared.to_json().encode())
+        run.stdin.write("".join(command.payload).encode())
         run.stdin.close()
         while not access(broker, "compare", declared)["kept"]["rights"]:
             assert run.poll() is None

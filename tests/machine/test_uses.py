@@ -11,15 +11,17 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.client_usage_log import (
     UsageRecord,
     filter_application_usage,
     parse_usage_log,
     suggest_acl_entry,
 )
+from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.settings import PrincipalAcls
-from strongbox.roles.access.shell_commands import reconcile_command
+from tests.answers import call_locally
 from tests.examples import takes_long
 from tests.machine.conftest import free_ports
 from tests.machine.test_access import Java, Ours, ours
@@ -109,11 +111,9 @@ def test_rights_that_were_used_let_the_same_clients_go_on(
 
     with Java(_folder(tmp_path, "second"), ours) as java:
         start(java, "true")
-        question = {"servers": [f"127.0.0.1:{ports['plain']}"], "keystore": "", "truststore": "",
-                    "password": "", "broker": 2, "quorum": []}  # fmt: skip
+        connection = ServerConnection((f"127.0.0.1:{ports['plain']}",))
         wanted = DesiredAccess(acls=frozenset(PrincipalAcls(**declared).to_kafka_acls("shop")))
-        subprocess.run(["sh", "-c", reconcile_command(json.dumps(question), "change")],
-                       input=wanted.to_json(), text=True, check=True)  # fmt: skip
+        call_locally(make_access_change_call(connection, wanted))
         done = clients()
         assert done.returncode == 0, done.stderr[-3000:]
         assert "AuthorizationException" in clients("other-").stderr

@@ -1,27 +1,22 @@
-"""Parses the client usage that servers record, and derives the ACLs that the clients need. Pure.
-
-`UsageTracker.java` writes the records.
-"""
+"""Derives the ACLs that clients need from the usage that servers record. Pure."""
 
 from __future__ import annotations
 
 import datetime
 import re
-from collections.abc import Collection, Iterable, Sequence
-from typing import Any, NamedTuple
-from urllib.parse import unquote_plus
+from collections.abc import Collection, Iterable
+from typing import Any
 
 from strongbox.protocol.kafka_api import CLIENT_ID, Acl
 from strongbox.roles.access import acl_format
+from strongbox.roles.access.host.usage_log import ANONYMOUS as ANONYMOUS
+from strongbox.roles.access.host.usage_log import UUID_PATTERN
+from strongbox.roles.access.host.usage_log import UsageLog as UsageLog
+from strongbox.roles.access.host.usage_log import UsageRecord as UsageRecord
+from strongbox.roles.access.host.usage_log import parse_usage_log as parse_usage_log
 from strongbox.roles.access.settings import PrincipalAcls
 
-ANONYMOUS = "ANONYMOUS"
 LONGEST = 250  # servers truncate longer names
-_UUID = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
-# Default client IDs of common client libraries.
-_UNNAMED = re.compile(
-    r"|null|producer|consumer|adminclient|rdkafka|sarama|console-.*|.*-python(-.*)?"
-)
 # Kafka implies each key's operation for a principal that is allowed any of its values.
 _IMPLIED = {
     "DESCRIBE": {"READ", "WRITE", "DELETE", "ALTER"},
@@ -29,67 +24,8 @@ _IMPLIED = {
 }
 
 
-class UsageRecord(NamedTuple):
-    """One operation that a client performed on a resource.
-
-    ``last`` is the time of the latest use, in seconds since 1970. The other fields are as Kafka
-    names them.
-    """
-
-    last: int
-    who: str
-    listener: str
-    address: str
-    client: str
-    library: str
-    operation: str
-    kind: str
-    name: str
-
-    @property
-    def principal_address_client_id(self) -> tuple[str, str, str]:
-        """The principal, address and client ID, which together identify one client."""
-        return self.who, self.address, self.client
-
-    @property
-    def application_name(self) -> str:
-        """The principal, or for an anonymous client a name derived from its client ID or
-        address.
-        """
-        if self.who != ANONYMOUS:
-            return self.who
-        # Java clients put the group or transactional ID into the client ID that they generate.
-        generated = re.fullmatch(r"(?:consumer|producer)-(.+?)-\d+", self.client)
-        name = re.sub(rf"-{_UUID}.*|([-_]\d+)+$", "", generated[1] if generated else self.client)
-        if _UNNAMED.fullmatch(name):
-            name = f"{name or 'client'}-{self.address}"
-        return re.sub(r"[^A-Za-z0-9._-]", "-", name).lstrip(".-")[:64]
-
-
 def format_utc_minute(seconds: int) -> str:
     return f"{datetime.datetime.fromtimestamp(seconds, datetime.UTC):%Y-%m-%d %H:%M} UTC"
-
-
-class UsageLog(NamedTuple):
-    """The client operations that one or more servers have recorded.
-
-    :param since: when recording began, in seconds since 1970.
-    """
-
-    since: int
-    uses: Sequence[UsageRecord]
-
-
-def parse_usage_log(lines: Sequence[str]) -> UsageLog:
-    """Parse the lines of a server's usage file.
-
-    :raises ValueError: if they are malformed.
-    """
-    since, *rest = lines
-    split = (line.split(" ") for line in rest)
-    return UsageLog(
-        int(since), [UsageRecord(int(at), *map(unquote_plus, more)) for at, *more in split]
-    )
 
 
 def merge_usage_logs(notes: Iterable[UsageLog]) -> UsageLog:
@@ -165,7 +101,7 @@ def _resource_name_or_prefix(name: str) -> str:
 
     Clients generate names with a new UUID at each start, and servers truncate long names.
     """
-    beginning = re.split(_UUID, name)[0][: LONGEST - 1]
+    beginning = re.split(UUID_PATTERN, name)[0][: LONGEST - 1]
     return name if beginning in ("", name) else f"{beginning}*"
 
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pyinfra import host
 
 from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.operations import (
     add_missing_acls,
     fetch_access_diff,
@@ -15,8 +16,11 @@ from strongbox.roles.access.operations import (
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocation_sync import RevocationContext, sync_revocations
 
+#: By broker name. Deploys of earlier releases pass JSON text.
+BrokerConnections = Mapping[str, ServerConnection | str]
 
-def apply_declared_access(wanted: DesiredAccess, questions: Mapping[str, str]) -> None:
+
+def apply_declared_access(wanted: DesiredAccess, questions: BrokerConnections) -> None:
     """Apply the declared topics, ACLs and quotas through the first broker in the run. Call on every
     host.
 
@@ -34,7 +38,7 @@ def apply_declared_access(wanted: DesiredAccess, questions: Mapping[str, str]) -
         )
 
 
-def grant_service_acls(of: str, wanted: DesiredAccess, questions: Mapping[str, str]) -> None:
+def grant_service_acls(of: str, wanted: DesiredAccess, questions: BrokerConnections) -> None:
     """Create the ACLs that a service needs before it starts. Call on every host, once the brokers
     serve.
 
@@ -57,7 +61,7 @@ def grant_service_acls(of: str, wanted: DesiredAccess, questions: Mapping[str, s
 
 
 def restore_revocation_list_and_acls(
-    of: RevocationContext, questions: Mapping[str, str], in_kafka: bool = True
+    of: RevocationContext, questions: BrokerConnections, in_kafka: bool = True
 ) -> None:
     """Sync the local list of revoked principals with Kafka's DENY ACLs, adding to each what only
     the other has.

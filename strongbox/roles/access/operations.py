@@ -2,104 +2,92 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+import math
 from typing import Any
 
 from pyinfra import host, inventory, logger, state
-from pyinfra.api.command import FunctionCommand, StringCommand
+from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
-from typing_extensions import override
 
-from strongbox.engine.facts import END, SentinelFact
+from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,
-    NoResponseError,
     fail_operation,
     lock_holder_pid,
     report_change,
-    run_and_parse_json,
     should_print_changes,
 )
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.access import client_usage_log
-from strongbox.roles.access.client_usage_log import UsageLog
+from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.roles.access.host.reconcile import (
+    AccessDiff,
+    AccessListing,
+    apply_access,
+    compare_access,
+    list_access,
+)
+from strongbox.roles.access.host.usage_log import UsageLog, read_usage_log
 from strongbox.roles.access.plan import PARTS, DesiredAccess
-from strongbox.roles.access.shell_commands import reconcile_command
 
 _MAX_CHANGES_SHOWN = 50
 _LABELS = {"rights": "ACLs"}
 _LONG_S = 60
+_LIMIT_S = 3600  # ten thousand ACLs take minutes
+_MAX_THROTTLING_S = 365 * 86_400
+_MAX_TIMESTAMP = 10**11  # the year 5138
 
 
-@dataclass(frozen=True)
-class AccessDiff:
-    """The differences between the declared topics, ACLs and quotas and those in Kafka.
+def fetch_usage_log(of: Any, file: str) -> UsageLog | None:
+    """Return the client usage that the server on host *of* has recorded; None if it records none.
 
-    :param changes: a line for each pending change, from
-        `roles.access.acl_format.format_access_changes`.
-    :param refused: a line for each change that Kafka cannot make or would reject.
-    :param kept: the number of items that are already as declared, for each of `PARTS`.
-    :param others: the undeclared items that are left in place, for each of `PARTS`.
-    :param replicas: a line for each topic whose replication factor needs a partition reassignment.
-    :param absent: topics that are to be deleted but do not exist.
-    :param lasts_s: the minimum time that Kafka needs to create and delete the partitions.
+    :raises HostCallError: if it could not be read.
     """
-
-    changes: Sequence[str]
-    refused: Sequence[str]
-    kept: Mapping[str, int]
-    others: Mapping[str, Sequence[str]]
-    replicas: Sequence[str]
-    absent: Sequence[str]
-    lasts_s: float = 0
+    log = host_call(read_usage_log, file).run_on(of)
+    if log and not all(
+        0 <= at < _MAX_TIMESTAMP for at in (log.since, *(it.last for it in log.uses))
+    ):
+        raise HostCallError(f"{file} has an impossible time", host=of.name)
+    return log
 
 
-class ClientUsageFact(SentinelFact[UsageLog]):
-    """Reads the file in which a broker or controller records which clients have used it."""
-
-    @override
-    def command(self, file: str) -> StringCommand:
-        return StringCommand(f"cat {file} && echo {END}")
-
-    def read(self, lines: list[str]) -> UsageLog:
-        return client_usage_log.parse_usage_log(lines)
-
-
-def fetch_access_diff(name: str, question: str, wanted: DesiredAccess) -> AccessDiff:
+def fetch_access_diff(
+    name: str, question: ServerConnection | str, wanted: DesiredAccess
+) -> AccessDiff:
     """Have broker *name* compare Kafka's topics, ACLs and quotas with the desired state."""
+    call = host_call(compare_access, ServerConnection.of(question), wanted)
     try:
-        found = run_and_parse_json(
-            inventory.get_host(name), reconcile_command(question, "compare"), wanted.to_json()
-        )
-    except NoResponseError as error:
+        return call.within(_LIMIT_S).run_on(inventory.get_host(name))
+    except HostCallError as error:
         raise OperationError(
             f"{name}: no broker listed the topics, ACLs and quotas, so nothing was changed: "
-            f"{error}; check that the brokers are running (systemctl status kafka), then run again"
+            f"{error.reason}; check that the brokers are running (systemctl status kafka), then "
+            "run again"
         ) from None
-    return AccessDiff(**found)
 
 
-def run_reconcile_step(of: Any, question: str, step: str, declared: str = "") -> dict[str, Any]:
-    """Run a step of the reconcile program on host *of*; return its output, or ``problem`` on
-    failure.
+def query_access_listing(of: Any, connection: ServerConnection) -> AccessListing:
+    """Return all ACLs, quotas and SCRAM users, queried from host *of*.
+
+    :raises HostCallError: if that host, or every broker, does not respond.
     """
-    try:
-        return run_and_parse_json(of, reconcile_command(question, step), declared)
-    except NoResponseError as error:
-        return {"problem": str(error)}
+    return host_call(list_access, connection).within(_LIMIT_S).run_on(of)
 
 
-def query_acls_quotas_scram_users(of: Any, question: str) -> dict[str, Any]:
-    """Return all ACLs, quotas and SCRAM users, queried from host *of*. See `run_and_parse_json` for
-    errors.
+def make_access_change_call(
+    connection: ServerConnection | str, wanted: DesiredAccess, holder: str = "", lasts_s: float = 0
+) -> HostCall[None]:
+    """Return the call with which a broker applies topics, ACLs and quotas.
+
+    :param holder: from `engine.operations.lock_holder_pid`; the call stops when that process ends.
+    :param lasts_s: how long Kafka's throttling is expected to take; extends the time limit.
     """
-    return run_and_parse_json(of, reconcile_command(question, "look"))
+    limit_s = _LIMIT_S + math.ceil(2 * min(max(lasts_s, 0), _MAX_THROTTLING_S))
+    return host_call(apply_access, ServerConnection.of(connection), wanted, holder).within(limit_s)
 
 
 @operation()
-def sync_topics_acls_quotas(question: str, wanted: DesiredAccess) -> Commands:
+def sync_topics_acls_quotas(question: ServerConnection | str, wanted: DesiredAccess) -> Commands:
     """Create, change and delete topics, ACLs and quotas until they are as declared."""
     diff = fetch_access_diff(host.name, question, wanted)
     if diff.refused:
@@ -108,8 +96,9 @@ def sync_topics_acls_quotas(question: str, wanted: DesiredAccess) -> Commands:
         _log_diff(diff)
     if diff.changes:
         report_change(f"{len(diff.changes)} change{'s' if len(diff.changes) > 1 else ''}")
-        change = reconcile_command(question, "change", lock_holder_pid(host), diff.lasts_s)
-        yield StringCommand(change, _stdin=wanted.to_json())
+        yield CallCommand(
+            make_access_change_call(question, wanted, lock_holder_pid(host), diff.lasts_s)
+        )
     if diff.replicas:
         yield FunctionCommand(
             fail_operation, ("everything is as declared except replication factors: see above",), {}
@@ -119,7 +108,7 @@ def sync_topics_acls_quotas(question: str, wanted: DesiredAccess) -> Commands:
 
 
 @operation()
-def add_missing_acls(question: str, wanted: DesiredAccess) -> Commands:
+def add_missing_acls(question: ServerConnection | str, wanted: DesiredAccess) -> Commands:
     """Add the ACLs that a service needs before it starts. Removes none."""
     try:
         changes = fetch_access_diff(host.name, question, wanted).changes
@@ -132,9 +121,7 @@ def add_missing_acls(question: str, wanted: DesiredAccess) -> Commands:
         host.noop("the ACLs already exist")
         return
     report_change("; ".join(changes))
-    yield StringCommand(
-        reconcile_command(question, "change", lock_holder_pid(host)), _stdin=wanted.to_json()
-    )
+    yield CallCommand(make_access_change_call(question, wanted, lock_holder_pid(host)))
 
 
 def _log_diff(found: AccessDiff) -> None:

@@ -8,25 +8,25 @@ from pathlib import Path
 from typing import Any
 
 from pyinfra import host, inventory, logger, state
-from pyinfra.api.command import FunctionCommand, StringCommand
+from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.host_calls import CallCommand, HostCallError
 from strongbox.engine.operations import (
     Commands,
-    NoResponseError,
     fail_operation,
     lock_holder_pid,
     report_change,
     should_print_changes,
 )
 from strongbox.operator_io.text import abbreviate
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
-from strongbox.roles.access.operations import query_acls_quotas_scram_users
+from strongbox.roles.access.operations import make_access_change_call, query_access_listing
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocation_list import RevocationList, RevocationListError
-from strongbox.roles.access.shell_commands import reconcile_command
 
 
 @dataclass(frozen=True)
@@ -73,7 +73,9 @@ class RevocationContext:
         ]
 
 
-def find_revocation_drift(name: str, question: str, of: RevocationContext) -> list[str]:
+def find_revocation_drift(
+    name: str, question: ServerConnection | str, of: RevocationContext
+) -> list[str]:
     """Compare the revocation list with the ACLs that broker *name* reports; return a line per
     difference.
     """
@@ -98,7 +100,9 @@ def find_revocation_drift(name: str, question: str, of: RevocationContext) -> li
 
 
 @operation()
-def sync_revocations(question: str, of: RevocationContext, in_kafka: bool = True) -> Commands:
+def sync_revocations(
+    question: ServerConnection | str, of: RevocationContext, in_kafka: bool = True
+) -> Commands:
     """Add principals that Kafka's DENY ACLs block to the local revocation list, and DENY ACLs for
     listed principals to Kafka. Removes no ACL.
 
@@ -124,8 +128,8 @@ def sync_revocations(question: str, of: RevocationContext, in_kafka: bool = True
             missing = sorted(listed.principals)
     if missing and in_kafka:
         report_change(f"restore the DENY ACLs of {abbreviate(missing)}")
-        change = reconcile_command(question, "change", lock_holder_pid(host))
-        yield StringCommand(change, _stdin=DesiredAccess(acls=listed.deny_acls).to_json())
+        wanted = DesiredAccess(acls=listed.deny_acls)
+        yield CallCommand(make_access_change_call(question, wanted, lock_holder_pid(host)))
     if unlisted:
         report_change(
             f"add {abbreviate(unlisted)} to {listed.path}, as revoked in Kafka: commit the file"
@@ -139,16 +143,14 @@ def sync_revocations(question: str, of: RevocationContext, in_kafka: bool = True
         host.noop("the revocation list is up to date")
 
 
-def _fetch_acls(name: str, question: str) -> set[Acl]:
+def _fetch_acls(name: str, question: ServerConnection | str) -> frozenset[Acl]:
     try:
-        return {
-            Acl(*item)
-            for item in query_acls_quotas_scram_users(inventory.get_host(name), question)["rights"]
-        }
-    except NoResponseError as error:
+        return query_access_listing(inventory.get_host(name), ServerConnection.of(question)).acls
+    except HostCallError as error:
         raise OperationError(
-            f"{name}: no broker listed its ACLs, so revocations could not be checked: {error}; "
-            "check that the brokers are running (systemctl status kafka), then run again"
+            f"{name}: no broker listed its ACLs, so revocations could not be checked: "
+            f"{error.reason}; check that the brokers are running (systemctl status kafka), then "
+            "run again"
         ) from None
 
 

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.roles.access.client_usage_log import UsageLog, UsageRecord
-from strongbox.roles.access.operations import ClientUsageFact
 from strongbox.roles.kafka.facts import ObservedBroker
 from strongbox.roles.kafka.host.broker_probe import has_kafka_3_classpath
 from strongbox.roles.kafka.kafka_4_client_compat import find_kafka_4_client_problem
@@ -80,15 +79,14 @@ def test_only_the_run_that_upgrades_warns(
 
     def get_host(name):
         noted = None if name == "brokers3" else UsageLog(0, [use("librdkafka 2.0.2")])
-        return SimpleNamespace(
-            get_fact=lambda fact, **_: noted if fact is ClientUsageFact else runs_kafka_3
-        )
+        return SimpleNamespace(get_fact=lambda *_, **__: runs_kafka_3, noted=noted)
 
     def observe_all(_self, hosts):
         return dict.fromkeys(hosts, ObservedBroker(running=True))
 
     monkeypatch.setattr(kafka_4_client_warnings, "host", SimpleNamespace(name="brokers1"))
     monkeypatch.setattr(kafka_4_client_warnings, "inventory", SimpleNamespace(get_host=get_host))
+    monkeypatch.setattr(kafka_4_client_warnings, "fetch_usage_log", lambda of, _: of.noted)
     monkeypatch.setattr(kafka_4_client_warnings, "is_host_in_limit", lambda _: True)
     monkeypatch.setattr(kafka_4_client_warnings, "once_per_run", lambda _, compute: compute())
     monkeypatch.setattr(kafka_4_client_warnings, "logger", logging.getLogger(__name__))

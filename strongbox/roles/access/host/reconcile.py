@@ -1,27 +1,22 @@
 """Compares Kafka's topics, ACLs and quotas with the declaration, and applies the differences.
 
-Runs on a broker, as root: ``python3 -I -c THIS QUESTION look|compare|change HOLDER``, see
-`engine.bundler`. QUESTION says how to connect to the brokers, see `protocol.bootstrap`.
-The desired state comes on stdin, as `roles.access.plan.DesiredAccess.to_json` serializes it.
-
-``look`` prints the current state and ``compare`` the pending changes, each as a line of JSON.
-``change`` prints nothing, and succeeds once this broker reports the desired state. Every attempt
-reads the state from Kafka again, so a request that was applied only in part, or by someone else,
-needs no special handling.
+Runs on a broker. Every attempt reads the state from Kafka again, so a request that was applied only
+in part, or by someone else, needs no special handling.
 """
 
 from __future__ import annotations
 
-import json
 import subprocess
-import sys
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
+from strongbox.engine.host.probe_helpers import CallError
 from strongbox.protocol.any_server_query import (
+    ServerConnection,
     Transport,
     fetch_cluster_metadata,
     make_server_connect_function,
@@ -31,6 +26,7 @@ from strongbox.protocol.kafka_api import (
     OF_TOPIC,
     TOPIC,
     UNKNOWN_TOPIC,
+    Acl,
     ProtocolError,
     describe_acls_request,
     describe_configs_request,
@@ -57,15 +53,16 @@ from strongbox.roles.access.admin_requests import (
 )
 from strongbox.roles.access.plan import (
     INTERNAL,
+    PARTS,
     AccessChanges,
     DesiredAccess,
+    Entity,
     ExistingTopic,
     ObservedAccess,
     estimate_throttling_s,
     find_partition_decreases,
     find_replication_factor_mismatches,
     is_super_user_quota,
-    parse_desired_access,
     plan_access_changes,
     undeclared_acls,
 )
@@ -80,7 +77,47 @@ _REFILLS_S = 5  # lets the mutation quota refill, so that Kafka accepts more tha
 # Retriable errors: a timeout, the controller has moved, the topic is being reassigned, the mutation
 # quota is exceeded, or the change is applied and the broker's metadata is stale.
 _RETRIABLE_ERRORS = {UNKNOWN_TOPIC, 7, 36, 37, 41, 60, _TOO_FAST}
+_QUERY_ERRORS = (OSError, ProtocolError, subprocess.SubprocessError)
 Item = TypeVar("Item")
+
+
+@dataclass(frozen=True)
+class AccessDiff:
+    """The differences between the declared topics, ACLs and quotas and those in Kafka.
+
+    :param changes: a line for each pending change, from
+        `roles.access.acl_format.format_access_changes`.
+    :param refused: a line for each change that Kafka cannot make or would reject.
+    :param kept: the number of items that are already as declared, for each of `PARTS`.
+    :param others: the undeclared items that are left in place, for each of `PARTS`.
+    :param replicas: a line for each topic whose replication factor needs a partition reassignment.
+    :param absent: topics that are to be deleted but do not exist.
+    :param lasts_s: the minimum time that Kafka needs to create and delete the partitions.
+    """
+
+    changes: Sequence[str]
+    refused: Sequence[str]
+    kept: Mapping[str, int]
+    others: Mapping[str, Sequence[str]]
+    replicas: Sequence[str]
+    absent: Sequence[str]
+    lasts_s: float = 0
+
+    def __post_init__(self) -> None:
+        if not self.kept.keys() == self.others.keys() == {*PARTS}:
+            raise ValueError(f"kept and others must have the keys {', '.join(PARTS)}")
+
+
+@dataclass(frozen=True)
+class AccessListing:
+    """All ACLs, quotas and SCRAM users in Kafka.
+
+    :param scram_users: the name and mechanism of each credential.
+    """
+
+    acls: frozenset[Acl] = frozenset()
+    quotas: Sequence[tuple[Entity, Mapping[str, float]]] = ()
+    scram_users: Sequence[tuple[str, str]] = ()
 
 
 def fetch_access_state(topics: Sequence[str], ask: Transport) -> ObservedAccess:
@@ -187,7 +224,7 @@ def build_change_requests(
 
 
 def send_changes(
-    question: dict[str, Any],
+    question: ServerConnection,
     found: ObservedAccess,
     changes: AccessChanges,
     dry: bool,
@@ -196,9 +233,10 @@ def send_changes(
     """Send topic, ACL and quota changes to Kafka. Return the rejected ones and the throttle time in
     seconds.
 
-    Stops at the first rejected request; a dry run continues unless it is throttled. Exits if
-    *holder*, the process that holds this deploy's lock on the host, has ended: another deploy may
-    then be applying different settings.
+    Stops at the first rejected request; a dry run continues unless it is throttled.
+
+    :raises CallError: if *holder*, the process that holds this deploy's lock on the host, has
+        ended: another deploy may then be applying different settings.
     """
     if not found.controller:
         raise ProtocolError(
@@ -209,7 +247,7 @@ def send_changes(
     with make_server_connect_function(question)(found.controller) as ask:
         for step in build_change_requests(found, changes, dry):
             if not Path("/proc", holder).exists():
-                sys.exit(
+                raise CallError(
                     "the run that started this change has ended: run deploys/access.py again to "
                     "finish it"
                 )
@@ -226,17 +264,17 @@ def non_retriable_error_messages(refused: Iterable[RefusedChange]) -> list[str]:
     return [str(item) for item in refused if item.code not in _RETRIABLE_ERRORS]
 
 
-def diff_topics_acls_quotas(question: dict[str, Any], wanted: DesiredAccess) -> dict[str, Any]:
+def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDiff:
     """Return the pending changes, those that Kafka would reject, and the unchanged and undeclared
     items.
-
-    The keys are the fields of `roles.access.operations.AccessDiff`.
     """
-    state = query_any_server(question, partial(fetch_access_state, [*wanted.topics]))
+    state = query_any_server(connection, partial(fetch_access_state, [*wanted.topics]))
     changes = plan_access_changes(state, wanted)
     refused = find_partition_decreases(state, wanted)
     if not refused and (changes.topics or changes.partitions or changes.settings or changes.quotas):
-        refused = non_retriable_error_messages(send_changes(question, state, changes, dry=True)[0])
+        refused = non_retriable_error_messages(
+            send_changes(connection, state, changes, dry=True)[0]
+        )
     others = {
         "topics": sorted(state.topics.keys() - wanted.topics.keys() - wanted.delete),
         "rights": sorted(
@@ -257,18 +295,21 @@ def diff_topics_acls_quotas(question: dict[str, Any], wanted: DesiredAccess) -> 
         "rights": len(state.acls & wanted.acls),
         "quotas": len(state.quotas.keys() & (wanted.quotas.keys() - changes.quotas.keys())),
     }
-    return {
-        "changes": format_access_changes(changes, state), "refused": refused, "kept": kept,
-        "others": others,
-        "lasts_s": estimate_throttling_s(state, wanted, changes),
-        "replicas": find_replication_factor_mismatches(state, wanted),
-        "absent": sorted(wanted.delete - state.topics.keys()),
-    }  # fmt: skip
+    return AccessDiff(
+        format_access_changes(changes, state),
+        refused,
+        kept,
+        others,
+        replicas=find_replication_factor_mismatches(state, wanted),
+        absent=sorted(wanted.delete - state.topics.keys()),
+        lasts_s=estimate_throttling_s(state, wanted, changes),
+    )
 
 
-def reconcile_access(question: dict[str, Any], wanted: DesiredAccess, holder: str = "") -> None:
-    """Apply changes until Kafka has the desired state. Exit if Kafka rejects one permanently.
+def reconcile_access(question: ServerConnection, wanted: DesiredAccess, holder: str = "") -> None:
+    """Apply changes until Kafka has the desired state.
 
+    :raises CallError: if Kafka rejects one permanently.
     :raises OSError, ProtocolError: if there has been no progress for a minute.
     """
     changes = before = None
@@ -282,7 +323,7 @@ def reconcile_access(question: dict[str, Any], wanted: DesiredAccess, holder: st
                 return
             refused, delay_s = send_changes(question, current, changes, False, holder)
             if lines := non_retriable_error_messages(refused):
-                sys.exit("\n".join(lines))
+                raise CallError("\n".join(lines))
             if any(item.code == _TOO_FAST for item in refused):
                 time.sleep(delay_s + _REFILLS_S)
                 before = None
@@ -302,35 +343,36 @@ def reconcile_access(question: dict[str, Any], wanted: DesiredAccess, holder: st
         time.sleep(_PAUSE_S)
 
 
-def fetch_acls_quotas_scram_users(ask: Transport) -> dict[str, Any]:
-    """Fetch all ACLs, quotas and SCRAM user names from a broker."""
-    return {
-        "rights": [*parse_acls_response(ask(describe_acls_request()))],
-        "quotas": [*fetch_quotas(ask).items()],
-        "logins": sorted(fetch_scram_users(ask)),
-    }
+def fetch_access_listing(ask: Transport) -> AccessListing:
+    return AccessListing(
+        frozenset(parse_acls_response(ask(describe_acls_request()))),
+        [*fetch_quotas(ask).items()],
+        sorted(fetch_scram_users(ask)),
+    )
 
 
-def main(question: dict[str, Any], step: str, holder: str) -> None:
+def list_access(connection: ServerConnection) -> AccessListing:
+    """Return all ACLs, quotas and SCRAM users, from the first broker that responds."""
     try:
-        if step == "look":
-            print(json.dumps(query_any_server(question, fetch_acls_quotas_scram_users)))
-        elif step == "compare":
-            print(
-                json.dumps(
-                    diff_topics_acls_quotas(question, parse_desired_access(sys.stdin.read()))
-                )
-            )
-        else:
-            reconcile_access(question, parse_desired_access(sys.stdin.read()), holder)
-    except (OSError, ProtocolError, subprocess.SubprocessError) as error:
-        if step == "change":
-            sys.exit(
-                f"topics, ACLs and quotas are not as declared yet: {error}; run deploys/access.py "
-                "again when the cluster is healthy"
-            )
-        print(json.dumps({"problem": str(error)}))
+        return query_any_server(connection, fetch_access_listing)
+    except _QUERY_ERRORS as error:
+        raise CallError(str(error)) from None
 
 
-if __name__ == "__main__":
-    main(json.loads(sys.argv[1]), *sys.argv[2:])
+def compare_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDiff:
+    """Return the result of `diff_access`, or raise CallError."""
+    try:
+        return diff_access(connection, wanted)
+    except _QUERY_ERRORS as error:
+        raise CallError(str(error)) from None
+
+
+def apply_access(connection: ServerConnection, wanted: DesiredAccess, holder: str) -> None:
+    """Run `reconcile_access`, and raise CallError if it fails."""
+    try:
+        reconcile_access(connection, wanted, holder)
+    except _QUERY_ERRORS as error:
+        raise CallError(
+            f"topics, ACLs and quotas are not as declared yet: {error}; run deploys/access.py "
+            "again when the cluster is healthy"
+        ) from None

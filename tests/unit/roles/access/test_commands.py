@@ -5,8 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.engine.operations import NoResponseError
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access.operations import query_acls_quotas_scram_users
+from strongbox.roles.access.operations import query_access_listing
 from strongbox.roles.access.plan import revocation_acls
 from strongbox.roles.access.shell_commands import build_acl_copy_arguments
 
@@ -39,4 +40,6 @@ def test_another_host_can_be_asked_when_one_is_lost():
         raise EOFError
 
     with pytest.raises(NoResponseError, match="is no longer reachable"):
-        query_acls_quotas_scram_users(SimpleNamespace(run_shell_command=lose), "{}")
+        query_access_listing(
+            SimpleNamespace(name="a", run_shell_command=lose), ServerConnection(())
+        )

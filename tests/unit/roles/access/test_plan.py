@@ -16,6 +16,7 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from strongbox.engine import connect_and_lock
+from strongbox.engine.host.probe_helpers import CallError
 from strongbox.protocol.codec import ResponseReader, parse_schema
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import acl_format, admin_requests
@@ -342,7 +343,7 @@ def test_partitions_are_made_as_fast_as_kafka_lets_brokers(monkeypatch: pytest.M
         return of_topics(0, b=0)
 
     kafka.answers[CREATE_TOPICS] = some
-    assert reconcile.diff_topics_acls_quotas({}, wanted)["refused"] == []
+    assert reconcile.diff_access({}, wanted).refused == []
     assert (kafka.asked, kafka.now) == ([CREATE_TOPICS], 0)
     kafka.found = ObservedAccess(controller="c")
     kafka.answers[CREATE_TOPICS] = some
@@ -451,6 +452,6 @@ def test_a_run_that_has_ended_changes_nothing_more(
             return of_acls(0)
 
         kafka.answers[CREATE_ACLS] = ended
-        with pytest.raises(SystemExit, match="the run that started this change has ended"):
+        with pytest.raises(CallError, match="the run that started this change has ended"):
             reconcile.reconcile_access({}, DesiredAccess(acls=frozenset({right("a")})), holder)
     assert kafka.asked == [CREATE_ACLS]

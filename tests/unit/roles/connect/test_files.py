@@ -1,11 +1,11 @@
 """What lies on a worker of Kafka Connect, and what others are told of it."""
 
 import os
-import subprocess
 from dataclasses import replace
 
 import pytest
 
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.settings import CommonSettings, SettingsError
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.connect.files import (
@@ -14,15 +14,19 @@ from strongbox.roles.connect.files import (
     expected_start_digests,
     render_worker_files,
 )
+from strongbox.roles.connect.host.operator_revocations import (
+    RevocationFile,
+    lift_operator_revocation,
+    revoke_operator,
+)
 from strongbox.roles.connect.rest_access import (
-    OUTDATED,
     RestAccessList,
-    lift_revocation_command,
-    revoke_operator_command,
+    describe_revocation_file,
 )
 from strongbox.roles.connect.restart_safety import find_worker_restart_refusal
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
+from tests.answers import call_locally
 from tests.unit.host_files import LOG, properties, written
 
 COMMON = CommonSettings(cluster="payments", hostname="connect1.test", addresses=("10.0.0.1",))
@@ -224,31 +228,31 @@ def test_the_list_of_operators_changes_without_a_restart():
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="files on hosts belong to root")
 def test_a_worker_says_when_it_would_not_honour_a_revocation(tmp_path):
-    def run(command):
-        for old, new in (("/etc/strongbox/", "/"), ("/run/", "/run-")):
-            command = command.replace(old, f"{tmp_path}{new}")
-        command = command.replace("-g kafka-connect", "-g root")
-        return subprocess.check_output(["sh", "-c", command], text=True).strip()
+    real = describe_revocation_file("b@operators")
+    revoked, marker = (tmp_path / path.lstrip("/") for path in (real.path, real.marker))
+    config = revoked.parent
 
-    config, running = tmp_path / "kafka-connect", tmp_path / "run-strongbox-kafka-connect"
-    revoke, revoked = revoke_operator_command("b@operators"), config / "revoked-b@operators"
-    assert run(revoke) == "", "no worker is installed"
-    config.mkdir()
+    def run(function, dry=False):
+        file = RevocationFile(str(revoked), "root", str(marker))
+        return call_locally(host_call(function, file, dry), umask=0o077)
+
+    assert run(revoke_operator), "no worker is installed"
+    config.mkdir(parents=True)
     (config / "worker.properties").write_text("group.id=a\n")
-    assert run(revoke_operator_command("b@operators", dry=True)) == OUTDATED
+    assert not run(revoke_operator, dry=True)
     assert not revoked.exists()
     (config / "worker.properties").write_bytes(
         written(render_worker_files(host()), "worker.properties").content
     )
-    assert (run(revoke), revoked.exists()) == ("", True), "it is stopped"
+    assert (run(revoke_operator), revoked.stat().st_mode & 0o777) == (True, 0o640), "it is stopped"
     assert (
         revoked.read_bytes()
         == RestAccessList(revoked=["b@operators"]).render_access_files()[0].content
     )
-    running.mkdir()
-    assert run(revoke) == OUTDATED, "it has not restarted yet"
-    (running / "checks-operators").touch()
-    assert run(revoke) == ""
-    assert run(lift_revocation_command("b@operators", dry=True)) and revoked.exists()
-    assert run(lift_revocation_command("b@operators")) and not revoked.exists()
-    assert run(lift_revocation_command("b@operators")) == ""
+    marker.parent.mkdir(parents=True)
+    assert not run(revoke_operator), "it has not restarted yet"
+    marker.touch()
+    assert run(revoke_operator)
+    assert run(lift_operator_revocation, dry=True) and revoked.exists()
+    assert run(lift_operator_revocation) and not revoked.exists()
+    assert not run(lift_operator_revocation)
