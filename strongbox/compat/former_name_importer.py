@@ -58,7 +58,7 @@ class _AliasingLoader(SourceFileLoader):
         vars(module).setdefault("__getattr__", partial(_resolve_former_name, module))
         for former, current in _former_names_of(module).items():
             owner, _, member = former.rpartition(".")
-            if owner:
+            if owner in vars(module):  # a retired class has its former members itself
                 setattr(vars(module)[owner], member, _MemberAlias(str(current)))
 
 

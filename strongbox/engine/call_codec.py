@@ -22,6 +22,7 @@ from strongbox.operator_io.text import escape_unprintable
 T = TypeVar("T")
 #: The most that a host may send in reply to one command.
 MAX_REPLY_BYTES = 32 * 1024 * 1024
+INCOMPLETE = "the reply is incomplete"
 _EXCERPT = 100
 # In JSON text: the characters that move a terminal's cursor or begin an escape sequence. An escaped
 # backslash is matched too, so that what follows it is not taken for an escape.
@@ -95,12 +96,12 @@ def decode_reply(function: Callable[..., T], line: str) -> T:
         escaped = _TERMINAL_CONTROL.sub(_escape_control, line)
         reply = json.loads(escaped, object_hook=_decode_bytes, parse_constant=_parse_constant)
     except (ValueError, TypeError, RecursionError):
-        raise _unexpected(line[:_EXCERPT], "Invalid JSON") from None
+        raise _unexpected(_excerpt(line), "Invalid JSON") from None
     if isinstance(reply, dict) and isinstance(reply.get("problem"), str):
         kind = reply.get("kind")
         raise ReplyError(reply["problem"], kind if isinstance(kind, str) else "")
     if not isinstance(reply, dict) or "answer" not in reply:
-        raise _unexpected(line[:_EXCERPT], "neither a result nor an error")
+        raise _unexpected(_excerpt(line), "neither a result nor an error")
     adapter: TypeAdapter[T] = get_reply_adapter(function)
     try:
         return adapter.validate_python(reply["answer"])
@@ -110,6 +111,11 @@ def decode_reply(function: Callable[..., T], line: str) -> T:
         raise _unexpected(where, first["msg"]) from None
     except (ValueError, TypeError, OverflowError, RecursionError) as error:  # in __post_init__
         raise _unexpected("the result", str(error)) from None
+
+
+def _excerpt(line: str) -> str:
+    """Return the start of a line, up to where a result would begin, which may be secret."""
+    return line[:_EXCERPT].partition("{")[0] or "the reply"
 
 
 def _unexpected(where: str, why: str) -> ReplyError:

@@ -26,7 +26,7 @@ from pyinfra.connectors.util import CommandOutput, OutputLine
 from typing_extensions import override
 
 from strongbox.engine import bundler
-from strongbox.engine.call_codec import ReplyError, decode_reply, encode_argument
+from strongbox.engine.call_codec import INCOMPLETE, ReplyError, decode_reply, encode_argument
 from strongbox.engine.host.probe_dispatcher import END
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.system.archive_spec import SOFTWARE
@@ -177,8 +177,9 @@ class CallCommand(StringCommand):
         if results is not None:
             return results
         last_error = output.stderr.strip().rpartition("\n")[2][-300:]
-        reason = "the reply is incomplete" if succeeded else "it failed without an error message"
-        return [HostCallError(last_error or reason)] * len(self.calls)
+        return [HostCallError(last_error if last_error and not succeeded else INCOMPLETE)] * len(
+            self.calls
+        )
 
     @override
     def execute(self, state: Any, host: Any, connector_arguments: Any) -> Any:
@@ -203,9 +204,7 @@ def parse_reply(
     asked: Sequence[HostCall[T]], lines: Sequence[str]
 ) -> list[T | HostCallError] | None:
     """Parse the output of a `CallCommand` into one result each; None if it is incomplete."""
-    results = [*lines[:-1]] if [*lines[-1:]] == [END] else [*lines]
-    if results == [NEW_HOST]:
-        results *= len(asked)
-    if len(results) != len(asked):
+    *results, last = [NEW_HOST] * len(asked) + [END] if [*lines] == [NEW_HOST] else lines or [""]
+    if last != END or len(results) != len(asked):
         return None
     return [call.parse_result(line) for call, line in zip(asked, results, strict=True)]

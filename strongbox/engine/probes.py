@@ -13,6 +13,7 @@ from pyinfra import state
 from pyinfra.api.facts import FactBase
 from typing_extensions import override
 
+from strongbox.engine.call_codec import INCOMPLETE
 from strongbox.engine.host_calls import (
     NEW_HOST,
     CallCommand,
@@ -58,4 +59,4 @@ class ProbeFact(FactBase[Any]):
     @override
     def process(self, output: list[str]) -> Any:
         results = parse_reply([self.asked], output)
-        return results[0] if results else HostCallError("the reply is incomplete")
+        return results[0] if results else HostCallError(INCOMPLETE)

@@ -31,6 +31,7 @@ from pyinfra.connectors.ssh import SSHConnector
 from pyinfra.connectors.util import CommandOutput, OutputLine, make_unix_command, write_stdin
 
 from strongbox.engine import bundler, pyinfra_patches, sudo
+from strongbox.engine.call_codec import INCOMPLETE
 from strongbox.engine.host import tls_tunnel
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import NEW_HOST, CallCommand, HostCallError, host_call
@@ -164,7 +165,7 @@ def _make_calls(
             raise FrameError(f"no result within the time limit of {calls.limit_s} s") from None
         status, output = _finish(command, reply)
     if not reply and status == 0:
-        raise FrameError("the reply is incomplete")
+        raise FrameError(INCOMPLETE)
     return status, output
 
 

@@ -14,7 +14,7 @@ from threading import Event
 from types import SimpleNamespace
 from typing import Any
 
-from strongbox.engine.call_codec import MAX_REPLY_BYTES
+from strongbox.engine.call_codec import INCOMPLETE, MAX_REPLY_BYTES
 from strongbox.operator_io.text import escape_unprintable
 
 #: Time for the login and sudo, which may wait for a directory service.
@@ -162,7 +162,7 @@ class FramedCommand:
             searched = len(self._stdout)
             if not self._receive():
                 raise FrameError(
-                    "the output is incomplete: the connection was lost, or the command was killed"
+                    f"{INCOMPLETE}: the connection was lost, or the command was killed"
                 )
         line = bytes(self._stdout[:end])
         del self._stdout[: end + 1]

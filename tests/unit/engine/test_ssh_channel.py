@@ -179,8 +179,8 @@ def test_a_command_that_does_not_start_is_explained(connect, monkeypatch, option
         ("yes tls:AAAAAAAA | head -99", "the reply was damaged on its way"),
         ("cat /dev/zero", "the reply is larger than 32 MiB"),
         ("yes", "the reply is larger than 32 MiB"),
-        ('/usr/bin/python3 "$@" | sed -u 4q', "it failed without|the reply is incomplete|Broken"),
-        ("kill -9 $(ps -o ppid= $(ps -o ppid= $PPID))", "the output is incomplete"),
+        ('/usr/bin/python3 "$@" | sed -u 4q', "the reply is incomplete|Broken"),
+        ("kill -9 $(ps -o ppid= $(ps -o ppid= $PPID))", "the reply is incomplete: the connection"),
     ],
 )
 def test_a_host_that_misbehaves_gives_one_error(connect, python, message):
