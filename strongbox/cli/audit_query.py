@@ -10,13 +10,19 @@ from typing import Any, TypeVar
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.engine.fact_cache import make_probe_query
+from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.roles.audit.event_format import describe_event_loss
+from strongbox.roles.audit.host.event_fields import parse_event
 from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints
 from strongbox.roles.audit.host.search import (
     AuditSearchResult,
     EventFilter,
     search_audit_logs,
-    verify_folder_hash_chains,
+)
+from strongbox.roles.audit.remote_chain import (
+    WHOLE_LOG_LIMIT_S,
+    merge_chain_reports,
+    verify_remote_chain,
 )
 from strongbox.runtime.cli_host_queries import NoResponseError, open_inventory_connections
 from strongbox.wiring.audit_log_dirs import audit_dirs_by_host, controllers_awaiting_migration
@@ -28,45 +34,53 @@ def search_host_logs(
     inventory: str, wanted: EventFilter, most: int
 ) -> Mapping[str, AuditSearchResult | NoResponseError]:
     """Return the newest `most` audit events that match `wanted` on each host, by host name."""
-    return _probe_audit_folders(
-        inventory, search_audit_logs, asdict(wanted), most, blank=AuditSearchResult([], 0)
-    )
+
+    def search(host: Any, folders: list[str]) -> AuditSearchResult:
+        call = host_call(search_audit_logs, folders, asdict(wanted), most)
+        result = call.within(WHOLE_LOG_LIMIT_S).run_on(host)
+        if not _is_valid_search_result(result, folders):
+            raise HostCallError(
+                "unexpected output from the host: a result that is not from its audit log"
+            )
+        return result
+
+    return _query_audit_folders(inventory, search)
+
+
+def _is_valid_search_result(result: AuditSearchResult, folders: list[str]) -> bool:
+    try:
+        for loss in (*result.losses, *result.deleted):
+            describe_event_loss(loss)
+        return {*result.empty} <= {*folders} and all(
+            parse_event(it.encode()) for it in result.lines
+        )
+    except (ValueError, OverflowError, OSError):  # a time that is out of range
+        return False
 
 
 def check_host_chains(
     inventory: str, checkpoints: Checkpoints
 ) -> Mapping[str, ChainReport | NoResponseError]:
-    """Verify the audit log's hash chains on each host, and return the results by host name."""
-    return _probe_audit_folders(
-        inventory, verify_folder_hash_chains, checkpoints, blank=ChainReport([], 0)
+    """Fetch each host's audit logs and verify their hash chains. Return the results by host."""
+    return _query_audit_folders(
+        inventory,
+        lambda host, folders: merge_chain_reports(
+            [verify_remote_chain(host, folder, checkpoints) for folder in folders]
+        ),
     )
 
 
-def _probe_audit_folders(
-    inventory: str, function: Callable[..., T], *arguments: Any, blank: T
+def _query_audit_folders(
+    inventory: str, query: Callable[[Any, list[str]], T]
 ) -> Mapping[str, T | NoResponseError]:
-    """Call `function` on each host with its audit log folders, and return its result or error by
-    host.
+    """Call `query` with each host and its audit log folders; return its result or error by host.
 
     KRaft controllers that await the migration from ZooKeeper and have no audit events are left out.
     """
     with open_inventory_connections(inventory) as hosts:
         audit_folders = audit_dirs_by_host(hosts.cluster)
-
-        def probe_host(host: Any) -> T:
-            answer = make_probe_query(
-                function, audit_folders[host.name], *arguments, blank=blank
-            ).run_on(host)
-            if answer is None:
-                raise NoResponseError(
-                    "the host did not respond: check that SSH and sudo work there, then run again"
-                )
-            return answer
-
-        answers, idle_hosts = (
-            hosts.query_all(audit_folders, probe_host),
-            controllers_awaiting_migration(hosts.cluster),
-        )
+        answers = hosts.query_all(audit_folders, lambda host: query(host, audit_folders[host.name]))
+        idle_hosts = controllers_awaiting_migration(hosts.cluster)
         return {
             name: result
             for name, result in answers.items()

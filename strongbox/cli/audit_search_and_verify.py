@@ -6,6 +6,7 @@ import datetime
 import json
 import re
 import sys
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
@@ -26,6 +27,7 @@ from strongbox.cli.common import (
 from strongbox.operator_io.text import decode_text, escape_unprintable
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.checkpoints import (
+    can_be_checkpointed,
     checkpoints_by_log,
     format_checkpoint,
     parse_checkpoints,
@@ -37,7 +39,7 @@ from strongbox.roles.audit.host.hash_chain import (
     Checkpoints,
     verify_export_chains,
 )
-from strongbox.roles.audit.host.search import EventFilter, filter_events
+from strongbox.roles.audit.host.search import RESULT_BYTES, EventFilter, filter_events
 
 T = TypeVar("T")
 
@@ -146,7 +148,13 @@ def audit(
         period = " in the last day: use --since to search further back" if is_last_day else ""
         _print_warning(f"no matching audit events{period}")
     for name, result in results.items():
-        if result.left_out:
+        if result.is_too_large:
+            _print_warning(
+                f"{name}: {result.left_out:,} older events omitted, as a host sends at most "
+                f"{RESULT_BYTES >> 20} MiB of events: search for them with --until, or narrow "
+                "the search"
+            )
+        elif result.left_out:
             _print_warning(f"{name}: {result.left_out:,} older events omitted: raise --most")
         if result.strange:
             _print_warning(
@@ -231,6 +239,12 @@ def check_(
             "hosts write one (see `strongbox help audit`)"
         )
     unknown = _describe_unchecked_logs(results, checkpoints)
+    unknown += (
+        f"{server.name}: no checkpoint can be saved, as the newest event has an invalid log name "
+        "or number: find out who wrote it"
+        for server in servers
+        if save and not can_be_checkpointed(server)
+    )
     lines = [line for server in servers for line in event_format.format_chain_summary(server)]
     foreign_line_warnings = [
         f"{name}: {result.strange:,} lines are not audit events, and were not checked"
@@ -295,12 +309,20 @@ def _describe_unchecked_logs(
         missing -= {server.name for server in result.servers}
         lines += (
             f"{server.name}: the events begin after the checkpoint at event {server.checkpoint}: "
-            "use a newer checkpoint, or an export that includes it"
+            "without that event nothing is proven: use a newer checkpoint or an export that "
+            "includes it, or delete the log's lines from the file to start again"
             for server in result.servers
             if server.compared == BEGINS_AFTER
         )
+    names = Counter(server.name for result in found.values() for server in result.servers)
     return [
         *lines,
+        *(
+            f"{log}: {count} logs have this name, and a checkpoint can stand for only one: find "
+            "out which host has a copy"
+            for log, count in names.items()
+            if count > 1
+        ),
         *(
             f"{log}: has a checkpoint, but no events: include its events in the check, or find out "
             "who removed them"

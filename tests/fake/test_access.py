@@ -11,6 +11,7 @@ from strongbox.roles.access.host.reconcile import AccessListing
 from tests import answers, signing_ca
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded
+from tests.fake.test_audit_check import page
 from tests.unit.roles.kafka.test_settings import staff
 
 ACCESS = "deploys/access.py"
@@ -241,16 +242,13 @@ def test_a_verification_tells_what_is_not_as_declared(inventory, pyinfra, tmp_pa
 
 def test_hosts_are_asked_for_their_records(inventory, pyinfra):
     found = {"answer": {"lines": RECORDS.read_text().splitlines()[:3], "left_out": 5}}
-    server = {"name": "kafka1 kafka", "count": 9, "first": 1, "last": 2, "lost": 0, "broken": []}
-    whole, changed = (
-        {"answer": {"servers": [server | {"broken": broken}], "strange": 0}}
-        for broken in ([], [[1797934502200, 7]])
-    )
+    lines = RECORDS.read_bytes().splitlines(keepends=True)
+    whole, changed = page(lines), page([*lines[:5], *lines[6:]])
 
     def say(name, checked):
         inventory.data(name)["fake_responses"] = {
             "search.search_audit_logs": f"{json.dumps(found)}\n{END}",
-            "search.verify_folder_hash_chains": f"{json.dumps(checked)}\n{END}",
+            "log_pages.read_log_page": checked,
         }
 
     say("kafka1", whole)
@@ -262,10 +260,10 @@ def test_hosts_are_asked_for_their_records(inventory, pyinfra):
         "kafka1: 5 older events omitted",
         "kafka2: audit log could not be read",
     )
-    ended(pyinfra(inventory, "check", before=AUDIT), 1, "9 events", "hash chain intact")
+    ended(pyinfra(inventory, "check", before=AUDIT), 1, "8 events", "hash chain intact")
     say("kafka1", changed)
     said = ended(pyinfra(inventory, "check", before=AUDIT), 2, "CHANGED OR MISSING")
-    assert "  before event 7 at 2026-12-22 10:15:02" in said
+    assert "  before event 7 at 2026-12-22 10:" in said
     inventory.data("kafka1")["fake_responses"] = {}
     ended(pyinfra(inventory, "check", before=AUDIT), 1, "kafka1: audit log could not be read")
 

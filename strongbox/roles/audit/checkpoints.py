@@ -14,6 +14,7 @@ from typing import NamedTuple
 from strongbox.roles.audit.event_format import format_utc_ms
 from strongbox.roles.audit.host.hash_chain import ChainSummary
 
+_LOG_NAME = re.compile(r"\S+ \S+")
 _CHECKPOINT = re.compile(
     r"checkpoint of (\S+ \S+): event (\d+) at (\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC, "
     r"SHA-256 ([0-9a-f]{64})"
@@ -36,6 +37,15 @@ def format_checkpoint(server: ChainSummary) -> str:
     sequence, digest = server.newest
     at = format_utc_ms(server.last)
     return f"checkpoint of {server.name}: event {sequence} at {at} UTC, SHA-256 {digest}"
+
+
+def can_be_checkpointed(server: ChainSummary) -> bool:
+    """Return whether a chain's checkpoint would be read back as that, and as nothing else.
+
+    The log's name comes from its events, so it could imitate the checkpoint of another log.
+    """
+    found = parse_checkpoints(format_checkpoint(server)) if _LOG_NAME.fullmatch(server.name) else []
+    return server.name.isprintable() and [item.log for item in found] == [server.name]
 
 
 def parse_checkpoints(text: str) -> list[Checkpoint]:

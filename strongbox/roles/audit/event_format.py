@@ -88,6 +88,7 @@ def format_chain_summary(server: ChainSummary) -> list[str]:
         end = "end not proven"
         if server.compared == MATCHES:
             end = f"proven up to event {server.checkpoint} of {server.newest[0]}"
+            end += f", starting at event {server.oldest[1]}" if server.oldest[1] > 1 else ""
         return [", ".join([heading, "hash chain intact", end, *lost])]
     if server.is_reformatted:
         return [", ".join([f"{heading}: could not be checked", *lost])]

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+
+from pyinfra import inventory
 
 from strongbox.compliance.check_types import (
     CheckResult,
@@ -16,36 +18,60 @@ from strongbox.engine.operations import require_fact
 from strongbox.operator_io.secret_source import SecretError, run_secret_command
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.audit import event_format
-from strongbox.roles.audit.checkpoints import Checkpoint, checkpoints_by_log, format_checkpoint
+from strongbox.roles.audit.checkpoints import (
+    Checkpoint,
+    can_be_checkpointed,
+    checkpoints_by_log,
+    format_checkpoint,
+)
 from strongbox.roles.audit.files import CONFIG, AuditHost
 from strongbox.roles.audit.host.event_fields import JOURNAL_OF_REPLACED_HOST
-from strongbox.roles.audit.host.hash_chain import BEGINS_AFTER, MATCHES
+from strongbox.roles.audit.host.hash_chain import BEGINS_AFTER, MATCHES, ChainReport
 from strongbox.roles.audit.host.log_status import (
     AuditLogStatus,
+    compute_period_start,
     probe_audit_logs,
     probe_test_event_delivery,
     random_test_line_marker,
 )
 from strongbox.roles.audit.operations import make_forwarder_probe
+from strongbox.roles.audit.remote_chain import verify_remote_chain
 
 LATE_S = 300
 _ARRIVES_S, _FOUND_S, _ASKS_S = 30, 60, 2
 _DAY_S = 86_400
 _MOST_BREAKS = 5
+#: How far back chains are checked, unless the last report is older.
+CHAIN_DAYS = 7
+_READ_LIMIT_S = 3600
+
+#: The result of verifying each of a host's logs, by its service's name or ``host``.
+Chains = Mapping[str, ChainReport]
 
 
 def inspect_logs(name: str, checkpoints: Sequence[Checkpoint]) -> AuditLogStatus:
     """Probe a host's audit logs. The result is cached for all checks."""
     blank = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None)
-    oldest = min((item.time for item in checkpoints), default=0)
     probe = fact_cache.make_probe_query(
-        probe_audit_logs, CONFIG, checkpoints_by_log(checkpoints), oldest, blank=blank
+        probe_audit_logs, CONFIG, _oldest_time(checkpoints), blank=blank, limit_s=_READ_LIMIT_S
     )
     return require_fact(get_cached_or_query(probe, name), "the audit log")
 
 
-def _count_events(seen: AuditLogStatus) -> int:
-    return sum(server.count for log in seen.chains.values() for server in log.servers)
+def verify_recent_chains(name: str, host: AuditHost, checkpoints: Sequence[Checkpoint]) -> Chains:
+    """Fetch the recent events of a host's logs, back to their checkpoints, and verify them here."""
+    since = compute_period_start(CHAIN_DAYS, _oldest_time(checkpoints))
+    return {
+        unit: verify_remote_chain(
+            inventory.get_host(name), folder, checkpoints_by_log(checkpoints), since, _READ_LIMIT_S
+        )
+        for unit, folder in (("host", host.host_log_folder), (host.service, host.records))
+        if folder
+    }
+
+
+def _oldest_time(checkpoints: Sequence[Checkpoint]) -> int:
+    return min((item.time for item in checkpoints), default=0)
 
 
 def check_log_written(seen: AuditLogStatus, name: str, host: AuditHost) -> CheckResult:
@@ -73,18 +99,18 @@ def check_log_written(seen: AuditLogStatus, name: str, host: AuditHost) -> Check
             findings.append(f"{line}: see `strongbox help audit`")
     unknowns = [f"{unit} is not running, so it writes no audit events"] if seen.is_stopped else []
     text = f"a test event was logged, and no log reports {'another' if exempt else 'a'} loss"
-    return CheckResult(findings, PassEvidence(_count_events(seen), text), unknowns, exempt)
+    return CheckResult(findings, PassEvidence(seen.logs, text), unknowns, exempt)
 
 
 def check_hash_chains(
-    seen: AuditLogStatus, checkpoints: Sequence[Checkpoint], host: AuditHost
+    chains: Chains, checkpoints: Sequence[Checkpoint], host: AuditHost
 ) -> CheckResult:
     """Check that the hash chains are unbroken and contain the previous report's checkpoints.
 
     The evidence text of a pass holds the checkpoints for the next report.
     """
     findings, unknowns, evidence = [], [], []
-    for unit, log in seen.chains.items():
+    for unit, log in chains.items():
         if log.strange:
             findings.append(
                 f"{unit}: {count_with_noun(log.strange, 'line')} of its log are not audit events"
@@ -96,36 +122,32 @@ def check_hash_chains(
                 f"{server.name}: {line}"
                 for line in event_format.describe_chain_breaks(server)[:_MOST_BREAKS]
             )
+            if not can_be_checkpointed(server):
+                unknowns.append(f"{unit}: its newest event has an invalid log name or number")
             end = "contain the" if server.compared == MATCHES else "were not compared with a"
             evidence.append(
                 f"{count_with_noun(server.count, 'event')} {end} checkpoint of an earlier report; "
                 f"{format_checkpoint(server)}"
             )
-    if (
-        not unknowns
-    ):  # a closed volume shows no events, and its checkpoints stay for the next report
-        findings += _find_missing_checkpoints(seen, checkpoints, host.settings.keep_days)
-    return CheckResult(findings, PassEvidence(_count_events(seen), ". ".join(evidence)), unknowns)
-
-
-def _find_missing_checkpoints(
-    seen: AuditLogStatus, checkpoints: Sequence[Checkpoint], keep_days: int
-) -> list[str]:
-    """Return a finding for each checkpoint within the retention period that no log contains.
-
-    This detects a chain that was rewritten with higher sequence numbers or another name, which is
-    unbroken in itself.
-    """
-    servers = (server for log in seen.chains.values() for server in log.servers)
+    servers = [server for log in chains.values() for server in log.servers]
     compared = {server.compared_as for server in servers if server.compared != BEGINS_AFTER}
-    expired_ms = (time.time() - keep_days * _DAY_S) * 1000
-    return [
-        f"{item.log}: the log no longer contains event {item.sequence} of "
-        f"{event_format.format_utc_ms(item.time)} UTC, the previous report's checkpoint: it was "
-        "deleted early (see audit.kept), or the log was replaced"
-        for item in checkpoints
-        if item.log not in compared and item.time > expired_ms
-    ]
+    expired_ms = (time.time() - host.settings.keep_days * _DAY_S) * 1000
+    # A chain that was rewritten with higher sequence numbers or another name is unbroken in itself.
+    # A closed volume shows no events, and its checkpoints stay for the next report.
+    for item in (item for item in checkpoints if item.log not in compared and not unknowns):
+        event = f"event {item.sequence} of {event_format.format_utc_ms(item.time)} UTC"
+        if item.time > expired_ms:
+            findings.append(
+                f"{item.log}: the log no longer contains {event}, the previous report's "
+                "checkpoint: it was deleted early (see audit.kept), or the log was replaced"
+            )
+        else:
+            evidence.append(
+                f"{item.log}: continuity with the previous report is not provable, as its {event} "
+                "is older than audit_keep_days and was deleted"
+            )
+    count = sum(server.count for server in servers)
+    return CheckResult(findings, PassEvidence(count, ". ".join(evidence)), unknowns)
 
 
 def check_delivery_lag(seen: AuditLogStatus, host: AuditHost) -> CheckResult:
@@ -135,9 +157,7 @@ def check_delivery_lag(seen: AuditLogStatus, host: AuditHost) -> CheckResult:
         f"{seen.reason or 'see journalctl -u host-audit'}"
     )
     text = f"no event has waited more than {LATE_S // 60} minutes for {host.settings.siem}"
-    return CheckResult(
-        [late] if seen.waits_s > LATE_S else [], PassEvidence(_count_events(seen), text)
-    )
+    return CheckResult([late] if seen.waits_s > LATE_S else [], PassEvidence(seen.logs, text))
 
 
 def check_test_event_arrives(name: str, host: AuditHost) -> CheckResult:
@@ -181,9 +201,18 @@ def _search_siem_for_test_event(command: Sequence[str], mark: str) -> list[str]:
     return [f"the test event {mark} was sent, but audit_found does not find it in the SIEM"]
 
 
-def check_retention(seen: AuditLogStatus, host: AuditHost) -> CheckResult:
-    """Check that the audit log has had space for the declared retention period."""
-    kept_s, days = seen.kept_s, host.settings.keep_days
+def check_retention(
+    seen: AuditLogStatus, host: AuditHost, chains: Chains | None = None
+) -> CheckResult:
+    """Check that the audit log has had space for the declared retention period.
+
+    :param chains: one that begins within `CHAIN_DAYS` shows a deletion, whatever the host reports.
+    """
+    starts = [server.oldest for log in (chains or {}).values() for server in log.servers]
+    ages_s = [time.time() - time_ms / 1000 for time_ms, sequence in starts if sequence > 1]
+    reported = [] if seen.kept_s is None else [seen.kept_s]
+    kept_s = min([*reported, *(age for age in ages_s if age < CHAIN_DAYS * _DAY_S)], default=None)
+    days = host.settings.keep_days
     if kept_s is not None and kept_s <= (days - 1) * _DAY_S:
         short = (
             f"the audit log had space for {kept_s / _DAY_S:.0f} days, not {days}: raise "

@@ -157,6 +157,12 @@ class AuditRole(HostRole):
     def _fetch_audit_log_status(self) -> AuditLogStatus:
         return evidence.inspect_logs(self.here.name, self._previous_chain_checkpoints)
 
+    @cached_property
+    def _chains(self) -> evidence.Chains:
+        return evidence.verify_recent_chains(
+            self.here.name, self.host, self._previous_chain_checkpoints
+        )
+
     @property
     def role_checks(self) -> Iterator[RoleCheck]:
         name, host = self.here.name, self.host
@@ -166,11 +172,12 @@ class AuditRole(HostRole):
         yield RoleCheck(
             CHAIN,
             lambda: evidence.check_hash_chains(
-                self._fetch_audit_log_status(), self._previous_chain_checkpoints, host
+                self._chains, self._previous_chain_checkpoints, host
             ),
         )
         yield RoleCheck(
-            KEPT, lambda: evidence.check_retention(self._fetch_audit_log_status(), host)
+            KEPT,
+            lambda: evidence.check_retention(self._fetch_audit_log_status(), host, self._chains),
         )
         if host.settings.siem:
             yield RoleCheck(

@@ -1,4 +1,7 @@
-"""Verifies hash chains of audit events, and compares them with checkpoints kept elsewhere."""
+"""Verifies hash chains of audit events, and compares them with checkpoints kept elsewhere.
+
+This runs on the operator's machine, on events that a host or a SIEM has sent.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +34,7 @@ class ChainSummary:
     :param broken: events whose predecessor is missing or was changed.
     :param restarted: events that begin a second chain.
     :param forked: events that share their predecessor with another.
+    :param oldest: time and sequence number of the event with which the chain begins.
     :param newest: sequence number and SHA-256 of the last event: the next checkpoint.
     :param compared: `MATCHES` or another result; empty without a checkpoint.
     :param compared_as: the name of that checkpoint's log, which differs after a host is renamed.
@@ -50,6 +54,7 @@ class ChainSummary:
     compared: str = ""
     compared_as: str = ""
     is_reformatted: bool = False
+    oldest: tuple[int, int] = (0, 0)
 
     @property
     def is_intact(self) -> bool:
@@ -90,9 +95,11 @@ def verify_log_chain(events: Iterable[AuditEvent | None], checkpoints: Checkpoin
             invalid_lines += 1
             continue
         link = _add_to_summary(summary, event, checkpoints)
-        if last and link.previous and link.previous == last.previous:
+        if not last:
+            summary.oldest = (link.time, link.sequence)
+        elif link.previous and link.previous == last.previous:
             _record_break(summary.forked, link)
-        elif last:
+        else:
             _check_link_to_predecessor(
                 summary, link, last if link.previous == last.digest else None
             )
@@ -119,7 +126,7 @@ def verify_export_chains(
     for summary, links in logs.values():
         # The oldest event of an export may follow anything.
         oldest = min(link for link in links.values() if link.previous not in links)
-        followed = {oldest.previous}
+        summary.oldest, followed = (oldest.time, oldest.sequence), {oldest.previous}
         for link in sorted(links.values()):
             if link is oldest:
                 continue
@@ -148,11 +155,13 @@ def _add_to_summary(server: ChainSummary, event: AuditEvent, checkpoints: Checkp
     server.is_reformatted |= not event.is_original
     loss = parse_reported_event_loss(fields, 0)
     server.lost += loss.count if loss and loss.is_gap else 0
-    if server.name in checkpoints:
+    # A renamed host's log can have two checkpoints. A match of one says nothing about the other.
+    is_another = server.name != server.compared_as
+    if server.name in checkpoints and not (is_another and server.compared == DIFFERS):
         server.compared_as = server.name
         server.checkpoint, expected = checkpoints[server.name]
         server.compared = _compare_with_checkpoint(
-            server.compared, link, server.checkpoint, expected
+            "" if is_another else server.compared, link, server.checkpoint, expected
         )
     return link
 
@@ -162,11 +171,12 @@ def _compare_with_checkpoint(so_far: str, link: _Link, sequence: int, expected: 
     verdict *so_far*.
 
     The verdict says whether the log matches the checkpoint, differs from it, ends before it or
-    begins after it.
+    begins after it. Only the checkpoint's own event matches: anyone who knows its hash can write an
+    event that names it as the predecessor.
     """
-    if so_far == MATCHES or expected in (link.digest, link.previous):
+    if so_far == MATCHES or (link.sequence, link.digest) == (sequence, expected):
         return MATCHES
-    if link.sequence in (sequence, sequence + 1):
+    if link.sequence == sequence or (link.sequence == sequence + 1 and link.previous != expected):
         return DIFFERS
     side = ENDS_BEFORE if link.sequence < sequence else BEGINS_AFTER
     return side if so_far in ("", side) else DIFFERS

@@ -1,4 +1,4 @@
-"""Probes whether a host's audit logs are written, intact, delivered and retained."""
+"""Probes whether a host's audit logs are written, delivered and retained."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongbox.roles.audit.host.event_fields import EventLoss
-from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints, verify_log_chain
 from strongbox.roles.audit.host.log_files import (
     Position,
     event_time_s,
@@ -25,7 +24,6 @@ from strongbox.roles.audit.host.search import (
     EventFilter,
     first_event,
     list_log_files,
-    read_log_events,
     search_audit_logs,
 )
 
@@ -33,14 +31,14 @@ _POLL_LOG_S = 0.2
 _MOST = 1000
 _STARTS_S, _LOGS_S, _SLACK_S = 600, 30, 60
 _NOT_LOGGED = "a test line in the journal produced no audit event: see journalctl -u host-audit"
-#: How far back losses are reported and chains are checked, unless the last report is older.
-LOSS_DAYS, CHAIN_DAYS = 1, 7
+#: How far back losses are reported, unless the last report is older.
+LOSS_DAYS = 1
 _DAY_MS = 86_400_000
 
 
 @dataclass(frozen=True)
 class AuditLogStatus:
-    """The state of a host's audit logs: whether events are written, intact, delivered and retained.
+    """The state of a host's audit logs: whether events are written, delivered and retained.
 
     :param silent: the service runs, but has logged nothing since it started or for two heartbeat
         intervals.
@@ -50,8 +48,7 @@ class AuditLogStatus:
     :param is_stopped: the host's service has a log, but does not run.
     :param unlogged: why a test line in the journal did not reach the host's audit log; empty if it
         did.
-    :param chains: the result of verifying each log's hash chain, by the log's name in the
-        configuration.
+    :param logs: how many of the logs have events.
     :param files: how many files the logs have.
     """
 
@@ -62,11 +59,17 @@ class AuditLogStatus:
     is_stopped: bool = False
     unlogged: str = ""
     losses: list[EventLoss] = field(default_factory=list)
-    chains: dict[str, ChainReport] = field(default_factory=dict)
+    logs: int = 0
     files: int = 0
 
 
-def probe_audit_logs(config_file: str, checkpoints: Checkpoints, checked_ms: int) -> AuditLogStatus:
+def compute_period_start(days: int, checked_ms: int) -> int:
+    """Return the time *days* ago, or just before *checked_ms* if that is earlier and not 0."""
+    start = int(time.time() * 1000) - days * _DAY_MS
+    return min(start, checked_ms - _SLACK_S * 1000) if checked_ms else start
+
+
+def probe_audit_logs(config_file: str, checked_ms: int = 0) -> AuditLogStatus:
     """Write a test line to the journal, then report the state of the host's audit logs.
 
     :param checked_ms: the time of the oldest checkpoint (a saved position in a log's hash chain),
@@ -76,7 +79,7 @@ def probe_audit_logs(config_file: str, checkpoints: Checkpoints, checked_ms: int
     folders = config["folders"]
     is_logged = _log_test_line(folders["host"], random_test_line_marker(), _LOGS_S)
     offsets, now = read_delivery_offsets(Path(config["places"])), time.time()
-    waits, retained_s = [0.0], []
+    waits, retained_s, logs = [0.0], [], 0
     for folder in folders.values():
         if config["receiver"]:
             waits += [
@@ -84,18 +87,13 @@ def probe_audit_logs(config_file: str, checkpoints: Checkpoints, checked_ms: int
                 for _, line in read_lines_after(folder, offsets.get(folder), 1)
             ]
         oldest = first_event(list_log_files(folder))
+        logs += bool(oldest)
         if oldest and oldest.fields["metadata"]["sequence"] > 1:
             retained_s.append(now - oldest.fields["time"] / 1000)
-
-    def since(days: int) -> int:
-        start = int(now * 1000) - days * _DAY_MS
-        return min(start, checked_ms - _SLACK_S * 1000) if checked_ms else start
-
     service_folder = folders.get(config["unit"])
     uptime_s = _unit_uptime_s(config["unit"]) if service_folder else None
-    losses = search_audit_logs(
-        [*folders.values()], vars(EventFilter(since=since(LOSS_DAYS))), 0
-    ).losses
+    recent = EventFilter(since=compute_period_start(LOSS_DAYS, checked_ms))
+    losses = search_audit_logs([*folders.values()], vars(recent), 0).losses
     return AuditLogStatus(
         silent=uptime_s is not None
         and _has_service_stopped_logging(service_folder, uptime_s, config["period_s"]),
@@ -105,10 +103,7 @@ def probe_audit_logs(config_file: str, checkpoints: Checkpoints, checked_ms: int
         is_stopped=bool(service_folder) and uptime_s is None,
         unlogged="" if is_logged else _NOT_LOGGED,
         losses=[loss for loss in losses if loss.is_gap],
-        chains={
-            name: verify_log_chain(read_log_events(folder, since(CHAIN_DAYS)), checkpoints)
-            for name, folder in folders.items()
-        },
+        logs=logs,
         files=sum(len(list_log_files(folder)) for folder in folders.values()),
     )
 

@@ -1,8 +1,9 @@
-"""Searches and checks the audit logs on a host."""
+"""Searches the audit logs on a host."""
 
 from __future__ import annotations
 
 import gzip
+import heapq
 import json
 import math
 from collections import deque
@@ -23,11 +24,12 @@ from strongbox.roles.audit.host.event_fields import (
     parse_event,
     parse_reported_event_loss,
 )
-from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints, verify_log_chain
 from strongbox.roles.audit.host.log_files import last_log_line
 
 #: In a service's audit folder: the losses that it has not been able to log yet.
 _PENDING = "lost"
+#: The most that the events of a result may take in a reply, which is limited to 32 MiB.
+RESULT_BYTES = 24 << 20
 
 
 @dataclass(frozen=True)
@@ -93,9 +95,14 @@ def list_log_files(folder: str) -> list[Path]:
 
 
 def read_log_events(folder: str, since: int = 0) -> Iterator[AuditEvent | None]:
-    """Read a log's events from the time *since* on. None stands for a line that is not an event.
+    """Read a log's events from the time *since* on. None stands for a line that is not an event."""
+    return _read_events(list_log_files_since(folder, since))
 
-    Reading starts with an earlier event if there is one, so that a gap before *since* is detected.
+
+def list_log_files_since(folder: str, since: int) -> list[Path]:
+    """List the files with a log's events from the time *since* on.
+
+    They begin with an earlier event if there is one, so that a gap before *since* is detected.
     """
     paths = list_log_files(folder)
     recent = next((at for at, path in enumerate(paths) if _modified_ms(path) >= since), len(paths))
@@ -103,7 +110,7 @@ def read_log_events(folder: str, since: int = 0) -> Iterator[AuditEvent | None]:
     # The hashes cover the times of events, but not those of files.
     while start and not _is_first_event_before(paths[start], since):
         start -= 1
-    return _read_events(paths[start:])
+    return paths[start:]
 
 
 def _read_events(paths: Iterable[Path]) -> Iterator[AuditEvent | None]:
@@ -140,6 +147,7 @@ class AuditSearchResult:
     :param strange: how many lines could not be parsed as events.
     :param deleted: the events of that period that a host logged, but no longer has.
     :param empty: the log folders without any event.
+    :param is_too_large: the events were limited by `RESULT_BYTES`, and not by their number.
     """
 
     lines: list[str]
@@ -148,6 +156,7 @@ class AuditSearchResult:
     strange: int = 0
     deleted: list[EventLoss] = field(default_factory=list)
     empty: list[str] = field(default_factory=list)
+    is_too_large: bool = False
 
 
 def search_audit_logs(folders: list[str], wanted: dict[str, Any], most: int) -> AuditSearchResult:
@@ -158,7 +167,8 @@ def search_audit_logs(folders: list[str], wanted: dict[str, Any], most: int) -> 
     logs = (
         _track_sequence_gaps(read_log_events(folder, filter_.since), deleted) for folder in folders
     )
-    result = filter_events((event for log in logs for event in log), wanted, most)
+    by_time = heapq.merge(*logs, key=lambda event: event.fields["time"] if event else 0)
+    result = filter_events(by_time, wanted, most, RESULT_BYTES)
     result.losses += filter(
         filter_.could_match_lost_events, filter(None, map(read_unlogged_event_loss, folders))
     )
@@ -187,12 +197,18 @@ def _track_sequence_gaps(
 
 
 def filter_events(
-    events: Iterable[AuditEvent | None], wanted: dict[str, Any], most: int
+    events: Iterable[AuditEvent | None],
+    wanted: dict[str, Any],
+    most: int,
+    most_bytes: float = math.inf,
 ) -> AuditSearchResult:
     """Return the last *most* audit events that match an `EventFilter`, given as a dict, and the
     log's notices of lost events.
+
+    :param most_bytes: the most that those events may take as strings in JSON.
     """
-    filter_, matching, count, invalid_lines = EventFilter(**wanted), deque[str](maxlen=most), 0, 0
+    filter_, matching, count, invalid_lines = EventFilter(**wanted), deque[tuple[str, int]](), 0, 0
+    size = 0
     times: dict[str, int] = {}
     losses: dict[tuple[str, str, bool], EventLoss] = {}
     for event in events:
@@ -206,11 +222,15 @@ def filter_events(
             key = (log, loss.principal, loss.is_gap)
             losses[key] = _merge_losses(losses[key], loss) if key in losses else loss
         if filter_.matches(event.fields):
-            matching.append(event.text.decode(errors="replace"))
-            count += 1
+            text = event.text.decode(errors="replace")
+            matching.append((text, len(json.dumps(text)) + len(", ")))
+            count, size = count + 1, size + matching[-1][1]
+            while len(matching) > most or size > most_bytes:
+                size -= matching.popleft()[1]
     return AuditSearchResult(
-        list(matching), count - len(matching), [*losses.values()], invalid_lines
-    )
+        [text for text, _ in matching], count - len(matching), [*losses.values()], invalid_lines,
+        is_too_large=len(matching) < min(count, most),
+    )  # fmt: skip
 
 
 def _merge_losses(earlier: EventLoss, later: EventLoss) -> EventLoss:
@@ -240,21 +260,3 @@ def read_unlogged_event_loss(folder: str) -> EventLoss | None:
         counter["end_time"],
         "the log is still full, or cannot be written",
     )
-
-
-def verify_folder_hash_chains(
-    folders: list[str], checkpoints: Checkpoints | None = None
-) -> ChainReport:
-    """Verify the hash chain of the audit log in each folder."""
-    report = ChainReport([], 0)
-    for folder in folders:
-        single, pending = (
-            verify_log_chain(read_log_events(folder), checkpoints or {}),
-            read_unlogged_event_loss(folder),
-        )
-        for server in single.servers:
-            server.lost += pending.count if pending else 0
-        report.servers += single.servers
-        report.strange += single.strange
-        report.empty += [] if single.servers else [folder]
-    return report

@@ -24,18 +24,22 @@ from strongbox.roles.audit.host.log_status import (
     probe_test_event_delivery,
 )
 from strongbox.roles.audit.host.search import EventFilter, search_audit_logs
+from strongbox.roles.audit.remote_chain import verify_remote_chain
 from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.redaction.rules import load_redaction_rules
+from tests.unit.roles.audit.test_remote_chain import local_host
 
 CHAINS = {"kafka": ChainReport([ChainSummary("a kafka", count=3, newest=(3, "ab" * 32))], 0)}
-RIGHT = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None, chains=CHAINS, files=1)
+RIGHT = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None, logs=1, files=1)
 EVENT = {"class_uid": 0, "activity_id": 99, "status_id": 1}
 SIEM = {"siem": "relp://siem.test:2514"}
 
 
-def results(monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), **settings):
-    """Return each check's result. *seen* can be a function of the probe's arguments."""
+def results(
+    monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), chains=CHAINS, **settings
+):
+    """Return each check's result. *chains* can be the folder of the host's log, which is read."""
 
     def recall(question, _):
         asked = question.arguments["asked"]
@@ -44,7 +48,7 @@ def results(monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), **sett
             probe_audit_logs: seen,
             probe_test_event_delivery: arrived,
         }[asked.function]
-        return answer(*asked.arguments[1:]) if callable(answer) else answer
+        return answer
 
     monkeypatch.setattr(evidence, "get_cached_or_query", recall)
     monkeypatch.setattr(
@@ -53,13 +57,17 @@ def results(monkeypatch, seen=RIGHT, *, runs=True, arrived="", before=(), **sett
         lambda _: fact_cache.make_probe_query(is_forwarder_current, blank=False),
     )
     audit = SimpleNamespace(
-        settings=AuditSettings(**settings), service="kafka", root="/srv/s/kafka", replaces=""
-    )
+        settings=AuditSettings(**settings), service="kafka", root="/srv/s/kafka", replaces="",
+        host_log_folder=str(chains), records="",
+    )  # fmt: skip
+    monkeypatch.setattr(evidence, "inventory", SimpleNamespace(get_host=lambda _: local_host()))
     node = SimpleNamespace(audit=audit.settings)
     part = AuditRole(
         SimpleNamespace(name="a", node=node, find_previous_check_evidence=lambda _: before)
     )
     part.host = audit
+    if not isinstance(chains, Path):
+        part._chains = chains
     found = {item.check.id: item.evaluate() for item in part.role_checks}
     assert {name for name, item in found.items() if not item.off} == {
         "audit.written", "audit.chain", "audit.kept",
@@ -113,7 +121,7 @@ def test_each_deviation_is_found(monkeypatch, changed, claim, said):
 
 
 def test_no_check_passes_without_events(monkeypatch):
-    found = results(monkeypatch, AuditLogStatus(False, 0, "", None), **SIEM)
+    found = results(monkeypatch, AuditLogStatus(False, 0, "", None), chains={}, **SIEM)
     assert [name for name, item in found.items() if item.seen] == ["audit.arrives"]
     assert all(item.seen for item in results(monkeypatch, **SIEM).values())
     assert results(monkeypatch, replace(RIGHT, is_stopped=True))["audit.written"].unclear
@@ -177,23 +185,29 @@ def test_a_host_tells_whether_a_record_arrives(host):
 
 
 def test_a_host_tells_what_waits(host):
-    assert replace(probe_audit_logs(host.config, {}, 0), chains=CHAINS) == RIGHT
+    assert probe_audit_logs(host.config, 0) == RIGHT
     config = Path(host.config)
     told = json.loads(config.read_text()) | {"receiver": {"host": "siem.test"}}
     config.write_text(json.dumps(told))
-    assert probe_audit_logs(host.config, {}, 0).waits_s == 0
+    assert probe_audit_logs(host.config, 0).waits_s == 0
     host.arrives = False
     log_status.syslog.syslog(0, "three")
     assert (
-        probe_audit_logs(host.config, {}, 0).waits_s > 1e9
-        and probe_audit_logs(host.config, {}, 0).reason == "refused"
+        probe_audit_logs(host.config, 0).waits_s > 1e9
+        and probe_audit_logs(host.config, 0).reason == "refused"
     )
 
 
 def test_a_host_whose_journal_is_not_read_is_reported(host, monkeypatch):
     monkeypatch.setattr(log_status.syslog, "syslog", lambda *_: None)
     monkeypatch.setattr(log_status, "_LOGS_S", 0)
-    assert "produced no audit event" in probe_audit_logs(host.config, {}, 0).unlogged
+    assert "produced no audit event" in probe_audit_logs(host.config, 0).unlogged
+
+
+def report_checkpoints(host, monkeypatch):
+    """Return the evidence of audit.chain in a first report, which logs a third event."""
+    status = probe_audit_logs(host.config, 0)
+    return [str(results(monkeypatch, status, chains=host.own)["audit.chain"].seen)]
 
 
 def edit(path, change):
@@ -211,15 +225,11 @@ def edit(path, change):
     ],
 )
 def test_a_report_compares_the_chain_with_the_report_before(host, monkeypatch, change, said):
-    first = probe_audit_logs(host.config, {}, 0)
-    before = [str(results(monkeypatch, first)["audit.chain"].seen)]
+    before = report_checkpoints(host, monkeypatch)
     assert "were not compared with a checkpoint" in before[0]
     (file,) = host.own.glob("audit-*")
     edit(file, change)
-    monkeypatch.setattr(log_status, "_log_test_line", lambda *_: ("", 1))
-    found = results(
-        monkeypatch, lambda *asked: probe_audit_logs(host.config, *asked), before=before
-    )
+    found = results(monkeypatch, chains=host.own, before=before)
     chain = found["audit.chain"]
     assert [said in line for line in chain.wrong] == ([True] if said else [])
     assert said or "3 events contain the checkpoint" in str(chain.seen)
@@ -247,12 +257,12 @@ def log(folder, age_s, **fields):
 @pytest.mark.parametrize(("age_s", "silent"), [(1000, False), (40 * 86_400, True)])
 def test_a_service_that_logs_nothing_for_two_periods_is_silent(host, service, age_s, silent):
     log(service, age_s)
-    assert probe_audit_logs(host.config, {}, 0).silent is silent
+    assert probe_audit_logs(host.config, 0).silent is silent
 
 
 def test_losses_of_the_last_day_and_since_the_last_report_are_found(host, service):
     def lost(checked_ms=0):
-        return sum(loss.count for loss in probe_audit_logs(host.config, {}, checked_ms).losses)
+        return sum(loss.count for loss in probe_audit_logs(host.config, checked_ms).losses)
 
     log(service, 3 * 86_400, class_uid=6002, count=5)
     log(service, 20, class_uid=6002, count=9, unmapped={"loss": "budget", "budget": "denied"})
@@ -267,43 +277,66 @@ def test_removing_all_but_the_newest_of_the_recent_files_is_found(host, service)
     for age_days in (20, 3, 0):
         log(service, age_days * 86_400)
     sorted(service.iterdir())[1].unlink()
-    assert probe_audit_logs(host.config, {}, 0).chains["kafka"].servers[0].broken
+    since = log_status.compute_period_start(evidence.CHAIN_DAYS, 0)
+    assert verify_remote_chain(local_host(), str(service), {}, since).servers[0].broken
 
 
-def rewrite(folder, hostname="kafka1", skipped=1000):
+def rewrite(folder, hostname="kafka1", skipped=1000, previous="ab" * 32):
     """Replace a log with a valid chain that has nothing in common with it."""
     for path in folder.glob("audit-*"):
         path.unlink()
     chain = HashChainWriter(str(folder), hostname, 1)
-    chain.sequence, chain.previous = skipped, "ab" * 32
+    chain.sequence, chain.previous = skipped, previous
     chain.append([{**EVENT, "time": int(time.time() * 1000)}], "")
+
+
+def rewrite_after_last_event(folder, skipped=3):
+    rewrite(folder, "kafka1", skipped, HashChainWriter(str(folder), "kafka1", 1).previous)
+
+
+def test_a_forged_log_does_not_match_by_naming_the_checkpoint(host, monkeypatch):
+    before = report_checkpoints(host, monkeypatch)
+    rewrite_after_last_event(host.own, skipped=0)
+    (line,) = judged(monkeypatch, chains=host.own, before=before)["audit.chain"]
+    assert "before the checkpoint at event 3" in line
+
+
+def test_keeping_only_the_checkpoints_event_is_found_whatever_the_host_reports(host, monkeypatch):
+    host.time = int(time.time()) * 1000
+    before = report_checkpoints(host, monkeypatch)
+    edit(*host.own.glob("audit-*"), lambda lines: lines[-1:])
+    log(host.own, 400 * 86_400)  # a backdated event does not make the log look old
+    assert [*judged(monkeypatch, RIGHT, chains=host.own, before=before)] == ["audit.kept"]
+
+
+def test_a_log_whose_name_would_lose_its_checkpoint_does_not_pass(host, monkeypatch):
+    rewrite(host.own, "two words", 0)
+    assert results(monkeypatch, chains=host.own)["audit.chain"].unclear
 
 
 @pytest.mark.parametrize(
     "change",
-    [rewrite, lambda folder: rewrite(folder, "another", 0)],
-    ids=["higher numbers", "another name"],
+    [rewrite, lambda folder: rewrite(folder, "another", 0), rewrite_after_last_event],
+    ids=["higher numbers", "another name", "only a link to it"],
 )
 @pytest.mark.parametrize(("age_days", "is_wrong"), [(1, True), (365, False)])
 def test_a_log_must_contain_its_checkpoint_until_that_expires(
     host, monkeypatch, change, age_days, is_wrong
 ):
     host.time = int(time.time() - age_days * 86_400) * 1000
-    before = [str(results(monkeypatch, probe_audit_logs(host.config, {}, 0))["audit.chain"].seen)]
+    before = report_checkpoints(host, monkeypatch)
     change(host.own)
-    monkeypatch.setattr(log_status, "_log_test_line", lambda *_: ("", 1))
-    found = results(
-        monkeypatch, lambda *asked: probe_audit_logs(host.config, *asked), before=before
-    )
+    found = results(monkeypatch, chains=host.own, before=before)
     said = "kafka1 host: the log no longer contains event 3"
     assert [said in line for line in found["audit.chain"].wrong] == [True] * is_wrong
+    assert ("is not provable" in str(found["audit.chain"].seen)) is not is_wrong
+    assert "contain the checkpoint" not in str(found["audit.chain"].seen)
 
 
 def test_a_closed_volume_is_unknown_so_that_its_checkpoints_stay(host, monkeypatch):
     host.time = int(time.time()) * 1000
-    before = [str(results(monkeypatch, probe_audit_logs(host.config, {}, 0))["audit.chain"].seen)]
-    closed = replace(RIGHT, chains={"host": ChainReport([], 0)})
-    chain = results(monkeypatch, closed, before=before)["audit.chain"]
+    before = report_checkpoints(host, monkeypatch)
+    chain = results(monkeypatch, chains=host.own / "closed", before=before)["audit.chain"]
     assert chain.unclear and not chain.wrong
 
 
@@ -312,7 +345,7 @@ def test_a_file_without_events_does_not_pass_for_old_ones(host, monkeypatch, con
     rewrite(host.own)
     (host.own / "audit-20200101T000000Z.jsonl").write_bytes(content)
     monkeypatch.setattr(log_status, "_log_test_line", lambda *_: ("", 1))
-    assert "audit.kept" in judged(monkeypatch, probe_audit_logs(host.config, {}, 0))
+    assert "audit.kept" in judged(monkeypatch, probe_audit_logs(host.config, 0))
 
 
 def test_redaction_never_takes_a_test_line_for_a_card_number():

@@ -38,9 +38,9 @@ def run(tmp_path):
     return run
 
 
-def chained(events):
+def chained(events, previous=""):
     """Return the lines of a valid chain of these events."""
-    lines, previous = [], ""
+    lines = []
     for number, event in enumerate(events, 1):
         event = json.loads(event) if isinstance(event, str) else event
         event["metadata"]["sequence"], event["unmapped"]["previous"] = number, previous
@@ -151,6 +151,7 @@ def test_host_events_of_both_formats_form_one_chain(run, tmp_path):
         assert code == 0 and said.startswith("kafka-1.test host: 3 events")
 
 
+CHECKPOINT = hashlib.sha256(TEXTS[5].encode()).hexdigest()
 FORGED = chained([*TEXTS[:4], changed(4, status_id=1)])[-1]
 RESTARTED = chained([changed(0, time=1797936000000), changed(1, time=1797936000001)])
 SKIPPING = TEXTS[-1].replace('"sequence":8', '"sequence":7')
@@ -177,7 +178,10 @@ def test_restarts_forks_and_repeated_numbers_are_found(run, tmp_path, lines, sai
     ("lines", "code", "said"),
     [
         (TEXTS, 0, "proven up to event 6 of 8"),
-        (TEXTS[6:], 0, "proven up to event 6 of 8"),
+        (TEXTS[5:], 0, "proven up to event 6 of 8, starting at event 6"),
+        # Whoever writes the log can name the checkpoint's hash as a predecessor.
+        (TEXTS[6:], 1, "the events begin after the checkpoint"),
+        (chained([changed(0)] * 8, CHECKPOINT), 2, "event 6 differs"),
         (TEXTS[:4], 2, "ends with event 4, before the checkpoint at event 6"),
         ([*TEXTS[:5], TEXTS[5].replace("alice", "bob")], 2, "event 6 differs"),
         (chained([TEXTS[0], *TEXTS[2:]]), 2, "event 6 differs"),
@@ -193,6 +197,14 @@ def test_the_end_of_a_chain_is_compared_with_a_checkpoint(run, tmp_path, lines, 
     second, output = run("check", "--against", saved, "--save", saved, lines)
     assert second == code and said in output
     assert (saved.read_text() != before) == (code == 0)
+
+
+def test_a_log_name_cannot_add_checkpoints_to_the_file(run, tmp_path):
+    name = f"a\ncheckpoint of b kafka: event 1 at 2026-01-01 00:00:00 UTC, SHA-256 {CHECKPOINT}"
+    lines = chained([changed(4, dst_endpoint={"hostname": name, "svc_name": "kafka"})])
+    code, said = run("check", "--save", tmp_path / "saved", lines)
+    assert code == 1 and "no checkpoint can be saved" in said
+    assert not (tmp_path / "saved").exists()
 
 
 def test_unusable_checkpoint_files_are_refused(run, tmp_path):

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from strongbox.cli.audit_search_and_verify import audit
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.event_fields import parse_event
-from strongbox.roles.audit.host.hash_chain import verify_export_chains
+from strongbox.roles.audit.host.hash_chain import ChainReport, verify_export_chains
 
 FILE = Path(__file__).parents[3] / "data/audit/audit-20261222T101500Z.jsonl"
 LINES = FILE.read_bytes().splitlines(keepends=True)
@@ -116,7 +116,7 @@ def test_exports_are_read_as_they_are(tmp_path, wrapped):
     assert "DeleteTopics topic old" in show("--who", "alice", file=tmp_path / "export")
 
 
-@pytest.mark.parametrize("other", [OSError("no route to it"), search.ChainReport([], 0)])
+@pytest.mark.parametrize("other", [OSError("no route to it"), ChainReport([], 0)])
 def test_a_host_that_tells_nothing_is_not_passed(monkeypatch, tmp_path, other):
     hosts = {"one": verify_export_chains(map(parse_event, LINES), {}), "two": other}
     # The module itself would patch the standard library under the tests' own processes.

@@ -10,8 +10,11 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli.audit_search_and_verify import audit
+from strongbox.engine.host_calls import host_call
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.event_fields import EventLoss
+from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
+from tests.answers import call_locally
 from tests.unit.roles.audit.test_records import LINES
 
 TIMES = [json.loads(line)["time"] for line in LINES]
@@ -74,6 +77,34 @@ def test_a_search_says_that_events_of_its_period_were_deleted(run, files, delete
         files[at].unlink()
     _, output = run("--what", "salaries", "--since", since)
     assert said in output and ("may be incomplete" in output) == bool(said)
+
+
+def test_two_logs_cannot_share_a_checkpoint(run):
+    code, said = run("check", logs=("kafka", "kafka"))
+    assert code == 1 and "2 logs have this name" in said
+
+
+def test_a_large_result_fits_into_a_reply(tmp_path):
+    writer = HashChainWriter(str(tmp_path), "kafka1", 1)
+    event = {"class_uid": 0, "activity_id": 99, "status_id": 1, "message": "é" * 3500}
+    writer.append([event | {"time": time} for time in range(2000)], "")
+    found = call_locally(host_call(search.search_audit_logs, [str(tmp_path)], {}, 100_000))
+    assert found.is_too_large and json.loads(found.lines[-1])["time"] == 1999
+    assert len(found.lines) + found.left_out == 2000
+
+
+def test_a_result_that_was_cut_for_its_size_says_so(run, monkeypatch):
+    assert "raise --most" in run("--since", "2026-01-01", "--most", "1")[1]
+    monkeypatch.setattr(search, "RESULT_BYTES", 2000)
+    _, said = run("--since", "2026-01-01")
+    assert "search for them with --until" in said and "--most" not in said
+
+
+def test_the_newest_events_are_those_of_all_of_a_hosts_logs(tmp_path, files):
+    (tmp_path / "host").mkdir()
+    (tmp_path / "host" / files[0].name).write_bytes(LINES[0])
+    found = search.search_audit_logs([str(tmp_path / it) for it in ("kafka", "host")], {}, 1)
+    assert json.loads(*found.lines)["time"] == TIMES[6]
 
 
 def test_an_old_modification_time_hides_no_file(run, files):

@@ -1,0 +1,17 @@
+"""Retired from `strongbox.roles.audit.host.search`."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints
+from strongbox.roles.audit.host.log_pages import read_log_page
+from strongbox.roles.audit.remote_chain import merge_chain_reports, verify_paged_chain
+
+
+def verify_folder_hash_chains(
+    folders: list[str], checkpoints: Checkpoints | None = None
+) -> ChainReport:
+    return merge_chain_reports(
+        [verify_paged_chain(partial(read_log_page, it, 0), it, checkpoints or {}) for it in folders]
+    )

@@ -1,0 +1,46 @@
+"""`strongbox audit` does not take a host's word for the state of its log."""
+
+import hashlib
+import zlib
+
+from tests.answers import answer
+from tests.fake.conftest import ended
+from tests.unit.roles.audit.test_records import LINES
+
+AUDIT = ("-m", "strongbox", "audit", "-i")
+LOG, DIGEST = "kafka-1.example.com kafka", hashlib.sha256(LINES[-1].strip()).hexdigest()
+
+
+def page(lines):
+    return answer({"packed": zlib.compress(b"".join(lines)), "following": None, "unlogged": 0})
+
+
+def check(inventory, pyinfra, tmp_path, reply):
+    saved = tmp_path / "checkpoints"
+    saved.write_text(f"checkpoint of {LOG}: event 8 at 2026-12-22 10:30:00 UTC, SHA-256 {DIGEST}")
+    inventory.data("zk1")["fake_responses"] = {"roles.audit.host.": reply}
+    return pyinfra(inventory, "check", "--against", str(saved), before=AUDIT)
+
+
+def test_a_host_cannot_answer_that_its_log_matches(inventory, pyinfra, tmp_path):
+    summary = {"name": LOG, "count": 8, "newest": [8, DIGEST], "checkpoint": 8}
+    reply = answer({"servers": [summary | {"compared": "matches"}], "strange": 0})
+    output = ended(check(inventory, pyinfra, tmp_path, reply), 1)
+    assert "proven up to" not in output and "zk1: audit log could not be read: unexpected" in output
+
+
+def test_the_events_of_a_host_are_compared_with_the_checkpoint(inventory, pyinfra, tmp_path):
+    # Exit code 1, as the other hosts do not answer.
+    ended(check(inventory, pyinfra, tmp_path, page(LINES)), 1, "proven up to event 8 of 8")
+    changed = page([*LINES[:5], LINES[5].replace(b"alice", b"carol"), *LINES[6:]])
+    ended(check(inventory, pyinfra, tmp_path, changed), 2, "before event 7 at 2026-12-22")
+
+
+def test_a_search_result_that_is_no_event_is_one_error(inventory, pyinfra):
+    loss = {"log": LOG, "count": 1, "start": 0, "end": 1 << 62, "reason": ""}
+    replies = {"zk1": {"lines": ["[]"]}, "zk2": {"losses": [loss]}, "zk3": {"empty": ["/other"]}}
+    for name, reply in replies.items():
+        reply = answer({"lines": [], "left_out": 0} | reply)
+        inventory.data(name)["fake_responses"] = {"search_audit_logs": reply}
+    errors = [f"{name}: audit log could not be read: unexpected output" for name in replies]
+    ended(pyinfra(inventory, "--refused", before=AUDIT), 1, *errors)
