@@ -8,16 +8,12 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict
-from pathlib import Path
 
-from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine import bundler
 from strongbox.engine.file_plan import PathKind
+from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.operations import Commands, barrier, get_path_states, report_change
-from strongbox.roles.common.host import os_feature_trials
 from strongbox.roles.common.host.os_feature_trials import TRIAL_UNIT, SelfTest
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.metrics.role import MetricsRole
@@ -26,14 +22,13 @@ from strongbox.roles.volumes.header_digest_check import DECLARED
 from strongbox.roles.volumes.host.block_device import ONLY_THIS_KEY, WITH_FILES
 from strongbox.roles.volumes.host.format_and_mount import FORMAT, KEY, STORE_TOKEN
 from strongbox.services.java_service import UNIT_TEMPLATES, load_role_templates
-from strongbox.wiring.host import journalctl_query_check
+from strongbox.wiring.host.self_test_runner import DEFAULT_FIX, JOURNAL_QUERY, require_self_tests
 from strongbox.wiring.host_context import HostContext
 
 #: Programs that none of our packages installs, and that a minimal image may lack.
 REQUIRED = ("awk", "base64", "find", "grep", "sed", "setpriv", "sha256sum", "stdbuf", "tar")
 REQUIRED_FOR_VOLUMES = ("blkid", "flock", "mount", "wipefs")
 _LIMIT_S = 1800
-_DEFAULT_FIX = "install the distribution's updates, and report it if that does not help"
 
 
 def self_test_new_host(here: HostContext) -> None:
@@ -46,21 +41,21 @@ def self_test_new_host(here: HostContext) -> None:
     paths = (here.root, f"/etc/systemd/system/{here.node.unit}.service")
     path_states = get_path_states(paths)
     if all(path_states[path].kind is PathKind.ABSENT for path in paths):
-        execute_self_tests(name="Host: try its programs", trials=list(list_self_tests(here)))
+        execute_self_tests(
+            name="Host: try its programs", trials=list(list_self_tests(here)), unit=here.node.unit
+        )
     barrier(name="wait for all hosts: new hosts are tested", label="new hosts are tried")
 
 
 @operation()
-def execute_self_tests(trials: Sequence[SelfTest]) -> Commands:
+def execute_self_tests(trials: Sequence[SelfTest], unit: str) -> Commands:
     """Run the self-tests on the host, and fail with a line for each that does not pass.
 
     + trials: the tests, none of which leaves anything on the host
+    + unit: the host's service, for the test of the audit log's journal query
     """
-    report_change(f"try {', '.join(item.what for item in trials)}")
-    payload = json.dumps([asdict(item) for item in trials])
-    yield StringCommand(
-        bundler.bundled_program_command(Path(os_feature_trials.__file__), _LIMIT_S), _stdin=payload
-    )
+    report_change(f"try {', '.join(item.what for item in trials)}, {JOURNAL_QUERY}")
+    yield CallCommand(host_call(require_self_tests, [*trials], unit).within(_LIMIT_S))
 
 
 def list_self_tests(here: HostContext) -> Iterator[SelfTest]:
@@ -69,7 +64,6 @@ def list_self_tests(here: HostContext) -> Iterator[SelfTest]:
     has_luks = any(item.encryption == "luks" for item in volumes)
     yield required_programs_self_test([*REQUIRED, *(REQUIRED_FOR_VOLUMES if volumes else ())])
     yield java_sandbox_self_test(here.node.unit, here.java)
-    yield journal_query_self_test(here.node.unit)
     if volumes:
         yield start_guard_self_test()
     if has_luks:
@@ -106,12 +100,6 @@ def java_sandbox_self_test(unit: str, java: str) -> SelfTest:
     return SelfTest("Java in the service's sandbox", fix, service=service, like=unit)
 
 
-def journal_query_self_test(unit: str) -> SelfTest:
-    """Return the self-test that journalctl accepts the audit log's query."""
-    script = bundler.bundled_program_command(Path(journalctl_query_check.__file__), _LIMIT_S, unit)
-    return SelfTest("the audit log's journal query", _DEFAULT_FIX, script)
-
-
 def start_guard_self_test() -> SelfTest:
     """Return the self-test that the start guard, the script that keeps services off unencrypted
     disks, rejects an unencrypted folder.
@@ -130,7 +118,7 @@ def start_guard_self_test() -> SelfTest:
         'case $said in *"no block device was found"* | *"is not dm-crypt"*) ;;\n'
         '*) echo "${said:-it accepted an unencrypted folder}" >&2; exit 1 ;; esac'
     )
-    return SelfTest("the start guard", _DEFAULT_FIX, script)
+    return SelfTest("the start guard", DEFAULT_FIX, script)
 
 
 def device_mapper_self_test() -> SelfTest:

@@ -1,6 +1,5 @@
 """Hosts that answer with real certificates, of authorities that lie in the inventory's folder."""
 
-import base64
 import datetime
 import time
 from dataclasses import dataclass, field
@@ -9,10 +8,11 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from strongbox.engine.facts import END
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.roles.tls.host.clock_probe import ClockReading
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport, StoreReport
+from strongbox.roles.tls.host.openssl_calls import HandshakeReport
 from strongbox.roles.tls.operations import MODE
 from strongbox.roles.tls.pki import issued_client_certs, keystores, private_keys
 from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf, client, operator
@@ -104,9 +104,9 @@ class Recorded:
         for host in self.hosts:
             answers = {
                 "keystore_probe.probe_stores": self._stores(host),
-                "patience=": self._ports(host),
+                "openssl_calls.make_handshakes": self._ports(host),
+                "clock_probe.read_clock": answer(ClockReading(time.time())),
             }
-            answers["date +%s"] = [f"{time.time()}", END]
             self.inventory.data(host.removeprefix("@fake/"))["fake_responses"] = answers
 
     def _stores(self, host):
@@ -129,19 +129,9 @@ class Recorded:
         return answer(HostStoresReport(there, files, [*there]))
 
     def _ports(self, host):
-        return [
-            *(
-                f"leaf {port} {_encoded(certificate) if certificate else ''}"
-                for (name, port), certificate in self.shown.items()
-                if name == host
-            ),
-            END,
-        ]
+        shown = [self.shown.get((host, item.port)) for _, item in self.hosts[host].listeners]
+        return answer([HandshakeReport(_pem(leaf) if leaf else "", []) for leaf in shown])
 
 
 def _pem(certificate):
     return keystores.encode_pem_certificates([certificate]).decode()
-
-
-def _encoded(certificate):
-    return base64.b64encode(_pem(certificate).encode()).decode()

@@ -89,14 +89,14 @@ class _Cluster:
             if found[1] == "restart":
                 now["outdated"].remove(name)
                 self.starting |= {name} & {*now["answer_early"]}
-        elif "systemctl reboot" in text:
+        elif "reboot.request_reboot" in text:
             now["events"].append(f"reboot {name}")
             now["boots"][name] = now["boots"].get(name, 0) + 1
             self.starting |= {name} & {*now["answer_early"]}
         elif "boot_id" in text:
-            return [str(now["boots"].get(name, 0))]
-        elif "find_newer_kernel" in text:
-            return [json.dumps({"packages": ["vim"] if " apt " in text[-80:] else []}), END]
+            return answer(str(now["boots"].get(name, 0)))
+        elif "find_pending_updates" in text:
+            return answer({"packages": ["vim"]})
         elif "broker_probe.probe_broker" in text or "server_probe.probe_zookeeper" in text:
             return answer(self.service(name, here))
         elif "estimate_resync" in text:

@@ -1,7 +1,7 @@
 """Which hosts are tried, and that a failed trial stops all of them."""
 
 from strongbox.engine.file_plan import PathKind, PathState
-from tests.answers import answer
+from tests.answers import answer, problem
 from tests.fake.conftest import ended
 
 TRY = """
@@ -38,7 +38,7 @@ def test_only_a_new_host_is_tried(inventory, pyinfra, tmp_path):
 
 
 def test_a_failed_trial_stops_every_host(inventory, pyinfra, tmp_path):
-    fails = {"success": False, "stderr": ["the first failed", "the second failed"]}
-    output = ended(run(inventory, pyinfra, tmp_path, TRIAL_UNIT=fails), 1)
+    fails = problem("the first failed\nthe second failed")
+    output = ended(run(inventory, pyinfra, tmp_path, require_self_tests=fails), 1)
     assert "the first failed" in output and "the second failed" in output
     assert "The next step" not in output

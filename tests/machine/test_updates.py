@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
 import sys
+from dataclasses import asdict
 from pathlib import Path
 
 import pytest
 
-from strongbox.engine import bundler
-from strongbox.roles.patches.host import pending_updates
-from strongbox.roles.patches.host.pending_updates import find_newer_kernel
+from strongbox.engine.host_calls import host_call
+from strongbox.roles.patches.host.pending_updates import find_newer_kernel, find_pending_updates
+from tests.answers import call_locally
 from tests.machine.conftest import free_ports
 
 
@@ -29,13 +28,8 @@ def told(
     config = folder / "apt.conf"
     # None of this machine's configuration is read.
     config.write_text(f'Dir::Etc "{folder}/etc";\nAcquire::Retries "0";\n')
-    program = bundler.bundle_program(Path(pending_updates.__file__))
-    done = subprocess.run(
-        [sys.executable, "-I", "-c", program, "cron", "apt", java],
-        env={"APT_CONFIG": str(config), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
-        capture_output=True, text=True, check=True,
-    )  # fmt: skip
-    return dict(json.loads(done.stdout))
+    env = {"APT_CONFIG": str(config), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
+    return asdict(call_locally(host_call(find_pending_updates, "cron", "apt", java), env=env))
 
 
 def newer(name: str) -> str:

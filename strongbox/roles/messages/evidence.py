@@ -7,14 +7,15 @@ docs/message-format.md specifies this header, the "head". Reading it needs no ke
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
-from strongbox.compliance.check_types import CheckResult, PassEvidence
-from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
+from strongbox.compliance.check_types import CheckResult, InspectionError, PassEvidence
+from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import abbreviate, count_with_noun
-from strongbox.roles.messages.facts import NULL, NewestMessages
+from strongbox.roles.messages.facts import NULL, make_sample_probe
 from strongbox.roles.messages.settings import MessagesSettings
 
 SAMPLES = 10
@@ -31,10 +32,13 @@ def sample_recent_records(name: str, settings: MessagesSettings, folder: str) ->
     :param folder: the broker's temporary directory.
     """
     topics = "|".join(settings.topics).replace(".", "[.]").replace("*", ".*")
-    arguments = {"topics": topics, "most": SAMPLES, "folder": folder}
-    return require_fact(
-        get_cached_or_query(HostQuery(NewestMessages, arguments), name), "the newest messages"
-    )
+    probe = make_sample_probe(topics, SAMPLES, folder)
+    samples = require_fact(get_cached_or_query(probe, name), "the newest messages")
+    if not all(re.fullmatch(topics, item.topic) for item in samples):
+        raise InspectionError(
+            f"{name} sent records of a topic that is not in messages_topics: examine the host"
+        )
+    return samples
 
 
 def check_sampled_record_encryption(

@@ -6,10 +6,10 @@ import datetime
 from collections.abc import Callable, Sequence
 
 from strongbox.compliance.check_types import InspectionError
-from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
+from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import host_distro, require_fact
 from strongbox.roles.patches import pending_update_age
-from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
+from strongbox.roles.patches.facts import PendingUpdates, make_updates_probe
 
 
 class OverdueUpdatesCheck:
@@ -25,11 +25,10 @@ class OverdueUpdatesCheck:
         self, name: str, java: str, unit: str, days: int, before: Callable[[], Sequence[str]]
     ) -> None:
         self.name, self.days, self.before = name, days, before
-        self.arguments = {"java": java, "unit": unit}
+        self.java, self.unit = java, unit
 
     def get_pending_updates(self) -> PendingUpdates:
-        arguments = {**self.arguments, "manager": host_distro(self.name).manager.name}
-        question = HostQuery(PendingUpdatesFact, arguments)
+        question = make_updates_probe(self.unit, host_distro(self.name).manager.name, self.java)
         return require_fact(
             get_cached_or_query(question, self.name), f"the pending updates of {self.name}"
         )

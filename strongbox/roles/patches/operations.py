@@ -16,19 +16,19 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
 from strongbox.engine import connect_and_lock
-from strongbox.engine.fact_cache import HostQuery, query_uncached
+from strongbox.engine.fact_cache import query_uncached
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,
-    NoResponseError,
     host_distro,
     once_per_run,
     report_change,
     require_fact,
-    run_as_root_unlogged,
     should_print_changes,
 )
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.patches.facts import PendingUpdates, PendingUpdatesFact
+from strongbox.roles.patches.facts import PendingUpdates, make_updates_probe
+from strongbox.roles.patches.host.reboot import read_boot_id, request_reboot
 from strongbox.services.lifecycle import hosts_awaiting_readiness
 from strongbox.services.restart_batch_executor import BatchSchedule
 
@@ -59,9 +59,7 @@ class PatchTarget:
         :param whole: also list the packages, which takes a while.
         """
         manager = host_distro().manager.name if whole else ""
-        probe = HostQuery(
-            PendingUpdatesFact, {"java": self.java, "unit": self.unit, "manager": manager}
-        )
+        probe = make_updates_probe(self.unit, manager, self.java)
         return require_fact(query_uncached(probe, host.name), "the pending updates")
 
 
@@ -179,7 +177,8 @@ def _reboot_and_reconnect(state: Any, host: Any) -> bool:
     if not old_boot_id:
         host.log("the host does not respond, so it was not rebooted: run again", logger.error)
         return False
-    _run_command_ignoring_failure(host, "systemctl reboot")
+    with suppress(HostCallError):  # the connection may end before the reply
+        host_call(request_reboot).run_on(host)
     while time.monotonic() < deadline:
         gevent.sleep(_AGAIN_S)
         host.connector.disconnect()
@@ -202,10 +201,6 @@ def _reboot_and_reconnect(state: Any, host: Any) -> bool:
 
 def _read_boot_id(host: Any) -> str:
     """Return the kernel's boot ID, which changes with each boot; empty if it cannot be read."""
-    return _run_command_ignoring_failure(host, "cat /proc/sys/kernel/random/boot_id")
-
-
-def _run_command_ignoring_failure(host: Any, command: str) -> str:
-    with suppress(NoResponseError):
-        return run_as_root_unlogged(host, command).strip()
+    with suppress(HostCallError):
+        return host_call(read_boot_id).run_on(host)
     return ""

@@ -15,16 +15,17 @@ from strongbox.compliance.check_types import (
     RoleCheck,
 )
 from strongbox.engine.connect_and_lock import get_run_options
-from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
+from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.operations import once_per_run, require_fact
+from strongbox.engine.operations import once_per_run
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.tls import ca_directory_authentication
 from strongbox.roles.tls.ca_directory_signing import HOW_TO_SIGN
 from strongbox.roles.tls.ca_key_storage_check import CA_KEYS, check_ca_keys_not_exportable
-from strongbox.roles.tls.facts import CLOCK, make_keystores_probe
+from strongbox.roles.tls.clock_offset import LEAST_OFFSET, get_clock_offset
+from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.keystore_planning import (
     get_cached_keystore_plan,
     get_renewal_reference_time,
@@ -93,7 +94,7 @@ class CertificatesRole(HostRole):
 
     @property
     def host_queries(self) -> Iterable[HostQuery[Any]]:
-        return make_keystores_probe(self.here.certificates), CLOCK
+        return make_keystores_probe(self.here.certificates), LEAST_OFFSET
 
     @property
     def role_checks(self) -> Iterable[RoleCheck]:
@@ -138,9 +139,7 @@ class CertificatesRole(HostRole):
         )
 
     def _check_clock_skew(self) -> list[str]:
-        ahead = require_fact(
-            get_cached_or_query(CLOCK, self.here.name), f"the clock of {self.here.name}"
-        )
+        ahead = get_clock_offset(self.here.name, _MAX_CLOCK_OFFSET_S)
         if abs(ahead) < _MAX_CLOCK_OFFSET_S:
             return []
         return [f"its clock is {abs(ahead):.0f} seconds {'ahead' if ahead > 0 else 'behind'}"]

@@ -17,9 +17,8 @@ from strongbox.engine.operations import (
     fail_operation,
     host_error,
     once_per_run,
-    require_fact,
 )
-from strongbox.roles.tls.facts import SigningRequest
+from strongbox.roles.tls.facts import make_csr_call
 from strongbox.roles.tls.keystore_diff import (
     DesiredStore,
     format_certificate_time,
@@ -142,9 +141,7 @@ def create_host_csr(
         )  # fmt: skip
     else:
         yield StringCommand(":")  # the host is unchanged, but a CSR is saved locally
-    request = require_fact(
-        host.get_fact(SigningRequest, base=base, spec=spec), f"the CSR for {base}"
-    )
+    request = make_csr_call(base, spec).run_on(host)
     try:
         external_ca.save_csr(outside, encode_declared_csr(request, spec))
     except UndeclaredCsrError as error:

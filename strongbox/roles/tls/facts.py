@@ -1,4 +1,4 @@
-"""Probes a host's keystores, truststores and clock, and the certificates on its ports.
+"""Probes a host's keystores and truststores, and the certificates on its ports.
 
 The ports may present something other than the files on disk. No private key leaves the host.
 """
@@ -8,28 +8,34 @@ from __future__ import annotations
 import base64
 import hashlib
 import re
-import shlex
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
+from typing import Any
 
 import gevent
 from cryptography import x509
 from pyinfra import inventory
-from pyinfra.api.command import QuoteString, StringCommand
 from typing_extensions import override
 
 from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import HostQuery, make_probe_query, query_fresh_before_change
-from strongbox.engine.facts import END, SentinelFact, lines_with_prefix, quote_shell_words
 from strongbox.engine.file_plan import PathState
+from strongbox.engine.host_calls import CallPayload, HostCall, HostCallError, host_call
 from strongbox.engine.operations import require_fact
+from strongbox.engine.probes import Probe, ProbeFact
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.roles.tls.host.keystore_probe import (
     HostStoresReport,
     StoreQuery,
     StoreReport,
     probe_stores,
+)
+from strongbox.roles.tls.host.openssl_calls import (
+    HandshakeReport,
+    HandshakeTarget,
+    create_csr,
+    make_handshakes,
 )
 from strongbox.roles.tls.keystore_diff import ObservedStore, format_san
 from strongbox.roles.tls.pki import keystores
@@ -38,10 +44,7 @@ from strongbox.roles.tls.pki.external_ca import Chain
 from strongbox.roles.tls.pki.keystores import StoreError, StorePaths, StoreType
 from strongbox.roles.tls.store_specs import HostCertificates
 
-_HANDSHAKE_TIMEOUT_S, _POLL_INTERVAL_S = (
-    5,
-    0.3,
-)  # a port's handshake timeout, and the pause between polls
+_POLL_INTERVAL_S = 0.3
 
 
 @dataclass(frozen=True)
@@ -94,26 +97,6 @@ def _spki_sha256(pem: str) -> str:
     return hashlib.sha256(base64.b64decode(body)).hexdigest() if body else ""
 
 
-class ClockOffset(SentinelFact[float]):
-    """Fact: the seconds by which a host's clock is ahead of the operator's machine, negative if
-    behind.
-
-    Any difference that the query's round trip could explain is not counted.
-    """
-
-    @override
-    def command(self) -> StringCommand:
-        self.asked = time.time()
-        return StringCommand(f"date +%s.%N; echo {END}")
-
-    def read(self, lines: list[str]) -> float:
-        clock = float(lines[0])
-        return max(0.0, clock - time.time()) + min(0.0, clock - self.asked)
-
-
-CLOCK: HostQuery[float] = HostQuery(ClockOffset, {})
-
-
 def make_keystores_probe(certificates: HostCertificates) -> HostQuery[HostStoresReport]:
     """Build the probe for the certificates, trusted CAs and public keys in a host's stores."""
     queries = {
@@ -152,27 +135,14 @@ def fetch_keystores_uncached(certificates: HostCertificates) -> ObservedHostStor
     )
 
 
-class SigningRequest(SentinelFact[bytes]):
-    """Fact: a PKCS#10 CSR in PEM, which the host creates for the newly generated private key of a
-    keystore.
-    """
-
-    @override
-    def command(self, base: str, spec: LeafSpec) -> StringCommand:
-        names = map(format_san, spec.subject_alt_names)
-        # The host's openssl.cnf could add extensions, for which the CSR would be refused.
-        argv = [
-            "openssl", "req", "-config", "/dev/null", "-new", "-sha256",
-            "-key", keystores.key_awaiting_cert_path(base),
-            "-subj", f"/O={spec.organization}/OU={spec.unit}/CN={spec.common_name}",
-            "-addext", f"subjectAltName={','.join(names)}",
-            "-addext", "keyUsage=critical,digitalSignature",
-            "-addext", "extendedKeyUsage=serverAuth",
-        ]  # fmt: skip
-        return StringCommand(*quote_shell_words(argv), "| base64 -w0; echo; echo", END)
-
-    def read(self, lines: list[str]) -> bytes | None:
-        return base64.b64decode("".join(lines)) or None
+def make_csr_call(base: str, spec: LeafSpec) -> HostCall[bytes]:
+    """Return the call that creates a CSR for the newly generated private key of a keystore."""
+    return host_call(
+        create_csr,
+        keystores.key_awaiting_cert_path(base),
+        f"/O={spec.organization}/OU={spec.unit}/CN={spec.common_name}",
+        [*map(format_san, spec.subject_alt_names)],
+    )
 
 
 @dataclass(frozen=True)
@@ -188,19 +158,6 @@ class PortHandshake:
     accepts: frozenset[str] = frozenset()
 
 
-# In TLS 1.3 a server lists the CAs that it accepts, from the truststore that it has loaded.
-_HANDSHAKE_SCRIPT = r"""
-ask() { # port, then what identifies the asker
-p=$1; shift
-said=$(timeout "$patience" openssl s_client -connect "$name:$p" -servername "$name" "$@" \
-  -nameopt esc_2253,utf8,sep_comma_plus,oid -no-CAfile -no-CApath -no-CAstore \
-  </dev/null 2>/dev/null)
-printf 'leaf %s ' "$p"; printf '%s\n' "$said" |
-  sed -n '/-BEGIN CERTIFICATE-/,/-END CERTIFICATE-/p' | base64 -w0; echo
-printf '%s\n' "$said" | sed -n 's/^[0-9]*[.][0-9.]*=/accepts '"$p"' &/p'
-}"""
-
-
 def _normalize_ca_name(name: str) -> tuple[str, ...]:
     """Reduce a CA's distinguished name to the sorted words of its values, for comparison.
 
@@ -209,46 +166,44 @@ def _normalize_ca_name(name: str) -> tuple[str, ...]:
     return tuple(sorted(re.findall(r"\w+", re.sub(r"(^|(?<!\\)[,+])[\w.]+=", " ", name))))
 
 
-class PortHandshakes(SentinelFact[dict[int, PortHandshake]]):
-    """Fact: the certificate that each port presents and the CAs that it accepts, from ``openssl
-    s_client``.
+def make_handshakes_call(
+    hostname: str, ports: Sequence[tuple[int, StorePaths | None]]
+) -> HostCall[list[HandshakeReport]]:
+    """Return the call that makes a TLS handshake with each port.
+
+    :param ports: each port with the keystore to present to it, or None.
     """
+    targets = [
+        HandshakeTarget(port, store.keystore, store.password) if store else HandshakeTarget(port)
+        for port, store in ports
+    ]
+    return host_call(make_handshakes, hostname, targets)
+
+
+def parse_handshake_reports(
+    targets: Sequence[HandshakeTarget], reports: Sequence[HandshakeReport]
+) -> dict[int, PortHandshake] | HostCallError:
+    """Return a host's reports by the port that each was requested for."""
+    if len(reports) != len(targets):
+        return HostCallError(f"it reported on {len(reports)} ports instead of {len(targets)}")
+    return {
+        target.port: PortHandshake(
+            next(iter(parse_pem_or_empty(report.certificate.encode(errors="replace"))), None),
+            frozenset(report.accepts),
+        )
+        for target, report in zip(targets, reports, strict=True)
+    }
+
+
+class _HandshakeProbe(Probe[Any]):
+    """Has the result of `parse_handshake_reports`."""
 
     @override
-    def command(
-        self, hostname: str, ports: Sequence[tuple[int, StorePaths | None]]
-    ) -> StringCommand:
-        """Build the shell script that makes a TLS handshake with each port.
-
-        + ports: each port with the keystore to present to it, or None
-        """
-        calls = [
-            part
-            for port, keystore in ports
-            for part in (f"\nask {port}", *_s_client_cert_arguments(keystore))
-        ]
-        return StringCommand(
-            f"patience={_HANDSHAKE_TIMEOUT_S}; name={shlex.quote(hostname)}",
-            _HANDSHAKE_SCRIPT,
-            *calls,
-            f"\necho {END}",
-        )
-
-    def read(self, lines: list[str]) -> dict[int, PortHandshake]:
-        handshakes = {}
-        for line in lines_with_prefix(lines, "leaf"):
-            port, _, pem = line.partition(" ")
-            chain = parse_pem_or_empty(base64.b64decode(pem))
-            accepts = lines_with_prefix(lines, f"accepts {port}")
-            handshakes[int(port)] = PortHandshake(next(iter(chain), None), frozenset(accepts))
-        return handshakes
-
-
-def _s_client_cert_arguments(store: StorePaths | None) -> list[QuoteString]:
-    if store is None:
-        return []
-    password = ["-pass", f"file:{store.password}"] if store.password else []
-    return quote_shell_words(["-cert", store.keystore, "-key", store.keystore, *password])
+    def parse_result(self, line: str) -> Any:
+        result = super().parse_result(line)
+        if isinstance(result, list):
+            return parse_handshake_reports(self.arguments[1], result)
+        return result
 
 
 def describe_served_cert_mismatch(
@@ -285,7 +240,10 @@ def make_handshake_probe(
         )
         for base, listener in certificates.listeners
     ]
-    return HostQuery(PortHandshakes, {"hostname": certificates.hostname, "ports": ports})
+    call = make_handshakes_call(certificates.hostname, ports)
+    # A new host serves nothing, but it cannot tell what another host serves.
+    probe = _HandshakeProbe(call.function, call.arguments, {} if identified else None)
+    return HostQuery(ProbeFact, {"asked": probe, "_stdin": CallPayload((probe,))})
 
 
 @accepts_former_args("name", "certificates", "asker")
@@ -298,7 +256,7 @@ def fetch_port_handshakes(
         unreachable over SSH.
     """
     probe, name = make_handshake_probe(certificates, identified=not asker), certificates.name
-    handshakes = inventory.get_host(asker or name).get_fact(probe.fact, **probe.arguments)
+    handshakes = probe.run_on(inventory.get_host(asker or name))
     return require_fact(handshakes, f"the certificates on the ports of {name}")
 
 

@@ -16,8 +16,8 @@ from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.tls.clock_offset import get_clock_offset
 from strongbox.roles.tls.facts import (
-    CLOCK,
     ObservedHostStores,
     make_keystores_probe,
     parse_host_keystore_report,
@@ -85,9 +85,8 @@ def _read_stores_and_check_clock(certificates: HostCertificates) -> ObservedHost
         get_cached_or_query(make_keystores_probe(certificates), name), f"the keystores on {name}"
     )
     observed = parse_host_keystore_report(report)
-    ahead = datetime.timedelta(
-        seconds=round(require_fact(get_cached_or_query(CLOCK, name), f"the clock of {name}"))
-    )
+    ahead_s = get_clock_offset(name, _CLOCK_WARNING_OFFSET.total_seconds())
+    ahead = datetime.timedelta(seconds=round(ahead_s))
     if abs(ahead) < _CLOCK_WARNING_OFFSET:
         return observed
     text = (

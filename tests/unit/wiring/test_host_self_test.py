@@ -7,9 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine.host.probe_helpers import CallError
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.roles.common.host import os_feature_trials, os_restrictions
 from strongbox.roles.volumes import scripts
 from strongbox.wiring import host_self_test
+from strongbox.wiring.host.self_test_runner import require_self_tests
+from tests.answers import call_locally
 
 
 @pytest.fixture
@@ -64,16 +68,26 @@ def test_every_failure_is_listed_and_nothing_is_left(tool, tmp_path):
     tool("systemctl", '[ "$1" != start ]')
     tool("journalctl", 'case "$*" in *--follow*) echo no merge >&2; exit 1 ;; esac; echo step USER')
     os_feature_trials._WORK.mkdir()  # as a killed run leaves it
-    programs, sandbox, journal = os_feature_trials.run_self_tests([
-        host_self_test.required_programs_self_test(["sh", "no-such", "nor-this"]),
-        host_self_test.start_guard_self_test(),
-        host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java"),
-        host_self_test.journal_query_self_test("kafka"),
-    ])  # fmt: skip
+    with pytest.raises(CallError) as failure:
+        require_self_tests([
+            host_self_test.required_programs_self_test(["sh", "no-such", "nor-this"]),
+            host_self_test.start_guard_self_test(),
+            host_self_test.java_sandbox_self_test("kafka", "/usr/bin/java"),
+        ], "kafka")  # fmt: skip
+    programs, sandbox, journal, _ = str(failure.value).splitlines()
     assert "not installed: no-such nor-this" in programs
     assert sandbox.startswith("Java in the service's sandbox failed: step USER")
     assert journal.startswith("the audit log's journal query failed: ") and "no merge" in journal
     assert not os_feature_trials._WORK.exists() and not (tmp_path / "trial.service").exists()
+
+
+def test_the_journal_query_is_tested_through_a_call(tool):
+    call = host_call(require_self_tests, [], "kafka")
+    tool("journalctl", "echo '{}'")
+    assert call_locally(call) is None
+    tool("journalctl", "echo no merge >&2; exit 1")
+    with pytest.raises(HostCallError, match="journal query failed: no merge; journalctl exited"):
+        call_locally(call)
 
 
 def test_a_unit_that_systemd_does_not_even_run_refuses_no_host(tool):

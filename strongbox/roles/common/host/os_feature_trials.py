@@ -1,17 +1,10 @@
-"""Self-tests the features of a host that a run will rely on, reports every failure, and cleans up.
-
-Runs on hosts, as root: ``python3 -I -c THIS``, see `engine.bundler`. The fields of each
-`SelfTest` come on stdin, in JSON.
-"""
+"""Self-tests the features of a host that a run relies on, reports every failure, and cleans up."""
 
 from __future__ import annotations
 
-import json
-import os
 import re
 import shutil
 import subprocess
-import sys
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -120,10 +113,3 @@ def run_self_tests(trials: list[SelfTest]) -> list[str]:
         if why:
             messages.append(f"{trial.what} failed: {why}. To fix it, {trial.fix}")
     return messages
-
-
-if __name__ == "__main__":
-    os.environ["LC_ALL"] = "C"
-    os.environ["PATH"] += ":/usr/sbin:/sbin"
-    if failed := run_self_tests([SelfTest(**fields) for fields in json.load(sys.stdin)]):
-        sys.exit("\n".join([*failed, "No disk was formatted. See `strongbox help systems`."]))

@@ -1,19 +1,16 @@
-"""Reports a host's pending operating system updates, without changing anything.
-
-Runs as root: ``python3 -I -c THIS UNIT [MANAGER JAVA]``, see `engine.bundler`. Prints one
-line of JSON with the fields of `roles.patches.facts.PendingUpdates`; without MANAGER, only the
-fields that need no package lists.
-"""
+"""Reports a host's pending operating system updates, without changing anything."""
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import subprocess
-import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
+from strongbox.engine.host.probe_helpers import CallError
 from strongbox.system.package_managers import MANAGERS
 
 _KERNELS = "/boot/vmlinuz-"
@@ -22,12 +19,47 @@ _KERNELS = "/boot/vmlinuz-"
 _REBUILD = re.compile(r"([.+~](?:deb|el|amzn)\d+(?:uek)?)((?:[._+u]\d+(?![^\W_u]))*)")
 
 
-def main(unit: str, manager: str = "", java: str = "") -> None:
-    found = {
-        "kernel": find_newer_kernel(os.uname().release, list_kernels_installed_since_boot()),
-        "stale": is_using_replaced_libraries(unit),
-    }
-    print(json.dumps(found | (MANAGERS[manager].list_pending_updates(java) if manager else {})))
+@dataclass(frozen=True)
+class PendingUpdates:
+    """A host's pending package updates, and whether it needs a reboot or a service restart.
+
+    :param packages: the packages that an upgrade would update or newly install.
+    :param java: the service's Java is among these packages.
+    :param kernel: the newest installed kernel, if it is not the running one.
+    :param stale: the service has libraries loaded that have since been replaced.
+    :param problem: why the list of updates may be incomplete.
+    :param security: the security updates; None if the repositories do not mark them.
+    """
+
+    packages: Sequence[str] = ()
+    java: bool = False
+    kernel: str = ""
+    stale: bool = False
+    problem: str = ""
+    security: Sequence[str] | None = None
+
+    @property
+    def security_packages(self) -> Sequence[str]:
+        """The security updates; all updates if the repositories do not mark them."""
+        return self.packages if self.security is None else self.security
+
+
+def find_pending_updates(unit: str, manager: str, java: str) -> PendingUpdates:
+    """Return the host's pending updates.
+
+    :param unit: the host's systemd service.
+    :param manager: the package manager; empty to skip listing packages.
+    :param java: the Java launcher.
+    """
+    try:
+        listed: dict[str, Any] = MANAGERS[manager].list_pending_updates(java) if manager else {}
+    except SystemExit as error:  # with the package manager's last lines
+        raise CallError(str(error)) from None
+    return PendingUpdates(
+        kernel=find_newer_kernel(os.uname().release, list_kernels_installed_since_boot()),
+        stale=is_using_replaced_libraries(unit),
+        **listed,
+    )
 
 
 def list_kernels_installed_since_boot() -> list[str]:
@@ -75,7 +107,3 @@ def is_using_replaced_libraries(unit: str) -> bool:
                            capture_output=True, text=True, check=False).stdout  # fmt: skip
     maps = Path("/proc", main_pid.strip() or "0", "maps")
     return maps.exists() and bool(re.search(r" /usr/\S+ \(deleted\)$", maps.read_text(), re.M))
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])

@@ -1,19 +1,24 @@
 """What a verification makes of the newest messages, and how a broker is asked for them."""
 
 import os
-import subprocess
+from types import SimpleNamespace
 
 import pytest
 from pyrage import x25519
 
+from strongbox.compliance.check_types import InspectionError
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.roles.evidence.evaluate import evaluate_check
 from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.roles.messages import evidence
 from strongbox.roles.messages.encryption_check_role import MESSAGES
 from strongbox.roles.messages.evidence import (
     evaluate_message_encryption,
     find_wrongly_encrypted_records,
 )
-from strongbox.roles.messages.facts import NULL, NewestMessages
+from strongbox.roles.messages.facts import NULL
+from strongbox.roles.messages.host.record_sampler import RecordSample, sample_records
+from tests.answers import call_locally
 from tests.unit.roles.messages.test_bundles import ORDERS, site
 
 __all__ = ["site"]
@@ -156,13 +161,15 @@ def newest(folder, cli, topics, most=9):
     for name, text in {"kafka-cli": cli, "unshare": UNSHARE, "mount": "#!/bin/sh"}.items():
         (folder / name).write_text(text)
         (folder / name).chmod(0o755)
-    fact = NewestMessages()
-    said = subprocess.run(
-        ["sh", "-c", fact.command(topics, most, str(folder)).get_raw_value()],
-        env=os.environ | {"PATH": f"{folder}:{os.environ['PATH']}"}, cwd=folder,
-        capture_output=True, text=True, check=True,
-    )  # fmt: skip
-    return fact.process(said.stdout.splitlines())
+    env = os.environ | {"PATH": f"{folder}:{os.environ['PATH']}"}
+    return call_locally(host_call(sample_records, topics, most, str(folder)), env=env, cwd=folder)
+
+
+def test_a_record_of_an_undeclared_topic_is_no_evidence(monkeypatch):
+    samples = [RecordSample("other", b"\xf8SB")]
+    monkeypatch.setattr(evidence, "get_cached_or_query", lambda *_: samples)
+    with pytest.raises(InspectionError, match="kafka1 sent records of a topic that is not in"):
+        evidence.sample_recent_records("kafka1", SimpleNamespace(topics=["orders"]), "/x")
 
 
 def test_one_new_message_of_each_partition_that_has_some(tmp_path):
@@ -174,7 +181,9 @@ def test_one_new_message_of_each_partition_that_has_some(tmp_path):
     assert len(newest(tmp_path, CLI, "a.*", 2) or ()) == 2
     assert newest(tmp_path, CLI, "none") == []
     (tmp_path / "broken").touch()
-    assert newest(tmp_path, CLI, "a") is None
-    assert newest(tmp_path, "#!/bin/sh\nexit 1\n", "a") is None
+    with pytest.raises(HostCallError, match="no record could be read from a-0"):
+        newest(tmp_path, CLI, "a")
+    with pytest.raises(HostCallError, match="get-offsets failed: refused"):
+        newest(tmp_path, "#!/bin/sh\necho refused >&2; exit 1\n", "a")
     no_topic = "Error occurred: Could not match any topic-partitions with the specified filters"
     assert newest(tmp_path, f"#!/bin/sh\necho '{no_topic}' >&2; exit 1\n", "a") == []

@@ -1,14 +1,16 @@
 """What is done with a host's updates: on recorded hosts, with pyinfra's own state."""
 
-import json
 from unittest.mock import Mock
 
 import pytest
 from pyinfra import state
 from pyinfra.api.command import FunctionCommand, StringCommand
+from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.roles.patches import operations
+from strongbox.roles.patches.facts import PendingUpdates
 from strongbox.roles.patches.operations import PatchTarget, check_patching_is_safe, install_updates
+from tests.answers import answer
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 
 QUIET = {"kernel": "", "stale": False}
@@ -28,11 +30,13 @@ def done(monkeypatch, found, after=QUIET, reboot=False, executing=True):
         "kafka", "/usr/bin/java", reboot,
         gate=lambda: steps.append("gate"), check=lambda: checks.append(1), opens=opens,
     )  # fmt: skip
-    answers = {
-        "kafka apt /usr/bin/java": f"{json.dumps(found)}\n--end--",
-        "find_newer_kernel": f"{json.dumps(after)}\n--end--",
-    }
-    with Run({NAMES[0]: answers}, executing=executing) as run, run.on(NAMES[0]):
+
+    def query(probe, _name):
+        _, manager, _ = probe.arguments["asked"].arguments
+        return PendingUpdates(**{"apt": found, "": after}[manager])
+
+    monkeypatch.setattr(operations, "query_uncached", query)
+    with Run({NAMES[0]: {}}, executing=executing) as run, run.on(NAMES[0]):
         check_patching_is_safe(node)
         for command in install_updates._inner(node=node):
             if isinstance(command, FunctionCommand):
@@ -88,6 +92,9 @@ def test_a_host_is_back_when_it_has_booted_again(monkeypatch, boots, is_back, as
     host = Mock(
         connected=True, **{"connect.side_effect": lambda **_: setattr(host, "connected", 1)}
     )
-    host.run_shell_command.side_effect = [(True, Mock(stdout=boot)) for boot in boots]
+    host.run_shell_command.side_effect = [
+        (bool(boot), CommandOutput([OutputLine("stdout", line) for line in answer(boot)]))
+        for boot in boots
+    ]
     assert operations._reboot_and_reconnect(None, host) is is_back
     assert host.run_shell_command.call_count == asked

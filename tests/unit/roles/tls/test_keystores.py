@@ -5,7 +5,6 @@ import json
 import shutil
 import ssl
 import subprocess
-import time
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
@@ -14,9 +13,8 @@ from types import SimpleNamespace
 import pytest
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from strongbox.engine.facts import END
 from strongbox.engine.host.probe_dispatcher import to_json_value
-from strongbox.roles.tls.facts import ClockOffset, make_keystores_probe, parse_host_keystore_report
+from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
 from strongbox.roles.tls.host import keystore_probe
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
@@ -470,12 +468,3 @@ def test_java_handshake_between_pkcs12_stores(tmp_path, accepted):
     else:
         assert result.returncode == 3
         assert result.stdout.startswith("refused: ")
-
-
-def test_how_far_a_clock_is_ahead_is_told_for_certain():
-    fact = ClockOffset()
-    said = subprocess.check_output(["sh", "-c", fact.command().get_raw_value()], text=True)
-    assert fact.process(said.splitlines()) == 0
-    hour = [f"{time.time() + 3600}", END], [f"{time.time() - 3600}", END]
-    assert [round(fact.process(lines), -2) for lines in hour] == [3600, -3600]
-    assert fact.process([f"{time.time()}"]) is None

@@ -12,12 +12,18 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from strongbox.engine.tls_port_spec import Listener
-from strongbox.roles.tls.facts import PortHandshakes, describe_served_cert_mismatch
+from strongbox.roles.tls.facts import (
+    describe_served_cert_mismatch,
+    make_handshakes_call,
+    parse_handshake_reports,
+)
+from strongbox.roles.tls.host.openssl_calls import HandshakeTarget
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
 from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf
 from strongbox.roles.tls.pki.keystores import StoreType
 from tests import signing_ca
+from tests.answers import call_locally
 from tests.unit.tls_support import CLUSTER, YEAR, make_authority, pem
 
 NOW = datetime.datetime.now(datetime.UTC)
@@ -80,12 +86,8 @@ def server(tmp_path):
 
 def ask(server, port, optional=False):
     """What the fact finds there that is not on disk."""
-    fact = PortHandshakes()
-    command = fact.command("localhost", [(port, server.store)])
-    said = subprocess.run(
-        ["sh", "-c", command.get_raw_value()], capture_output=True, text=True, check=True
-    )
-    found = fact.process(said.stdout.splitlines())
+    call = make_handshakes_call("localhost", [(port, server.store)])
+    found = parse_handshake_reports(call.arguments[1], call_locally(call))
     at = Listener(port, "kafka", "cluster", optional=optional)
     return describe_served_cert_mismatch(found, at, server.disk())
 
@@ -111,5 +113,5 @@ def test_other_authorities_than_on_disk(server, monkeypatch):
     assert "trusts different CAs from those on disk" in ask(server, server.port)
 
 
-def test_an_answer_without_its_end_is_none():
-    assert PortHandshakes().process(["leaf 9093 "]) is None
+def test_a_reply_without_every_port_is_an_error():
+    assert "on 0 ports instead of 1" in str(parse_handshake_reports([HandshakeTarget(9093)], []))

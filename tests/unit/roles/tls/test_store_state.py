@@ -8,7 +8,7 @@ from pyinfra import logger
 
 from strongbox.engine.connect_and_lock import RunOptions
 from strongbox.roles.tls import deploy, keystore_planning, operations
-from strongbox.roles.tls.facts import CLOCK, ObservedHostStores
+from strongbox.roles.tls.facts import ObservedHostStores
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport
 from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
 from strongbox.roles.tls.keystore_planning import (
@@ -31,11 +31,8 @@ HOST = HostCertificates("kafka1", "payments", "kafka1", "java", TlsSettings(), "
 def clock_is(monkeypatch, ahead_s):
     """Of a host without stores."""
     nothing = HostStoresReport({}, {}, [])
-    monkeypatch.setattr(
-        keystore_planning,
-        "get_cached_or_query",
-        lambda asked, _name: ahead_s if asked == CLOCK else nothing,
-    )
+    monkeypatch.setattr(keystore_planning, "get_cached_or_query", lambda *_: nothing)
+    monkeypatch.setattr(keystore_planning, "get_clock_offset", lambda *_: ahead_s)
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,1 @@
+"""Code of the messages role that runs on hosts."""
