@@ -6,7 +6,8 @@ and never "absent": pyinfra returns a fact's default when the connection or sudo
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+import re
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Generic, TypeVar
 
 from pyinfra.api.command import QuoteString, StringCommand
@@ -15,10 +16,13 @@ from pyinfra.api.facts import FactBase
 from typing_extensions import override
 
 from strongbox.engine.host.probe_dispatcher import END as END
+from strongbox.engine.service_accounts import Account, Group, User
+from strongbox.operator_io.text import escape_unprintable
 from strongbox.system.package_managers import Manager
 
 T = TypeVar("T")
 Missing = tuple[tuple[str, ...], tuple[str, ...]]  # packages and accounts
+_MAX_TEXT = 300
 
 
 def lines_before_sentinel(output: list[str]) -> list[str] | None:
@@ -59,23 +63,54 @@ def quote_shell_words(words: Sequence[str]) -> list[QuoteString]:
     return [QuoteString(word) for word in words]
 
 
-class MissingPrerequisites(SentinelFact[Missing]):
-    """The fact that lists the packages that are not installed and the accounts that do
-    not exist.
+def _names_with_prefix(
+    lines: Iterable[str], mark: str, asked: Collection[str] | None
+) -> tuple[str, ...]:
+    """Return the names after *mark*, each once.
+
+    :raises ValueError: if one was not asked for. A host must not choose what is installed on it.
     """
+    names = tuple(dict.fromkeys(lines_with_prefix(lines, mark)))
+    for name in names:
+        if asked is not None and name not in asked:
+            raise ValueError(f"it names {name[:80]!r}, which was not asked for")
+    return names
+
+
+def _printable(text: str) -> str:
+    return escape_unprintable(text[:_MAX_TEXT])
+
+
+# The facts below are shell commands, because they must work before Python is installed.
+
+
+class MissingPrerequisites(SentinelFact[Missing]):
+    """The fact that lists the packages that are not installed, and the accounts whose user or group
+    does not exist.
+    """
+
+    _packages: Collection[str] | None = None
+    _accounts: Collection[str] | None = None
 
     @override
     def command(
         self, packages: Sequence[str], accounts: Sequence[str], manager: Manager
     ) -> StringCommand:
+        # A missing package is named without the path that may be its first alternative.
+        self._packages = {re.sub(r"^/[^|]*\|", "", package) for package in packages}
+        self._accounts = accounts
         return StringCommand(
             manager.list_missing_command(packages),
             "set --", *quote_shell_words(accounts),
-            '; for a; do getent passwd "$a" >/dev/null || echo "absent $a"; done; echo', END,
+            '; for a; do { getent passwd "$a" && getent group "$a"; } >/dev/null',
+            '|| echo "absent $a"; done; echo', END,
         )  # fmt: skip
 
     def read(self, lines: list[str]) -> Missing:
-        return lines_with_prefix(lines, "missing"), lines_with_prefix(lines, "absent")
+        return (
+            _names_with_prefix(lines, "missing", self._packages),
+            _names_with_prefix(lines, "absent", self._accounts),
+        )
 
 
 class UnavailablePackages(SentinelFact[tuple[tuple[str, ...], tuple[str, ...]]]):
@@ -83,9 +118,51 @@ class UnavailablePackages(SentinelFact[tuple[tuple[str, ...], tuple[str, ...]]])
     repositories.
     """
 
+    _packages: Collection[str] | None = None
+
     @override
     def command(self, packages: Sequence[str], manager: Manager) -> StringCommand:
+        self._packages = manager.to_own_notation(packages)
         return StringCommand(manager.list_unavailable_command(packages), "echo", END)
 
     def read(self, lines: list[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        return lines_with_prefix(lines, "unknown"), lines_with_prefix(lines, "unfetched")
+        errors = tuple(map(_printable, lines_with_prefix(lines, "unfetched")))
+        return _names_with_prefix(lines, "unknown", self._packages), errors
+
+
+# Prints "NAME KEY [VALUE]" lines. cut leaves out password hashes, which NIS may return.
+_DESCRIBE_ACCOUNTS = """
+for a; do
+  getent passwd "$a" | cut -d: -f3,4,7 | sed "s/^/$a user /"
+  getent group "$a" | cut -d: -f3,4 | sed "s/^/$a group /"
+  ! grep -q "^$a:" /etc/passwd || echo "$a local"
+  unit=/etc/systemd/system/$a.service
+  if grep -qs strongbox "$unit" && grep -qx "User=$a" "$unit"; then
+    echo "$a installed"
+    ! systemctl is-active --quiet "$a" || echo "$a running"
+  fi
+done
+"""
+
+
+class ExistingAccounts(SentinelFact[tuple[Account, ...]]):
+    """The fact that describes the user and group of each name, in the order of the names."""
+
+    @override
+    def command(self, names: Sequence[str]) -> StringCommand:
+        self._names = names
+        return StringCommand("set --", *quote_shell_words(names), _DESCRIBE_ACCOUNTS, "echo", END)
+
+    def read(self, lines: list[str]) -> tuple[Account, ...]:
+        return tuple(_parse_account(name, lines_with_prefix(lines, name)) for name in self._names)
+
+
+def _parse_account(name: str, lines: Sequence[str]) -> Account:
+    user = group = None
+    for entry in lines_with_prefix(lines, "user")[:1]:
+        uid, gid, shell = _printable(entry).split(":")
+        user = User(int(uid), int(gid), shell, "local" in lines)
+    for entry in lines_with_prefix(lines, "group")[:1]:
+        gid, members = entry.split(":")
+        group = Group(int(gid), tuple(_printable(it) for it in members.split(",") if it))
+    return Account(name, user, group, "installed" in lines, "running" in lines)

@@ -40,7 +40,12 @@ from strongbox.engine.fact_cache import (
     query_fresh_before_change,
     query_uncached,
 )
-from strongbox.engine.facts import Missing, MissingPrerequisites, UnavailablePackages
+from strongbox.engine.facts import (
+    ExistingAccounts,
+    Missing,
+    MissingPrerequisites,
+    UnavailablePackages,
+)
 from strongbox.engine.file_plan import (
     ManagedDirectory,
     ManagedFile,
@@ -53,6 +58,7 @@ from strongbox.engine.file_plan import (
 from strongbox.engine.host.path_probes import probe_paths
 from strongbox.engine.host.text_file_probes import probe_properties_file, read_files_masking_secrets
 from strongbox.engine.host_calls import NoResponseError as NoResponseError
+from strongbox.engine.service_accounts import Account, create_account_command, explain_refusals
 from strongbox.operator_io.mask_secrets import mask_config_secrets
 from strongbox.system.archive_spec import ZOOKEEPER, Archive, ArchiveError, verify_local_archive
 from strongbox.system.distros import Distro, explain_unsupported_hosts, find_distro
@@ -408,10 +414,15 @@ def install_packages_command(packages: Sequence[str]) -> str:
     return host_distro().manager.install(packages)
 
 
-_ADD_ACCOUNT = (
-    "useradd --system --user-group --no-create-home --home-dir /nonexistent "
-    "--shell /usr/sbin/nologin"
-)
+def make_accounts_query(names: Sequence[str]) -> HostQuery[tuple[Account, ...]]:
+    """Return the query for the users and groups that a host has under these names."""
+    return HostQuery(ExistingAccounts, {"names": [*names]})
+
+
+def require_usable_accounts(accounts: Iterable[Account]) -> None:
+    """Stop the run if an existing user or group of the current host cannot be a service's."""
+    if reasons := [line for account in accounts for line in explain_refusals(account)]:
+        raise host_error(f"\n    {host.name}: ".join(reasons))
 
 
 @accepts_former_args("packages", "accounts", "paths")
@@ -428,12 +439,18 @@ def ensure_packages_and_accounts(packages: Sequence[str], accounts: Sequence[str
     if not missing and not absent:
         host.noop("packages and accounts are present")
         return
+    existing: Sequence[Account] = ()
+    if absent:
+        query = make_accounts_query(accounts)
+        existing = require_fact(query_fresh_before_change(query), "service accounts")
+        require_usable_accounts(existing)
     if missing:
         report_change(f"install {' '.join(missing)}")
         yield StringCommand(install_packages_command(missing))
-    for account in absent:
-        report_change(f"create system account {account}")
-    yield from _merge_commands(StringCommand(_ADD_ACCOUNT, account) for account in absent)
+    new = [account for account in existing if account.name in absent and not account.user]
+    for account in new:
+        report_change(f"create system account {account.name}")
+    yield from _merge_commands(StringCommand(shlex.join(create_account_command(it))) for it in new)
 
 
 def is_host_lock_lost(of: Any) -> bool:

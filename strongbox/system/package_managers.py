@@ -95,6 +95,11 @@ if [ -n "$left" ]; then
 fi
 """.replace("APART", _APART.format("$lists"))
 
+    @staticmethod
+    def to_own_notation(packages: Sequence[str]) -> list[str]:
+        """Return the packages as `list_unavailable_command` prints them."""
+        return [*packages]
+
     def list_missing_command(self, packages: Sequence[str]) -> str:
         """Return shell that prints ``missing PACKAGE`` for each package that is not installed."""
         return f"set -- {shlex.join(packages)} {self._HAVE}{_PRINT_MISSING}"
@@ -259,15 +264,18 @@ done
         return f"{unpinned}upgrade"
 
     @staticmethod
-    def _to_dnf_notation(packages: Sequence[str]) -> str:
-        """Return the packages as shell words in dnf's notation, NAME-VERSION.ARCHITECTURE."""
+    def to_own_notation(packages: Sequence[str]) -> list[str]:
+        """Return the packages in dnf's notation, NAME-VERSION.ARCHITECTURE."""
 
         def convert(found: re.Match[str]) -> str:
             name, architecture, version = found.groups("")
             return name + version.replace("=", "-", 1) + architecture.replace(":", ".")
 
         parts = r"([^:=|]+)(:[^=|]+)?(=[^|]+)?"
-        return shlex.join(re.sub(parts, convert, package) for package in packages)
+        return [re.sub(parts, convert, package) for package in packages]
+
+    def _to_dnf_notation(self, packages: Sequence[str]) -> str:
+        return shlex.join(self.to_own_notation(packages))
 
     def list_missing_command(self, packages: Sequence[str]) -> str:
         return f"set -- {shlex.join(packages)} {self._HAVE}{_PRINT_MISSING}"

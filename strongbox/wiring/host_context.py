@@ -26,6 +26,7 @@ from strongbox.roles.access.app_vs_user_token_check import OidcApplicationsRole
 from strongbox.roles.access.role import AccessRole
 from strongbox.roles.audit.crypto_assets import SiemAssetsRole
 from strongbox.roles.audit.role import AuditRole
+from strongbox.roles.common.account_check_role import AccountCheckRole
 from strongbox.roles.common.base_roles import BaseSoftwareRole, ServiceRole
 from strongbox.roles.common.deploy import HostPrerequisites
 from strongbox.roles.common.os_restriction_precheck import HostPolicyRole
@@ -40,6 +41,7 @@ from strongbox.roles.evidence import stored_report_reader
 from strongbox.roles.evidence.key_age_check_and_ssh_assets import KeyAgeCheckRole, SshAssetsRole
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.role import HardeningRole
+from strongbox.roles.hardening.sudo_recordings_check_role import SudoRecordingsRole
 from strongbox.roles.kafka.cli_on_sudo_path_role import KafkaCliWrapperRole
 from strongbox.roles.kafka.crypto_assets import LoginAssetsRole
 from strongbox.roles.kafka.layout import BrokerHost
@@ -128,7 +130,7 @@ HOST_ROLES: tuple[type[HostRole], ...] = (
     LogRetentionRole, KafkaCliWrapperRole, HostPolicyRole, JavaChangeRole,
     OidcApplicationsRole, HybridKeyExchangeRole, RackCheckRole, CertificateAssetsRole,
     LoginAssetsRole, SiemAssetsRole, SshAssetsRole,
-    KeyAgeCheckRole,
+    KeyAgeCheckRole, AccountCheckRole, SudoRecordingsRole,
 )  # fmt: skip
 
 

@@ -37,7 +37,7 @@ def test_a_java_that_no_package_installs_is_refused(inventory, pyinfra, tmp_path
 
 
 def test_a_java_that_the_run_may_install_is_tested_afterwards(inventory, pyinfra, tmp_path):
-    package = "missing openjdk-21-jre-headless"
+    package = "missing openssl"
     ended(run(inventory, pyinfra, tmp_path, "--dry", package), 0, "test that /usr/bin/java was")
     ended(run(inventory, pyinfra, tmp_path, "-y", package), 1, MISSING)
 

@@ -49,7 +49,8 @@ def replaced(inventory):
                 ObservedVolumes({"main": disk}, frozenset({EBS}))
             ),
             "path_probes.probe_paths": answer(dict.fromkeys(paths, PathState(PathKind.ABSENT))),
-            "getent passwd": ["missing xfsprogs", "absent kafka", END],
+            "dpkg-query": ["missing xfsprogs", "absent host-audit", END],
+            "getent passwd": [END],
         },
     )
     return inventory

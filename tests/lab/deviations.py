@@ -138,6 +138,13 @@ ON_DISK = (
               undo="rm /opt/strongbox/dist/*/libs/a.jar"),
     Deviation("a user in the group of a service", "kafka1", "service.group",
               do="usermod -aG kafka nobody", undo="gpasswd -d nobody kafka"),
+    Deviation("a service account with a login shell", "kafka2", "service.login",
+              do="usermod --shell /bin/bash kafka", undo="usermod --shell /usr/sbin/nologin kafka"),
+    # Recorded by sudo itself, in a folder that only the rule names.
+    Deviation("a recording of an earlier release's input", "zk3", "host.recordings",
+              do="echo 'Defaults:root log_input,iolog_dir=/var/log/old-io' >/etc/sudoers.d/old; "
+                 "echo c2VjcmV0 | sudo sh -c 'base64 -d >/root/key.strongbox-new'",
+              undo="rm -r /etc/sudoers.d/old /var/log/old-io /root/key.strongbox-new"),
     Deviation("a file of another user", "zk2", "files.foreign",
               **_below(f"{_ZOOKEEPER}/data/strange",
                        f"install -m 600 -o nobody /dev/null {_ZOOKEEPER}/data/strange")),

@@ -48,6 +48,12 @@ class HardeningSettings(RoleSettings):
         description="Weaker: a crash kernel (kdump) may be loaded, which writes all memory to "
         "disk after a kernel panic. The operator must ensure that this disk is encrypted.",
     )
+    sudo_recordings_reviewed: bool = Field(
+        default=False,
+        description="Declares that the sudo I/O recordings which deploys/verify.py cannot search, "
+        "such as those on a log server, hold no secrets from earlier releases. The check is then "
+        "reported as switched off for them instead of unknown.",
+    )
     heap_dump: str = Field(
         default="",
         description="The host (its common_hostname) on which deploys/heap_dump.py writes a Java "

@@ -1,0 +1,79 @@
+"""The check that sudo's I/O recordings hold no secrets that an earlier release sent."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+
+from strongbox.compliance.check_types import Check, CheckResult, RoleCheck
+from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
+from strongbox.engine.host_role import HostRole
+from strongbox.engine.operations import require_fact
+from strongbox.operator_io.text import count_with_noun, escape_unprintable
+from strongbox.roles.hardening.host.sudo_recordings_probe import Recordings, probe_sudo_recordings
+
+RECORDINGS = Check(
+    "host.recordings",
+    "sudo's I/O recordings have no session in which an earlier release sent secrets unencrypted",
+    ("SC-12", "SC-28"),
+)
+_LIMIT_S = 60
+_HELP = "see `strongbox help hardening`"
+_SETTING = "hardening_sudo_recordings_reviewed"
+_LATEST_TIME = 2**35
+
+
+class SudoRecordingsRole(HostRole):
+    """Adds the check of sudo's recordings to each host."""
+
+    checks = (RECORDINGS,)
+
+    @property
+    def role_checks(self) -> Iterable[RoleCheck]:
+        return (RoleCheck(RECORDINGS, self._search),)
+
+    def _search(self) -> CheckResult:
+        query = make_probe_query(
+            probe_sudo_recordings, _LIMIT_S, blank=Recordings(), limit_s=3 * _LIMIT_S
+        )
+        found = require_fact(get_cached_or_query(query, self.here.name), "sudo's recordings")
+        return evaluate_recordings(found, self.here.node.hardening.sudo_recordings_reviewed)
+
+
+def evaluate_recordings(found: Recordings, is_reviewed: bool) -> CheckResult:
+    """Return the result of `RECORDINGS`.
+
+    :param is_reviewed: the operator has examined the recordings that the search cannot reach.
+    """
+    findings = []
+    if found.exposed:
+        findings.append(
+            f"sudo recorded the input of {count_with_noun(found.exposed, 'command')} of an earlier "
+            f"release from {_format_day(found.first)} to {_format_day(found.last)}, such as in "
+            f"{_join(found.examples)}, which may hold keys and passwords: rotate them and remove "
+            f"the recordings, {_HELP}"
+        )
+    gaps = []
+    if found.unreadable:
+        gaps.append(f"not everything could be read ({_join(found.unreadable)})")
+    if found.is_remote:
+        gaps.append("sudo sends recordings to a log server (log_servers), which was not searched")
+    if not found.is_complete:
+        gaps.append(f"the search stopped after {_LIMIT_S} s and {found.sessions} sessions")
+    seen = (
+        f"{count_with_noun(found.sessions, 'session')} in {_join(found.folders)}"
+        if found.folders
+        else "sudo's configuration; no folder of recordings exists"
+    )
+    if is_reviewed:
+        return CheckResult(findings, seen, off=[f"{_SETTING} is set: {gap}" for gap in gaps])
+    fix = f"examine the rest yourself and set {_SETTING}, {_HELP}"
+    return CheckResult(findings, seen, unclear=[f"{gap}: {fix}" for gap in gaps])
+
+
+def _format_day(seconds: int) -> str:
+    return time.strftime("%Y-%m-%d", time.gmtime(min(max(seconds, 0), _LATEST_TIME)))
+
+
+def _join(items: list[str]) -> str:
+    return ", ".join(escape_unprintable(item[:200]) for item in items[:5])

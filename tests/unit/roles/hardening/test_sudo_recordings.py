@@ -1,0 +1,149 @@
+"""The search for recordings of earlier releases, as a host runs it, on a private /etc and /var."""
+
+import gzip
+import json
+import os
+import shlex
+
+import pytest
+
+from strongbox.engine.host_calls import CallCommand, host_call
+from strongbox.roles.hardening.host.sudo_recordings_probe import probe_sudo_recordings
+from strongbox.roles.hardening.sudo_recordings_check_role import evaluate_recordings
+from tests.answers import call_locally
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="a mount namespace needs root")
+OLD = "umask 077 && base64 -d > /srv/strongbox/kafka/tls/client.pem.strongbox-new"
+DEFAULT = "/var/log/sudo-io"
+_PRIVATE = (
+    'mount -t overlay overlay -o "lowerdir=$0/etc:/etc" /etc && mount --bind "$0/var" /var && '
+    'PATH="$0/bin:$PATH" exec "$@"'
+)
+
+
+class Host:
+    def __init__(self, root):
+        self.root = root
+        (root / "var").mkdir()
+        self.write("/etc/sudoers", "@includedir rules.d\n")
+        self.write("/etc/nsswitch.conf", "passwd: files\n")
+
+    def write(self, path, content):
+        file = self.root / path.lstrip("/")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(content.encode() if isinstance(content, str) else content)
+        return file
+
+    def record(self, folder, script=OLD, stdin=b"c2VjcmV0", pack=gzip.compress, logs=("log",)):
+        words = ["sh", "-c", script] if isinstance(script, str) else script
+        texts = {
+            "log": f"1700000000:deploy:root::unknown:24:80\n/strongbox\n/bin/{' '.join(words)}\n",
+            "log.json": json.dumps({"timestamp": {"seconds": 1700000000}, "runargv": words}),
+        }
+        for name in logs:
+            self.write(f"{folder}/{name}", texts[name])
+        self.write(f"{folder}/timing", b"")
+        self.write(f"{folder}/stdin", pack(stdin))
+
+    def check(self, limit_s=600, is_reviewed=False):
+        call = host_call(probe_sudo_recordings, limit_s)
+        found = call_locally(call, "unshare", "--mount", "sh", "-c", _PRIVATE, str(self.root))
+        return evaluate_recordings(found, is_reviewed)
+
+
+@pytest.fixture
+def host(tmp_path):
+    return Host(tmp_path)
+
+
+def passes(result):
+    return result.seen and not (result.wrong or result.unclear or result.off)
+
+
+def test_a_host_without_recordings_passes(host):
+    assert passes(host.check())
+
+
+@pytest.mark.parametrize(
+    "how",
+    [
+        {},
+        {"pack": bytes},
+        {"logs": ("log.json",)},
+        {"script": "sh -c 'cryptsetup open --key-file -'"},
+        {"script": f"python3 -c '{'#' * 120_000}' strongbox-main"},
+    ],
+)
+def test_the_input_of_an_earlier_release_is_a_finding(host, how):
+    host.record(f"{DEFAULT}/00/00/0A", **how)
+    (finding,) = host.check().wrong
+    assert "1 command of an earlier release from 2023-11-14" in finding
+    assert f"{DEFAULT}/00/00/0A" in finding
+
+
+def test_encrypted_empty_and_foreign_sessions_pass(host):
+    current = CallCommand(host_call(probe_sudo_recordings, 1)).get_raw_value()
+    assert "strongbox" in current
+    host.record(f"{DEFAULT}/1", current)
+    host.record(f"{DEFAULT}/2", f"sh -c {shlex.quote(current)}")
+    host.record(f"{DEFAULT}/3", stdin=b"")
+    host.record(f"{DEFAULT}/4", stdin=b"", pack=bytes)
+    host.record(f"{DEFAULT}/5", "cat >/etc/motd")
+    host.record(f"{DEFAULT}/6", ["tee", "/etc/strongbox/note"])
+    result = host.check()
+    assert passes(result)
+    assert result.seen == f"6 sessions in {DEFAULT}"
+
+
+@pytest.mark.parametrize(
+    ("rule", "folder"),
+    [
+        ("Defaults:ann log_input, iolog_dir=/var/io/%{user}, use_pty", "/var/io/ann/00/00/01"),
+        ('Defaults log_input, \\\n  iolog_dir = "/var/two words"', "/var/two words/1"),
+        ("Defaults iolog_dir=/var/log/io-%Y", "/var/log/io-2026/1"),
+        ("# Defaults iolog_dir=/var/former", "/var/former/1"),
+        ("Defaults iolog_dir=/var/new\n@include /etc/sudoers", f"{DEFAULT}/1"),
+    ],
+)
+def test_configured_folders_are_searched_once(host, rule, folder):
+    host.write("/etc/rules.d/recording", rule)
+    host.record(folder)
+    assert "of 1 command " in host.check().wrong[0]
+
+
+def test_rules_from_a_directory_service_are_read(host):
+    host.write("/etc/nsswitch.conf", "sudoers: files sss\n")
+    host.write("/bin/sudo", "#!/bin/sh\necho '    log_input, iolog_dir=/var/io'").chmod(0o755)
+    host.record("/var/io/1")
+    assert host.check().wrong
+    host.write("/bin/sudo", "#!/bin/sh\nexit 1")
+    assert "could be read (sudo -n -ll" in host.check().unclear[0]
+
+
+def test_many_findings_make_one_short_line(host):
+    for number in range(300):
+        host.record(f"{DEFAULT}/{number:03}")
+    (finding,) = host.check().wrong
+    assert "300 commands" in finding and len(finding) < 500
+
+
+@pytest.mark.parametrize("gap", ["log server", "could be read", "the search stopped"])
+def test_what_was_not_searched_is_unknown_until_it_is_reviewed(host, gap):
+    host.record(f"{DEFAULT}/1", "cat", logs=() if gap == "could be read" else ("log",))
+    if gap == "log server":
+        host.write("/etc/rules.d/remote", "Defaults log_input, log_servers=logs.test:30344")
+    limit_s = 0 if gap == "the search stopped" else 600
+    (unclear,) = host.check(limit_s).unclear
+    assert gap in unclear
+    reviewed = host.check(limit_s, is_reviewed=True)
+    assert not reviewed.unclear and gap in reviewed.off[0]
+
+
+def test_a_review_does_not_hide_a_finding(host):
+    host.record(f"{DEFAULT}/1")
+    assert host.check(is_reviewed=True).wrong
+
+
+def test_a_log_server_for_commands_alone_passes(host):
+    host.write("/etc/rules.d/remote", "Defaults log_servers=logs.test\n#Defaults log_input")
+    assert passes(host.check())
