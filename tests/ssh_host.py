@@ -22,7 +22,7 @@ if [ -e password ]; then
   [ -z "$never" ] || { echo 'sudo: a password is required' >&2; exit 1; }
   for try in 1 2 3; do
     printf %s "$prompt" >&2
-    IFS= read -r given || { echo 'sudo: no password was provided' >&2; exit 1; }
+    IFS= read -r given || { echo abandoned >>attempts; exit 1; }
     echo "$given" >>attempts
     [ "$given" != "$(cat password)" ] || break
     echo 'Sorry, try again.' >&2

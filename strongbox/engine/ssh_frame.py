@@ -6,6 +6,7 @@ until its first marker has arrived, so a secret cannot be read by one of those e
 
 from __future__ import annotations
 
+import re
 import secrets
 import shlex
 import time
@@ -114,6 +115,11 @@ class FramedCommand:
                     f"wait for input (printed: {self._describe_noise(prompt) or 'nothing'})"
                 ) from None
         del self._stdout[: self._stdout.index(marker) + len(marker)]
+
+    def search_before_start(self, pattern: str) -> str:
+        """Return a pattern's first group in what has been printed while `start` waits."""
+        found = re.search(pattern, self._stdout.decode(errors="replace"))
+        return found[1] if found else ""
 
     def send(self, data: bytes) -> None:
         """Write to the command's stdin. If that is closed, its output tells why."""

@@ -9,7 +9,7 @@ import getpass
 import re
 import secrets
 import signal
-from contextlib import nullcontext
+from contextlib import closing, nullcontext, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, cast
@@ -71,7 +71,8 @@ def start_with_sudo(host: Any, transport: Any, command: FramedCommand, command_l
     # sudo's messages are matched below, so they must not be translated.
     command_line = f"env LC_ALL=C {command_line}"
     try:
-        if host.name not in password.accepted_by:
+        # sudo logs this first attempt as a refusal, so it is made only if nothing is known.
+        if not (source.file or source.command or password.accepted_by):
             try:
                 return command.start(transport, command_line)
             except NotStartedError as error:
@@ -101,6 +102,7 @@ def _start_with_password(
         if is_sent:
             password.problem = rejection
         if password.problem:
+            _kill_waiting_sudo(transport, command.search_before_start(f"{token}=([0-9]{{1,9}})\n"))
             raise FrameError(password.problem)
         is_sent = True
         return f"{secret.reveal()}\n".encode()
@@ -108,6 +110,7 @@ def _start_with_password(
     # sudo prints %% as %, so a shell that traces the command line does not print the prompt.
     token = secrets.token_hex(8)
     command_line = command_line.replace(WITHOUT_PASSWORD, f"sudo -H -S -p {token}%%:", 1)
+    command_line = f"""sh -c 'echo "$0=$$"; exec "$@"' {token} {command_line}"""
     try:
         command.start(transport, command_line, f"{token}%:".encode(), answer_prompt)
     except FrameError as error:
@@ -115,6 +118,13 @@ def _start_with_password(
             password.problem = f"the sudo password was not tried again after {host.name}: {error}"
         raise
     password.accepted_by.add(host.name)
+
+
+def _kill_waiting_sudo(transport: Any, pid: str) -> None:
+    """End a sudo that prompts again. PAM would count an abandoned prompt as a second failure."""
+    with closing(FramedCommand(f"kill -KILL {pid}")) as kill, suppress(FrameError):
+        kill.start(transport, kill.build_command_line())
+        kill.read_stderr()
 
 
 def _get_password_source(host: Any) -> SecretSource:

@@ -179,7 +179,7 @@ def test_sudo_with_a_password_works_and_a_wrong_one_is_tried_once(
         assert "sudo does not work for deploy without a password, and there is no term" in output
         file.write_text("wrong\n")
         assert "did not accept the password of deploy" in said(cluster.pyinfra("-y", *source))
-        failures = "journalctl --sync; journalctl -t sudo | grep 'authentication failure' || :"
+        failures = "journalctl --sync; journalctl -t sudo | grep 'pam_unix.sudo:auth' || :"
         assert len(as_root(failures).splitlines()) == 1
         file.write_text(f"{password}\n")
         cluster.site(*source)

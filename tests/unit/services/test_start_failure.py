@@ -156,7 +156,7 @@ def test_a_crash_is_reported_once_while_the_wait_goes_on(monkeypatch, caplog):
 
     def run_shell_command(command, **_):
         if "probe_start_logs" in str(command):
-            return True, CommandOutput([OutputLine("stdout", answer(replies.pop(0))[0])])
+            return True, CommandOutput([OutputLine("stdout", it) for it in answer(replies.pop(0))])
         for _ in range(50):
             gevent.sleep(0)
         return True, CommandOutput([])
