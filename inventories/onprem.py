@@ -17,7 +17,7 @@ def _host(name: str, address: str, **settings: object) -> tuple[str, dict[str, o
         name,
         {
             "ssh_hostname": address,
-            "ssh_user": "deploy",  # needs passwordless sudo
+            "ssh_user": "deploy",  # needs sudo
             "common_hostname": f"{name}.{_DOMAIN}",
             "common_addresses": [address],
             **settings,

@@ -1,11 +1,14 @@
-"""A deploy passes its name to the programs that it runs on hosts."""
+"""A run names its deploy in the tag that the SSH channel gives to every command."""
 
 from tests.fake.conftest import ended
-from tests.fake.test_access import ACCESS, BOTH, answer
+
+DEPLOY = """
+from strongbox.protocol.operator_attribution import current_operator_deploy_tag
+print("tag", current_operator_deploy_tag())
+"""
 
 
-def test_the_program_that_compares_acls_knows_its_deploy(inventory, pyinfra):
-    answer(inventory, changes=BOTH)
-    responses = inventory.data("kafka1")["fake_responses"]
-    responses[":access.py python3 -I"] = responses.pop("}' compare")
-    ended(pyinfra(inventory, ACCESS, "--dry"), 0, *BOTH)
+def test_the_tag_has_the_operator_and_the_deploy(inventory, pyinfra, tmp_path):
+    (tmp_path / "mine.py").write_text(DEPLOY)
+    result = pyinfra(inventory, str(tmp_path / "mine.py"), "--dry", variables={"LOGNAME": "anna"})
+    ended(result, 0, "tag anna:mine.py")
