@@ -17,10 +17,10 @@ from strongbox.roles.ebs.deploy import reencrypt_ebs_volumes
 from strongbox.roles.ebs.operations import BrokerControl
 from strongbox.roles.kafka.operations import (
     KAFKA,
-    build_in_sync_check_command,
     require_safe_to_stop,
     start_and_wait,
 )
+from strongbox.roles.kafka.shell_commands import make_in_sync_call
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import build_ebs_hosts, get_host_context
 
@@ -35,7 +35,7 @@ def ebs_reencrypt() -> None:
                 unit="kafka",
                 gate=partial(require_safe_to_stop, name, brokers),
                 come_up=partial(start_and_wait, node, "start"),
-                in_sync=build_in_sync_check_command(node),
+                in_sync=make_in_sync_call(node),
             )
             for name, node in brokers.items()
         },

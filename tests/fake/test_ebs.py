@@ -11,6 +11,8 @@ import pytest
 
 from strongbox.engine.facts import END
 from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.engine.host_calls import NEW_HOST
+from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, ObservedHostDisks
 from tests.answers import answer
 from tests.fake.conftest import Inventory, ended, forked_run
 from tests.simulated_aws import REGION, SimulatedAws
@@ -31,10 +33,12 @@ class OnAws:
     cloud: SimulatedAws
     instances: dict[str, str]
 
-    def says(self, host, disks, verified=None, more=()):
-        """What the host answers: NVMe serials and models, more lines, and the file that it has."""
-        lines = [f"nvme\tnvme{n}n1\t{serial}\t{model}" for n, (serial, model) in
-                 enumerate(disks.items())]  # fmt: skip
+    def says(self, host, disks, verified=None, **state):
+        """What the host answers: NVMe serials and models, its state, and the file that it has."""
+        nvme = [NvmeDisk(f"nvme{n}n1", *disk) for n, disk in enumerate(disks.items())]
+        seen = ObservedHostDisks(
+            nvme, state.get("mounted", {}), "mounted" in state, state.get("recorded", {})
+        )
         path = "/etc/strongbox/ebs-verified"
         there = PathState(PathKind.ABSENT)
         if verified:
@@ -42,8 +46,8 @@ class OnAws:
             there = PathState(PathKind.FILE, "root", "root", "600", digest)
         folder = PathState(PathKind.DIRECTORY, "root", "root", "755")
         self.inventory.data(host)["fake_responses"] = {
-            "look.sh": [*lines, *more, END],
-            "if {": ["yes", END],
+            "disk_probe.probe_host_disks": answer(seen),
+            ".is_broker_ready": answer(True),
             "getent passwd": [END],
             "path_probes.probe_paths": answer({"/etc/strongbox": folder, path: there}),
         }
@@ -164,7 +168,7 @@ def test_a_broker_moves_onto_an_encrypted_volume(on_aws, pyinfra):
         return pyinfra(inventory, REENCRYPT, "-v", *options, variables=on_aws.cloud.environment())
 
     on_aws.says("kafka1", {serial(old): "Amazon Elastic Block Store"},
-                more=("mounted\t/srv/strongbox\t/dev/nvme0n1", "running"))  # fmt: skip
+                mounted={"/srv/strongbox": "/dev/nvme0n1"})  # fmt: skip
     steps = ("try a snapshot", "stop the broker", "unmount the old volume", "detach the old volume",
              "create a snapshot of the old volume", "mount the new volume")  # fmt: skip
     ended(run("--dry"), 0, "create the KMS key", *(f"volume 'main': {step}" for step in steps))
@@ -189,8 +193,8 @@ def test_a_broker_moves_onto_an_encrypted_volume(on_aws, pyinfra):
     assert key.endswith(made["TargetKeyId"])
 
     on_aws.says("kafka1", {serial(new["VolumeId"]): "Amazon Elastic Block Store"},
-                more=("mounted\t/srv/strongbox\t/dev/nvme0n1", "running",
-                      f"verified\t{new['VolumeId']}\t{key}"))  # fmt: skip
+                mounted={"/srv/strongbox": "/dev/nvme0n1"},
+                recorded={new["VolumeId"]: key})  # fmt: skip
     ended(run("-y"), 0)
     assert on_aws.cloud.changes == ["CreateTags"]
 
@@ -206,3 +210,18 @@ def test_without_credentials_the_aws_inventory_says_so_in_one_line(ready, tmp_pa
         assert result.returncode == 1
         (line,) = [item for item in result.stderr.splitlines() if not item.startswith("-->")]
         assert ": AWS: sts get_caller_identity: no credentials were found" in line
+
+
+def test_a_host_without_python_gets_it_before_its_disks_are_read(on_aws, pyinfra):
+    for name in on_aws.instances:
+        on_aws.inventory.data(name)["fake_responses"] |= {
+            "disk_probe.probe_host_disks": [NEW_HOST],
+            "getent passwd": ["missing python3", END],
+        }
+    variables = on_aws.cloud.environment()
+    planned = pyinfra(on_aws.inventory, EBS, "--dry", variables=variables)
+    ended(planned, 0, "volume 'main' (new): create the volume")
+    # This host still has none after the installation, so no volume is requested for it.
+    done = pyinfra(on_aws.inventory, EBS, "-y", "-vv", variables=variables)
+    ended(done, 1, "apt-get", "python3 is not installed")
+    assert "CreateVolume" not in on_aws.cloud.changes

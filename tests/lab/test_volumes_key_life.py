@@ -21,8 +21,8 @@ from strongbox.roles.custody.protocol import WrappedKey
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor, LuksVolume, fetch_luks_header
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
-from strongbox.roles.volumes.scripts import HostScript, ScriptResult
 from strongbox.roles.volumes.token import Purpose, Token
+from tests.answers import call_locally
 from tests.examples import takes_long
 from tests.lab.conftest import lab_with
 from tests.speed import until
@@ -73,10 +73,10 @@ class Guest:
         assert run.returncode == status, output
         return output
 
-    def run_script(self, script: HostScript) -> ScriptResult:
-        """As `roles.volumes.keys.operations.make_host_script_runner`, over the lab's own ssh."""
-        done = self.tool("ssh", HOST, f"sudo {script.command}", stdin=script.stdin_text)
-        return ScriptResult(done.returncode, done.stdout.splitlines(), done.stderr.splitlines())
+    def run_script(self, call):
+        """Make a `HostCall` over the lab's own ssh."""
+        ssh = f'{sys.executable} -m lab --name {self.lab.name} ssh {HOST} "sudo ${{*@Q}}"'
+        return call_locally(call, "bash", "-c", ssh, "ssh", cwd=PROJECT)
 
     def header(self) -> LuksHeader:
         return fetch_luks_header(self.run_script, self.keys)

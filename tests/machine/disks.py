@@ -9,6 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.engine.host_calls import CallCommand, HostCallError
+from tests.answers import call_locally
+
 MIB = 1 << 20
 
 
@@ -51,9 +54,28 @@ def etc_of(device: str) -> Path:
     return Path(f"{named.read_text().strip() if named.exists() else '/nonexistent/disk'}.etc")
 
 
-def on_own_host(program: str, device: str) -> str:
-    """Returns a host program that keeps its pins out of this machine's /etc."""
-    return program.replace("/etc/strongbox", str(etc_of(device)))
+def call_on_own_host(call, *wrapper, replacing=()):
+    """Make a `HostCall` on this machine, with the pins of its device kept out of /etc.
+
+    :param wrapper: a command to run it under, such as strace.
+    :param replacing: further pairs of a text in the host's code and its replacement.
+    """
+    words = [getattr(item, "device", item) for item in call.arguments]
+    device = next((it for it in words if isinstance(it, str) and it.startswith("/dev/")), "")
+    payload = "".join(CallCommand(call).payload)
+    assert all(old in payload for old, _ in replacing)
+    pairs = [("/etc/strongbox", etc_of(device)), *replacing]
+    script = "".join(f"s|{old.replace('*', '[*]')}|{new}|g;" for old, new in pairs)
+    return call_locally(call, "sh", "-c", 'sed "$0" | "$@"', script, *wrapper)
+
+
+def error_of(call, *wrapper, **options):
+    """Make a call like `call_on_own_host`, and return its error; None if it succeeds."""
+    try:
+        call_on_own_host(call, *wrapper, **options)
+    except HostCallError as error:
+        return error
+    return None
 
 
 def attach(backing: Path, read_only: bool = False) -> Disk:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -14,20 +13,14 @@ from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor, LuksVolume
-from strongbox.roles.volumes.scripts import HostScript, ScriptResult, encode_key_for_stdin
+from strongbox.roles.volumes.scripts import Runner
 from strongbox.roles.volumes.token import Token
-from tests.machine.disks import Disk, etc_of, on_own_host
+from tests.machine.disks import Disk, call_on_own_host, etc_of
 
 PBKDF2 = ("--pbkdf", "pbkdf2", "--pbkdf-force-iterations", "1000")
 
 
-def local(script: HostScript) -> ScriptResult:
-    """Runs a script as a host would, only on this machine."""
-    command = on_own_host(script.command, script.arguments[0])
-    done = subprocess.run(
-        ["sh", "-c", command], input=script.stdin_text, capture_output=True, text=True
-    )
-    return ScriptResult(done.returncode, done.stdout.splitlines(), done.stderr.splitlines())
+local = call_on_own_host
 
 
 def cryptsetup(*arguments: str, key: bytes = b"", status: int = 0) -> str:
@@ -59,14 +52,14 @@ class LocalVolume:
     keys: LuksVolume
     custody: AgeCustody
     records: KeyBackupStore
-    runner: Callable[[HostScript], ScriptResult] = local
+    runner: Runner = local
     first_key: bytes = field(default=b"", repr=False)
 
     @property
     def device(self) -> str:
         return self.keys.device
 
-    def life(self, runner: Callable[[HostScript], ScriptResult] | None = None) -> KeyExecutor:
+    def life(self, runner: Runner | None = None) -> KeyExecutor:
         return KeyExecutor(self.keys, runner or self.runner, self.custody, self.records)
 
     def key(self, purpose: Purpose) -> bytes:
@@ -96,7 +89,6 @@ def formatted(disk: Disk, custody: AgeCustody, folder: Path, host: str = "zk1") 
 __all__ = [
     "LocalVolume",
     "cryptsetup",
-    "encode_key_for_stdin",
     "formatted",
     "local",
     "metadata",

@@ -6,7 +6,6 @@ here, not opened.
 
 from __future__ import annotations
 
-import base64
 import json
 import os
 import secrets
@@ -23,9 +22,18 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.roles.custody.protocol import WrappedKey
-from strongbox.roles.volumes import scripts
 from strongbox.roles.volumes.host.block_device import ObservedDisk
+from strongbox.roles.volumes.host.format_and_mount import (
+    FormatRequest,
+    format_luks_volume,
+    label_volume_as_provisioned,
+    make_filesystem_on_ebs,
+    make_filesystem_on_luks,
+    mount_volume,
+    repair_luks_header_copy,
+)
 from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
 from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.plan import (
@@ -42,35 +50,23 @@ from strongbox.roles.volumes.plan import (
 from strongbox.roles.volumes.settings import Volume
 from strongbox.roles.volumes.token import Token
 from tests.examples import THOROUGH
-from tests.machine.disks import MIB, Disk, MakeDisk, etc_of, on_own_host
+from tests.machine.disks import MIB, Disk, MakeDisk, error_of, etc_of
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
-Result = subprocess.CompletedProcess[str]
 HOST = "kafka1.example"
 UUID = luks_uuid("canary", HOST, "main")
 OTHER = luks_uuid("canary", "kafka2.example", "main")
 OURS = {UUID: "volume 'main' of kafka1", OTHER: "volume 'main' of kafka2"}
 KEY = secrets.token_bytes(64)
 TOKEN = Token(0, 1, WrappedKey("age", "recipients", "d3JhcHBlZA=="))
-GIVEN = f"{base64.b64encode(KEY).decode()}\n{TOKEN.to_json()}\n"
 STRACE = ("strace", "-f", "-qq", "-o", "/dev/null")
 SIZE = 64
 MARK_AT = 16 * MIB
 
 
-def program(name: str, arguments: tuple[str, ...]) -> str:
-    device = next((item for item in arguments if item.startswith("/dev/")), "")
-    return on_own_host(scripts.get_host_program_source_for_step(name), device)
-
-
-def run(name: str, *arguments: str, stdin: str = "", under: tuple[str, ...] = ()) -> Result:
-    return subprocess.run(
-        [*under, "python3", "-I", "-c", program(name, arguments), name, *arguments],
-        input=stdin,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+def run(step, *arguments, under=(), replacing=()) -> HostCallError | None:
+    """Run a step, and return its error."""
+    return error_of(host_call(step, *arguments), *under, replacing=replacing)
 
 
 def declared(made: Disk, **settings: object) -> DesiredVolume:
@@ -94,19 +90,14 @@ def why(made: Disk, confirmed: str = "", part: str = "") -> VolumeStepReason | V
     return found[0].why
 
 
-def format_disk(made: Disk, reason: str, under: tuple[str, ...] = (), **changes: str) -> Result:
-    volume = declared(made)
-    values = {
-        "why": reason,
-        "device": made.path,
-        "uuid": UUID,
-        "label": make_unfinished_volume_label("main"),
-        "mapping": volume.mapping,
-        "serial": str(made.backing),
-        "min": "0",
-        "max": str(GIB),
-    }
-    return run("format", *(values | changes).values(), stdin=GIVEN, under=under)
+def format_request(made: Disk, reason: str) -> FormatRequest:
+    label, mapping = make_unfinished_volume_label("main"), declared(made).mapping
+    return FormatRequest(reason, made.path, UUID, label, mapping, str(made.backing), 0, GIB)
+
+
+def format_disk(made: Disk, reason: str, under=(), key=KEY, **changes) -> HostCallError | None:
+    request = replace(format_request(made, reason), **changes)
+    return run(format_luks_volume, request, key, TOKEN.to_json(), under=under)
 
 
 def luks(made: Disk, *options: str) -> None:
@@ -232,9 +223,9 @@ def test_a_disk_with_content_stays_byte_for_byte(content: str, disk: MakeDisk) -
     # Whatever the plan thought, the host looks again.
     for excuse in ("empty", "interrupted"):
         refused = format_disk(made, excuse)
-        assert refused.returncode == 1 and "not formatted" in refused.stderr, refused.stderr
-    ebs = run("mkfs", made.path, UUID, "-", "-", "ext4", UUID)
-    assert ebs.returncode == 1 and made.path in ebs.stderr, ebs.stderr
+        assert "not formatted" in refused.reason
+    ebs = run(make_filesystem_on_ebs, made.path, UUID, "ext4")
+    assert made.path in ebs.reason
     assert made.sha256() == before
 
 
@@ -242,8 +233,7 @@ def test_an_empty_disk_is_formatted_as_declared(disk: MakeDisk) -> None:
     made = disk(SIZE)
     assert why(made) is VolumeStepReason.EMPTY
     result = format_disk(made, "empty")
-    assert result.returncode == 0, result.stderr
-    assert base64.b64encode(KEY).decode() not in result.stdout + result.stderr
+    assert result is None
     header = json.loads(tool("cryptsetup", "luksDump", "--dump-json-metadata", made.path))
     segment = header["segments"]["0"]
     assert (segment["encryption"], segment["sector_size"]) == ("aes-xts-plain64", 4096)
@@ -271,7 +261,7 @@ def test_an_empty_disk_is_formatted_as_declared(disk: MakeDisk) -> None:
         VolumeAction.MOUNT,
     ]
     for excuse in ("empty", "interrupted", "wipe"):
-        assert format_disk(made, excuse).returncode == 1
+        assert format_disk(made, excuse).kind
     assert made.sha256() == before
 
 
@@ -283,21 +273,15 @@ def test_a_partition_can_end_anywhere(disk: MakeDisk) -> None:
         assert why(made, part="p1") is VolumeStepReason.EMPTY
         serial = f"{made.backing}-part1"
         result = format_disk(made, "empty", device=f"{made.path}p1", serial=serial)
-        assert result.returncode == 0, result.stderr
+        assert result is None
         assert why(made, part="p1") is VolumeStepReason.INTERRUPTED
     finally:
         tool("partx", "--delete", made.path)
 
 
-def run_mapped(sys: Path, name: str, *arguments: str) -> Result:
+def run_mapped(sys: Path, step, *arguments) -> HostCallError | None:
     """A step with a made-up /sys, in which a loop device stands for the mapping's."""
-    text = program(name, arguments)
-    for part, other in (("/sys/class/block", str(sys)), ("dm-*", "loop*")):
-        assert part in text
-        text = text.replace(part, other)
-    return subprocess.run(
-        ["python3", "-I", "-c", text, name, *arguments], capture_output=True, text=True, check=False
-    )
+    return run(step, *arguments, replacing=[("/sys/class/block", sys), ("dm-*", "loop*")])
 
 
 def mapped(sys: Path, made: Disk, opened: Disk, luks_uuid: str = UUID) -> Path:
@@ -312,13 +296,13 @@ def mapped(sys: Path, made: Disk, opened: Disk, luks_uuid: str = UUID) -> Path:
 
 def test_the_final_label_needs_the_open_file_system(disk: MakeDisk, tmp_path: Path) -> None:
     made, opened = disk(SIZE), disk(SIZE)
-    assert format_disk(made, "empty").returncode == 0
+    assert format_disk(made, "empty") is None
     before = made.sha256()
     words = [made.path, UUID, "strongbox-main", declared(made).mapping, "ext4"]
 
     def refused(message: str) -> None:
-        result = run_mapped(tmp_path, "finish", *words)
-        assert result.returncode == 1 and message in result.stderr, result.stderr
+        result = run_mapped(tmp_path, label_volume_as_provisioned, *words)
+        assert message in result.reason
         assert made.sha256() == before
 
     refused("is not open")
@@ -330,11 +314,11 @@ def test_the_final_label_needs_the_open_file_system(disk: MakeDisk, tmp_path: Pa
     (mapping / "slaves/loop4095").rename(mapping / "slaves" / made.name)
     refused("holds no ext4")
     tool("mkfs.ext4", "-q", opened.path)
-    result = run_mapped(tmp_path, "finish", *words)
-    assert result.returncode == 0, result.stderr
+    result = run_mapped(tmp_path, label_volume_as_provisioned, *words)
+    assert result is None
     seen = look(made)
     assert seen.luks is not None and seen.luks.label == "strongbox-main"
-    assert format_disk(made, "interrupted").returncode == 1
+    assert format_disk(made, "interrupted").kind
 
 
 def test_looking_repairs_nothing(disk: MakeDisk) -> None:
@@ -348,8 +332,8 @@ def test_looking_repairs_nothing(disk: MakeDisk) -> None:
     assert seen.luks is not None and seen.luks.torn == "first"
     found = plan_volume(declared(made), seen, OURS)
     assert isinstance(found, list) and found[0].action is VolumeAction.REPAIR
-    repaired = run("repair", made.path, UUID)
-    assert repaired.returncode == 0, repaired.stderr
+    repaired = run(repair_luks_header_copy, made.path, UUID)
+    assert repaired is None
     seen = look(made)
     assert seen.luks is not None and seen.luks.torn == ""
 
@@ -376,19 +360,19 @@ def test_in_use_or_not_the_declared_disk(disk: MakeDisk, tmp_path: Path) -> None
     for confirmed in ("", f"{HOST}:{mounted.backing}"):
         assert why(mounted, confirmed) is VolumeRefusalReason.MOUNTED
     for excuse in ("empty", "wipe"):
-        assert "mounted" in format_disk(mounted, excuse).stderr
+        assert "mounted" in format_disk(mounted, excuse).reason
     assert mounted.sha256() == before
 
     read_only = disk(SIZE, read_only=True)
     assert why(read_only) is VolumeRefusalReason.READ_ONLY
-    assert format_disk(read_only, "empty").returncode == 1
+    assert format_disk(read_only, "empty").kind
 
     empty = disk(SIZE)
     small = declared(empty, min_gib=1, max_gib=2)
     found = plan_volume(small, look(empty), OURS)
     assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.WRONG_SIZE
-    assert "max_gib; not formatted" in format_disk(empty, "empty", min=str(GIB)).stderr
-    assert "its serial number changed" in format_disk(empty, "empty", serial="x").stderr
+    assert "max_gib; not formatted" in format_disk(empty, "empty", min_bytes=GIB).reason
+    assert "its serial number changed" in format_disk(empty, "empty", serial="x").reason
     assert SMALLEST["xfs"] > SIZE * MIB
     found = plan_volume(declared(empty, filesystem="xfs"), look(empty), OURS)
     assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.TOO_SMALL
@@ -410,39 +394,49 @@ def test_an_absent_or_failing_disk(disk: MakeDisk) -> None:
     made = disk(SIZE)
     gone = replace(made, path="/dev/loop4095")
     assert why(gone) is VolumeRefusalReason.ABSENT
-    assert "the disk is gone" in format_disk(gone, "empty").stderr
+    assert "the disk is gone" in format_disk(gone, "empty").reason
     # A loop device over a file that is too short answers with I/O errors.
     with made.backing.open("r+b") as file:
         file.truncate(40 * MIB)
     assert why(made) is VolumeRefusalReason.UNREADABLE
-    assert format_disk(made, "empty").returncode == 1
+    assert format_disk(made, "empty").kind
     with made.backing.open("r+b") as file:
         file.truncate(0)
     assert why(made) is VolumeRefusalReason.UNREADABLE
-    assert format_disk(made, "empty").returncode == 1
+    assert format_disk(made, "empty").kind
 
 
-@pytest.mark.parametrize("arrived", [0, 40, 88, len(GIVEN) - 1])
-def test_a_key_that_was_cut_off_changes_nothing(
-    arrived: int, disk: MakeDisk, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("lost", [2, 60, 250, 5000])
+def test_a_call_that_was_cut_off_changes_nothing(lost: int, disk: MakeDisk) -> None:
     made = disk(SIZE)
-    monkeypatch.setitem(globals(), "GIVEN", GIVEN[:arrived])
-    assert "was truncated in transit; nothing was changed" in format_disk(made, "empty").stderr
+    assert format_disk(made, "empty", under=("sh", "-c", f'head -c -{lost} | "$@"', "cut"))
     assert why(made) is VolumeStepReason.EMPTY
+
+
+@pytest.mark.parametrize("length", [0, 30, 63])
+def test_a_short_key_changes_nothing(length: int, disk: MakeDisk) -> None:
+    made = disk(SIZE)
+    assert "its key is not 64 bytes long" in format_disk(made, "empty", key=KEY[:length]).reason
+    assert why(made) is VolumeStepReason.EMPTY
+
+
+def test_the_error_of_a_failed_command_is_reported(disk: MakeDisk) -> None:
+    made = disk(SIZE)
+    error = run(format_luks_volume, format_request(made, "empty"), KEY, "no JSON")
+    assert f"{made.path}: storing its token failed (Failed to import token" in error.reason
 
 
 def test_a_disk_is_formatted_for_known_reasons_only(disk: MakeDisk) -> None:
     made = disk(SIZE)
     CONTENT["random data"][0](made)
-    assert "'' is not a valid reason for formatting; not formatted" in format_disk(made, "").stderr
+    assert "'' is not a valid reason for formatting; not formatted" in format_disk(made, "").reason
 
 
 def test_a_disk_stays_locked_while_a_command_changes_it(disk: MakeDisk) -> None:
     made = disk(SIZE)
     program = (
         "import sys; from strongbox.roles.volumes.host.block_device import lock_disk;"
-        "lock_disk(sys.argv[1]).run_command('sh', '-c', 'echo $$ >&2; exec sleep 60')"
+        "lock_disk(sys.argv[1]).run_command('sh', '-c', 'echo $$ >/proc/$PPID/fd/2; exec sleep 60')"
     )
     words = [sys.executable, "-c", program, made.path]
     with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as step:
@@ -459,7 +453,7 @@ def test_a_disk_stays_locked_while_a_command_changes_it(disk: MakeDisk) -> None:
 def test_random_bytes_that_look_like_a_file_system(disk: MakeDisk, tmp_path: Path) -> None:
     """As a new volume reads where nothing was written. A loop device stands in for the mapping."""
     made, opened = disk(SIZE), disk(SIZE)
-    assert format_disk(made, "empty").returncode == 0
+    assert format_disk(made, "empty") is None
     opened.write(0, secrets.token_bytes(MIB))
     opened.write(1024, (b"H+\0\4" + bytes(36) + struct.pack(">I", 4096)).ljust(512, b"\0"))
     assert "TYPE=hfsplus" in tool("blkid", "-p", "-o", "export", opened.path)
@@ -470,10 +464,9 @@ def test_random_bytes_that_look_like_a_file_system(disk: MakeDisk, tmp_path: Pat
         make_unfinished_volume_label("main"),
         declared(made).mapping,
         "ext4",
-        "-",
     ]
-    result = run_mapped(tmp_path, "mkfs", *words)
-    assert result.returncode == 0, result.stderr
+    result = run_mapped(tmp_path, make_filesystem_on_luks, *words)
+    assert result is None
     assert "TYPE=ext4" in tool("blkid", "-p", "-o", "export", opened.path)
 
 
@@ -491,7 +484,7 @@ def test_systemd_mounts_the_volume_at_the_same_time(
     (tools / meanwhile).write_text(f'#!/bin/sh\nmount {made.path} {mount}\nexec {real} "$@"\n')
     (tools / meanwhile).chmod(0o755)
     monkeypatch.setenv("PATH", f"{tools}:{os.environ['PATH']}")
-    result = run("mount", "main", made.path, str(mount), "ext4")
+    result = run(mount_volume, "main", made.path, str(mount), "ext4")
     monkeypatch.undo()
 
     def rights() -> tuple[int, bool]:
@@ -503,7 +496,7 @@ def test_systemd_mounts_the_volume_at_the_same_time(
     tool("umount", str(mount))
     below = rights()
     tool("chattr", "-i", str(mount))
-    assert (result.returncode, root) == (0, (0o755, False)), result.stderr
+    assert (result, root) == (None, (0o755, False))
     assert below == ((0, True) if is_closed else (0o755, False))
 
 
@@ -515,7 +508,7 @@ def test_a_confirmed_disk_is_wiped(content: str, disk: MakeDisk) -> None:
     CONTENT[content][0](made)
     assert why(made, confirmed=f"{HOST}:{made.backing}") is VolumeStepReason.WIPE_CONFIRMED
     result = format_disk(made, "wipe")
-    assert result.returncode == 0, result.stderr
+    assert result is None
     assert look(made).signatures == ("0x0 crypto_LUKS", "0x4000 crypto_LUKS")
     assert why(made) is VolumeStepReason.INTERRUPTED
 
@@ -529,8 +522,8 @@ def test_formatting_that_was_killed_begins_again(write: int, disk: MakeDisk) -> 
     inject = f"inject=write,pwrite64:signal=KILL:when={write}"
     cut = format_disk(made, "empty", under=(*STRACE, "-P", made.path, "-e", inject))
     reason = why(made)
-    assert reason in (VolumeStepReason.EMPTY, VolumeStepReason.INTERRUPTED), cut.stderr
+    assert reason in (VolumeStepReason.EMPTY, VolumeStepReason.INTERRUPTED), cut
     again = format_disk(made, {VolumeStepReason.EMPTY: "empty"}.get(reason, "interrupted"))  # type: ignore[arg-type]
-    assert again.returncode == 0, again.stderr
+    assert again is None
     seen = look(made)
     assert seen.luks is not None and seen.luks.keys.machine_key_token == TOKEN

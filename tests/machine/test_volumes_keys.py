@@ -2,29 +2,31 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import os
 import shutil
 import subprocess
-from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
 from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.volumes import scripts
+from strongbox.roles.volumes.host import luks_keyslots
 from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan
 from strongbox.roles.volumes.keys.header_restore import HeaderRemedy
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
 from strongbox.roles.volumes.keys.step_executor import LuksVolume, fetch_luks_header
-from strongbox.roles.volumes.scripts import BUSY, HostScript, ScriptError, ScriptResult
+from strongbox.roles.volumes.scripts import REENCRYPTION_LIMIT_S, Runner, ScriptError
 from tests.examples import takes_long
-from tests.machine.disks import MIB, MakeDisk, attach, detach
+from tests.machine.disks import MIB, MakeDisk, attach, detach, error_of
 from tests.machine.local_keys import LocalVolume, cryptsetup, formatted, local, metadata, opens
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
@@ -81,7 +83,7 @@ def complete(
 def run(
     volume: LocalVolume,
     rotate: frozenset[Purpose] = frozenset(),
-    runner: Callable[[HostScript], ScriptResult] = local,
+    runner: Runner = local,
     kill: frozenset[int] = frozenset(),
 ) -> list[str]:
     life = volume.life(runner)
@@ -112,15 +114,11 @@ def assert_complete(volume: LocalVolume, others: int = 0) -> None:
 
 @takes_long
 def test_in_fips_mode_the_recovery_key_does_without_argon2(
-    complete: LocalVolume, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    complete: LocalVolume, tmp_path: Path
 ) -> None:
     (tmp_path / "fips").write_text("1\n")
-    text = scripts.get_host_program_source_for_step("keys-add").replace(
-        "/proc/sys/crypto/fips_enabled", f"{tmp_path}/fips"
-    )
-    with monkeypatch.context() as patch:
-        patch.setattr(scripts, "get_host_program_source_for_step", lambda _: text)
-        assert run(complete, frozenset({Purpose.RECOVERY}))
+    in_fips_mode = partial(local, replacing=[("/proc/sys/crypto/fips_enabled", tmp_path / "fips")])
+    assert run(complete, frozenset({Purpose.RECOVERY}), in_fips_mode)
     found = metadata(complete.device)["keyslots"].values()
     assert {slot["kdf"]["type"] for slot in found} == {"pbkdf2"}
     assert opens(complete.device, complete.key(Purpose.RECOVERY))
@@ -169,19 +167,18 @@ class Killed(BaseException):
     pass
 
 
-def _killed_before(
-    chance: int, only: frozenset[str] = frozenset()
-) -> Callable[[HostScript], ScriptResult]:
+def _killed_before(chance: int, only: frozenset[str] = frozenset()) -> Runner:
     """A connection that ends before the command of that number; reading does not count."""
     left = chance
 
-    def runner(script: HostScript) -> ScriptResult:
+    def runner(call):
         nonlocal left
-        if script.name in only or (not only and script.name != "keys-look"):
+        name = call.function.__name__
+        if name in only or (not only and name != "read_header"):
             left -= 1
             if left < 0:
                 raise Killed
-        return local(script)
+        return local(call)
 
     return runner
 
@@ -227,11 +224,10 @@ def test_unknown_keyslot_is_left_alone_until_it_is_named(complete: LocalVolume) 
 def test_keyslot_is_removed_only_with_the_key_of_another(complete: LocalVolume) -> None:
     header = fetch_luks_header(local, complete.keys)
     before = metadata(complete.device)
-    wrong = ("c" * 64 + "\n",)
-    for slot, kept, status in (("0", "1", 2), ("0", "0", 1), ("0", "7", 1)):
-        arguments = (complete.device, header.digest, slot, kept)
-        assert local(HostScript("keys-kill", arguments, wrong)).status == status
-    assert local(HostScript("keys-kill", (*arguments[:2], "0", "1"), ())).status == 1
+    remove = partial(host_call, luks_keyslots.remove_key, complete.device, header.digest, 0)
+    for kept, kind in ((1, "WrongKeyError"), (0, "CallError"), (7, "CallError")):
+        assert error_of(remove(kept, b"c" * 48)).kind == kind
+    assert error_of(remove(1, b""))
     assert metadata(complete.device) == before
 
 
@@ -240,11 +236,13 @@ def test_script_for_another_header_changes_nothing(complete: LocalVolume) -> Non
     cryptsetup("config", "--label", "touched", complete.device)
     cryptsetup("token", "import", complete.device, key=b'{"type":"other","keyslots":[]}')
     before = metadata(complete.device)
-    for name, rest in (("keys-token", ("remove", "0")), ("keys-header", ())):
-        arguments = (complete.device, header.digest, *rest)
-        result = local(HostScript(name, arguments))
-        assert result.status == 3
-        assert "LUKS header changed after this step was planned" in result.errors[0]
+    for call in (
+        host_call(luks_keyslots.remove_token, complete.device, header.digest, 0),
+        host_call(luks_keyslots.read_header_backup, complete.device, header.digest),
+    ):
+        error = error_of(call)
+        assert error.kind == "DiskChangedError"
+        assert "LUKS header changed after this step was planned" in error.reason
     assert metadata(complete.device) == before
 
 
@@ -385,14 +383,14 @@ def assert_left_alone(volume: LocalVolume, said: str) -> None:
     ):
         with pytest.raises((OperatorError, ScriptError), match=said):
             attempt()
-    for name, rest in (
-        ("keys-erase", (header.serial,)),
-        ("keys-restore", (volume.keys.uuid, "repair")),
-        ("keys-restore", (volume.keys.uuid, "restore", "0" * 64)),
+    for step, *rest in (
+        (luks_keyslots.erase_luks_header, header.serial),
+        (luks_keyslots.repair_header, volume.keys.uuid),
+        (luks_keyslots.restore_header, volume.keys.uuid, "0" * 64, b""),
     ):
-        result = local(HostScript(name, (volume.device, header.digest, *rest)))
-        assert result.status == BUSY, result.errors
-        assert "nothing was changed" in result.errors[0]
+        error = error_of(host_call(step, volume.device, header.digest, *rest))
+        assert error.kind == "DiskBusyError", error
+        assert "nothing was changed" in error.reason
     assert _whole_disk(volume.device) == before
 
 
@@ -467,7 +465,9 @@ def test_reencryption_that_was_killed_is_gone_on_with(
     complete: LocalVolume, custody: AgeCustody
 ) -> None:
     for chance in range(12):
-        runner = _killed_before(chance, frozenset({"keys-reencrypt", "keys-header"}))
+        runner = _killed_before(
+            chance, frozenset({"begin_reencryption", "resume_reencryption", "read_header_backup"})
+        )
         again = Reencryption(complete.life(runner), offline=True)
         try:
             list(again.run_to_completion())
@@ -481,7 +481,7 @@ def test_reencryption_that_was_killed_is_gone_on_with(
 
 @takes_long
 def test_reencryption_that_ended_without_its_run_is_not_begun_again(complete: LocalVolume) -> None:
-    lost = _killed_before(0, frozenset({"keys-token"}))
+    lost = _killed_before(0, frozenset({"write_token", "remove_token"}))
     with pytest.raises(Killed):
         list(Reencryption(complete.life(lost), offline=True).run_to_completion())
 
@@ -516,14 +516,48 @@ def test_device_that_vanished_is_refused(complete: LocalVolume, custody: AgeCust
 
 @takes_long
 def test_no_key_reaches_an_argument(complete: LocalVolume) -> None:
-    seen: list[HostScript] = []
+    calls = []
 
-    def watching(script: HostScript) -> ScriptResult:
-        seen.append(script)
-        return local(script)
+    def watching(call):
+        calls.append(call)
+        return local(call)
 
     run(complete, BOTH, watching)
-    secret = [line for script in seen for line in script.stdin if not line.startswith("{")]
-    assert len(secret) > 5
-    shown = "".join(script.command + repr(script) for script in seen)
-    assert not any(line in shown for line in secret)
+    keys = [item for call in calls for item in call.arguments if isinstance(item, bytes)]
+    assert len(keys) > 5
+    shown = "".join(f"{CallCommand(call).get_raw_value()} {call!r}" for call in calls)
+    for key in keys:
+        for text in (base64.b64encode(key).decode(), key.hex(), repr(key)[2:-1]):
+            assert text not in shown
+
+
+def test_a_disk_that_is_no_longer_the_confirmed_one_is_not_erased(complete):
+    before = _whole_disk(complete.device)
+    with pytest.raises(OperatorError, match="'former-serial' is not the disk of a declared"):
+        crypto_erase.crypto_erase_volume(complete.life(), "former-serial")
+    assert _whole_disk(complete.device) == before
+    crypto_erase.crypto_erase_volume(complete.life(), complete.keys.uuid)
+    assert _whole_disk(complete.device) != before
+
+
+def test_an_intact_header_is_not_restored_because_a_reply_was_lost(complete):
+    def runner(call):
+        if call.function is luks_keyslots.verify_key:
+            raise HostCallError("the host is no longer reachable")
+        assert call.function is not luks_keyslots.restore_header
+        return local(call)
+
+    with pytest.raises(OperatorError, match="no longer reachable"):
+        header_restore.recover_luks_header(complete.life(runner))
+
+
+def test_reencryption_has_a_time_limit_for_the_largest_disks(complete):
+    def runner(call):
+        if call.function is luks_keyslots.resume_reencryption:
+            assert call.limit_s == REENCRYPTION_LIMIT_S > (64 << 40) / (10 << 20)
+            local(call)
+            raise Killed
+        return local(call)
+
+    with pytest.raises(Killed):
+        list(Reencryption(complete.life(runner), offline=True).run_to_completion())

@@ -7,6 +7,11 @@ from dataclasses import replace
 import pytest
 
 from strongbox.roles.volumes.host import setup_records
+from strongbox.roles.volumes.host.format_and_mount import (
+    make_filesystem_on_ebs,
+    mount_volume,
+    zero_sampled_blocks,
+)
 from strongbox.roles.volumes.plan import (
     VolumeAction,
     VolumeRefusal,
@@ -51,11 +56,11 @@ def delivered(disk, monkeypatch):
 
 
 def zero(made, **more):
-    return run("zero", made.path, str(made.backing), **more)
+    return run(zero_sampled_blocks, made.path, str(made.backing), **more)
 
 
 def mkfs(made, kind="ext4", **more):
-    return run("mkfs", made.path, UUID, "-", "-", kind, UUID, **more)
+    return run(make_filesystem_on_ebs, made.path, UUID, kind, **more)
 
 
 def plan(made, kind="ext4"):
@@ -75,20 +80,20 @@ def killed_at(made, write):
 def test_a_prepared_volume_is_formatted(delivered, encryption):
     made = delivered()
     assert plan(made) is why(made) is NOT_EMPTY
-    assert zero(made, under=killed_at(made, 100)).returncode != 0
+    assert zero(made, under=killed_at(made, 100))
     assert plan(made) is NOT_EMPTY
-    assert zero(made).returncode == 0
+    assert zero(made) is None
     assert plan(made)[0].why is why(made) is VolumeStepReason.EMPTY
     result = mkfs(made) if encryption == "ebs" else format_disk(made, "empty")
-    assert result.returncode == 0, result.stderr
+    assert result is None
 
 
 def test_killed_luks_formatting_of_a_prepared_volume_begins_again(delivered):
     made = delivered()
     zero(made)
-    assert format_disk(made, "empty", under=killed_at(made, 9)).returncode != 0
+    assert format_disk(made, "empty", under=killed_at(made, 9))
     assert why(made) is VolumeStepReason.INTERRUPTED
-    assert format_disk(made, "interrupted").returncode == 0
+    assert format_disk(made, "interrupted") is None
 
 
 @pytest.mark.parametrize("at", [0, 30 * MIB, (SIZE - 1) * MIB])
@@ -97,7 +102,7 @@ def test_data_written_to_a_prepared_volume_is_kept(delivered, at):
     zero(made)
     made.write(at, b"x" * MIB)
     assert plan(made) is why(made) is NOT_EMPTY
-    assert mkfs(made).returncode == format_disk(made, "empty").returncode == 1
+    assert mkfs(made).kind == format_disk(made, "empty").kind == "CallError"
 
 
 @pytest.mark.parametrize("content", ["ext4", "luks", "backup gpt", "first header gone"])
@@ -105,14 +110,14 @@ def test_a_disk_with_a_signature_is_not_prepared(delivered, content):
     made = delivered()
     CONTENT[content][0](made)
     before = made.sha256()
-    assert zero(made).returncode == 0
+    assert zero(made) is None
     assert made.sha256() == before
 
 
 def test_another_disk_or_one_in_use_is_not_prepared(delivered):
     made = delivered()
     before = made.sha256()
-    assert "its serial number is not vol0" in run("zero", made.path, "vol0").stderr
+    assert "its serial number is not vol0" in run(zero_sampled_blocks, made.path, "vol0").reason
     held = os.open(made.path, os.O_RDONLY | os.O_EXCL)
     zero(made)
     os.close(held)
@@ -134,7 +139,7 @@ def test_a_killed_mkfs_is_finished_by_the_next_run(delivered, tmp_path, kind, si
     assert not needs_unlocking(steps), "deploys/site.py would refuse"
     tool(*{"ext4": ("e2fsck", "-fn"), "xfs": ("xfs_repair", "-n")}[kind], made.path)
     if kind == "ext4":  # this machine's kernel need not have XFS
-        assert run("mount", "main", made.path, str(mount), kind, UUID).returncode == 0
+        assert run(mount_volume, "main", made.path, str(mount), kind, UUID) is None
         tool("umount", str(mount))
         tool("chattr", "-i", str(mount))
         assert needs_unlocking(plan(made))
@@ -144,14 +149,14 @@ def test_a_finished_file_system_is_never_made_again(delivered):
     """Even if this host has not seen its first mount, and it loses its signature."""
     made = delivered()
     zero(made)
-    assert mkfs(made).returncode == 0
+    assert mkfs(made) is None
     setup_records.write_setup_record(UUID, str(made.backing), setup_records.MKFS_BEGUN)
-    assert mkfs(made).returncode == 1, "killed before it recorded the end of mkfs"
+    assert mkfs(made).kind, "killed before it recorded the end of mkfs"
     setup_records.write_setup_record(UUID, str(made.backing), setup_records.MKFS_DONE)
     tool("wipefs", "--all", made.path)
     before = made.sha256()
     assert plan(made) is NOT_EMPTY
-    assert mkfs(made).returncode == 1
+    assert mkfs(made).kind
     assert made.sha256() == before
 
 
@@ -159,7 +164,7 @@ def test_the_record_of_another_disk_does_not_count(delivered):
     made = delivered()
     setup_records.write_setup_record(UUID, "vol0other", setup_records.MKFS_BEGUN)
     assert plan(made) is NOT_EMPTY
-    assert mkfs(made).returncode == 1
+    assert mkfs(made).kind
 
 
 def test_a_mount_ends_the_request_for_a_volume(delivered, tmp_path):
@@ -168,7 +173,7 @@ def test_a_mount_ends_the_request_for_a_volume(delivered, tmp_path):
     request.parent.mkdir(parents=True)
     request.write_text(f"token 1 {EBS}\n")
     tool("mkfs.ext4", "-q", made.path)
-    assert run("mount", "main", made.path, str(mount), "ext4", UUID).returncode == 0
+    assert run(mount_volume, "main", made.path, str(mount), "ext4", UUID) is None
     tool("umount", str(mount))
     tool("chattr", "-i", str(mount))
     assert not request.exists()

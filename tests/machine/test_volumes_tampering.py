@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import recovery_key_format
 from strongbox.roles.custody.key_backups import KeyBackupStore
@@ -21,6 +22,8 @@ from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import LUKS_DATA_OFFSET, ObservedVolumes
+from strongbox.roles.volumes.host.format_and_mount import open_luks_volume
+from strongbox.roles.volumes.host.luks_keyslots import list_keyslots_opened_by_key
 from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
 from strongbox.roles.volumes.keys import crypto_erase, header_authentication, header_restore
 from strongbox.roles.volumes.keys.operations import find_header_deviations, plan_volume_keys
@@ -28,13 +31,12 @@ from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from strongbox.roles.volumes.luks2_header import AREA, HEADER
 from strongbox.roles.volumes.operations import _plan_or_refuse_volumes
-from strongbox.roles.volumes.scripts import HostScript, encode_key_for_stdin
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
 from strongbox.roles.volumes.token import Purpose, Token
 from tests.aws import KEY, FakeAws
 from tests.examples import takes_long
 from tests.luks import edit_header, null_cipher, read_start, write_start
-from tests.machine.disks import MIB, attach, detach, etc_of
+from tests.machine.disks import MIB, attach, detach, error_of, etc_of
 from tests.machine.local_keys import (
     PBKDF2,
     LocalVolume,
@@ -358,9 +360,9 @@ def test_tampering_is_refused_and_reported(host, template, attack):
         return
     if attack is not label_of_a_new_volume:  # the host checks again, when it is given the key
         arguments = (host.device, host.keys.uuid, "strongbox-test-of-tampering")
-        opening = local(HostScript("open", arguments, (encode_key_for_stdin(key),)))
-        assert opening.status == 1
-        assert ATTACKS[attack] in opening.errors[-1]
+        error = error_of(host_call(open_luks_volume, *arguments, [], key))
+        assert error.kind == "CallError"
+        assert ATTACKS[attack] in error.reason
     header_restore.recover_luks_header(host.life())
     assert host.findings() == []
     assert opens(host.device, key)
@@ -512,10 +514,10 @@ def test_a_header_cannot_pretend_that_a_rotation_was_begun(host, attack):
 def test_only_a_reencryption_that_strongbox_began_is_resumed(host):
     """The run is killed right before it begins one, and someone else does that meanwhile."""
 
-    def runner(script):
-        if script.name == "keys-reencrypt":
+    def runner(call):
+        if call.function.__name__ == "begin_reencryption":
             raise KeyboardInterrupt
-        return local(script)
+        return local(call)
 
     with pytest.raises(KeyboardInterrupt):
         list(Reencryption(host.life(runner), offline=True).run_to_completion())
@@ -573,9 +575,8 @@ def test_a_token_that_opens_the_volume_proves_no_key(host):
     with in_keyring(name, STRANGERS):
         assert opens(host.device, bytes(64))
         found = fetch_luks_header(local, host.keys)
-        arguments = (host.device, found.digest, "2", "7")
-        wrong = local(HostScript("keys-opened", arguments, (encode_key_for_stdin(bytes(64)),)))
-        assert (wrong.status, "".join(wrong.output)) == (0, "")
+        call = host_call(list_keyslots_opened_by_key, host.device, found.digest, [2, 7], bytes(64))
+        assert local(call) == []
 
 
 @contextmanager
@@ -788,15 +789,15 @@ def test_a_moved_disk_with_a_planted_token_is_refused(host, template):
 
 
 @takes_long
-@pytest.mark.parametrize("until", ["keys-header", "keys-token"])
+@pytest.mark.parametrize("until", ["read_header_backup", "write_token"])
 def test_a_reencryption_that_an_earlier_release_began_is_finished(host, until):
     class Killed(BaseException):
         pass
 
-    def runner(script):
-        if script.name == until:
+    def runner(call):
+        if call.function.__name__ == until:
             raise Killed
-        return local(script)
+        return local(call)
 
     with pytest.raises(Killed):
         list(Reencryption(host.life(runner), offline=True).run_to_completion())

@@ -1,4 +1,4 @@
-"""A volume without a disk: what the scripts about keys do to it, and a process killed meanwhile."""
+"""A volume without a disk: what the key steps do to it, and a process killed meanwhile."""
 
 import base64
 import gzip
@@ -7,15 +7,15 @@ import json
 import secrets
 import struct
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from typing import Any
 
+from strongbox.engine.host_calls import HostCallError
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import CustodyError, KeyContext, WrappedKey
 from strongbox.roles.volumes.header_digest_check import CIPHER, pin_of
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor, LuksVolume
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_copy
-from strongbox.roles.volumes.scripts import CHANGED, WRONG_KEY, ScriptResult
 from strongbox.roles.volumes.token import Token
 
 
@@ -54,11 +54,6 @@ class MemoryCustody:
 
     def describe(self):
         return "memory"
-
-
-def packed(content):
-    """As a host sends it; the same each time, as names of tests are made of it."""
-    return base64.b64encode(gzip.compress(content, 1, mtime=0)).decode()
 
 
 def luks2_metadata(slots, tokens):
@@ -138,34 +133,28 @@ class SimulatedVolume:
             image[at : at + 64] = hashlib.sha512(self.slots[slot]).digest().replace(b"\0", b"1")
         return bytes(image)
 
-    def run(self, script):
-        self.scripts.append(script.name)
-        if script.name == "keys-look":
-            return self._told()
-        _, digest, *rest = script.arguments
+    def run(self, call):
+        """Answer a call with the method of its function's name."""
+        name = call.function.__name__
+        self.scripts.append(name)
+        if name == "read_header":
+            return self.header()
+        _, digest, *rest = call.arguments
         if digest != self._digest():
-            return ScriptResult(CHANGED, (), ["the header changed"])
-        if script.name == "keys-header":
-            return ScriptResult(0, [packed(self.image())], ())
-        if script.name == "keys-opened":
-            opened = [slot for slot in rest if not self._opens(slot, script.stdin[0])]
-            return ScriptResult(0, [" ".join(opened)], ())
-        self.at(f"before {script.name}")
-        if script.name == "keys-pin":
-            self.pins[rest[0]] = script.stdin[0]
-            self.at("after keys-pin")
-            return ScriptResult(0, (), ())
-        status = self._change(script.name, rest, script.stdin)
-        if status == 0 and script.name != "keys-prove":
+            raise HostCallError("the header changed", "DiskChangedError")
+        if name == "read_header_backup":
+            return gzip.compress(self.image(), 1)
+        if name == "list_keyslots_opened_by_key":
+            return [slot for slot in rest[0] if self.slots.get(slot) == rest[1]]
+        self.at(f"before {name}")
+        try:
+            getattr(self, f"_{name}")(*rest)
+            if name in ("store_header_pin", "verify_key"):
+                return None
             self.sequence += 1
-        self.at(f"after {script.name}")
-        if status:
-            return ScriptResult(status, (), ["refused"])
-        return ScriptResult(0, (), ()) if script.name == "keys-prove" else self._told()
-
-    def _told(self):
-        told = {self.keys.device: asdict(self.header())}
-        return ScriptResult(0, [json.dumps(told, default=list)], ())
+        finally:
+            self.at(f"after {name}")
+        return self.header()
 
     def _digest(self):
         return hashlib.sha256(self.image()[:32768]).hexdigest()
@@ -185,33 +174,30 @@ class SimulatedVolume:
             declared=self.declared,
         )
 
-    def _change(self, name, rest, stdin):
-        if name == "keys-prove":
-            return self._opens(rest[0], stdin[0])
-        if name == "keys-add":
-            if self._opens(rest[0], stdin[0]):
-                return WRONG_KEY
-            assert int(rest[1]) not in self.slots
-            self.slots[int(rest[1])] = base64.b64decode(stdin[1])
-            return 0
-        if name == "keys-kill":
-            if self._opens(rest[1], stdin[0]) or rest[0] == rest[1]:
-                return WRONG_KEY
-            del self.slots[int(rest[0])]
-            for token in self.tokens.values():
-                token["keyslots"] = [slot for slot in token["keyslots"] if slot != rest[0]]
-            return 0
-        assert name == "keys-token"
-        action, number, *slot = rest
-        if action == "remove":
-            del self.tokens[int(number)]
-            return 0
-        if self._opens(slot[0], stdin[1]):
-            return WRONG_KEY
-        token = json.loads(stdin[0])
-        assert all(int(named) in self.slots for named in token["keyslots"])
-        self.tokens[int(number)] = token
-        return 0
+    def _store_header_pin(self, uuid, pin):
+        self.pins[uuid] = pin.to_json()
 
-    def _opens(self, slot, key):
-        return 0 if self.slots.get(int(slot)) == base64.b64decode(key) else WRONG_KEY
+    def _verify_key(self, slot, key):
+        if self.slots.get(slot) != key:
+            raise HostCallError("refused", "WrongKeyError")
+
+    def _add_key(self, slot, new_slot, _kdf, old, new):
+        self._verify_key(slot, old)
+        assert new_slot not in self.slots
+        self.slots[new_slot] = new
+
+    def _remove_key(self, slot, kept, key):
+        self._verify_key(kept, key)
+        assert slot != kept
+        del self.slots[slot]
+        for token in self.tokens.values():
+            token["keyslots"] = [item for item in token["keyslots"] if item != str(slot)]
+
+    def _remove_token(self, number):
+        del self.tokens[number]
+
+    def _write_token(self, number, text, slot, key):
+        self._verify_key(slot, key)
+        token = json.loads(text)
+        assert all(int(named) in self.slots for named in token["keyslots"])
+        self.tokens[number] = token

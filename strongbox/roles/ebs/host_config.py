@@ -7,6 +7,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
+from pyinfra.api.command import StringCommand
+
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.ebs.aws_resource_types import VolumeRef
 from strongbox.roles.ebs.settings import EbsSettings
@@ -40,7 +42,7 @@ class EbsHost:
     settings: EbsSettings
     mounts: Mapping[str, VolumeMount]
     unit: str
-    zero_new_disk: Callable[[str, str], str] | None = None
+    zero_new_disk: Callable[[str, str], StringCommand] | None = None
     node: str = ""
 
     def volume_ref(self, volume: str) -> VolumeRef:

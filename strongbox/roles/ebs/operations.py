@@ -14,6 +14,8 @@ from pyinfra.api.operation import operation
 
 from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.engine.connect_and_lock import get_run_options
+from strongbox.engine.host.shell_command import run_shell
+from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,
     ensure_files_and_folders,
@@ -29,10 +31,8 @@ from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.aws_resource_types import NODE, EbsDisk, Ec2Instance, nvme_serial
 from strongbox.roles.ebs.facts import (
     ROOT,
-    CommandSucceeds,
-    HostDisks,
-    ObservedHostDisks,
     ebs_script_command,
+    make_host_disks_probe,
     record_request_command,
 )
 from strongbox.roles.ebs.host_config import EbsHost, render_verified_volumes_file
@@ -47,6 +47,7 @@ from strongbox.roles.ebs.reencryption_plan import (
     plan_reencryption_steps,
 )
 from strongbox.roles.ebs.reencryption_trial import TRIAL, try_reencryption
+from strongbox.roles.ebs.scripts.host.disk_probe import ObservedHostDisks
 from strongbox.roles.ebs.volume_request import VolumeRequest, repeat_or_begin_request
 from strongbox.system.distros import PackageNeed
 
@@ -81,7 +82,7 @@ def describe_host_instances(aws: EbsAwsClient, hosts: Hosts) -> dict[str, Ec2Ins
 def observe_host_disks(name: str, node: EbsHost) -> ObservedHostDisks:
     """Return the disks and mounts of the named host, which need not be the current host."""
     targets = [mount.target for mount in node.mounts.values()]
-    fact = inventory.get_host(name).get_fact(HostDisks, unit=node.unit, targets=targets)
+    fact = make_host_disks_probe(node.unit, targets).run_on(inventory.get_host(name))
     return require_fact(fact, f"EBS volumes on {name}")
 
 
@@ -128,7 +129,11 @@ def ensure_volumes_attached(hosts: Hosts) -> Commands:
     """
     node, aws = hosts[host.name], get_shared_aws_client(hosts)
     key, disks = reconcile.inspect_host_volumes(aws, node)
-    observed = observe_host_disks(host.name, node)
+    try:
+        observed = observe_host_disks(host.name, node)
+    except HostCallError:  # a new host may lack Python; any other error is raised again
+        yield from _ensure_python()
+        observed = observe_host_disks(host.name, node)
     requests = observed.requests
     if None in disks.values():
         # AWS may not list a volume of a run that has just ended, but the host has it.
@@ -140,7 +145,7 @@ def ensure_volumes_attached(hosts: Hosts) -> Commands:
         for name, disk in disks.items()
         if name in requests or not (disk and disk.is_attached)
     }
-    if not pending:
+    if not pending and not observed.blind:
         host.noop("volumes are attached")
         return
     if should_print_changes():
@@ -149,10 +154,14 @@ def ensure_volumes_attached(hosts: Hosts) -> Commands:
                 host.log(f"volume {name!r} (new): create the volume")
             step = "finish its setup" if disk and disk.is_attached else "attach the volume"
             host.log(f"volume {name!r} ({disk.id if disk else 'new'}): {step}")
-    yield from ensure_packages_and_accounts._inner(packages=[PackageNeed.PYTHON], accounts=())
+    yield from _ensure_python()
     # During planning the key may not exist yet, but no command runs then.
     for name, disk in pending.items():
         yield from _volume_setup_commands(aws, node, name, str(key), disk, requests.get(name))
+
+
+def _ensure_python() -> Commands:
+    yield from ensure_packages_and_accounts._inner(packages=[PackageNeed.PYTHON], accounts=())
 
 
 def _volume_setup_commands(
@@ -192,7 +201,7 @@ def _volume_setup_commands(
         return
     if node.zero_new_disk and request.has_created(attached):
         device = find_nvme_device(place, attached.id, observe_host_disks(host.name, node).disks)
-        yield StringCommand(node.zero_new_disk(f"/dev/{device}", serial))
+        yield node.zero_new_disk(f"/dev/{device}", serial)
     yield record_request_command(name, None)
 
 
@@ -220,8 +229,9 @@ def record_verified_volumes(hosts: Hosts) -> Commands:
         return
     assert key
     observed = observe_host_disks(host.name, node)
-    for name, volume in volumes.items():
-        find_nvme_device(node.volume_ref(name), volume, observed.disks)
+    if not observed.blind:  # only in a plan, before Python is installed
+        for name, volume in volumes.items():
+            find_nvme_device(node.volume_ref(name), volume, observed.disks)
     verified = dict.fromkeys(volumes.values(), key)
     yield from ensure_files_and_folders._inner(wanted=render_verified_volumes_file(verified))
 
@@ -262,14 +272,20 @@ class BrokerControl:
 
     :param gate: the health check, which raises if the broker cannot be stopped safely now.
     :param come_up: returns commands that start the broker and wait until it is in sync.
-    :param in_sync: a shell command, run as root, that succeeds once the broker is in sync. It must
-        not hang.
+    :param in_sync: the call that returns whether the broker is in sync. Deploys of earlier releases
+        give a shell command that succeeds if it is.
     """
 
     unit: str
     gate: Callable[[], None]
     come_up: Callable[[], Commands]
-    in_sync: str
+    in_sync: HostCall[bool] | str
+
+    def is_in_sync(self) -> bool:
+        """Ask the current host whether its broker is in sync."""
+        if isinstance(self.in_sync, str):
+            return host_call(run_shell, self.in_sync, "").run_on(host).status == 0
+        return self.in_sync.run_on(host)
 
 
 def fetch_reencryption_state(
@@ -286,6 +302,11 @@ def fetch_reencryption_state(
             f"{place}: is in ebs_volumes but not in volumes_layout: declare it in both"
         )
     observed = observe_host_disks(name, node)
+    if observed.blind:
+        raise EbsRefusedError(
+            f"{place}: {name} has no python3, so its disks cannot be inspected: install it, then "
+            "run again"
+        )
     instance = aws.describe_instances([node.settings.instance]).get(node.settings.instance)
     if instance is None or instance.state != "running":
         status = instance.state if instance else f"not found in {aws.region}"
@@ -327,13 +348,8 @@ def reencrypt_volume(hosts: Hosts, volume: str, service: BrokerControl) -> Comma
     node, aws = hosts[host.name], get_shared_aws_client(hosts)
     key = get_ebs_key_arn(aws, node)
 
-    def in_sync() -> bool:
-        return require_fact(
-            host.get_fact(CommandSucceeds, what=service.in_sync), "whether the broker is in sync"
-        )
-
     def replan() -> tuple[ReencryptionState | None, list[ReencryptionStep]]:
-        now = fetch_reencryption_state(aws, host.name, node, volume, key, in_sync)
+        now = fetch_reencryption_state(aws, host.name, node, volume, key, service.is_in_sync)
         return now, list(plan_reencryption_steps(now)) if now else []
 
     now, steps = replan()

@@ -23,6 +23,7 @@ from strongbox.roles.ebs.aws_resource_types import (
     nvme_serial,
 )
 from strongbox.roles.ebs.kms_key_policy import is_same_policy
+from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 
 K = TypeVar("K")
@@ -311,15 +312,6 @@ def find_free_device_name(taken: Sequence[str]) -> str | None:
     names = (f"/dev/sd{letter}" for letter in "fghijklmnop")
     used = {name.replace("/dev/xvd", "/dev/sd") for name in taken}
     return next((name for name in names if name not in used), None)
-
-
-@dataclass(frozen=True)
-class NvmeDisk:
-    """An NVMe disk (namespace) on the host, as /sys reports it."""
-
-    name: str
-    serial: str
-    model: str
 
 
 def find_nvme_device(place: VolumeRef, volume: str, disks: Sequence[NvmeDisk]) -> str:

@@ -10,8 +10,10 @@ from __future__ import annotations
 import datetime
 import secrets
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
-from strongbox.roles.ebs.aws_resource_types import EbsDisk
+if TYPE_CHECKING:  # hosts get this module's imports too
+    from strongbox.roles.ebs.aws_resource_types import EbsDisk
 
 #: For this long a repeated request has the same ClientToken, so AWS returns the same volume.
 _REPEATED_S = 600

@@ -16,6 +16,7 @@ from strongbox.engine.fact_cache import (
     get_cached_or_query,
     query_fresh_before_change,
 )
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.engine.operations import (
     Commands,
     host_error,
@@ -31,6 +32,18 @@ from strongbox.roles.volumes import files, plan
 from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedDisk, ObservedVolumes
+from strongbox.roles.volumes.host.format_and_mount import (
+    FormatRequest,
+    close_half_provisioned_volume,
+    format_luks_volume,
+    label_volume_as_provisioned,
+    make_filesystem_on_ebs,
+    make_filesystem_on_luks,
+    mount_volume,
+    open_luks_volume,
+    repair_luks_header_copy,
+    replace_managed_block,
+)
 from strongbox.roles.volumes.keys import header_authentication
 from strongbox.roles.volumes.keys.script_runner import make_key_action_command
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor
@@ -41,7 +54,7 @@ from strongbox.roles.volumes.plan import (
     VolumeStep,
     VolumeStepReason,
 )
-from strongbox.roles.volumes.scripts import HostScript, encode_key_for_stdin
+from strongbox.roles.volumes.scripts import build_volume_step_command
 from strongbox.roles.volumes.token import Token
 
 #: The steps for a volume, or the message that refuses it.
@@ -356,78 +369,67 @@ def _drop_fstab_lines_of_new_volumes(
 def _build_volume_step_commands(
     volumes: VolumesHost, item: DesiredVolume, seen: ObservedDisk, steps: list[VolumeStep]
 ) -> Commands:
-    key: str | None = None  # of a volume that is formatted in this run, base64
-    device = item.settings.device
-    new_label = plan.make_unfinished_volume_label(item.name)
+    key: bytes | None = None  # of a volume that is formatted in this run
+    device, uuid, mapping = item.settings.device, item.uuid, item.mapping
+    kind, new_label = item.settings.filesystem, plan.make_unfinished_volume_label(item.name)
+    call: HostCall[None]
     for step in steps:
         match step.action:
             case VolumeAction.REPAIR:
-                yield _build_host_step_command("repair", device, item.uuid)
+                call = host_call(repair_luks_header_copy, device, uuid)
             case VolumeAction.PIN:
                 volume = next(keys for keys in volumes.luks_volumes if keys.volume == item.name)
                 yield make_key_action_command(volume, volumes, KeyExecutor.fetch_and_pin_header)
+                continue
             case VolumeAction.CLOSE:
-                yield _build_host_step_command("close", device, item.uuid, new_label, item.mapping)
+                call = host_call(close_half_provisioned_volume, device, uuid, new_label, mapping)
             case VolumeAction.FORMAT:
                 key, token = _generate_machine_key(volumes, item)
-                low, high = item.settings.min_gib * plan.GIB, item.settings.max_gib * plan.GIB
-                yield _build_host_step_command(
-                    "format", _WHY[step.why], device, item.uuid, new_label, item.mapping,
-                    seen.serial, str(round(low)), str(round(high)),
-                    stdin=f"{key}\n{token.to_json()}",
+                request = FormatRequest(
+                    _WHY[step.why], device, uuid, new_label, mapping, seen.serial,
+                    min_bytes=round(item.settings.min_gib * plan.GIB),
+                    max_bytes=round(item.settings.max_gib * plan.GIB),
                 )  # fmt: skip
+                call = host_call(format_luks_volume, request, key, token.to_json())
             case VolumeAction.OPEN:
                 key = key or _unwrap_machine_key(volumes, item, step.token)
                 flags = plan.choose_dm_crypt_flags(item.settings, seen.rotational)
                 options = [_OPEN_OPTIONS[flag] for flag in flags]
-                yield _build_host_step_command(
-                    "open", device, item.uuid, item.mapping, *options, stdin=key
-                )
+                call = host_call(open_luks_volume, device, uuid, mapping, options, key)
+            case VolumeAction.MAKE_FILESYSTEM if item.is_luks:
+                call = host_call(make_filesystem_on_luks, device, uuid, new_label, mapping, kind)
             case VolumeAction.MAKE_FILESYSTEM:
-                luks = (new_label, item.mapping, item.settings.filesystem, "-")
-                ebs = ("-", "-", item.settings.filesystem, item.uuid)
-                yield _build_host_step_command(
-                    "mkfs", device, item.uuid, *(luks if item.is_luks else ebs)
-                )
+                call = host_call(make_filesystem_on_ebs, device, uuid, kind)
             case VolumeAction.MOUNT | VolumeAction.REMOUNT:
-                source = f"/dev/mapper/{item.mapping}" if item.is_luks else device
-                yield _build_host_step_command(
-                    "mount", item.name, source, item.mount, item.settings.filesystem, item.uuid
-                )
+                source = f"/dev/mapper/{mapping}" if item.is_luks else device
+                call = host_call(mount_volume, item.name, source, item.mount, kind, uuid)
             case VolumeAction.FINISH:
-                kind = item.settings.filesystem
-                yield _build_host_step_command(
-                    "finish", device, item.uuid, item.luks_label, item.mapping, kind
-                )
+                label = item.luks_label
+                call = host_call(label_volume_as_provisioned, device, uuid, label, mapping, kind)
+            case _:
+                continue
+        yield build_volume_step_command(call, device)
 
 
-def _generate_machine_key(volumes: VolumesHost, item: DesiredVolume) -> tuple[str, Token]:
+def _generate_machine_key(volumes: VolumesHost, item: DesiredVolume) -> tuple[bytes, Token]:
     try:
         key, wrapped = volumes.custody().new_key(volumes.make_machine_key_wrap_context(item.name))
     except CustodyError as error:
         raise host_error(
             f"volume {item.name!r}: its machine key could not be created: {error}"
         ) from None
-    return encode_key_for_stdin(key), Token(0, 1, wrapped)
+    return key, Token(0, 1, wrapped)
 
 
-def _unwrap_machine_key(volumes: VolumesHost, item: DesiredVolume, token: Token | None) -> str:
+def _unwrap_machine_key(volumes: VolumesHost, item: DesiredVolume, token: Token | None) -> bytes:
     assert token is not None and token.wrapped is not None
     try:
-        key = volumes.custody().unwrap(
+        return volumes.custody().unwrap(
             token.wrapped, volumes.make_machine_key_wrap_context(item.name)
         )
     except CustodyError as error:
         raise host_error(f"volume {item.name!r} stays closed: {error}") from None
-    return encode_key_for_stdin(key)
 
 
 def _build_fstab_crypttab_command(path: str, lines: list[str]) -> StringCommand:
-    return _build_host_step_command("block", path, str(len(lines)), stdin="\n".join(lines))
-
-
-def _build_host_step_command(name: str, *arguments: str, stdin: str = "") -> StringCommand:
-    """Return the command that runs one volume action, such as formatting or mounting, on the host.
-    Pass secrets only as *stdin*, which no process list or output shows.
-    """
-    return StringCommand(HostScript(name, arguments).command, _stdin=stdin)
+    return build_volume_step_command(host_call(replace_managed_block, path, lines), path)

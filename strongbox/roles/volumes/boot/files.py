@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import hashlib
 import io
 import json
@@ -13,8 +12,10 @@ from pathlib import Path
 
 import strongbox
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.roles.custody.backend_base import BootUnwrapConfig
 from strongbox.roles.volumes import names
+from strongbox.roles.volumes.host.credential_trial import CredentialTrial, try_credential
 from strongbox.system.distros import PackageNeed
 
 #: Needed to run `unlock_key_server.py` (python3-minimal has neither json nor http) and to open
@@ -104,20 +105,13 @@ def render_credential_digest_file(service: BootUnlockConfig, content: bytes) -> 
     return ManagedFile(IDENTITY_DIGEST, text.encode(), "root", "root", "600")
 
 
-def render_credential_test_input(service: BootUnlockConfig, content: bytes) -> str:
-    """Return the JSON that `verify_unlock_credential.py` reads on stdin to test a host
-    credential.
-    """
-    return json.dumps(
-        {
-            "cluster": service.cluster,
-            "host": service.host,
-            "identity": base64.b64encode(content).decode(),
-            "volume": next(iter(service.volumes)),
-            "modules": base64.b64encode(_build_python_modules_zip(service.custody)).decode(),
-            **_serialize_key_backend_config(service.custody),
-        }
+def make_credential_trial_call(service: BootUnlockConfig, content: bytes) -> HostCall[None]:
+    """Return the call with which a host tests its credential against the key service."""
+    custody, volume = service.custody, next(iter(service.volumes))
+    trial = CredentialTrial(
+        service.cluster, service.host, volume, custody.modules[0], custody.settings
     )
+    return host_call(try_credential, trial, _build_python_modules_zip(custody), content).within(120)
 
 
 def _render_systemd_unit(path: str, more: str = "") -> ManagedFile:

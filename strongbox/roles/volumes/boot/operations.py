@@ -10,8 +10,8 @@ from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine import bundler
 from strongbox.engine.file_plan import PathKind
+from strongbox.engine.host_calls import CallCommand
 from strongbox.engine.operations import (
     Commands,
     get_path_states,
@@ -36,9 +36,6 @@ systemctl disable --now --quiet strongbox-key.socket 2>/dev/null || :
 systemctl stop 'strongbox-key@*.service'
 rm -f {shlex.join(files.OWN_PATHS)}
 systemctl daemon-reload"""
-_TRIAL = bundler.bundled_program_command(
-    Path(__file__).with_name("verify_unlock_credential.py"), 120
-)
 
 # The credential is never written to a file in plaintext. The TPM releases it whatever was booted,
 # because an update of the Secure Boot lists would otherwise keep the host down: PCR 16 is for
@@ -96,7 +93,7 @@ def install_key_service_credential(service: files.BootUnlockConfig) -> Commands:
         )
         raise host_error(f"{error}{consequence if is_empty else ''}") from None
     report_change(f"{service.sealed_credential_path}: write the sealed host credential")
-    yield StringCommand(_TRIAL, _stdin=files.render_credential_test_input(service, content))
+    yield CallCommand(files.make_credential_trial_call(service, content))
     yield build_systemd_creds_seal_command(service, content)
     yield write_file_command(digest)
 

@@ -1,27 +1,25 @@
 """Inspects a block device's content and users, and provides the helpers for steps that change one.
 
-Runs on hosts, see `engine.bundler`. Inspection writes to no device, and raises an error for
+Runs on hosts, see `engine.host_calls`. Inspection writes to no device, and raises an error for
 anything that it cannot read.
 """
 
 from __future__ import annotations
 
-import base64
 import errno
 import hashlib
 import json
 import os
 import re
 import subprocess
-import sys
 import syslog
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NoReturn
 
-from strongbox.engine.host.probe_helpers import command_stdout, read_file_lines
+from strongbox.engine.host.probe_helpers import CallError, command_stdout, read_file_lines
 from strongbox.roles.volumes.header_digest_check import DECLARED
 from strongbox.roles.volumes.host.setup_records import MKFS_BEGUN, read_setup_records
 from strongbox.roles.volumes.host.trusted_header_digests import read_header_pins
@@ -43,8 +41,10 @@ FSTAB, CRYPTTAB = "/etc/fstab", "/etc/crypttab"
 BLOCK_DELIMITERS = ["# strongbox volumes: begin", "# strongbox volumes: end"]
 #: Kinds of devices that can become a volume.
 KINDS = frozenset({"disk", "part", "lvm", "multipath", "loop"})
-#: Exit statuses of the host programs, besides 0 and 1.
-WRONG_KEY, CHANGED, BUSY = 2, 3, 4
+#: cryptsetup's exit status for a key that opens no keyslot.
+WRONG_KEY = 2
+#: The largest header backup. A damaged header can contain any offsets and sizes.
+MAX_HEADER_BACKUP = 64 * MIB
 #: blkid's exit statuses for no signature and for several conflicting ones.
 BLKID_NOTHING, BLKID_AMBIVALENT = 2, 8
 #: Without this, cryptsetup tries other programs' tokens first, and can succeed with a wrong key.
@@ -55,11 +55,24 @@ WITH_FILES = ("setpriv", "--no-new-privs")
 #: How many blocks are read to decide that a disk is empty: for the plan, and before formatting.
 PLAN_SAMPLES, FORMAT_SAMPLES = 1024, 4096
 _PIECE = 1 << 16
+_MAX_ERROR = 1000  # characters of a command's stderr
 # The offset of sb_inprogress in the XFS superblock. mkfs clears it last, and until then the kernel
 # refuses to mount the file system.
 _XFS_IN_PROGRESS = 126
 _DEVICES = Path("/sys/class/block")
 _MADE_BY = {"LVM": "lvm", "mpath": "multipath"}
+
+
+class WrongKeyError(CallError):
+    """A key does not open its keyslot."""
+
+
+class DiskChangedError(CallError):
+    """The disk or its LUKS header is not the one for which the step was planned."""
+
+
+class DiskBusyError(CallError):
+    """The disk is locked, in use or gone."""
 
 
 @dataclass(frozen=True)
@@ -197,6 +210,7 @@ class Disk:
         self.name, self.path = name, str(Path(name).resolve())
         self.kernel = self.path.removeprefix("/dev/").replace("/", "!")
         self.at = _DEVICES / self.kernel
+        self._last_error = ""
 
     @property
     def exists(self) -> bool:
@@ -329,8 +343,7 @@ class Disk:
         for at, size in list_header_backup_byte_ranges(
             parse_header_copies(self.read(0, 2 * AREA)).metadata
         ):
-            # A damaged header can contain any offsets and sizes.
-            if at < end or size < 0 or at + size > 64 * MIB:
+            if at < end or size < 0 or at + size > MAX_HEADER_BACKUP:
                 return
             yield from (bytes(min(at - begin, _PIECE)) for begin in range(end, at, _PIECE))
             piece = self.read(at, size)
@@ -497,17 +510,24 @@ class Disk:
     def run_command(self, *command: str, given: bytes = b"") -> int:
         """Run a command on the disk, with *given* on stdin, and return its exit status.
 
-        Its stderr is passed through. It inherits this program's locks, so they last until it ends,
-        even if this program is killed.
+        Its stderr is kept for `exit_with_failure`. It inherits this process's locks, so they last
+        until it ends, even if this process is killed.
         """
-        out = subprocess.DEVNULL
-        result = subprocess.run(command, input=given, stdout=out, close_fds=False, check=False)
+        # In a file, as a pipe would end the command with SIGPIPE once this process is gone.
+        with os.fdopen(os.memfd_create("stderr"), "r+b") as errors:
+            result = subprocess.run(
+                command, input=given, stdout=subprocess.DEVNULL, stderr=errors, close_fds=False,
+                check=False,
+            )  # fmt: skip
+            errors.seek(0)
+            text = " ".join(errors.read().decode(errors="replace").split())[-_MAX_ERROR:]
+        self._last_error = text or f"exit status {result.returncode}"
         return result.returncode
 
     def run_or_exit(self, doing: str, *command: str, given: bytes = b"") -> None:
-        """Run a command that changes the disk, and exit with an error message if it fails.
+        """Run a command that changes the disk, and raise `CallError` if it fails.
 
-        :param doing: describes the action in that message, such as ``formatting it``.
+        :param doing: describes the action in the error, such as ``formatting it``.
         """
         if self.run_command(*command, given=given):
             self.exit_with_failure(doing)
@@ -515,24 +535,24 @@ class Disk:
     def write_or_exit(self, doing: str, content: bytes, at: int = 0) -> None:
         try:
             write_and_sync(self.path, content, at)
-        except OSError:
-            self.exit_with_failure(doing)
+        except OSError as error:
+            self.exit_with_failure(doing, str(error))
 
-    def exit_with_failure(self, doing: str) -> NoReturn:
-        """Exit with a message that the action *doing* failed, or that the disk disappeared during
+    def exit_with_failure(self, doing: str, cause: str = "") -> NoReturn:
+        """Raise a `CallError` that the action *doing* failed, or that the disk disappeared during
         it.
+
+        :param cause: by default, the stderr of the last command.
         """
-        why = (
-            f"{doing} failed; see above for the command's error, correct the cause, then run again"
-        )
+        why = f"{doing} failed ({cause or self._last_error}): correct the cause, then run again"
         try:
             Disk(self.name).read_exactly(0, 4096)
         except OSError:
             why = f"the disk disappeared while {doing} (see dmesg): reattach it, then run again"
         self.exit_with_refusal(why)
 
-    def exit_with_refusal(self, why: str, status: int = 1) -> NoReturn:
-        exit_with_hostname_and_error(f"{self.name}: {why}", status)
+    def exit_with_refusal(self, why: str, kind: type[CallError] = CallError) -> NoReturn:
+        raise kind(f"{self.name}: {why}")
 
 
 def list_sampled_blocks(size: int, samples: int) -> list[tuple[int, int]]:
@@ -548,52 +568,23 @@ def list_sampled_blocks(size: int, samples: int) -> list[tuple[int, int]]:
 
 
 def lock_disk(device: str) -> Disk:
-    """Return the disk, exclusively locked (flock) until this program ends.
+    """Return the disk, exclusively locked (flock) until this process ends.
 
     Waits up to 60 s for the lock, because udev opens a disk briefly after each change.
     """
     disk = Disk(device)
     if not disk.exists:
         disk.exit_with_refusal(
-            "the disk is gone (see dmesg); nothing was changed: reattach it, then run again", BUSY
+            "the disk is gone (see dmesg); nothing was changed: reattach it, then run again",
+            DiskBusyError,
         )
     os.set_inheritable(disk.read_only_fd, True)
     if disk.run_command("flock", "-x", "-w", "60", str(disk.read_only_fd)):
         why = "another process holds its lock, such as a re-encryption from an interrupted run"
         disk.exit_with_refusal(
-            f"{why}: run again when that process has ended; nothing was changed", BUSY
+            f"{why}: run again when that process has ended; nothing was changed", DiskBusyError
         )
     return disk
-
-
-def read_stdin_line() -> bytes:
-    """Return the next line of stdin. Exit if it lacks its newline, as the connection was
-    then cut.
-    """
-    line = sys.stdin.readline()
-    if not line.endswith("\n"):
-        exit_with_hostname_and_error(
-            "the input of this step was truncated in transit; nothing was changed: run again"
-        )
-    return line.encode()
-
-
-def read_key_from_stdin() -> bytes:
-    """Read the next line of stdin as a base64 key, and exit if it is truncated."""
-    try:
-        key = base64.b64decode(read_stdin_line().strip(), validate=True)
-    except ValueError:
-        key = b""
-    if len(key) < 32:
-        exit_with_hostname_and_error(
-            "the key was truncated in transit; nothing was changed: run again"
-        )
-    return key
-
-
-def exit_with_hostname_and_error(why: str, status: int = 1) -> NoReturn:
-    print(f"{os.uname().nodename}: {why}", file=sys.stderr)
-    sys.exit(status)
 
 
 def write_and_sync(path: Path | str, content: bytes, at: int = 0) -> None:
@@ -682,15 +673,7 @@ def inspect_mount_point(path: str, mapping: str = "") -> MountPoint:
     return MountPoint(state, conflict=conflict)
 
 
-def main(steps: Mapping[str, Callable[..., None]]) -> None:
-    """Call the function in *steps* that the first command-line argument names, with the other
-    arguments, and log its success to syslog.
-    """
-    os.environ["LC_ALL"] = "C"
-    os.environ["PATH"] += ":/usr/sbin:/sbin"
-    try:
-        steps[sys.argv[1]](*sys.argv[2:])
-    except (OSError, ValueError, subprocess.SubprocessError) as error:
-        exit_with_hostname_and_error(f"{sys.argv[1]}: {error}")
+def log_step(*words: object) -> None:
+    """Record in the host's syslog that a step has succeeded. The words must not be secret."""
     syslog.openlog("strongbox-volumes", facility=syslog.LOG_AUTHPRIV)
-    syslog.syslog(syslog.LOG_NOTICE, " ".join(sys.argv[1:]))
+    syslog.syslog(syslog.LOG_NOTICE, " ".join(map(str, words)))

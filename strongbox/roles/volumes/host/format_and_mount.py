@@ -1,8 +1,8 @@
-"""Host program that formats, opens and mounts a host's declared volumes.
+"""Formats, opens and mounts a host's declared volumes.
 
-Runs on hosts, as root: ``python3 -I -c THIS STEP ARGUMENTS``, see `engine.bundler`. Keys
-arrive on stdin. Each step locks the disk that it changes and inspects it again, rather than
-trusting the plan.
+Runs on hosts, as root; see `engine.host_calls`. Each step locks the disk that it changes and
+inspects it again, rather than trusting the plan. The lock lasts until the process ends, so each
+step needs a command of its own.
 """
 
 from __future__ import annotations
@@ -10,9 +10,11 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.engine.host.probe_helpers import read_file_lines
+from strongbox.engine.host.probe_helpers import CallError, read_file_lines
 from strongbox.roles.volumes.header_digest_check import (
     CIPHER,
     HeaderMismatchError,
@@ -33,14 +35,11 @@ from strongbox.roles.volumes.host.block_device import (
     WRONG_KEY,
     Disk,
     ObservedDisk,
-    exit_with_hostname_and_error,
     find_open_dm_mapping,
     inspect_mount_point,
     list_sampled_blocks,
     lock_disk,
-    main,
-    read_key_from_stdin,
-    read_stdin_line,
+    log_step,
     split_fstab_managed_block,
     write_and_sync,
 )
@@ -60,10 +59,32 @@ FORMAT = (
     "--pbkdf-force-iterations", "1000", "--key-slot", "0", *KEY,
 )  # fmt: skip
 STORE_TOKEN = ("cryptsetup", "token", "import", "--batch-mode", "--token-id", "0")
+_NOT_EMPTY = (
+    "it is not empty; no file system was created: inspect it with wipefs and lsblk, then run again"
+)
+
+
+@dataclass(frozen=True)
+class FormatRequest:
+    """The disk to format, and the volume that it becomes.
+
+    :param why: why the disk may be formatted: it is ``empty``, an earlier format was
+        ``interrupted``, or the operator confirmed a ``wipe`` of the disk with this *serial*.
+    :param label: the LUKS label of a volume that is being set up.
+    """
+
+    why: str
+    device: str
+    uuid: str
+    label: str
+    mapping: str
+    serial: str
+    min_bytes: int
+    max_bytes: int
 
 
 def inspect_and_require_unused_disk(disk: Disk) -> ObservedDisk:
-    """Return the disk's observed state. Exit if it is in use, read-only, or listed in fstab,
+    """Return the disk's observed state. Refuse if it is in use, read-only, or listed in fstab,
     crypttab or mdstat.
     """
     observed = disk.inspect(FORMAT_SAMPLES)
@@ -102,22 +123,17 @@ def zero_sampled_blocks(device: str, serial: str) -> None:
             file.write(bytes(size))
         file.flush()
         os.fsync(file.fileno())
+    log_step("zero", device, serial)
 
 
-def format_disk(
-    why: str, device: str, uuid: str, label: str, mapping: str, serial: str, low: str, high: str
-) -> None:
+def format_luks_volume(request: FormatRequest, key: bytes, token: str) -> None:
     """Format the disk as LUKS2, and store the new header's digests on the root disk as trusted.
 
-    Stdin has the key for the first keyslot in base64, then the LUKS2 token with its wrapped copy as
-    JSON.
-
-    :param why: why the disk may be formatted: it is ``empty``, an earlier format was
-        ``interrupted``, or the operator confirmed a ``wipe`` of the disk with this *serial*.
-    :param low: the smallest allowed disk size in bytes; *high* is the largest.
+    :param key: the key for the first keyslot.
+    :param token: the LUKS2 token with its wrapped copy, as JSON.
     """
-    key, token = read_key_from_stdin(), read_stdin_line()
-    disk = lock_disk(device)
+    why, uuid, label, serial = request.why, request.uuid, request.label, request.serial
+    disk = lock_disk(request.device)
     observed = inspect_and_require_unused_disk(disk)
     is_begun = observed.is_blank(but_for=uuid) or observed.is_unfinished_volume(uuid, label)
     for applies, problem in (
@@ -129,10 +145,10 @@ def format_disk(
         (observed.serial != serial, "its serial number changed after this step was planned"),
         (observed.kind not in KINDS, "it is not a disk, partition or LVM volume"),
         (
-            not int(low) <= observed.size <= int(high),
+            not request.min_bytes <= observed.size <= request.max_bytes,
             f"it has {observed.size} bytes, outside min_gib and max_gib",
         ),
-        (find_open_dm_mapping(mapping), f"/dev/mapper/{mapping} is open"),
+        (find_open_dm_mapping(request.mapping), f"/dev/mapper/{request.mapping} is open"),
         (why == "empty" and not observed.is_blank(), "it is not empty"),
         (why == "interrupted" and not is_begun, "it has no marker of an interrupted format"),
         (why == "wipe" and not serial, "no serial number was confirmed"),
@@ -162,7 +178,7 @@ def format_disk(
     sector = 512 if observed.size % 4096 else 4096
     options = ("--sector-size", str(sector), "--label", label, "--uuid", uuid)
     disk.run_or_exit("formatting it", *FORMAT, *options, "--", disk.path, given=key)
-    disk.run_or_exit("storing its token", *STORE_TOKEN, "--", disk.path, given=token)
+    disk.run_or_exit("storing its token", *STORE_TOKEN, "--", disk.path, given=token.encode())
     test_command = (
         "cryptsetup",
         "open",
@@ -179,10 +195,11 @@ def format_disk(
         uuid,
         pin.with_keys_dated_today(pin.volume_key, *(item.stable_key_id for item in pin.entries)),
     )
+    log_step("format", why, request.device, uuid, label, request.mapping, serial)
 
 
 def flock_disk_with_luks_uuid(device: str, uuid: str, label: str = "") -> Disk:
-    """Lock and return the disk. Exit unless it has the LUKS header with this UUID.
+    """Lock and return the disk. Refuse unless it has the LUKS header with this UUID.
 
     :param label: the label that it must also have, for a volume that is being set up.
     """
@@ -202,7 +219,7 @@ def flock_disk_with_luks_uuid(device: str, uuid: str, label: str = "") -> Disk:
 
 
 def get_decrypted_device(disk: Disk, uuid: str, mapping: str) -> Disk:
-    """Return the device-mapper device of the open volume. Exit if it is closed, or maps another
+    """Return the device-mapper device of the open volume. Refuse if it is closed, or maps another
     volume or disk.
     """
     open_mapping = find_open_dm_mapping(mapping)
@@ -227,6 +244,7 @@ def repair_luks_header_copy(device: str, uuid: str) -> None:
     """
     disk = flock_disk_with_luks_uuid(device, uuid)
     disk.run_or_exit("repairing its header", "cryptsetup", "luksDump", "--", disk.path)
+    log_step("repair", device, uuid)
 
 
 def close_half_provisioned_volume(device: str, uuid: str, label: str, mapping: str) -> None:
@@ -243,13 +261,17 @@ def close_half_provisioned_volume(device: str, uuid: str, label: str, mapping: s
         )
     if open_mapping:
         disk.run_or_exit("closing it", "cryptsetup", "close", "--", mapping)
+    log_step("close", device, uuid, label, mapping)
 
 
-def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
-    """Verify the LUKS header against the trusted digests on the root disk, and open the volume with
-    the base64 key on stdin.
+def open_luks_volume(
+    device: str, uuid: str, mapping: str, flags: Sequence[str], key: bytes
+) -> None:
+    """Verify the LUKS header against the trusted digests on the root disk, and open the volume.
+
+    :param flags: options for ``cryptsetup open``.
     """
-    key, disk = read_key_from_stdin(), flock_disk_with_luks_uuid(device, uuid)
+    disk = flock_disk_with_luks_uuid(device, uuid)
     if not find_open_dm_mapping(mapping):
         try:
             check_header(disk.dump_luks_metadata(), Pin.from_json(read_header_pins().get(uuid, "")))
@@ -284,50 +306,48 @@ def open_volume(device: str, uuid: str, mapping: str, *flags: str) -> None:
             f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
         )
+    log_step("open", device, uuid, mapping, *flags)
 
 
-def make_filesystem(
-    device: str, uuid: str, label: str, mapping: str, kind: str, own_uuid: str
-) -> None:
-    """Create the file system on a newly formatted LUKS volume or on an empty EBS volume.
+def make_filesystem_on_ebs(device: str, uuid: str, kind: str) -> None:
+    """Create a file system with this UUID on an empty EBS volume."""
+    disk = lock_disk(device)
+    observed, serial = inspect_and_require_unused_disk(disk), disk.serial_number
+    if not observed.is_blank() and observed.unfinished_filesystem != uuid:
+        disk.exit_with_refusal(_NOT_EMPTY)
+    write_setup_record(uuid, serial, MKFS_BEGUN)
+    # mkfs.xfs would refuse the signature that an interrupted run left.
+    disk.write_or_exit("creating its file system", bytes(MIB))
+    _run_mkfs(disk, kind, *{"xfs": ("-m", f"uuid={uuid}"), "ext4": ("-U", uuid)}[kind])
+    write_setup_record(uuid, serial, MKFS_DONE)
+    log_step("mkfs", device, uuid, kind)
 
-    For EBS, *mapping* and *label* are ``-``, and the file system gets the UUID *own_uuid*. For
-    LUKS, *own_uuid* is ``-``, and mkfs chooses the UUID.
-    """
-    if mapping == "-":
-        disk = lock_disk(device)
-        observed, serial = inspect_and_require_unused_disk(disk), disk.serial_number
-        is_empty = observed.is_blank() or observed.unfinished_filesystem == uuid
-        if is_empty:
-            write_setup_record(uuid, serial, MKFS_BEGUN)
-            # mkfs.xfs would refuse the signature that an interrupted run left.
-            disk.write_or_exit("creating its file system", bytes(MIB))
-    else:
-        outer = flock_disk_with_luks_uuid(device, uuid, label)
-        disk, serial = get_decrypted_device(outer, uuid, mapping), outer.serial_number
-        if not disk.can_open_exclusively():
-            disk.exit_with_refusal(
-                "it is in use; no file system was created: stop whatever uses it, then run again"
-            )
-        # Unwritten blocks decrypt to random bytes, in which blkid occasionally detects a file
-        # system.
-        disk.write_or_exit("creating its file system", bytes(MIB))
-        # Without a terminal, mkfs.ext4 overwrites anything, so check for content here.
-        is_empty = (
-            disk.run_blkid()[0] == BLKID_NOTHING
-            and not disk.list_wipefs_signatures()
-            and disk.can_open_exclusively()
-        )
-    if not is_empty:
+
+def make_filesystem_on_luks(device: str, uuid: str, label: str, mapping: str, kind: str) -> None:
+    """Create the file system on a newly formatted LUKS volume, which is open."""
+    outer = flock_disk_with_luks_uuid(device, uuid, label)
+    disk, serial = get_decrypted_device(outer, uuid, mapping), outer.serial_number
+    if not disk.can_open_exclusively():
         disk.exit_with_refusal(
-            "it is not empty; no file system was created: inspect it with wipefs and lsblk, then "
-            "run again"
+            "it is in use; no file system was created: stop whatever uses it, then run again"
         )
-    uuid_options = {"xfs": ("-m", f"uuid={own_uuid}"), "ext4": ("-U", own_uuid)}[kind]
-    options = uuid_options if own_uuid != "-" else ()
+    # Unwritten blocks decrypt to random bytes, in which blkid occasionally detects a file system.
+    disk.write_or_exit("creating its file system", bytes(MIB))
+    # Without a terminal, mkfs.ext4 overwrites anything, so check for content here.
+    if (
+        disk.run_blkid()[0] != BLKID_NOTHING
+        or disk.list_wipefs_signatures()
+        or not disk.can_open_exclusively()
+    ):
+        disk.exit_with_refusal(_NOT_EMPTY)
+    _run_mkfs(disk, kind)
+    write_setup_record(uuid, serial, MKFS_DONE)
+    log_step("mkfs", device, uuid, label, mapping, kind)
+
+
+def _run_mkfs(disk: Disk, kind: str, *options: str) -> None:
     disk.run_or_exit("creating its file system", f"mkfs.{kind}", "-q", *options, disk.path)
     disk.run_or_exit("writing its file system", "sync", disk.path)
-    write_setup_record(uuid, serial, MKFS_DONE)
 
 
 def label_volume_as_provisioned(
@@ -347,6 +367,7 @@ def label_volume_as_provisioned(
         )
     disk.run_or_exit("writing its file system", "sync", inner.path)
     disk.run_or_exit("labelling it", "cryptsetup", "config", "--label", label, "--", disk.path)
+    log_step("finish", device, uuid, label, mapping, kind)
 
 
 def mount_volume(name: str, source: str, path: str, kind: str, uuid: str = "") -> None:
@@ -355,6 +376,7 @@ def mount_volume(name: str, source: str, path: str, kind: str, uuid: str = "") -
     """
     _mount_or_remount(name, source, path, kind)
     remove_setup_records(name, uuid)
+    log_step("mount", name, source, path, kind, uuid)
 
 
 def _mount_or_remount(name: str, source: str, path: str, kind: str) -> None:
@@ -364,12 +386,12 @@ def _mount_or_remount(name: str, source: str, path: str, kind: str) -> None:
         return
     if point.state not in ("absent", "empty") or point.conflict:
         details = ", ".join((point.state, *point.conflict))
-        exit_with_hostname_and_error(
+        raise CallError(
             f"volume {name}: not mounted, because the mount point {path} is unusable: {details}; "
             "make it an empty folder that no other mount or fstab entry uses, then run again"
         )
     if disk.run_blkid()[1].get("TYPE") != kind:
-        exit_with_hostname_and_error(
+        raise CallError(
             f"volume {name}: it holds no {kind} file system; not mounted: compare `blkid {source}` "
             "with filesystem in volumes_layout"
         )
@@ -400,22 +422,21 @@ def make_unmounted_dir_unwritable(folder: int) -> None:
         subprocess.run(argv, stderr=subprocess.DEVNULL, pass_fds=(folder,), check=False)
 
 
-def write_fstab_or_crypttab_block(table: str, count: str) -> None:
-    """Replace strongbox's block in fstab or crypttab with *count* lines from stdin.
+def replace_managed_block(table: str, managed: Sequence[str]) -> None:
+    """Replace strongbox's block in fstab or crypttab with the lines *managed*.
 
     With no lines, the block is removed. All other lines are kept.
     """
-    managed = [read_stdin_line().decode().rstrip("\n") for _ in range(int(count))]
     file, new = Path(table), Path(f"{table}.strongbox-new")
     old = read_file_lines(file, "surrogateescape")
     if file.is_symlink():
-        exit_with_hostname_and_error(
+        raise CallError(
             f"{table} is a symbolic link: not changed; replace it with a regular file, then run "
             "again"
         )
     if [line for line in old if line in BLOCK_DELIMITERS] not in ([], BLOCK_DELIMITERS):
         pair = " and ".join(map(repr, BLOCK_DELIMITERS))
-        exit_with_hostname_and_error(
+        raise CallError(
             f"{table}: the lines {pair} must each appear once, in this order: correct the file by "
             "hand"
         )
@@ -430,14 +451,12 @@ def write_fstab_or_crypttab_block(table: str, count: str) -> None:
         shutil.chown(new, file.stat().st_uid, file.stat().st_gid)
     new.chmod(file.stat().st_mode & 0o7777 if file.exists() else 0o644)
     new.replace(file)
-    subprocess.run(["systemctl", "daemon-reload"], check=True)
-
-
-if __name__ == "__main__":
-    main({
-        "zero": zero_sampled_blocks, "format": format_disk, "repair": repair_luks_header_copy,
-        "close": close_half_provisioned_volume,
-        "open": open_volume,
-        "mkfs": make_filesystem, "finish": label_volume_as_provisioned, "mount": mount_volume,
-        "block": write_fstab_or_crypttab_block,
-    })  # fmt: skip
+    reload = subprocess.run(
+        ["systemctl", "daemon-reload"], capture_output=True, text=True, check=False
+    )
+    if reload.returncode:
+        raise CallError(
+            f"{table} was changed, but systemctl daemon-reload failed ({reload.stderr.strip()}): "
+            "correct the cause, then run that command on the host"
+        )
+    log_step("block", table, len(managed))

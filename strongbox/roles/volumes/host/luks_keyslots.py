@@ -1,47 +1,41 @@
-"""Host program that reads the LUKS headers of volumes and changes their keyslots and tokens.
+"""Reads the LUKS headers of volumes, and changes their keyslots and tokens.
 
-Runs on hosts, as root: ``python3 -I -c THIS STEP DEVICE DIGEST ARGUMENTS``, see
-`engine.bundler`. DIGEST identifies the header for which the step was planned; the step
-refuses any other. Keys arrive on stdin, one line of base64 each, and never appear in arguments.
+Runs on hosts, as root; see `engine.host_calls`. A step's *digest* identifies the header for which
+it was planned, and it refuses any other. Steps that change keyslots or tokens return the new
+header, as reading it in another process would cost more than the change.
 """
 
 from __future__ import annotations
 
-import base64
 import ctypes
 import gzip
 import hashlib
-import json
 import os
-import re
 import subprocess
-import sys
 import tempfile
-import zlib
-from collections.abc import Callable
-from dataclasses import asdict, replace
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.roles.volumes.header_digest_check import ANY_KEY, Pin, check_header
 from strongbox.roles.volumes.host.block_device import (
     BLKID_AMBIVALENT,
-    BUSY,
-    CHANGED,
     LUKS_DATA_OFFSET,
     MIB,
     ONLY_THIS_KEY,
     WITH_FILES,
     WRONG_KEY,
     Disk,
+    DiskBusyError,
+    DiskChangedError,
+    WrongKeyError,
     inspect_dm_mapping,
     lock_disk,
-    main,
-    read_key_from_stdin,
-    read_stdin_line,
+    log_step,
 )
 from strongbox.roles.volumes.host.trusted_header_digests import read_header_pins, write_header_pin
-from strongbox.roles.volumes.luks2_header import AREA, parse_header_copies
+from strongbox.roles.volumes.luks2_header import AREA, LuksHeader, parse_header_copies
 
 _KDF = {
     "pbkdf2": ("--pbkdf", "pbkdf2", "--pbkdf-force-iterations", "1000"),
@@ -51,33 +45,16 @@ _KDF = {
         "--pbkdf-force-iterations", "4",
     ),
 }  # fmt: skip
+_REENCRYPT = ("cryptsetup", "reencrypt", "--batch-mode", "--key-file", "-")
 
 
-def print_luks_headers(*devices: str) -> None:
-    """Print the `LuksHeader` of each device as JSON.
-
-    It is read without cryptsetup, which would repair a damaged header on reading it.
-    """
-    headers = {device: asdict(Disk(device).read_luks_header()) for device in devices}
-    print(json.dumps(headers, default=list))
-
-
-def print_luks_header_after_step(step: Callable[..., None]) -> Callable[..., None]:
-    """Decorate a function that changes a LUKS header, so that it prints the resulting header.
-
-    This saves a separate process for reading the header, which would cost more than the change
-    itself.
-    """
-
-    def run_and_print(device: str, *arguments: str) -> None:
-        step(device, *arguments)
-        print_luks_headers(device)
-
-    return run_and_print
+def read_header(device: str) -> LuksHeader:
+    """Return a device's LUKS header, read without cryptsetup, which would repair a damaged one."""
+    return Disk(device).read_luks_header()
 
 
 def lock_disk_if_header_matches(device: str, digest: str) -> Disk:
-    """Lock and return the disk. Exit unless its LUKS header has the given digest."""
+    """Lock and return the disk. Refuse unless its LUKS header has the given digest."""
     disk = lock_disk(device)
     check_header_unchanged(disk, digest)
     return disk
@@ -86,11 +63,11 @@ def lock_disk_if_header_matches(device: str, digest: str) -> Disk:
 def check_header_unchanged(disk: Disk, digest: str) -> None:
     if disk.compute_header_digest() != digest:
         why = "its LUKS header changed after this step was planned; nothing was changed: run again"
-        disk.exit_with_refusal(why, CHANGED)
+        disk.exit_with_refusal(why, DiskChangedError)
 
 
 def check_cryptsetup_sees_same_header(disk: Disk) -> None:
-    """Exit if cryptsetup parses the LUKS header differently from the parser that
+    """Refuse if cryptsetup parses the LUKS header differently from the parser that
     authenticated it.
     """
     copies = parse_header_copies(disk.read(0, 2 * AREA))
@@ -104,10 +81,10 @@ def check_cryptsetup_sees_same_header(disk: Disk) -> None:
     )
 
 
-def can_key_open_keyslot(disk: Disk, key: bytes, slot: str = "") -> bool:
+def can_key_open_keyslot(disk: Disk, key: bytes, slot: int | None) -> bool:
     """Return whether the key opens the given keyslot, or any keyslot if none is given."""
     check_cryptsetup_sees_same_header(disk)
-    options = (*ONLY_THIS_KEY, *(("--key-slot", slot) if slot else ()))
+    options = (*ONLY_THIS_KEY, *(() if slot is None else ("--key-slot", str(slot))))
     argv = ("cryptsetup", "open", "--test-passphrase", *options, "--key-file", "-", disk.path)
     status = disk.run_command(*argv, given=key)
     if status not in (0, WRONG_KEY):  # such as lack of memory, which does not mean a wrong key
@@ -115,50 +92,51 @@ def can_key_open_keyslot(disk: Disk, key: bytes, slot: str = "") -> bool:
     return not status
 
 
-def check_key_opens_keyslot(disk: Disk, key: bytes, slot: str = "") -> None:
-    """Exit unless the key opens the given keyslot, or any keyslot if none is given."""
+def require_key_opens(disk: Disk, key: bytes, slot: int | None) -> None:
+    """Raise `WrongKeyError` unless the key opens the keyslot, or any keyslot if *slot* is None."""
     if not can_key_open_keyslot(disk, key, slot):
-        disk.exit_with_refusal(
-            f"the key does not open {f'keyslot {slot}' if slot else 'it'}", WRONG_KEY
-        )
+        what = "it" if slot is None else f"keyslot {slot}"
+        disk.exit_with_refusal(f"the key does not open {what}", WrongKeyError)
 
 
-def print_keyslots_opened_by_key(device: str, digest: str, *slots: str) -> None:
-    """Print those of the given keyslots that the key on stdin opens.
+def list_keyslots_opened_by_key(
+    device: str, digest: str, slots: Sequence[int], key: bytes
+) -> list[int]:
+    """Return those of the given keyslots that the key opens.
 
     Each is tested by number, because cryptsetup otherwise skips a keyslot whose priority is
     "ignore".
     """
-    key = read_key_from_stdin()
     disk = lock_disk_if_header_matches(device, digest)
     # Testing another program's keyslot can take a gigabyte: the OOM killer must pick this, not
     # Kafka.
     Path("/proc/self/oom_score_adj").write_text("1000")
-    print(*(slot for slot in slots if can_key_open_keyslot(disk, key, slot)))
+    opened = [slot for slot in slots if can_key_open_keyslot(disk, key, slot)]
+    log_step("keys-opened", device, digest, *slots)
+    return opened
 
 
-def store_header_pin_from_stdin(device: str, digest: str, uuid: str) -> None:
-    """Read the trusted digests of a LUKS header as one line of JSON from stdin, and store them for
-    the volume with this UUID.
-    """
-    text = read_stdin_line().decode()
+def store_header_pin(device: str, digest: str, uuid: str, pin: Pin) -> None:
+    """Store the trusted digests of a LUKS header for the volume with this UUID."""
     lock_disk_if_header_matches(device, digest)
-    write_header_pin(uuid, Pin.from_json(text))
+    write_header_pin(uuid, pin)
+    log_step("keys-pin", device, digest, uuid)
 
 
-def check_stdin_key_opens_keyslot(device: str, digest: str, slot: str) -> None:
-    """Exit unless the key on stdin opens the keyslot, or any keyslot if *slot* is empty."""
-    key = read_key_from_stdin()
-    check_key_opens_keyslot(lock_disk_if_header_matches(device, digest), key, slot)
+def verify_key(device: str, digest: str, slot: int | None, key: bytes) -> None:
+    """Raise `WrongKeyError` unless the key opens the keyslot, or any keyslot if *slot* is None."""
+    require_key_opens(lock_disk_if_header_matches(device, digest), key, slot)
+    log_step("keys-prove", device, digest, slot)
 
 
-def print_header_backup(device: str, digest: str) -> None:
-    """Print a backup of the LUKS header, gzipped and in base64."""
+def read_header_backup(device: str, digest: str) -> bytes:
+    """Return a backup of the LUKS header, gzipped."""
     disk = lock_disk_if_header_matches(device, digest)
     check_cryptsetup_sees_same_header(disk)
-    packed = base64.b64encode(gzip.compress(b"".join(disk.stream_header_backup()), 1)).decode()
+    packed = gzip.compress(b"".join(disk.stream_header_backup()), 1)
     check_header_unchanged(disk, digest)
-    print("\n".join(re.findall(".{1,65536}", packed)))
+    log_step("keys-header", device, digest)
+    return packed
 
 
 def has_cryptsetup_option(option: str) -> bool:
@@ -169,31 +147,29 @@ def has_cryptsetup_option(option: str) -> bool:
     return option in result.stdout
 
 
-def add_keyslot(device: str, digest: str, slot: str, new_slot: str, kdf: str) -> None:
-    """Add a key in keyslot *new_slot*, and test it. Stdin has the existing key of *slot*, then the
-    new key.
-    """
-    old, new = read_key_from_stdin(), read_key_from_stdin()
+def add_key(
+    device: str, digest: str, slot: int, new_slot: int, kdf: str, old: bytes, new: bytes
+) -> LuksHeader:
+    """Add the key *new* in keyslot *new_slot*, and test it. *old* is the key of keyslot *slot*."""
     disk = lock_disk_if_header_matches(device, digest)
-    check_key_opens_keyslot(disk, old, slot)
+    require_key_opens(disk, old, slot)
     if read_file_lines("/proc/sys/crypto/fips_enabled") == ["1"]:  # FIPS mode allows no other KDF
         kdf = "pbkdf2"
-    slots = ("--key-slot", slot, "--new-key-slot", new_slot)
+    slots = ("--key-slot", str(slot), "--new-key-slot", str(new_slot))
     disk.run_or_exit(
         "adding a key", "cryptsetup", "luksAddKey", "--batch-mode", *_KDF[kdf],
-        *(slots if has_cryptsetup_option("--new-key-slot") else ("--key-slot", new_slot)),
+        *(slots if has_cryptsetup_option("--new-key-slot") else ("--key-slot", str(new_slot))),
         "--key-file", "-",
         "--keyfile-size", str(len(old)), "--new-keyfile-size", str(len(new)), disk.path, "-",
         given=old + new,
     )  # fmt: skip
-    check_key_opens_keyslot(disk, new, new_slot)
+    require_key_opens(disk, new, new_slot)
+    log_step("keys-add", device, digest, slot, new_slot, kdf)
+    return read_header(device)
 
 
-def remove_keyslot(device: str, digest: str, slot: str, kept: str) -> None:
-    """Remove keyslot *slot*. Stdin has the key of keyslot *kept*, which is tested before
-    and after.
-    """
-    key = read_key_from_stdin()
+def remove_key(device: str, digest: str, slot: int, kept: int, key: bytes) -> LuksHeader:
+    """Remove keyslot *slot*. *key* is that of keyslot *kept*, which is tested before and after."""
     disk = lock_disk_if_header_matches(device, digest)
     if slot == kept:
         disk.exit_with_refusal(
@@ -201,33 +177,42 @@ def remove_keyslot(device: str, digest: str, slot: str, kept: str) -> None:
             "report it"
         )
     # cryptsetup removes any keyslot, the last one too, without asking for a key.
-    check_key_opens_keyslot(disk, key, kept)
+    require_key_opens(disk, key, kept)
     disk.run_or_exit(
-        "removing a key", "cryptsetup", "luksKillSlot", "--batch-mode", disk.path, slot
+        "removing a key", "cryptsetup", "luksKillSlot", "--batch-mode", disk.path, str(slot)
     )
-    check_key_opens_keyslot(disk, key, kept)
+    require_key_opens(disk, key, kept)
+    log_step("keys-kill", device, digest, slot, kept)
+    return read_header(device)
 
 
-def change_luks_token(device: str, digest: str, action: str, number: str, slot: str = "") -> None:
-    """Remove or write the LUKS2 token with the given number.
+def remove_token(device: str, digest: str, number: int) -> LuksHeader:
+    disk = lock_disk_if_header_matches(device, digest)
+    arguments = ("remove", "--token-id", str(number), disk.path)
+    disk.run_or_exit("changing a token", "cryptsetup", "token", *arguments)
+    log_step("keys-token", device, digest, "remove", number)
+    return read_header(device)
 
-    The actions ``write`` and ``stage`` both read the token's JSON from one line of stdin, then a
-    key that must open keyslot *slot*. ``write`` thereby proves that the token's own keyslot works.
-    ``stage`` stores a new key that has no keyslot yet, and proves that the caller has an existing
-    key.
+
+def write_token(
+    device: str, digest: str, number: int, text: str, slot: int, key: bytes
+) -> LuksHeader:
+    """Write the JSON *text* as the LUKS2 token with this number, if the key opens keyslot *slot*.
+
+    For a token that names that keyslot, this proves that it works. For a token with a new key that
+    has no keyslot yet, it proves that the caller has an existing key.
     """
-    arguments, text = ["remove", "--token-id", number], b""
-    if action == "remove":
-        disk = lock_disk_if_header_matches(device, digest)
+    disk = lock_disk_if_header_matches(device, digest)
+    require_key_opens(disk, key, slot)
+    if has_cryptsetup_option("--token-replace"):
+        disk.run_or_exit(
+            "changing a token", "cryptsetup", "token", "import", "--token-id", str(number),
+            "--token-replace", "--json-file", "-", disk.path, given=text.encode(),
+        )  # fmt: skip
     else:
-        text, key = read_stdin_line(), read_key_from_stdin()
-        disk = lock_disk_if_header_matches(device, digest)
-        check_key_opens_keyslot(disk, key, slot)
-        if not has_cryptsetup_option("--token-replace"):
-            replace_token_atomically(disk, int(number), text)
-            return
-        arguments = ["import", "--token-id", number, "--token-replace", "--json-file", "-"]
-    disk.run_or_exit("changing a token", "cryptsetup", "token", *arguments, disk.path, given=text)
+        replace_token_atomically(disk, number, text.encode())
+    log_step("keys-token", device, digest, "write", number, slot)
+    return read_header(device)
 
 
 def replace_token_atomically(disk: Disk, number: int, text: bytes) -> None:
@@ -243,34 +228,36 @@ def replace_token_atomically(disk: Disk, number: int, text: bytes) -> None:
     )
     library.crypt_free(device)
     if failed:
-        disk.exit_with_failure("changing a token")
+        disk.exit_with_failure("changing a token", "libcryptsetup could not write it")
 
 
-def run_reencryption_step(
-    device: str, digest: str, action: str, slot: str = "", uuid: str = ""
-) -> None:
-    """Begin or resume the re-encryption of a LUKS volume. Stdin has the key.
+def begin_reencryption(device: str, digest: str, slot: int, uuid: str, key: bytes) -> None:
+    """Create a new volume key, mark the re-encryption in the header, and add the key's digest to
+    the trusted digests of volume *uuid*. No data is touched.
 
-    ``begin`` uses the key of keyslot *slot*, creates the new volume key, marks the re-encryption in
-    the header, and adds the new key's digest to the trusted digests of volume *uuid*; no data is
-    touched. ``go-on`` re-encrypts to the end, and may be killed at any time.
+    :param key: the key of keyslot *slot*.
     """
-    key = read_key_from_stdin()
     disk = lock_disk_if_header_matches(device, digest)
-    check_key_opens_keyslot(disk, key, slot)
-    begin = ("--init-only", "--key-slot", slot, "--resilience", "checksum", *_KDF["pbkdf2"])
-    options = begin if action == "begin" else ("--resume-only",)
-    argv = ("cryptsetup", "reencrypt", "--batch-mode", *options, "--key-file", "-", disk.path)
-    disk.run_or_exit("re-encrypting it", *argv, given=key)
-    if action == "begin":
-        # Pin the new key at once: a pin that waited for any next key would accept a planted one.
-        pin = replace(Pin.from_json(read_header_pins().get(uuid, "")), next_volume_key=ANY_KEY)
-        pin = check_header(disk.dump_luks_metadata(), pin)
-        write_header_pin(uuid, pin.with_keys_dated_today(pin.next_volume_key))
+    require_key_opens(disk, key, slot)
+    options = ("--init-only", "--key-slot", str(slot), "--resilience", "checksum", *_KDF["pbkdf2"])
+    disk.run_or_exit("re-encrypting it", *_REENCRYPT, *options, disk.path, given=key)
+    # Pin the new key at once: a pin that waited for any next key would accept a planted one.
+    pin = replace(Pin.from_json(read_header_pins().get(uuid, "")), next_volume_key=ANY_KEY)
+    pin = check_header(disk.dump_luks_metadata(), pin)
+    write_header_pin(uuid, pin.with_keys_dated_today(pin.next_volume_key))
+    log_step("keys-reencrypt", device, digest, "begin", slot, uuid)
+
+
+def resume_reencryption(device: str, digest: str, key: bytes) -> None:
+    """Re-encrypt the volume to the end. This may be killed at any time."""
+    disk = lock_disk_if_header_matches(device, digest)
+    require_key_opens(disk, key, None)
+    disk.run_or_exit("re-encrypting it", *_REENCRYPT, "--resume-only", disk.path, given=key)
+    log_step("keys-reencrypt", device, digest, "go-on")
 
 
 def require_disk_safe_to_overwrite(disk: Disk, uuid: str = "") -> None:
-    """Exit if the disk is in use or holds anything but LUKS. Call this before overwriting a header.
+    """Refuse a disk that is in use or holds anything but LUKS, before overwriting a header.
 
     The disk is then held open exclusively, so that nothing can mount or open it.
 
@@ -296,38 +283,36 @@ def require_disk_safe_to_overwrite(disk: Disk, uuid: str = "") -> None:
         disk.exit_with_refusal(
             f"the disk is in use or holds other data ({details}); nothing was changed: check the "
             "device in volumes_layout, and inspect the disk with lsblk",
-            BUSY,
+            DiskBusyError,
         )
     if not state.holders and not state.exclusive:
         disk.exit_with_refusal(
             "another process has it open, or it is read-only; nothing was changed: stop that "
             "process or make the disk writable, then run again",
-            BUSY,
+            DiskBusyError,
         )
     if not state.holders:
         os.set_inheritable(os.open(disk.path, os.O_RDWR | os.O_EXCL), True)
 
 
-def repair_or_restore_header(
-    device: str, digest: str, uuid: str, action: str, sha256: str = ""
-) -> None:
-    """Repair a damaged LUKS header copy from the intact one, or restore the header from a backup.
-
-    :param action: ``repair``, or ``restore`` with the backup on stdin, gzipped and in base64.
-    """
+def repair_header(device: str, digest: str, uuid: str) -> None:
+    """Repair a damaged LUKS header copy from the intact one."""
     disk = lock_disk_if_header_matches(device, digest)
     require_disk_safe_to_overwrite(disk, uuid)
-    if action == "repair":
-        # cryptsetup repairs a damaged copy whenever it reads the header.
-        disk.run_or_exit("repairing its header", "cryptsetup", "luksDump", disk.path)
-        return
-    try:
-        image = gzip.decompress(base64.b64decode(sys.stdin.read()))
-    except (OSError, EOFError, ValueError, zlib.error):
-        image = b""
+    # cryptsetup repairs a damaged copy whenever it reads the header.
+    disk.run_or_exit("repairing its header", "cryptsetup", "luksDump", disk.path)
+    log_step("keys-restore", device, digest, uuid, "repair")
+
+
+def restore_header(device: str, digest: str, uuid: str, sha256: str, packed: bytes) -> None:
+    """Restore the LUKS header from a gzipped backup, whose content must have this digest."""
+    disk = lock_disk_if_header_matches(device, digest)
+    require_disk_safe_to_overwrite(disk, uuid)
+    image = gzip.decompress(packed)
     if hashlib.sha256(image).hexdigest() != sha256:
         disk.exit_with_refusal(
-            "the header backup was truncated in transit; nothing was changed: run again"
+            "the header backup does not match its digest; nothing was changed: restore the key "
+            "backups from version control"
         )
     with tempfile.NamedTemporaryFile(dir="/run") as file:
         file.write(image)
@@ -340,6 +325,7 @@ def repair_or_restore_header(
             disk.path,
         )
         disk.run_or_exit("restoring its header", *WITH_FILES, "cryptsetup", *arguments)
+    log_step("keys-restore", device, digest, uuid, "restore", sha256)
 
 
 def erase_luks_header(device: str, digest: str, serial: str, uuid: str = "") -> None:
@@ -349,7 +335,7 @@ def erase_luks_header(device: str, digest: str, serial: str, uuid: str = "") -> 
         disk.exit_with_refusal(
             "its serial number changed after this step was planned; nothing was changed: check "
             "which disk is attached, then run again",
-            CHANGED,
+            DiskChangedError,
         )
     require_disk_safe_to_overwrite(disk)
     # luksErase fails on a damaged header; the overwrite below does not depend on it.
@@ -369,16 +355,4 @@ def erase_luks_header(device: str, digest: str, serial: str, uuid: str = "") -> 
         )
     if uuid:  # so that no copy of the header is accepted again
         write_header_pin(uuid, Pin())
-
-
-if __name__ == "__main__":
-    main({
-        "keys-look": print_luks_headers, "keys-prove": check_stdin_key_opens_keyslot,
-        "keys-header": print_header_backup,
-        "keys-add": print_luks_header_after_step(add_keyslot),
-        "keys-kill": print_luks_header_after_step(remove_keyslot),
-        "keys-token": print_luks_header_after_step(change_luks_token),
-        "keys-reencrypt": run_reencryption_step, "keys-restore": repair_or_restore_header,
-        "keys-erase": erase_luks_header,
-        "keys-opened": print_keyslots_opened_by_key, "keys-pin": store_header_pin_from_stdin,
-    })  # fmt: skip
+    log_step("keys-erase", device, digest, serial, uuid)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import HeaderMismatchError, Pin, pin_of
+from strongbox.roles.volumes.host.luks_keyslots import erase_luks_header
 from strongbox.roles.volumes.keys.header_authentication import parse_stored_header_pin
 from strongbox.roles.volumes.keys.step_executor import (
     KeyExecutor,
@@ -79,19 +81,25 @@ def is_volume_erased(volume: LuksVolume, found: LuksHeader, records: KeyBackupSt
     return is_gone and not remaining_backups and parse_stored_header_pin(volume, found) == Pin()
 
 
-def crypto_erase_volume(life: KeyExecutor) -> str:
+def crypto_erase_volume(life: KeyExecutor, confirm: str = "") -> str:
     """Erase the LUKS header with all keyslots, delete the key backups, and return a message for the
     operator.
 
     If another disk has replaced this one, the key backups and trusted header digests belong to the
     new disk, and are kept.
+
+    :param confirm: the serial number or LUKS UUID that the operator gave, which the disk must still
+        have.
     """
     header = fetch_luks_header(life.runner, life.volume)
     check_safe_to_erase(life.volume, header)
+    if confirm:
+        find_volume_to_erase(confirm, {life.volume: header})
+    device, digest, serial = life.volume.device, header.digest, header.serial
     if _is_disk_replaced(life.volume, header):
-        life.run_host_script("keys-erase", header, header.serial)
+        life.run_call(host_call(erase_luks_header, device, digest, serial))
         return "erased; the key backups and the pin are kept, as they are another disk's"
-    life.run_host_script("keys-erase", header, header.serial, life.volume.uuid)
+    life.run_call(host_call(erase_luks_header, device, digest, serial, life.volume.uuid))
     life.records.delete_volume_backups(life.volume.make_encryption_context("header"))
     return "erased; no key opens it, and its key backups are deleted"
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import base64
 import gzip
 from dataclasses import replace
 from enum import Enum
 from typing import Any
 
+from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
 from strongbox.roles.custody.key_backups import KeyBackupStore
@@ -20,6 +20,7 @@ from strongbox.roles.volumes.header_digest_check import (
     check_no_swap_or_rollback,
     pin_of,
 )
+from strongbox.roles.volumes.host.luks_keyslots import repair_header, restore_header
 from strongbox.roles.volumes.keys import header_authentication
 from strongbox.roles.volumes.keys.step_executor import (
     KeyExecutor,
@@ -34,8 +35,6 @@ from strongbox.roles.volumes.luks2_header import (
 )
 from strongbox.roles.volumes.scripts import ScriptError
 from strongbox.roles.volumes.token import Purpose
-
-_LINE = 65536  # characters
 
 
 class HeaderRemedy(Enum):
@@ -131,7 +130,7 @@ def recover_luks_header(life: KeyExecutor) -> tuple[HeaderRemedy, str]:
     header = fetch_luks_header(life.runner, volume)
     action = choose_header_remedy(volume, header, life.records)
     if action is HeaderRemedy.REPAIR:
-        life.run_host_script("keys-restore", header, volume.uuid, "repair")
+        life.run_call(host_call(repair_header, volume.device, header.digest, volume.uuid))
     else:
         is_authentic = _has_authentic_header_copy(volume, header, life.records)
         if is_authentic and (slot := _find_keyslot_if_header_usable(life, header)) is not None:
@@ -162,9 +161,10 @@ def _restore_from_backup(life: KeyExecutor, found: LuksHeader, is_authentic: boo
     image = life.records.decrypt_header(volume.make_encryption_context(BACKUP), newest.path)
     backup = _check_backup_restorable(volume, found if is_authentic else LuksHeader(), image)
     pin = _build_pin_for_restored_header(life, found, backup, newest)
-    packed = base64.b64encode(gzip.compress(image, mtime=0)).decode()
-    lines = tuple(packed[at : at + _LINE] for at in range(0, len(packed), _LINE))
-    life.run_host_script("keys-restore", found, volume.uuid, "restore", newest.sha256, text=lines)
+    packed = gzip.compress(image, mtime=0)
+    life.run_call(
+        host_call(restore_header, volume.device, found.digest, volume.uuid, newest.sha256, packed)
+    )
     if (
         life.get_stored_header_pin(found).volume_key or volume.confirmed
     ):  # otherwise the next run adopts the volume
@@ -246,6 +246,8 @@ def _find_keyslot_if_header_usable(life: KeyExecutor, found: LuksHeader) -> int 
         slot = _find_slot_machine_key_opens(life, found)
         if slot is not None and token and token.epoch in escrowed:
             life.check_key_opens_keyslot(found, token)
-    except ScriptError:
+    except ScriptError as error:
+        if not error.kind:  # without a reply, nothing is known about the header
+            raise
         return None
     return slot

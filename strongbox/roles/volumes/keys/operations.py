@@ -33,7 +33,6 @@ from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.keys.script_runner import (
     KeyAction,
     format_volume_error,
-    make_host_script_runner,
     make_key_action_command,
 )
 from strongbox.roles.volumes.keys.step_executor import (
@@ -47,7 +46,6 @@ from strongbox.roles.volumes.operations import make_volume_state_probe
 from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose
 
-__all__ = ["make_host_script_runner"]  # where deploys of earlier releases import it from
 T = TypeVar("T")
 _done = "done: {}".format
 
@@ -266,9 +264,10 @@ def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
         host.noop(f"{volume.name} is erased")
         return
     _call_with_current_header(volume, keys, partial(crypto_erase.check_safe_to_erase, volume))
+    confirm = keys.settings.erase_confirm
     steps = ["erase the LUKS header with all keyslots, and delete the key backups"]
     yield from _log_and_run_key_steps(
-        volume, keys, steps, lambda life: [crypto_erase.crypto_erase_volume(life)]
+        volume, keys, steps, lambda life: [crypto_erase.crypto_erase_volume(life, confirm)]
     )
 
 

@@ -10,10 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
+from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import HEADER
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import HeaderMismatchError, Pin, check_header
+from strongbox.roles.volumes.host.luks_keyslots import begin_reencryption, resume_reencryption
 from strongbox.roles.volumes.keys import header_authentication, plan
 from strongbox.roles.volumes.keys.step_executor import (
     KeyExecutor,
@@ -21,7 +23,8 @@ from strongbox.roles.volumes.keys.step_executor import (
     fetch_luks_header,
 )
 from strongbox.roles.volumes.luks2_header import LuksHeader
-from strongbox.roles.volumes.token import Purpose
+from strongbox.roles.volumes.scripts import REENCRYPTION_LIMIT_S
+from strongbox.roles.volumes.token import Purpose, Token
 
 BEGIN = "create a new volume key, and mark the re-encryption as started in the header"
 BACKUP = "back up the LUKS header"
@@ -98,14 +101,7 @@ class Reencryption:
             header = self.life.write_header_pin_to_host(
                 header, self.life.test_keys_before_header_backup(header)
             )
-            self.life.run_host_script(
-                "keys-reencrypt",
-                header,
-                "begin",
-                str(token.slot),
-                self.life.volume.uuid,
-                keys=(token,),
-            )
+            self._begin(header, token)
             yield BEGIN
             header = self._fetch_authenticated_header()
         self.life.check_key_opens_keyslot(
@@ -119,14 +115,21 @@ class Reencryption:
         epoch = max([pin.get_newest_epoch(HEADER), *(item.epoch for item in backups)]) + 1
         header = self.life.store_header_backup(header, pin, epoch)
         yield BACKUP
-        self.life.run_host_script(
-            "keys-reencrypt",
-            header,
-            "go-on",
-            keys=(plan.select_unlocking_token(header.keyslots_and_tokens),),
-        )
+        token = plan.select_unlocking_token(header.keyslots_and_tokens)
+        key = self.life.unwrap_verified_key(header, token)
+        call = host_call(resume_reencryption, self.life.volume.device, header.digest, key)
+        self.life.run_call(call.within(REENCRYPTION_LIMIT_S))
         yield GO_ON
         yield from map(str, self.life.run_key_steps_until_done())
+
+    def _begin(self, header: LuksHeader, token: Token) -> None:
+        assert token.slot is not None
+        volume, key = self.life.volume, self.life.unwrap_verified_key(header, token)
+        call = host_call(
+            begin_reencryption, volume.device, header.digest, token.slot, volume.uuid, key
+        )
+        with self.life.explain_wrong_key(header, token):
+            self.life.run_call(call)
 
     def _fetch_authenticated_header(self) -> LuksHeader:
         header = fetch_luks_header(self.life.runner, self.life.volume)

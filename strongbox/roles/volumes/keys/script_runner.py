@@ -1,4 +1,4 @@
-"""Runs the scripts of `roles.volumes.host` through a host's pyinfra connection."""
+"""Runs a `KeyExecutor` as a pyinfra command, over the host's connection."""
 
 from __future__ import annotations
 
@@ -6,38 +6,12 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from pyinfra import logger
-from pyinfra.api.command import FunctionCommand, StringCommand
+from pyinfra.api.command import FunctionCommand
 
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.keys.step_executor import KEY_STEP_ERRORS, KeyExecutor
-from strongbox.roles.volumes.scripts import HostScript, Runner, ScriptResult
 
-_STATUS = "--status "
 KeyAction = Callable[[KeyExecutor], Iterable[str]]
-
-
-def make_host_script_runner(of: Any) -> Runner:
-    """Return a function that runs scripts as root on a pyinfra host, without printing their input
-    or output.
-    """
-
-    def runner(script: HostScript) -> ScriptResult:
-        # pyinfra reports only success or failure, so the exit status is echoed.
-        command = StringCommand(f"{script.command}; echo {_STATUS}$?")
-        _, output = of.run_shell_command(
-            command,
-            print_output=False,
-            print_input=False,
-            _sudo=True,
-            _stdin=script.stdin_text or None,
-        )
-        lines = output.stdout_lines
-        if not lines or not lines[-1].startswith(_STATUS):
-            error_text = "; ".join(output.stderr_lines) or "the connection was lost"
-            return ScriptResult(1, (), [f"{of.name}: {script.name} did not finish: {error_text}"])
-        return ScriptResult(int(lines[-1].removeprefix(_STATUS)), lines[:-1], output.stderr_lines)
-
-    return runner
 
 
 def format_volume_error(volume: LuksVolume, error: Exception) -> str:
@@ -60,7 +34,7 @@ def _run_key_action(
     try:
         for line in act(
             KeyExecutor(
-                volume, make_host_script_runner(host), keys.custody(), keys.key_backup_store, warn
+                volume, lambda call: call.run_on(host), keys.custody(), keys.key_backup_store, warn
             )
         ):
             host.log(f"{volume.name}: {line}")

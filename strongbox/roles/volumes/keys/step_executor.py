@@ -1,18 +1,19 @@
-"""Executes planned changes to one LUKS volume's keyslots, tokens and key backups by running scripts
-on its host.
+"""Executes planned changes to one LUKS volume's keyslots, tokens and key backups by calls to
+its host.
 """
 
 from __future__ import annotations
 
-import base64
-import gzip
 import hashlib
 import hmac
+import zlib
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from importlib import import_module
+from typing import Any, TypeVar
 
-from pydantic import TypeAdapter, ValidationError
-
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody import recovery_key_format
 from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
@@ -26,37 +27,37 @@ from strongbox.roles.volumes.header_digest_check import (
     compute_key_fingerprint,
     make_pin_entry_for_token,
 )
+from strongbox.roles.volumes.host.block_device import MAX_HEADER_BACKUP, MIB
+from strongbox.roles.volumes.host.luks_keyslots import (
+    add_key,
+    list_keyslots_opened_by_key,
+    read_header,
+    read_header_backup,
+    remove_key,
+    remove_token,
+    store_header_pin,
+    verify_key,
+    write_token,
+)
 from strongbox.roles.volumes.keys import header_authentication, header_pin_update, plan
 from strongbox.roles.volumes.keys.plan import KeyChange, KeyGoal, KeyStep
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
 from strongbox.roles.volumes.scripts import (
     WRONG_KEY,
-    HostScript,
     Runner,
     ScriptError,
-    encode_key_for_stdin,
-    run_script_checked,
+    run_key_call,
+    run_key_query,
 )
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token
 
 KEY_STEP_ERRORS = (CustodyError, OperatorError)
-_HEADERS = TypeAdapter(dict[str, LuksHeader])
+_GZIP = 16 + zlib.MAX_WBITS
+T = TypeVar("T")
 
 
 def fetch_luks_header(runner: Runner, volume: LuksVolume) -> LuksHeader:
-    return _parse_header_output(
-        volume, run_script_checked(runner, HostScript("keys-look", (volume.device,)))
-    )
-
-
-def _parse_header_output(volume: LuksVolume, said: Sequence[str]) -> LuksHeader:
-    try:
-        return _HEADERS.validate_json("".join(said))[volume.device]
-    except ValidationError:
-        raise OperatorError(
-            f"the host's report on the LUKS header of {volume.device} cannot be parsed: run again; "
-            "if it happens again, this is a bug in strongbox: report it"
-        ) from None
+    return run_key_query(runner, host_call(read_header, volume.device))
 
 
 def assess_volume_keys(
@@ -212,7 +213,9 @@ class KeyExecutor:
         """
         if pin == header_authentication.parse_stored_header_pin(self.volume, found):
             return found
-        self.run_host_script("keys-pin", found, self.volume.uuid, text=(pin.to_json(),))
+        self.run_call(
+            host_call(store_header_pin, self.volume.device, found.digest, self.volume.uuid, pin)
+        )
         return replace(found, pins={**found.pins, self.volume.uuid: pin.to_json()})
 
     def unwrap_token_key(self, token: Token) -> bytes:
@@ -250,9 +253,10 @@ class KeyExecutor:
         """Raise `ScriptError` unless the token's key opens its keyslot (any keyslot, if the token
         names none).
         """
-        self.run_host_script(
-            "keys-prove", found, "" if token.slot is None else str(token.slot), keys=(token,)
-        )
+        key = self.unwrap_verified_key(found, token)
+        call = host_call(verify_key, self.volume.device, found.digest, token.slot, key)
+        with self.explain_wrong_key(found, token):
+            run_key_query(self.runner, call)
 
     def can_key_open_keyslot(self, found: LuksHeader, token: Token) -> bool:
         """Return whether the token's key opens its keyslot. Errors other than a wrong key are
@@ -267,14 +271,21 @@ class KeyExecutor:
         return True
 
     def fetch_header_backup(self, found: LuksHeader) -> bytes:
-        lines = self.run_host_script("keys-header", found)
+        call = host_call(read_header_backup, self.volume.device, found.digest)
+        packed = run_key_query(self.runner, call)
         try:
-            image = gzip.decompress(base64.b64decode("".join(lines), validate=True))
-        except (ValueError, OSError, EOFError) as error:
+            image = zlib.decompressobj(_GZIP).decompress(packed, MAX_HEADER_BACKUP + 1)
+        except zlib.error as error:
             raise OperatorError(
                 f"the header backup of {self.volume.device} is damaged: it was corrupted on its "
                 "way from the host and was not saved; run again"
             ) from error
+        if len(image) > MAX_HEADER_BACKUP:
+            raise OperatorError(
+                f"the header backup of {self.volume.device} is larger than "
+                f"{MAX_HEADER_BACKUP // MIB} MiB and was not saved: no LUKS header of strongbox is "
+                "that large, so check whether the host is compromised"
+            )
         if hashlib.sha256(image).hexdigest() != found.image or parse_header_backup(image) is None:
             raise OperatorError(
                 f"the header backup of {self.volume.device} is incomplete: it does not match the "
@@ -320,7 +331,7 @@ class KeyExecutor:
         return self.authenticate_and_pin_header(found)
 
     def remove_luks_token(self, found: LuksHeader, number: int) -> LuksHeader:
-        return self._run_header_changing_script("keys-token", found, "remove", str(number))
+        return self.run_call(host_call(remove_token, self.volume.device, found.digest, number))
 
     def _execute_step(
         self, step: KeyStep, found: LuksHeader, seen: ObservedVolumeKeys
@@ -339,14 +350,9 @@ class KeyExecutor:
                     found, token, plan.select_unlocking_token(seen)
                 )
             case KeyChange.BIND:
-                text = (replace(token, staged=False).to_json(),)
-                slots = str(token.id), str(token.slot)
-                return self._run_header_changing_script(
-                    "keys-token", found, "write", *slots, text=text, keys=(token,)
-                )
+                return self._write_token(found, replace(token, staged=False), token)
             case KeyChange.KILL:
-                slots = str(step.number), str(token.slot)
-                return self._run_header_changing_script("keys-kill", found, *slots, keys=(token,))
+                return self._remove_keyslot(found, step.number, token)
             case KeyChange.REMOVE_TOKEN:
                 self._check_old_key_revoked(found, seen, step.number)
                 return self.remove_luks_token(found, step.number)
@@ -406,10 +412,22 @@ class KeyExecutor:
                 .with_entries(entry)
                 .with_keys_dated_today(entry.stable_key_id),
             )
-        slots, text = (str(token.id), str(by.slot)), (token.to_json(),)
-        return self._run_header_changing_script(
-            "keys-token", found, "stage", *slots, text=text, keys=(by,)
-        )
+        return self._write_token(found, token, by)
+
+    def _write_token(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
+        """Write a LUKS token, provided that the key of the token *by* opens its keyslot."""
+        assert token.id is not None and by.slot is not None
+        device, key = self.volume.device, self.unwrap_verified_key(found, by)
+        call = host_call(write_token, device, found.digest, token.id, token.to_json(), by.slot, key)
+        with self.explain_wrong_key(found, by):
+            return self.run_call(call)
+
+    def _remove_keyslot(self, found: LuksHeader, slot: int, kept: Token) -> LuksHeader:
+        assert kept.slot is not None
+        key = self.unwrap_verified_key(found, kept)
+        call = host_call(remove_key, self.volume.device, found.digest, slot, kept.slot, key)
+        with self.explain_wrong_key(found, kept):
+            return self.run_call(call)
 
     def _add_staged_key_to_keyslot(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
         entry = self.get_stored_header_pin(found).find_entry(token.purpose, token.epoch)
@@ -422,9 +440,12 @@ class KeyExecutor:
                 f"remove --token-id {token.id} {self.volume.device}, and run again"
             )
         kdf = "pbkdf2" if token.purpose is Purpose.VOLUME else "argon2id"
-        return self._run_header_changing_script(
-            "keys-add", found, str(by.slot), str(token.slot), kdf, keys=(by, token)
-        )
+        assert by.slot is not None and token.slot is not None
+        old, new = (self.unwrap_verified_key(found, item) for item in (by, token))
+        device = self.volume.device
+        call = host_call(add_key, device, found.digest, by.slot, token.slot, kdf, old, new)
+        with self.explain_wrong_key(found, by, token):
+            return self.run_call(call)
 
     def _check_old_key_revoked(
         self, found: LuksHeader, seen: ObservedVolumeKeys, number: int
@@ -446,61 +467,33 @@ class KeyExecutor:
                 f"the old {old.purpose.display_name} was not tested against the keyslots: {error}"
             )
             return
-        slots = map(str, sorted(seen.keyslots))
-        script = HostScript(
-            "keys-opened", (self.volume.device, found.digest, *slots), (encode_key_for_stdin(key),)
-        )
-        if opened := "".join(run_script_checked(self.runner, script)).split():
+        slots = sorted(seen.keyslots)
+        call = host_call(list_keyslots_opened_by_key, self.volume.device, found.digest, slots, key)
+        if opened := run_key_query(self.runner, call):
             raise OperatorError(
                 f"the old {old.purpose.display_name} of {self.volume.name} still opens keyslot "
                 f"{opened[0]}, so the rotation is not complete: run deploys/rotate_volume_keys.py "
                 f"--data volumes_keyslot_confirm={self.volume.name}/{opened[0]}"
             )
 
-    def _run_header_changing_script(
-        self,
-        name: str,
-        found: LuksHeader,
-        *rest: str,
-        text: tuple[str, ...] = (),
-        keys: tuple[Token, ...] = (),
-    ) -> LuksHeader:
-        """Run a host script that changes the LUKS header, and return the new header."""
-        return _parse_header_output(
-            self.volume, self.run_host_script(name, found, *rest, text=text, keys=keys)
-        )
+    def run_call(self, call: HostCall[T]) -> T:
+        """Make a call that changes the volume, once. Raise `ScriptError` if it fails."""
+        return run_key_call(self.runner, call)
 
-    def run_host_script(
-        self,
-        name: str,
-        found: LuksHeader,
-        *rest: str,
-        text: tuple[str, ...] = (),
-        keys: tuple[Token, ...] = (),
-    ) -> Sequence[str]:
-        """Run a key script on the host, and return its output lines. The script refuses to run if
-        the LUKS header on disk is no longer *found*.
+    def run_host_script(self, *arguments: Any, **options: Any) -> Sequence[str]:
+        """Run a key step by its name, for deploys that were written for earlier releases."""
+        retired = import_module("strongbox.compat.retired.roles_volumes_keys_script_runner")
+        return [*retired.run_key_script(self, *arguments, **options)]
 
-        :param text: lines for its stdin.
-        :param keys: tokens whose unwrapped keys follow on stdin. The error names them if a key is
-            wrong.
-        """
-        stdin = (
-            *text,
-            *(encode_key_for_stdin(self.unwrap_verified_key(found, token)) for token in keys),
-        )
-        script = HostScript(name, (self.volume.device, found.digest, *rest), stdin)
+    @contextmanager
+    def explain_wrong_key(self, found: LuksHeader, *keys: Token) -> Iterator[None]:
+        """Add the tokens whose keys a call uses, and the remedy, to the error for a wrong key."""
         try:
-            return run_script_checked(self.runner, script)
+            yield
         except ScriptError as error:
             # During a re-encryption no other key opens the volume, so do not advise removing the
             # token.
-            if (
-                error.status != WRONG_KEY
-                or not keys
-                or found.mandatory_requirements
-                or "go-on" in rest
-            ):
+            if error.status != WRONG_KEY or not keys or found.mandatory_requirements:
                 raise
             named = " or ".join(
                 f"LUKS token {token.id} ({token.purpose.display_name}, epoch {token.epoch})"
@@ -518,6 +511,7 @@ class KeyExecutor:
                 f"and {other_key}, remove the token on the host instead (cryptsetup token remove "
                 f"--token-id {keys[-1].id} {self.volume.device}), and run again",
                 WRONG_KEY,
+                error.kind,
             ) from None
 
 

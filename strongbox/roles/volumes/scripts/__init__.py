@@ -1,28 +1,31 @@
-"""Builds and runs the commands for the volumes role's host programs. Secrets travel only
-on stdin.
-"""
+"""The start guard's script, and how the volumes role calls its functions on hosts."""
 
 from __future__ import annotations
 
-import base64
-import shlex
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Protocol, TypeVar
 
-from strongbox.engine import bundler
+from strongbox.engine.call_codec import INCOMPLETE
+from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.volumes.host.block_device import BUSY, CHANGED, WRONG_KEY
+from strongbox.roles.volumes.host.block_device import DiskBusyError, DiskChangedError, WrongKeyError
+from strongbox.roles.volumes.host.format_and_mount import zero_sampled_blocks
 
-__all__ = ["BUSY", "CHANGED", "WRONG_KEY"]
-_HOST = Path(__file__).parents[1] / "host"
-
-
-def get_host_program_source_for_step(name: str) -> str:
-    """Return the source of the program that performs the named volume or key action on a host."""
-    return bundler.bundle_program(
-        _HOST / ("luks_keyslots.py" if name.startswith("keys-") else "format_and_mount.py")
-    )
+T = TypeVar("T")
+_DAY_S = 24 * 3600
+#: The time limit of a step that formats, opens or mounts. mkfs may discard a whole disk first, and
+#: a mount may replay a journal.
+VOLUME_STEP_LIMIT_S = _DAY_S
+#: Enough for 70 TiB at 10 MiB/s. The next run resumes a re-encryption that was ended.
+REENCRYPTION_LIMIT_S = 90 * _DAY_S
+_READ_ATTEMPTS = 3
+#: The values of `ScriptError.status`, besides 1.
+WRONG_KEY, CHANGED, BUSY = 2, 3, 4
+_STATUSES = {
+    WrongKeyError.__name__: WRONG_KEY,
+    DiskChangedError.__name__: CHANGED,
+    DiskBusyError.__name__: BUSY,
+}
 
 
 def read_start_guard_script() -> bytes:
@@ -32,78 +35,51 @@ def read_start_guard_script() -> bytes:
     return Path(__file__).with_name("guard.sh").read_bytes()
 
 
-@dataclass(frozen=True)
-class HostScript:
-    """One volume or key action to run on a host, with its arguments and standard input.
-
-    :param name: the name of the action in ``roles/volumes/host``.
-    :param stdin: the input lines. They can contain keys, so they are never shown.
-    """
-
-    name: str
-    arguments: tuple[str, ...]
-    stdin: tuple[str, ...] = field(default=(), repr=False)
-
-    @property
-    def command(self) -> str:
-        """The POSIX shell command that runs this volume or key action on the host."""
-        return shlex.join(
-            [
-                "python3",
-                "-I",
-                "-c",
-                get_host_program_source_for_step(self.name),
-                self.name,
-                *self.arguments,
-            ]
-        )
-
-    @property
-    def stdin_text(self) -> str:
-        return "".join(f"{line}\n" for line in self.stdin)
+def build_volume_step_command(call: HostCall[None], target: str) -> CallCommand:
+    """Return the command for a call of `host.format_and_mount` that changes a device or file."""
+    return CallCommand(call.within(VOLUME_STEP_LIMIT_S).labelled(target))
 
 
-def build_zero_new_disk_command(device: str, serial: str) -> str:
+def build_zero_new_disk_command(device: str, serial: str) -> CallCommand:
     """Return the command that makes a disk that is known to be new pass as empty."""
-    return HostScript("zero", (device, serial)).command
+    return build_volume_step_command(host_call(zero_sampled_blocks, device, serial), device)
 
 
-def encode_key_for_stdin(key: bytes) -> str:
-    return base64.b64encode(key).decode()
+class Runner(Protocol):
+    """Makes calls on a volume's host, as `HostCall.run_on` does."""
 
-
-@dataclass(frozen=True)
-class ScriptResult:
-    """A script's exit status, and its stdout and stderr as lines without newlines."""
-
-    status: int
-    output: Sequence[str]
-    errors: Sequence[str]
-
-
-#: Runs scripts as root on the volume's host, without printing their input or output.
-Runner = Callable[[HostScript], ScriptResult]
+    def __call__(self, call: HostCall[T], /) -> T: ...
 
 
 class ScriptError(OperatorError):
-    """A host script exited with a non-zero status, which is in ``status``."""
+    """A call that reads or changes a volume's keys has failed.
 
-    def __init__(self, message: str, status: int) -> None:
-        super().__init__(message)
-        self.status = status
-
-
-def run_script_checked(runner: Runner, script: HostScript) -> Sequence[str]:
-    """Run a script and return its output lines. Raise `ScriptError` if its exit status is
-    not zero.
+    :param status: `WRONG_KEY`, `CHANGED` or `BUSY` for those kinds of refusal, otherwise 1.
+    :param kind: the class name of the exception on the host; empty if no reply arrived.
     """
-    result = runner(script)
-    if result.status != 0:
-        error_text = "; ".join(line.strip() for line in result.errors if line.strip())
-        raise ScriptError(
-            error_text
-            or f"{script.name} exited with status {result.status} on the host without an error "
-            "message: check dmesg and the journal there, then run again",
-            result.status,
-        )
-    return result.output
+
+    def __init__(self, message: str, status: int, kind: str = "") -> None:
+        super().__init__(message)
+        self.status, self.kind = status, kind
+
+
+def run_key_call(runner: Runner, call: HostCall[T]) -> T:
+    """Make a call whose first argument is a device, and raise `ScriptError` if it fails."""
+    try:
+        return runner(call.labelled(call.arguments[0]))
+    except HostCallError as error:
+        message = str(error)
+        if not error.kind:
+            message += f"; {call.function.__name__} may not have finished: run again"
+        raise ScriptError(message, _STATUSES.get(error.kind, 1), error.kind) from None
+
+
+def run_key_query(runner: Runner, call: HostCall[T]) -> T:
+    """Make a call that changes nothing like `run_key_call`, and repeat it if its reply is cut."""
+    for _ in range(_READ_ATTEMPTS - 1):
+        try:
+            return run_key_call(runner, call)
+        except ScriptError as error:
+            if error.kind or INCOMPLETE not in str(error):
+                raise
+    return run_key_call(runner, call)

@@ -8,6 +8,7 @@ import os
 import subprocess
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import patch
 
 from pyinfra.api.command import FunctionCommand, StringCommand
 
@@ -16,6 +17,7 @@ from strongbox.roles.ebs import deploy, facts, operations
 from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.host_config import EbsHost, VolumeMount
 from strongbox.roles.ebs.plan import find_free_device_name
+from strongbox.roles.ebs.scripts.host import disk_probe
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 from tests.simulated_aws import REGION
 
@@ -62,7 +64,8 @@ class SimulatedHost:
         mounts = {"main": VolumeMount("/dev/disk/by-id/x", TARGET, "xfs", luks=False)}
         self.node = EbsHost(
             CLUSTER, hostname, settings, mounts, "kafka",
-            lambda device, serial: f"echo {device} {serial} >>{root}/zeroed", "kafka-1",
+            lambda device, serial: StringCommand(f"echo {device} {serial} >>{root}/zeroed"),
+            "kafka-1",
         )  # fmt: skip
         for folder in ("run", "etc/strongbox"):
             (root / folder).mkdir(parents=True)
@@ -70,7 +73,6 @@ class SimulatedHost:
             name=NAME,
             log=lambda line, *_: self.said.append(line),
             noop=self.said.append,
-            get_fact=lambda *_, **__: (root / "running").exists(),
         )
         for module, name, value in (
             (facts, "ROOT", str(root)),
@@ -155,8 +157,13 @@ class SimulatedHost:
         return {item[f"{kind}Id"]: item for item in found[f"{kind}s"]}
 
     def observe(self):
-        command = facts.ebs_script_command("look.sh", str(self.root), "kafka", TARGET)
-        return facts.parse_host_disks(self._shell(command).splitlines())
+        self.cloud.disks.write_sysfs(self.instance, self.root)
+        with patch.object(disk_probe, "_last_output_line", self._query):
+            return disk_probe.probe_host_disks(str(self.root), "kafka", [TARGET])
+
+    def _query(self, program, *_):
+        file = self.root / {"findmnt": "mounted", "systemctl": "running"}[program]
+        return (file.read_text().strip() or "active") if file.exists() else ""
 
     # Running
 
@@ -177,7 +184,8 @@ class SimulatedHost:
         """Run deploys/ebs_reencrypt.py."""
         self.ensure_key()
         start = StringCommand("systemctl start kafka")
-        service = operations.BrokerControl("kafka", gate, lambda: iter([start]), "")
+        in_sync = SimpleNamespace(run_on=lambda _: (self.root / "running").exists())
+        service = operations.BrokerControl("kafka", gate, lambda: iter([start]), in_sync)
         self._execute(operations.reencrypt_volume, {NAME: self.node}, "main", service)
 
     def delete_old(self, volume):

@@ -7,8 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.roles.ebs import facts
-from strongbox.roles.ebs.plan import NvmeDisk
+from strongbox.roles.ebs.operations import BrokerControl
+from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, probe_host_disks
+from strongbox.roles.ebs.volume_request import VolumeRequest
+from tests.answers import call_locally
 
 SCRIPTS = Path(facts.__file__).parent / "scripts"
 EBS = "Amazon Elastic Block Store"
@@ -44,13 +48,16 @@ class Host:
         (device / "serial").write_text(f"{serial}\n")
         (device / "model").write_text(f"{model:<40}\n")
 
-    def run(self, name, *arguments):
+    def environment(self):
         calls = self.root / "calls"
         calls.write_text("")
         environment = {"PATH": f"{self.root}/bin:{os.environ['PATH']}", "CALLS": str(calls)}
+        return environment | self.answers
+
+    def run(self, name, *arguments):
         return subprocess.run(
             ["sh", "-c", (SCRIPTS / name).read_text(), name, str(self.root), *arguments],
-            env=environment | self.answers,
+            env=self.environment(),
             capture_output=True,
             text=True,
             check=False,
@@ -78,9 +85,8 @@ def host(tmp_path):
 
 
 def look(host):
-    result = host.run("look.sh", "kafka", TARGET)
-    assert result.returncode == 0, result.stderr
-    return facts.parse_host_disks(result.stdout.splitlines())
+    call = host_call(probe_host_disks, str(host.root), "kafka", [TARGET])
+    return call_locally(call, env=host.environment())
 
 
 def test_look(host):
@@ -100,12 +106,21 @@ def test_look(host):
     assert seen.verified == {"vol-0000000a": "arn:aws:kms:x"}
 
 
-def test_a_cut_off_look_is_not_an_empty_host():
-    fact = facts.HostDisks()
-    assert fact.process(["nvme\tnvme1n1\tvol1\tx"]) is None
-    assert fact.process([facts.END]) == facts.ObservedHostDisks((), {}, False, {})
-    assert facts.CommandSucceeds().process(["yes"]) is None
-    assert facts.CommandSucceeds().process(["no", facts.END]) is False
+def test_requests_and_expected_volumes_are_read(host):
+    etc = host.root / "etc/strongbox"
+    (etc / "volumes").write_text(f"# KIND\nluks /a strongbox-a\nebs {TARGET} vol-0a\n")
+    (etc / "ebs-requested").mkdir()
+    for name, text in {"a": "t 1", "b": "t 2 vol-0b", "c": "t never", ".new": "t 3"}.items():
+        (etc / "ebs-requested" / name).write_text(f"{text}\n")
+    seen = look(host)
+    assert seen.expected == {TARGET: "vol-0a"}
+    assert seen.requests == {"a": VolumeRequest("t", 1), "b": VolumeRequest("t", 2, "vol-0b")}
+
+
+@pytest.mark.parametrize(("command", "result"), [("true", True), ("false", False)])
+def test_a_shell_command_can_tell_whether_a_broker_is_in_sync(command, result, monkeypatch):
+    monkeypatch.setattr(HostCall, "run_on", lambda call, _: call.function(*call.arguments))
+    assert BrokerControl("kafka", None, None, command).is_in_sync() is result
 
 
 def test_wait(host):

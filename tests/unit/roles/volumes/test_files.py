@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-import subprocess
+import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from strongbox.engine.file_plan import ManagedFile
-from strongbox.roles.volumes import files, scripts
+from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.roles.volumes import files
 from strongbox.roles.volumes.files import VolumesHost
+from strongbox.roles.volumes.host.format_and_mount import replace_managed_block
 from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
+from tests.answers import call_locally
 
 EBS = "vol-0123456789abcdef0"
 
@@ -107,26 +110,30 @@ def test_known_volumes_are_named() -> None:
 # The block in fstab and crypttab -----------------------------------------------------------------
 
 
-def put(path: Path, *lines: str, lost: int = 0) -> subprocess.CompletedProcess[str]:
-    text = scripts.get_host_program_source_for_step("block").replace(
-        '"systemctl", "daemon-reload"', '"echo", "reloaded"'
-    )
-    given = "\n".join(lines) + "\n"
-    return subprocess.run(
-        ["python3", "-I", "-c", text, "block", str(path), str(len(lines))],
-        input=given[: len(given) - lost], capture_output=True, text=True, check=False,
-    )  # fmt: skip
+@pytest.fixture(autouse=True)
+def systemctl_calls(tmp_path_factory, monkeypatch):
+    tools = tmp_path_factory.mktemp("tools")
+    (tools / "systemctl").write_text(f'#!/bin/sh\necho "$@" >>{tools}/calls\n')
+    (tools / "systemctl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tools}:{os.environ['PATH']}")
+    return tools / "calls"
+
+
+def put(path: Path, *lines: str, lost: int = 0) -> None:
+    call = host_call(replace_managed_block, str(path), lines)
+    call_locally(call, "sh", "-c", f'head -c -{lost} | "$@"', "cut")
 
 
 BEGIN, END = "# strongbox volumes: begin", "# strongbox volumes: end"
 
 
-def test_the_block_is_put_changed_and_removed(tmp_path: Path) -> None:
+def test_the_block_is_put_changed_and_removed(tmp_path: Path, systemctl_calls) -> None:
     table = tmp_path / "fstab"
     others = "# by hand\n/dev/sda1 / ext4 defaults 0 1\n\n"
     table.write_text(others)
     table.chmod(0o600)
-    assert put(table, "one", "two").stdout == "reloaded\n"
+    put(table, "one", "two")
+    assert systemctl_calls.read_text() == "daemon-reload\n"
     assert table.read_text() == f"{others}{BEGIN}\none\ntwo\n{END}\n"
     table.write_text(table.read_text() + "added later\n")
     put(table, "three")
@@ -149,22 +156,23 @@ def test_a_table_that_is_not_there_is_made(tmp_path: Path) -> None:
 def test_half_a_block_is_left_to_a_person(text: str, tmp_path: Path) -> None:
     table = tmp_path / "fstab"
     table.write_text(text)
-    result = put(table, "one")
-    assert result.returncode == 1 and "by hand" in result.stderr
+    with pytest.raises(HostCallError, match="by hand"):
+        put(table, "one")
     assert table.read_text() == text
     assert list(tmp_path.iterdir()) == [table]
 
 
-@pytest.mark.parametrize("lost", [1, 4, 8])
+@pytest.mark.parametrize("lost", [2, 12, 20])
 def test_lines_that_did_not_arrive_whole_change_nothing(lost: int, tmp_path: Path) -> None:
     table = tmp_path / "crypttab"
     put(table, "former")
     before = table.read_text()
-    result = put(table, "one", "two", lost=lost)
-    assert result.returncode == 1 and "was truncated" in result.stderr
+    with pytest.raises(HostCallError):
+        put(table, "one", "two", lost=lost)
     assert table.read_text() == before
 
 
 def test_a_link_is_left_to_a_person(tmp_path: Path) -> None:
     (tmp_path / "fstab").symlink_to("/etc/fstab")
-    assert put(tmp_path / "fstab", "one").returncode == 1
+    with pytest.raises(HostCallError, match="is a symbolic link"):
+        put(tmp_path / "fstab", "one")

@@ -1,12 +1,10 @@
 """What a host's own program sees of places and tables, without a disk."""
 
-import ast
 import os
-from collections import Counter
 
 import pytest
 
-from strongbox.roles.volumes import scripts
+from strongbox.engine.host.probe_helpers import CallError
 from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.host import block_device, format_and_mount
 from strongbox.roles.volumes.host.block_device import (
@@ -15,20 +13,11 @@ from strongbox.roles.volumes.host.block_device import (
     Disk,
     ObservedVolumes,
     OpenMapping,
+    WrongKeyError,
     inspect_mount_point,
 )
-from strongbox.roles.volumes.host.luks_keyslots import check_key_opens_keyslot
+from strongbox.roles.volumes.host.luks_keyslots import require_key_opens
 from tests.unit.volumes_support import METADATA
-
-
-@pytest.mark.parametrize("step", ["format", "keys-look"])
-def test_no_name_means_two_things_in_a_program(step):
-    names = Counter(
-        node.name
-        for node in ast.parse(scripts.get_host_program_source_for_step(step)).body
-        if isinstance(node, ast.FunctionDef | ast.ClassDef)
-    )
-    assert set(names.values()) == {1}
 
 
 def test_a_mount_point(tmp_path):
@@ -93,23 +82,24 @@ def failing(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(
     ("says", "ends", "said"),
-    [(WRONG_KEY, WRONG_KEY, "does not open keyslot 1"), (3, 1, "testing its key failed")],
+    [
+        (WRONG_KEY, WrongKeyError, "does not open keyslot 0"),
+        (3, CallError, "testing its key failed"),
+    ],
 )
-def test_a_key_is_wrong_only_when_cryptsetup_says_so(failing, capsys, says, ends, said):
-    with pytest.raises(SystemExit) as ended:
-        check_key_opens_keyslot(failing(says), b"k" * 64, "1")
-    assert ended.value.code == ends
-    assert said in capsys.readouterr().err
+def test_a_key_is_wrong_only_when_cryptsetup_says_so(failing, says, ends, said):
+    with pytest.raises(CallError, match=said) as ended:
+        require_key_opens(failing(says), b"k" * 64, 0)
+    assert ended.type is ends
 
 
 def test_systemd_opens_the_volume_at_the_same_time(failing, monkeypatch):
     there = failing(5)
     found = iter([None, *[OpenMapping("dm-0", "CRYPT-LUKS2-0a-x")] * 2])
-    monkeypatch.setattr(format_and_mount, "read_key_from_stdin", lambda: b"k" * 64)
     monkeypatch.setattr(format_and_mount, "flock_disk_with_luks_uuid", lambda *_: there)
     monkeypatch.setattr(format_and_mount, "find_open_dm_mapping", lambda _: next(found))
     monkeypatch.setattr(Disk, "dump_luks_metadata", lambda _: METADATA)
     monkeypatch.setattr(
         format_and_mount, "read_header_pins", lambda: {"0-a": pin_of(METADATA).to_json()}
     )
-    format_and_mount.open_volume("disk", "0-a", "x")
+    format_and_mount.open_luks_volume("disk", "0-a", "x", [], b"k" * 64)

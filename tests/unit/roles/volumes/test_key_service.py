@@ -29,6 +29,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.engine.file_plan import ManagedFile, PathKind, PathState
+from strongbox.engine.host_calls import HostCallError
 from strongbox.roles.custody import https, kms_unwrap_on_host
 from strongbox.roles.custody.backend_base import BootUnwrapConfig
 from strongbox.roles.custody.protocol import KEY_BYTES, CustodyAway, KeyContext, WrappedKey
@@ -39,6 +40,7 @@ from strongbox.roles.volumes.boot import files, operations, unlock_key_server
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.token import Token
+from tests.answers import call_locally
 from tests.aws import KEY, OTHER_KEY, REGION, FakeAws
 from tests.examples import examples
 from tests.kmip import Platform
@@ -458,14 +460,11 @@ def handed_over(
         return str(error)
     assert "systemd-creds encrypt" in seal.get_raw_value()
     path = f"{Path(host.interpreter).parent}:{os.defpath}"
-    return subprocess.run(
-        ["sh", "-c", trial.get_raw_value()],
-        input=trial.connector_arguments["_stdin"],
-        env={"PATH": path},
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.PIPE,
-        text=True,
-    ).stderr
+    try:
+        call_locally(*trial.calls, env={"PATH": path})
+    except HostCallError as error:
+        return error.reason
+    return ""
 
 
 def test_an_identity_is_tried_before_it_is_sealed(

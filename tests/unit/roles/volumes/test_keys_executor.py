@@ -21,7 +21,7 @@ from strongbox.roles.volumes.keys.header_pin_update import describe_header_pin_u
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor, predict_keys_after_format
-from strongbox.roles.volumes.scripts import HostScript, ScriptError, ScriptResult
+from strongbox.roles.volumes.scripts import ScriptError
 from strongbox.roles.volumes.token import TokenError, parse_luks_token
 from tests.examples import examples
 from tests.unit.simulated_volume import Killed, SimulatedVolume
@@ -239,10 +239,10 @@ def test_header_that_changes_between_looking_and_doing_is_left_alone(
     _, seen = volume.life().fetch_header_and_keys()
     before = dict(volume.slots), dict(volume.tokens)
 
-    def interfering(script: HostScript) -> ScriptResult:
-        if script.name == "keys-token":
+    def interfering(call):
+        if call.function.__name__ == "write_token":
             volume.sequence += 1
-        return volume.run(script)
+        return volume.run(call)
 
     life = KeyExecutor(volume.keys, interfering, volume.custody, volume.records)
     with pytest.raises(ScriptError, match="the header changed"):
@@ -257,7 +257,7 @@ def test_header_that_is_not_as_the_step_had_to_leave_it_stops_the_run(
     _, seen = volume.life().fetch_header_and_keys()
 
     def interfering(when: str) -> None:
-        if when == "after keys-add":
+        if when == "after add_key":
             volume.slots[9] = b"z" * 64
 
     volume.at = interfering
@@ -435,7 +435,9 @@ def _damage(volume: SimulatedVolume, which: int) -> None:
 
 def test_staged_token_shows_only_the_wrapped_key(volume: SimulatedVolume) -> None:
     run(volume)
-    volume.at = lambda when: (_ for _ in ()).throw(Killed()) if when == "after keys-token" else None
+    volume.at = lambda when: (
+        (_ for _ in ()).throw(Killed()) if when == "after write_token" else None
+    )
     with pytest.raises(Killed):
         run(volume, MACHINE)
     staged = next(item for item in volume.tokens.values() if item["type"] == "strongbox-next")

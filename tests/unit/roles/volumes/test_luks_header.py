@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gzip
+import tracemalloc
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -10,6 +12,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from strongbox.engine.host_calls import HostCallError
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan, reencrypt
 from strongbox.roles.volumes.keys.header_restore import HeaderRemedy
@@ -18,7 +21,7 @@ from strongbox.roles.volumes.keys.step_executor import (
     fetch_luks_header,
 )
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup, parse_header_copy
-from strongbox.roles.volumes.scripts import ScriptResult
+from tests.answers import answer, call_locally
 from tests.examples import examples
 from tests.unit.roles.volumes.test_keys_executor import in_memory
 from tests.unit.simulated_volume import SimulatedVolume
@@ -50,10 +53,54 @@ def test_absent_device_is_not_an_empty_one(volume: SimulatedVolume) -> None:
         check_header_ready_for_changes(volume.keys, LuksHeader())
 
 
-@pytest.mark.parametrize("said", ["", "{", '{"/dev/x": {"there": "perhaps"}}', '{"/dev/x": 1}'])
-def test_answer_that_is_not_whole_is_refused(volume: SimulatedVolume, said: str) -> None:
-    with pytest.raises(OperatorError, match="cannot be parsed"):
-        fetch_luks_header(lambda _: ScriptResult(0, [said], ()), volume.keys)
+def replying(output):
+    """Returns a runner whose host prints this text."""
+    return lambda call: call_locally(call, "sh", "-c", 'cat >/dev/null; printf %s "$0"', output)
+
+
+@pytest.mark.parametrize("lines", [[], ["{"], answer({"there": "perhaps"}), answer(1)])
+def test_answer_that_is_not_whole_is_refused(volume, lines):
+    with pytest.raises(OperatorError, match=r"^local: (the reply is incomplete|unexpected output)"):
+        fetch_luks_header(replying("\n".join(lines)), volume.keys)
+
+
+@pytest.mark.parametrize("cuts", [1, 2, 3])
+def test_a_read_whose_reply_is_cut_is_tried_three_times(volume, header, cuts):
+    runners = iter([*[replying('{"answer": {"$bytes": "H4sI')] * cuts, volume.run])
+    life = replace(volume.life(), runner=lambda call: next(runners)(call))
+    if cuts < 3:
+        assert life.fetch_header_backup(header) == volume.image()
+    else:
+        with pytest.raises(OperatorError, match=r"local: the reply is incomplete.*run again"):
+            life.fetch_header_backup(header)
+
+
+def test_a_change_whose_reply_is_cut_is_not_repeated(volume, header):
+    runners = iter([replying("")])
+    life = replace(volume.life(), runner=lambda call: next(runners)(call))
+    with pytest.raises(OperatorError, match="incomplete; remove_token may not have finished"):
+        life.remove_luks_token(header, 0)
+
+
+def test_a_read_that_the_host_refuses_is_not_repeated(volume):
+    refusals = [HostCallError("the reply is incomplete", "CallError")]
+
+    def runner(_call):
+        raise refusals.pop()
+
+    with pytest.raises(OperatorError):
+        fetch_luks_header(runner, volume.keys)
+
+
+def test_a_header_backup_is_not_decompressed_without_a_limit(volume, header):
+    packed = gzip.compress(bytes(65 << 20), 1) * 16
+    tracemalloc.start()
+    try:
+        with pytest.raises(OperatorError, match="is larger than 64 MiB and was not saved"):
+            replace(volume.life(), runner=lambda _: packed).fetch_header_backup(header)
+        assert tracemalloc.get_traced_memory()[1] < 256 << 20
+    finally:
+        tracemalloc.stop()
 
 
 @given(at=st.integers(min_value=0, max_value=32767), value=st.integers(1, 255))
@@ -99,7 +146,7 @@ def test_what_a_damaged_header_needs(volume: SimulatedVolume, header: LuksHeader
 def test_intact_header_is_not_restored(volume: SimulatedVolume) -> None:
     with pytest.raises(OperatorError, match="is intact"):
         header_restore.recover_luks_header(volume.life())
-    assert "keys-restore" not in volume.scripts
+    assert not {"repair_header", "restore_header"} & {*volume.scripts}
 
 
 def test_one_disk_is_named_to_be_erased(volume: SimulatedVolume, header: LuksHeader) -> None:

@@ -6,7 +6,6 @@ import base64
 import hashlib
 import json
 import secrets
-import shlex
 import struct
 from collections.abc import Mapping
 from contextlib import ExitStack
@@ -146,13 +145,23 @@ class Run:
         return list(ensure_volumes_mounted._inner(**arguments))
 
 
-def script(command: Any) -> list[str]:
-    """The step's name and its arguments, which stand behind the program's long text."""
-    return shlex.split(command.get_raw_value().rpartition("\n' ")[2])
+BLOCK = "replace_managed_block"
+SETUP = [
+    "format_luks_volume",
+    "open_luks_volume",
+    "make_filesystem_on_luks",
+    "label_volume_as_provisioned",
+    "mount_volume",
+]
+
+
+def arguments(command: Any) -> tuple[Any, ...]:
+    (call,) = command.calls
+    return call.arguments
 
 
 def scripts(commands: list[Any]) -> list[str]:
-    return [script(command)[0] for command in commands]
+    return [command.calls[0].function.__name__ for command in commands]
 
 
 def test_an_empty_disk_is_set_up_with_a_new_key_on_stdin_only() -> None:
@@ -160,8 +169,8 @@ def test_an_empty_disk_is_set_up_with_a_new_key_on_stdin_only() -> None:
         disable, *commands = run.commands()
     # Whatever kept its data on the disk that was there before must not start by itself.
     assert "systemctl disable --quiet kafka" in disable.get_raw_value()
-    assert scripts(commands) == ["format", "open", "mkfs", "finish", "mount"]
-    assert script(commands[3])[1:] == [
+    assert scripts(commands) == SETUP
+    assert [*arguments(commands[3])] == [
         "/dev/disk/by-id/main",
         UUID,
         "strongbox-main",
@@ -170,13 +179,14 @@ def test_an_empty_disk_is_set_up_with_a_new_key_on_stdin_only() -> None:
     ]
     assert run.keys.asked == [("new", CONTEXT)]
     secret = base64.b64encode(run.keys.key).decode()
-    formatted = commands[0].connector_arguments["_stdin"].splitlines()
-    assert formatted == [secret, TOKEN.to_json()]
-    assert commands[1].connector_arguments["_stdin"] == secret
+    request, *secrets_given = arguments(commands[0])
+    assert secrets_given == [run.keys.key, TOKEN.to_json()]
+    assert arguments(commands[1])[-1] == run.keys.key
     for command in commands:
-        for text in (command.get_raw_value(), command.get_masked_value()):
+        for text in (command.get_raw_value(), command.get_masked_value(), repr(command.calls)):
             assert secret not in text and run.keys.key.hex() not in text
-    assert script(commands[0])[1:3] == ["empty", "/dev/disk/by-id/main"]
+    assert (request.why, request.device) == ("empty", "/dev/disk/by-id/main")
+    assert all(command.limit_s >= 24 * 3600 for command in commands)
 
 
 def test_while_it_is_planned_custody_is_not_asked() -> None:
@@ -197,8 +207,8 @@ def test_what_is_mounted_is_left_alone_and_custody_is_not_asked() -> None:
 def test_a_closed_volume_is_opened_with_its_own_key() -> None:
     with Run(CLOSED) as run:
         commands = run.commands(set_up=False)
-        assert scripts(commands) == ["open", "mount"]
-        assert "--allow-discards --perf-no_read_workqueue" in commands[0].get_raw_value()
+        assert scripts(commands) == ["open_luks_volume", "mount_volume"]
+        assert arguments(commands[0])[3][:2] == ["--allow-discards", "--perf-no_read_workqueue"]
         with pytest.raises(OperationError, match=r"deploys/unlock\.py"):
             check_all_volumes_unlocked({NAME: run.volumes()})
     assert run.keys.asked == [("unwrap", CONTEXT)]
@@ -254,11 +264,11 @@ def test_lines_for_boot_follow_the_mode() -> None:
     settings = SETTINGS.model_copy(update={"unlock": "boot"})
     with Run(MOUNTED) as run:
         commands = run.commands(volumes=run.volumes(settings))
-    assert scripts(commands) == ["block", "block"]
-    assert [script(command)[1] for command in commands] == ["/etc/fstab", "/etc/crypttab"]
+    assert scripts(commands) == [BLOCK, BLOCK]
+    assert [arguments(command)[0] for command in commands] == ["/etc/fstab", "/etc/crypttab"]
     with Run(told(MOUNTED, {FSTAB: ["old line"]})) as run:
         (command,) = run.commands()
-    assert command.connector_arguments["_stdin"] == ""
+    assert arguments(command) == (FSTAB, [])
 
 
 def test_lines_of_a_replaced_disk_go_before_the_new_one_is_formatted() -> None:
@@ -269,22 +279,16 @@ def test_lines_of_a_replaced_disk_go_before_the_new_one_is_formatted() -> None:
     blocks = {FSTAB: [lines[0][0], other], CRYPTTAB: [lines[1][0]]}
     with Run(told(EMPTY, blocks)) as run:
         _disable, *commands = run.commands(volumes=boot)
-    setup = ["format", "open", "mkfs", "finish", "mount"]
-    assert scripts(commands) == ["block", "block", *setup, "block", "block"]
-    said = [
-        (script(command)[1], command.connector_arguments["_stdin"])
-        for command in commands
-        if script(command)[0] == "block"
-    ]
-    assert said == [
-        ("/etc/fstab", other),
-        ("/etc/crypttab", ""),
-        ("/etc/fstab", lines[0][0]),
-        ("/etc/crypttab", lines[1][0]),
+    assert scripts(commands) == [BLOCK, BLOCK, *SETUP, BLOCK, BLOCK]
+    assert [arguments(command) for command in (*commands[:2], *commands[-2:])] == [
+        ("/etc/fstab", [other]),
+        ("/etc/crypttab", []),
+        ("/etc/fstab", lines[0]),
+        ("/etc/crypttab", lines[1]),
     ]
     # Cut behind the first two, the next run writes them at its end.
     with Run(EMPTY) as run:
-        assert scripts(run.commands(volumes=boot)[1:]) == [*setup, "block", "block"]
+        assert scripts(run.commands(volumes=boot)[1:]) == [*SETUP, BLOCK, BLOCK]
 
 
 # The header, read without cryptsetup -------------------------------------------------------------

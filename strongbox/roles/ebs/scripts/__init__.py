@@ -1,0 +1,1 @@
+"""The scripts and probes that the EBS role runs on hosts."""
