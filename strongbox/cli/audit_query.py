@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import asdict
 from typing import Any, TypeVar
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
@@ -17,7 +16,7 @@ from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints
 from strongbox.roles.audit.host.search import (
     AuditSearchResult,
     EventFilter,
-    search_audit_logs,
+    search_exact_events,
 )
 from strongbox.roles.audit.remote_chain import (
     WHOLE_LOG_LIMIT_S,
@@ -36,8 +35,9 @@ def search_host_logs(
     """Return the newest `most` audit events that match `wanted` on each host, by host name."""
 
     def search(host: Any, folders: list[str]) -> AuditSearchResult:
-        call = host_call(search_audit_logs, folders, asdict(wanted), most)
-        result = call.within(WHOLE_LOG_LIMIT_S).run_on(host)
+        call = host_call(search_exact_events, folders, wanted, most)
+        lines, result = call.within(WHOLE_LOG_LIMIT_S).run_on(host)
+        result.lines = lines.decode(errors="replace").split("\n")[:-1]
         if not _is_valid_search_result(result, folders):
             raise HostCallError(
                 "unexpected output from the host: a result that is not from its audit log"

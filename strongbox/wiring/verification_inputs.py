@@ -31,9 +31,9 @@ from strongbox.roles.kafka.layout import CHROOT
 from strongbox.roles.kafka.operations import (
     KAFKA,
     Brokers,
-    build_in_sync_check_command,
     require_safe_to_stop,
 )
+from strongbox.roles.kafka.shell_commands import make_in_sync_call
 from strongbox.roles.messages.evidence import topics_allowing_plaintext
 from strongbox.roles.metrics.role import MetricsRole
 from strongbox.roles.tls.keystore_planning import jitter_renew_fraction
@@ -108,7 +108,7 @@ def build_crash_test_brokers(cluster: Cluster) -> dict[str, CrashTestBroker]:
     return {
         name: CrashTestBroker(
             gate=partial(require_safe_to_stop, name, brokers),
-            ready=build_in_sync_check_command(node),
+            ready=make_in_sync_call(node),
             timeout_s=node.settings.start_timeout_s,
             forbidden=forbidden,
             leads=partial(_is_controller_broker, name, brokers),

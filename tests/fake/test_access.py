@@ -11,7 +11,7 @@ from strongbox.roles.access.host.reconcile import AccessListing
 from tests import answers, signing_ca
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded
-from tests.fake.test_audit_check import page
+from tests.fake.test_audit_check import found, page
 from tests.unit.roles.kafka.test_settings import staff
 
 ACCESS = "deploys/access.py"
@@ -241,13 +241,12 @@ def test_a_verification_tells_what_is_not_as_declared(inventory, pyinfra, tmp_pa
 
 
 def test_hosts_are_asked_for_their_records(inventory, pyinfra):
-    found = {"answer": {"lines": RECORDS.read_text().splitlines()[:3], "left_out": 5}}
     lines = RECORDS.read_bytes().splitlines(keepends=True)
     whole, changed = page(lines), page([*lines[:5], *lines[6:]])
 
     def say(name, checked):
         inventory.data(name)["fake_responses"] = {
-            "search.search_audit_logs": f"{json.dumps(found)}\n{END}",
+            "search.search_exact_events": found(lines[:3], left_out=5),
             "log_pages.read_log_page": checked,
         }
 
@@ -274,8 +273,7 @@ def test_controllers_that_wait_for_a_migration_need_no_audit_log(inventory, pyin
     inventory.groups["controllers"] = [("@fake/c1", own | software)]
 
     def says(*empty):
-        found = {"answer": {"lines": [], "left_out": 0, "empty": empty}}
-        return {"search.search_audit_logs": f"{json.dumps(found)}\n{END}"}
+        return {"search.search_exact_events": found(empty=empty)}
 
     inventory.everywhere(fake_responses=says())
     folders = ("/srv/strongbox/kafka-controller/audit", "/srv/strongbox/host-audit")

@@ -15,6 +15,10 @@ def page(lines):
     return answer({"packed": zlib.compress(b"".join(lines)), "following": None, "unlogged": 0})
 
 
+def found(lines=(), **more):
+    return answer([b"".join(lines), {"lines": [], "left_out": 0} | more])
+
+
 def check(inventory, pyinfra, tmp_path, reply):
     saved = tmp_path / "checkpoints"
     saved.write_text(f"checkpoint of {LOG}: event 8 at 2026-12-22 10:30:00 UTC, SHA-256 {DIGEST}")
@@ -38,9 +42,8 @@ def test_the_events_of_a_host_are_compared_with_the_checkpoint(inventory, pyinfr
 
 def test_a_search_result_that_is_no_event_is_one_error(inventory, pyinfra):
     loss = {"log": LOG, "count": 1, "start": 0, "end": 1 << 62, "reason": ""}
-    replies = {"zk1": {"lines": ["[]"]}, "zk2": {"losses": [loss]}, "zk3": {"empty": ["/other"]}}
+    replies = {"zk1": {"lines": [b"[]\n"]}, "zk2": {"losses": [loss]}, "zk3": {"empty": ["/other"]}}
     for name, reply in replies.items():
-        reply = answer({"lines": [], "left_out": 0} | reply)
-        inventory.data(name)["fake_responses"] = {"search_audit_logs": reply}
+        inventory.data(name)["fake_responses"] = {"search_exact_events": found(**reply)}
     errors = [f"{name}: audit log could not be read: unexpected output" for name in replies]
     ended(pyinfra(inventory, "--refused", before=AUDIT), 1, *errors)

@@ -19,6 +19,7 @@ from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.issued_client_certs import IssuedRecordError
 from strongbox.roles.tls.rotation.hosts_and_clients import load_cas_and_clients
 from strongbox.roles.tls.rotation.settings import RotateSettings
+from tests.answers import answer
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
 from tests.unit.roles.kafka.test_settings import staff
@@ -134,8 +135,7 @@ def in_force(*rights, **change):
 
     :param change: what it says when it is asked to change some.
     """
-    said = {"rights": rights, "quotas": [], "logins": []}
-    return {"}' look": json.dumps(said), "}' change": change}
+    return {".list_access": answer({"acls": rights}), ".apply_access": change or answer(None)}
 
 
 @pytest.fixture

@@ -70,6 +70,8 @@ from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.evidence import open_cves
 from strongbox.roles.evidence.host import collect_state, peer_tls_port_scan
+from strongbox.roles.evidence.host.host_state import BrokerQuery
+from strongbox.roles.evidence.host.port_scan_types import ScanTarget
 from strongbox.roles.kafka import config_precheck, principal_mapping, supported_releases
 from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.host import scram_users
@@ -640,10 +642,12 @@ def signed(
 
 
 def let_in(broker: Running, port: int, identity: Path) -> bool:
-    target = {"name": NAME, "port": port, "protocol": "kafka"}
-    answer = peer_tls_port_scan.try_tls_handshake(target, make_tls_client_context(str(identity)))
-    assert answer["let_in"] is not None, answer
-    return bool(answer["let_in"])
+    target = ScanTarget(NAME, NAME, port, "kafka", "", False, False, False)
+    answer = peer_tls_port_scan.attempt_tls_handshake(
+        target, make_tls_client_context(str(identity))
+    )
+    assert answer.let_in is not None, answer
+    return answer.let_in
 
 
 def test_who_is_listed_writes_with_a_certificate_of_the_company(
@@ -934,9 +938,9 @@ def internal_endpoint(broker: Running) -> dict[str, Any]:
 
 
 def ask(broker: Running, frame: bytes) -> bytes:
-    frames = {"frames": [base64.b64encode(frame).decode()]}
-    (answer,) = collect_state.send_broker_requests(internal_endpoint(broker) | frames)
-    return base64.b64decode(answer)
+    query = BrokerQuery(**internal_endpoint(broker), frames=[frame])
+    (answer,) = collect_state.exchange_broker_frames(query)
+    return answer
 
 
 VALID_RECORD = bytes([16, 0, 0, 0, 2, *b"k", 2, *b"v", 0])
@@ -1117,7 +1121,7 @@ def test_verification_finds_limits_that_were_raised_at_run_time(
             ask(broker, kafka_api.describe_configs_request(kafka_api.BROKER, number))
         )
         topics = collect_state.read_topic_overrides(
-            internal_endpoint(broker) | {"topic_property": name}
+            BrokerQuery(**internal_endpoint(broker), frames=[], topic_property=name)
         )
         found = open_cves.find_unsafe_record_limits(
             [f"-Xmx{HEAP}", *ours.options, *ours.main],

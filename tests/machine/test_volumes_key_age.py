@@ -230,7 +230,7 @@ def test_a_verification_reports_an_old_key_and_writes_a_valid_cbom(
     declare(controller, evidence_cryptoperiod_days=periods, evidence_dir=str(tmp_path / "evidence"))
     served = SimpleNamespace(wrap_socket=lambda *a, **k: served.context.wrap_socket(*a, **k))
     with listener(served) as target:
-        declare(controller, zookeeper_client_port=target["port"])
+        declare(controller, zookeeper_client_port=target.port)
         ((finding,),), before = verified(AES_256)
         assert finding.startswith(f"recovery key of main was created on {LONG_AGO}")
         run_printed(controller, finding.partition("Rotate it: ")[2])

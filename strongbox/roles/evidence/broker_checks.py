@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-import base64
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import asdict
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from strongbox.compliance.check_types import PassEvidence
 from strongbox.operator_io.text import count_with_noun
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.protocol.zookeeper_api import READ
-from strongbox.roles.evidence.check_definition import ObservedHost, define_check
+from strongbox.roles.evidence.check_definition import define_check, require_readable
+from strongbox.roles.evidence.host.host_state import (
+    BrokerQuery,
+    HostState,
+    Unreadable,
+    ZnodeQuery,
+)
 from strongbox.roles.evidence.model import (
     CheckResult,
     ExpectedBroker,
@@ -39,7 +43,7 @@ _AUTHORIZER_LOGGER = "kafka.authorizer.logger"  # logs denied requests at INFO
 _LEVELS = ("OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE", "ALL")
 
 
-def build_config_and_acl_requests(declared: ExpectedHost) -> dict[str, Any] | None:
+def make_broker_query(declared: ExpectedHost) -> BrokerQuery | None:
     """Return the requests that `host/collect_state.py` sends to the host's broker; None without
     a broker.
     """
@@ -52,63 +56,56 @@ def build_config_and_acl_requests(declared: ExpectedHost) -> dict[str, Any] | No
         kafka_api.describe_acls_request(),
     )
     is_kafka_3 = any(item.startswith(record_size_limit.KAFKA_3_OPTION) for item in declared.command)
-    return {
-        "topic_property": "" if is_kafka_3 else record_size_limit.PROPERTY,
-        "name": broker.hostname,
-        "port": broker.port,
-        **asdict(declared.identities["cluster"]),
-        "frames": [base64.b64encode(frame).decode() for frame in requests],
-    }
+    store = declared.identities["cluster"]
+    return BrokerQuery(
+        broker.hostname, broker.port, store.keystore, store.password, [*requests],
+        "" if is_kafka_3 else record_size_limit.PROPERTY,
+    )  # fmt: skip
 
 
-def build_znode_acl_query(declared: ExpectedHost) -> dict[str, Any] | None:
+def make_znode_query(declared: ExpectedHost) -> ZnodeQuery | None:
     """Return the query with which `host/collect_state.py` reads znode ACLs; None on all but one
     broker.
     """
     broker = declared.broker
     if broker is None or broker.zookeeper is None:
         return None
-    name, port = broker.zookeeper
-    return {
-        "name": name,
-        "port": port,
-        **asdict(declared.identities["zookeeper"]),
-        "nodes": [f"{broker.chroot}{node}" for node in _NODES],
-        "trees": [f"{broker.chroot}{node}" for node in _TREES],
-        "most": _MAX_ZNODES,
-    }
+    store = declared.identities["zookeeper"]
+    nodes, trees = ([f"{broker.chroot}{node}" for node in it] for it in (_NODES, _TREES))
+    return ZnodeQuery(*broker.zookeeper, store.keystore, store.password, nodes, trees, _MAX_ZNODES)
 
 
-def _get_service_response_or_raise(seen: ObservedHost, who: str, server: tuple[str, int]) -> Any:
+def _get_service_response_or_raise(
+    reply: T | Unreadable | None, who: str, server: tuple[str, int]
+) -> T:
     """Return the response that Kafka or ZooKeeper (*who*) gave to the host's probe; raise
     `InspectionError` if there was none.
     """
-    reply = seen[who]
-    if "error" in reply:
+    if isinstance(reply, Unreadable):
         raise InspectionError(
-            f"{who} at {server[0]}:{server[1]} did not answer: {reply['error']}; check that it is "
+            f"{who} at {server[0]}:{server[1]} did not answer: {reply.error}; check that it is "
             "running and reachable from the broker's host"
         )
-    return reply
+    return require_readable(reply)
 
 
 def _parse_broker_response(
-    declared: ExpectedHost, seen: ObservedHost, question: int, read: Callable[[bytes], T]
+    declared: ExpectedHost, seen: HostState, question: int, read: Callable[[bytes], T]
 ) -> T:
     """Decode one of the broker's responses to the verification's config and ACL requests.
 
-    :param question: the request's index in `build_config_and_acl_requests`.
+    :param question: the request's index in `make_broker_query`.
     :param read: parses the response's bytes.
     """
     broker = _get_expected_broker(declared)
-    answers = _get_service_response_or_raise(seen, "kafka", (broker.hostname, broker.port))
+    answers = _get_service_response_or_raise(seen.kafka, "kafka", (broker.hostname, broker.port))
     try:
-        return read(base64.b64decode(answers[question]))
+        return read(answers[question])
     except ProtocolError as error:
         raise InspectionError(str(error)) from None
 
 
-def parse_live_broker_config(declared: ExpectedHost, seen: ObservedHost) -> dict[str, str]:
+def parse_live_broker_config(declared: ExpectedHost, seen: HostState) -> dict[str, str]:
     """Return the running broker's properties, without those whose value it withholds."""
     entries = _parse_broker_response(declared, seen, 0, kafka_api.parse_config_entries)
     return {item.name: item.value for item in entries if item.value is not None}
@@ -131,7 +128,7 @@ def effective_log_level(logger: str, levels: Mapping[str, str]) -> str:
     "kafka.loggers", "No logger of the running broker is more verbose than declared",
     "PCI 8.3.2", "SI-11", where=lambda declared: declared.broker,
 )  # fmt: skip
-def check_logger_levels(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_logger_levels(declared: ExpectedHost, seen: HostState) -> CheckResult:
     levels = _get_expected_broker(declared).levels
     findings, broker_loggers = (
         [],
@@ -154,7 +151,7 @@ def check_logger_levels(declared: ExpectedHost, seen: ObservedHost) -> CheckResu
     "kafka.audit", "The authorizer's logger is at a level that includes denied requests",
     "PCI 10.2.1.4", "164.312(b)", "AU-12", where=lambda declared: declared.broker,
 )  # fmt: skip
-def check_authorizer_logging(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_authorizer_logging(declared: ExpectedHost, seen: HostState) -> CheckResult:
     levels = {
         item.name: item.value
         for item in _parse_broker_response(declared, seen, 1, kafka_api.parse_config_entries)
@@ -182,7 +179,7 @@ def check_authorizer_logging(declared: ExpectedHost, seen: ObservedHost) -> Chec
     "No TLS, SASL, listener or authorizer setting of the broker was changed at run time",
     "PCI 2.2.6", "CM-6", where=lambda declared: declared.broker,
 )  # fmt: skip
-def check_no_security_overrides(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_no_security_overrides(declared: ExpectedHost, seen: HostState) -> CheckResult:
     properties = _get_expected_broker(declared).properties
     configs = _parse_broker_response(declared, seen, 0, kafka_api.parse_config_entries)
 
@@ -213,7 +210,7 @@ def check_no_security_overrides(declared: ExpectedHost, seen: ObservedHost) -> C
     "kafka.acls", "No ACL allows access to all principals (User:*)",
     "PCI 7.3.3", "164.312(a)(1)", "AC-3", "AC-6", where=lambda declared: declared.broker,
 )  # fmt: skip
-def check_wildcard_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_wildcard_acls(declared: ExpectedHost, seen: HostState) -> CheckResult:
     broker_acls = _parse_broker_response(declared, seen, 2, kafka_api.parse_acls_response)
     findings = {
         f"an ACL on {acl.name} allows all principals (User:*)"
@@ -234,20 +231,20 @@ def check_wildcard_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResu
     "PCI 7.3.3", "164.312(a)(1)", "AC-3",
     where=lambda declared: declared.broker and declared.broker.zookeeper,
 )  # fmt: skip
-def check_znode_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_znode_acls(declared: ExpectedHost, seen: HostState) -> CheckResult:
     broker = _get_expected_broker(declared)
     assert broker.zookeeper is not None
-    response = _get_service_response_or_raise(seen, "zookeeper", broker.zookeeper)
-    if not response["acls"]:
+    response = _get_service_response_or_raise(seen.zookeeper, "zookeeper", broker.zookeeper)
+    if not response.acls:
         raise InspectionError(
             f"ZooKeeper has no Kafka znodes under {broker.chroot}: check the chroot in the "
             "broker's zookeeper.connect, and that a broker has started"
         )
     findings = []
-    for path, granted in response["acls"].items():
+    for path, granted in response.acls.items():
         for permissions, scheme, identity in granted:
             is_read = (scheme, identity, permissions) == ("world", "anyone", READ)
             if not is_read and (scheme, identity) != ("x509", broker.owner):
                 findings.append(f"{path} can be changed by {scheme}:{identity}")
-    count = f"{len(response['acls'])} znodes owned by {broker.owner}"
-    return CheckResult(findings, f"{count}{'; more were not checked' if response['more'] else ''}")
+    count = f"{len(response.acls)} znodes owned by {broker.owner}"
+    return CheckResult(findings, f"{count}{'; more were not checked' if response.more else ''}")

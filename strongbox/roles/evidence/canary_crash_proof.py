@@ -7,16 +7,13 @@ dumps.
 
 from __future__ import annotations
 
-import json
 import secrets
-import shlex
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
-from typing import Any
+from typing import TypeVar
 
 import gevent
 from pyinfra import inventory, logger
@@ -24,8 +21,23 @@ from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.compliance.check_types import PassEvidence
 from strongbox.engine.connect_and_lock import get_run_options
-from strongbox.engine.operations import NoResponseError, run_as_root_unlogged
+from strongbox.engine.host.shell_command import run_shell
+from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.roles.evidence import evaluate
+from strongbox.roles.evidence.host.canary_search import (
+    Capture,
+    FileSearch,
+    capture_packets,
+    search_disks,
+    search_files,
+    send_end_marker,
+)
+from strongbox.roles.evidence.host.crash_steps import (
+    can_attach_to_broker,
+    count_consumed_canaries,
+    run_broker_out_of_memory,
+    run_checked_script,
+)
 from strongbox.roles.evidence.model import (
     Check,
     CheckAnswer,
@@ -35,11 +47,12 @@ from strongbox.roles.evidence.model import (
     InspectionError,
 )
 from strongbox.services.restart_order import TurnCandidate, predict_restart_sequence
-from strongbox.services.systemd_commands import UPTIME
 
+T = TypeVar("T")
 _MESSAGES = 200
 _LISTEN_S, _READ_S = 1800, 300  # timeouts; a slow host needs a long time to start Java
-_PROGRAM = (Path(__file__).parent / "host/canary_search.py").read_text()
+_STEP_S, _SEARCH_S = 3600, 48 * 3600  # time limits; a search reads whole disks
+_POLL_S = 1
 # Where data that leaks from a process would end up, apart from the service's own folders.
 _FOLDERS = (
     "/var/log", "/var/tmp", "/tmp", "/var/lib/systemd/coredump", "/var/crash",  # noqa: S108
@@ -48,13 +61,6 @@ _FOLDERS = (
 # Troubleshooting hints for a failed step.
 _BROKER_LOG = "see `journalctl -u kafka` there"
 _RAW_SOCKETS = "check that root may open raw sockets there"
-# For error messages: the description and the troubleshooting hint of each mode of the probe.
-_MODES = {
-    "network": ("capture network traffic", _RAW_SOCKETS),
-    "trace": ("test ptrace attach to the broker", "check that python3 runs there as root"),
-    "files": ("search the journal and files for canary messages", "see `journalctl -e` there"),
-    "disks": ("search the raw disks for canary messages", "see `dmesg` there for disk errors"),
-}
 
 NETWORK = Check(
     "proof.network",
@@ -86,46 +92,45 @@ CHECKS = (NETWORK, DISKS, FILES, DUMPS, TRACE)
 
 @dataclass(frozen=True)
 class CrashTestBroker:
-    """A broker that the crash test will crash, with its health check and the command that shows its
+    """A broker that the crash test will crash, with its health check and the call that shows its
     recovery.
 
     :param gate: the health check, which raises an error if the broker cannot be stopped safely now.
-    :param ready: a shell command that succeeds once the broker is in sync again.
+    :param ready: a call that returns whether the broker is in sync, or such a shell command.
     :param timeout_s: how long to wait for the broker to get back in sync.
     :param forbidden: the reasons why it must not be crashed in this run, one line each.
     :param leads: returns whether the broker is the leader, which is crashed last.
     """
 
     gate: Callable[[], None]
-    ready: str
+    ready: HostCall[bool] | str
     timeout_s: int
     forbidden: Sequence[str]
     leads: Callable[[], bool] = lambda: False
 
 
-def run_crash_test_script(
-    of: str, step: str, script: str, stdin: str = "", hint: str = _BROKER_LOG
-) -> list[str]:
-    """Run a script as root on the host `of` and return its output lines, without logging either.
+def _run_step(
+    of: str, step: str, call: HostCall[T], hint: str = _BROKER_LOG, limit_s: int = _STEP_S
+) -> T:
+    """Make a call on the host `of` and return its result.
 
-    :param step: what the script does, to follow "could not" in an error.
+    :param step: what the call does, for sudo's log and to follow "could not" in an error. It must
+        not contain the canary, which would get onto the root disk.
     :param hint: troubleshooting advice for that error.
     """
     try:
-        return run_as_root_unlogged(inventory.get_host(of), script, stdin).splitlines()
-    except NoResponseError as error:
+        return call.within(limit_s).labelled(step).run_on(inventory.get_host(of))
+    except HostCallError as error:
         raise InspectionError(
-            f"could not {step} on {of}: {error}; {hint}, then run again"
+            f"could not {step} on {of}: {error.reason}; {hint}, then run again"
         ) from None
 
 
-def _run_canary_search_on_host(
-    of: str, mode: str, question: Mapping[str, Any], canary: str
-) -> dict[str, Any]:
-    """Run `host/canary_search.py` in the given mode on the host `of`, and return its result."""
-    argv = ["python3", "-I", "-c", _PROGRAM, mode, json.dumps(question)]
-    step, hint = _MODES[mode]
-    return dict(json.loads(run_crash_test_script(of, step, shlex.join(argv), canary, hint)[-1]))
+def run_crash_test_script(
+    of: str, step: str, script: str, stdin: str = "", hint: str = _BROKER_LOG
+) -> list[str]:
+    """Run a script as root on the host `of` and return its output lines, without logging either."""
+    return _run_step(of, step, host_call(run_checked_script, script, stdin), hint)
 
 
 def run_crash_tests(
@@ -205,22 +210,24 @@ def _run_canary_and_crash_steps(
 
 def _capture_canary_traffic(
     hosts: Mapping[str, ExpectedHost], first: str, topic: str, canary: str
-) -> dict[str, Any]:
+) -> dict[str, Capture | InspectionError]:
     """Produce and consume canaries while all hosts capture packets. Return each host's result."""
-    end_marker = f"last-{secrets.token_hex(16)}"
+    end_marker = f"last-{secrets.token_hex(16)}".encode()
     # Unique to this run, because the capture of a killed run continues for a while.
     ready = f"/run/{topic}"
-    question = {"ready": ready, "last": end_marker, "seconds": _LISTEN_S}
+    call = host_call(capture_packets, ready, end_marker, _LISTEN_S, canary.encode())
 
-    def capture(name: str) -> dict[str, Any]:
+    def capture(name: str) -> Capture | InspectionError:
         try:
-            return _run_canary_search_on_host(name, "network", question, canary)
+            return _run_step(name, "capture network traffic", call, _RAW_SOCKETS)
         except InspectionError as error:
-            return {"error": str(error)}
+            return error
         except Exception as error:
             # Report any failure of this capture together with the other hosts' results.
             reason = str(error) or type(error).__name__
-            return {"error": f"could not capture network traffic on {name}: {reason}; run again"}
+            return InspectionError(
+                f"could not capture network traffic on {name}: {reason}; run again"
+            )
 
     captures = {name: gevent.spawn(capture, name) for name in hosts}
     wait = f"for i in $(seq 300); do test -e {ready} && exit; sleep 0.2; done; exit 1"
@@ -230,8 +237,8 @@ def _capture_canary_traffic(
                 name, "start the packet capture within 60 s", wait, hint=_RAW_SOCKETS
             )
         except InspectionError as error:
-            result = captures[name].value or {}
-            raise InspectionError(str(result.get("error", error))) from None
+            result = captures[name].value
+            raise (result if isinstance(result, InspectionError) else error) from None
     replicas = min(3, sum(item.broker is not None for item in hosts.values()))
     run_crash_test_script(
         first,
@@ -246,13 +253,8 @@ def _capture_canary_traffic(
         f"kafka-cli console-producer --topic {topic}",
         messages,
     )
-    consumed = run_crash_test_script(
-        first,
-        "consume the canary messages",
-        f"kafka-cli console-consumer --topic {topic} --from-beginning --max-messages {_MESSAGES} "
-        f"--timeout-ms {_READ_S * 1000} 2>/dev/null",
-    )
-    if sum(canary in line for line in consumed) != _MESSAGES:
+    consume = host_call(count_consumed_canaries, topic, canary, _MESSAGES, _READ_S)
+    if _run_step(first, "consume the canary messages", consume) != _MESSAGES:
         raise InspectionError(
             f"not all canary messages could be consumed from topic {topic} on {first}: check that "
             "all brokers are running and in sync, then run again"
@@ -262,64 +264,42 @@ def _capture_canary_traffic(
     names = list(hosts)
     for name in names:
         other = next(item for item in names if item != name)
-        send_marker = (
-            "import socket,sys; socket.socket(socket.AF_INET, socket.SOCK_DGRAM)"
-            ".sendto(sys.argv[1].encode(), (sys.argv[2], 9))"
-        )
-        run_crash_test_script(
+        _run_step(
             other,
             f"send the UDP packet that ends {name}'s capture",
-            shlex.join(["python3", "-I", "-c", send_marker, end_marker, hosts[name].hostname]),
+            host_call(send_end_marker, end_marker, hosts[name].hostname),
             hint=f"check that {hosts[name].hostname} resolves there and UDP port 9 is allowed",
         )
     return {name: greenlet.get() for name, greenlet in captures.items()}
 
 
-def _check_no_canary_in_capture(said: Mapping[str, Any]) -> CheckResult:
+def _check_no_canary_in_capture(said: Capture | InspectionError) -> CheckResult:
     """Check that a host's packet capture is complete and has no plaintext canary."""
-    if "error" in said:
-        raise InspectionError(str(said["error"]))
-    if not said["complete"]:
+    if isinstance(said, InspectionError):
+        raise said
+    if not said.complete:
         raise InspectionError(
             "the packet that ends the capture did not arrive: allow UDP to port 9 between the "
             "hosts, then run again"
         )
-    findings = [f"{said['canary']} packets contain messages in plaintext"] if said["canary"] else []
-    captured = f"{said['packets']} packets captured, including a plaintext control packet"
-    return CheckResult(findings, PassEvidence(said["packets"], captured))
+    findings = [f"{said.canary} packets contain messages in plaintext"] if said.canary else []
+    captured = f"{said.packets} packets captured, including a plaintext control packet"
+    return CheckResult(findings, PassEvidence(said.packets, captured))
 
 
 def _check_ptrace_denied(name: str, user: str) -> CheckResult:
     """Check that neither ``nobody`` nor the service's user can attach to the broker's process."""
-    (pid,) = run_crash_test_script(
-        name, "read the broker's process ID", "systemctl show -P MainPID kafka"
-    )
-    if not int(pid):
+    step, hint = "test ptrace attach to the broker", "check that python3 runs there as root"
+    can_attach = {
+        item: _run_step(name, step, host_call(can_attach_to_broker, item), hint)
+        for item in ("nobody", user)
+    }
+    if None in can_attach.values():
         raise InspectionError(f"the broker is not running on {name}: start it, then run again")
-    can_attach = _run_canary_search_on_host(
-        name, "trace", {"pid": int(pid), "users": ["nobody", user]}, ""
-    )
     findings = [f"user {item} can attach to the process" for item, can in can_attach.items() if can]
     return CheckResult(findings, PassEvidence(len(can_attach), f"tried as {', '.join(can_attach)}"))
 
 
-# The heap is too small for the log cleaner's buffer, which a broker allocates at startup. The
-# cleaner's settings are overridden, as the operator may have declared a smaller buffer or no
-# cleaner.
-_OUT_OF_MEMORY = """set -eu
-drop=/run/systemd/system/kafka.service.d; mkdir -p $drop
-trap 'rm -rf $drop; systemctl daemon-reload' EXIT
-start=$(sed -n '/^ExecStart=/,/[^\\\\]$/p' /etc/systemd/system/kafka.service |
-    sed 's/-Xm[sx][0-9]*[mg]//g; s/^  -cp /  -Xmx80m -cp /')
-for it in enable=true threads=1 dedupe.buffer.size=134217728; do
-    start="$start --override log.cleaner.$it"
-done
-printf '[Service]\\nRestart=no\\nExecStart=\\n%s\\n' "$start" >$drop/memory.conf
-systemctl daemon-reload; systemctl restart kafka
-for i in $(seq 600); do
-    case $(systemctl show -P ActiveState kafka) in failed) break ;; esac; sleep 0.5
-done
-systemctl show -P ExecMainStatus kafka"""
 # The JVM treats SIGSEGV as its own crash: it writes a crash report and aborts.
 _CRASH = "kill -SEGV $(systemctl show -P MainPID kafka)"
 
@@ -329,33 +309,39 @@ def _crash_and_recover_broker(name: str, broker: CrashTestBroker) -> str:
 
     Return the reason if a step failed, or an empty string.
     """
-    wait_in_sync = (
-        f"end=$(({UPTIME} + {broker.timeout_s})); until {broker.ready}; do "
-        f"[ {UPTIME} -lt $end ] || exit 1; sleep 1; done"
-    )
-    rejoin = f"get the broker back in sync within {broker.timeout_s} s"
     try:
         broker.gate()
-        (status,) = run_crash_test_script(
-            name, "run the broker's out-of-memory test", _OUT_OF_MEMORY
-        )
-        run_crash_test_script(
-            name,
-            f"{rejoin} after the out-of-memory test",
-            f"systemctl reset-failed kafka; systemctl restart kafka; {wait_in_sync}",
-        )
-        if status != "3":
+        step = "run the broker's out-of-memory test"
+        status = _run_step(name, step, host_call(run_broker_out_of_memory))
+        restart = "systemctl reset-failed kafka; systemctl restart kafka"
+        run_crash_test_script(name, "restart the broker after the out-of-memory test", restart)
+        _wait_until_in_sync(name, broker, "the out-of-memory test")
+        if status != 3:
             return (
                 f"the broker did not run out of memory, but exited with {status}: see journalctl "
                 "-u kafka"
             )
         broker.gate()
-        run_crash_test_script(
-            name, f"{rejoin} after the crash test", f"{_CRASH}; sleep 1; {wait_in_sync}"
-        )
+        run_crash_test_script(name, "crash the broker", f"{_CRASH} && sleep 1")
+        _wait_until_in_sync(name, broker, "the crash test")
     except (InspectionError, PyinfraError) as error:
         return str(error)
     return ""
+
+
+def _wait_until_in_sync(name: str, broker: CrashTestBroker, after: str) -> None:
+    step = f"get the broker back in sync within {broker.timeout_s} s after {after}"
+
+    def is_in_sync() -> bool:
+        if isinstance(broker.ready, str):
+            return not _run_step(name, step, host_call(run_shell, broker.ready, "")).status
+        return _run_step(name, step, broker.ready)
+
+    deadline = time.monotonic() + broker.timeout_s
+    while not is_in_sync():
+        if time.monotonic() >= deadline:
+            raise InspectionError(f"could not {step} on {name}; {_BROKER_LOG}, then run again")
+        gevent.sleep(_POLL_S)
 
 
 def _search_host_for_leaks(
@@ -366,24 +352,27 @@ def _search_host_for_leaks(
     :param began: the monotonic time at which the tests began.
     :param crashed: whether the host's broker was crashed.
     """
-    name = declared.name
+    name, secret = declared.name, canary.encode()
     logs = [f"{root}/{folder}" for root in declared.roots for folder in ("logs", "tmp")]
     folders = [*_FOLDERS, *logs]
-    file_search: dict[str, Any] = {}
+    file_search: FileSearch | None = None
 
     def check_files() -> CheckResult:
+        nonlocal file_search
         # Pass a duration, because the journal and files have the times of the host's own clock.
         ago = int(time.monotonic() - began) + 1
-        file_search.update(
-            _run_canary_search_on_host(name, "files", {"folders": folders, "ago": ago}, canary)
-        )
+        file_search = _run_step(
+            name, "search the journal and files for canary messages",
+            host_call(search_files, folders, ago, secret), "see `journalctl -e` there",
+            _SEARCH_S,
+        )  # fmt: skip
         return CheckResult(
-            [f"canary found in {path}" for path in file_search["holding"]],
+            [f"canary found in {path}" for path in file_search.holding],
             PassEvidence(
-                file_search["read"],
-                f"the journal and {file_search['read']} files in {', '.join(folders)}",
+                file_search.read,
+                f"the journal and {file_search.read} files in {', '.join(folders)}",
             ),
-            [] if file_search["journal"] else ["the journal could not be read"],
+            [] if file_search.journal else ["the journal could not be read"],
         )
 
     def check_dumps() -> CheckResult:
@@ -392,35 +381,40 @@ def _search_host_for_leaks(
                 "the host's files could not be searched for dumps: see the result of proof.files "
                 "for the cause"
             )
-        findings = [f"{path} was left behind" for path in file_search["dumps"]]
+        findings = [f"{path} was left behind" for path in file_search.dumps]
         return CheckResult(
-            findings, PassEvidence(file_search["read"], f"the names of {file_search['read']} files")
+            findings, PassEvidence(file_search.read, f"the names of {file_search.read} files")
         )
 
     def check_disks() -> CheckResult:
-        question = {"holding": declared.folders, "ebs": declared.ebs_only_volumes}
-        disk_search = _run_canary_search_on_host(name, "disks", question, canary)
-        if not disk_search["disks"]:
+        call = host_call(search_disks, [*declared.folders], [*declared.ebs_only_volumes], secret)
+        step, hint = "search the raw disks for canary messages", "see `dmesg` there for disk errors"
+        disk_search = _run_step(name, step, call, hint, _SEARCH_S)
+        if not {*disk_search.ebs.values()} <= {*declared.ebs_only_volumes}:
+            raise InspectionError(
+                "the host left out a volume that is not declared without LUKS: examine the host"
+            )
+        if not disk_search.disks:
             raise InspectionError(
                 "the host has no disk of its own that could be read, as in a container: run "
                 "`strongbox prove` on hosts with block devices"
             )
-        if crashed and not disk_search["inside"]:
+        if crashed and not disk_search.inside:
             raise InspectionError(
                 "the search is inconclusive: it finds no canary in the broker's data directory "
                 "either, so this broker may hold no replica of the canary topic; run again"
             )
         findings = [
             f"canary found {count} times on {disk}"
-            for disk, count in disk_search["disks"].items()
+            for disk, count in disk_search.disks.items()
             if count
         ]
         exempt = [
             f"volumes_layout: {volume} ({disk}) has no LUKS, and a host cannot see EBS's "
             "encryption: see volumes.ebs"
-            for disk, volume in disk_search["ebs"].items()
+            for disk, volume in disk_search.ebs.items()
         ]
-        return CheckResult(findings, f"{', '.join(disk_search['disks'])} read in full", off=exempt)
+        return CheckResult(findings, f"{', '.join(disk_search.disks)} read in full", off=exempt)
 
     yield from evaluate.evaluate_check(FILES, name, check_files)
     if crashed:

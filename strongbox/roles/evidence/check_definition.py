@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
+from strongbox.roles.evidence.host.host_state import Unreadable
 from strongbox.roles.evidence.model import Check, CheckResult, ExpectedHost, InspectionError
 
-ObservedHost = Mapping[str, Any]
+T = TypeVar("T")
 #: Evaluates a check from a host's declared state and its observed state.
 CheckFunction = Callable[[ExpectedHost, Any], CheckResult]
 
@@ -39,13 +40,15 @@ def collect_checks_from_modules(*modules: Mapping[str, object]) -> tuple[HostChe
     )
 
 
-def unwrap_probe_value_or_raise(value: Any) -> Any:
-    """Return one value of a probe's result.
+def require_readable(value: T | Unreadable | None) -> T:
+    """Return one value of a host's state.
 
-    :raises InspectionError: if the probe reported an error in its place.
+    :raises InspectionError: if the host could not read it, or left it out.
     """
-    if isinstance(value, dict) and "error" in value:
-        raise InspectionError(str(value["error"]))
+    if isinstance(value, Unreadable):
+        raise InspectionError(value.error)
+    if value is None:
+        raise InspectionError("the host's response lacks a value that was requested: run again")
     return value
 
 

@@ -3,35 +3,29 @@
 from __future__ import annotations
 
 import datetime
-import json
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from paramiko import SSHException
 from pyinfra import host, inventory, logger, state
-from pyinfra.api.exceptions import OperationError, PyinfraError
+from pyinfra.api.exceptions import OperationError
 from rich.console import Console
 
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.engine.connect_and_lock import get_run_options
 from strongbox.engine.file_plan import ManagedFile
+from strongbox.engine.host.shell_command import run_shell
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.operations import (
-    get_path_states,
     is_host_in_limit,
     once_per_run,
     write_file_command,
 )
 from strongbox.roles.evidence import canary_crash_proof, evaluate, tls_port_crypto_assets
 from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
-from strongbox.roles.evidence.facts import (
-    EvidenceProbeFact,
-    build_host_state_query,
-    build_port_scan_query,
-    validate_probe_response,
-)
+from strongbox.roles.evidence.facts import fetch_host_state, fetch_port_scans, fetch_tls_support
 from strongbox.roles.evidence.key_age import render_rotation_due_metrics
 from strongbox.roles.evidence.model import (
     CheckAnswer,
@@ -145,10 +139,10 @@ def _write_verification_metrics(
     command = write_file_command(
         ManagedFile(path, text.encode(), declared.user, declared.user, "640")
     )
-    with suppress(OSError, SSHException):  # a host lost by now raises an alert anyway
-        inventory.get_host(declared.name).run_shell_command(
-            command, _sudo=True, **command.connector_arguments
-        )
+    content = "".join(command.connector_arguments["_stdin"])
+    call = host_call(run_shell, command.get_raw_value(), content)
+    with suppress(HostCallError):  # a host lost by now raises an alert anyway
+        call.labelled("write", path).run_on(inventory.get_host(declared.name))
 
 
 def _inspect_host_cached(name: str, hosts: Hosts, unreachable: Mapping[str, str]) -> HostInspection:
@@ -162,12 +156,9 @@ def _inspect_host_cached(name: str, hosts: Hosts, unreachable: Mapping[str, str]
 
 def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
     """Run all probes and role checks on a host. A failure is recorded in the result's `problem`."""
-    declared = hosts[name]
-    targets = evaluate.list_ports_to_scan(hosts, name)
+    declared, of = hosts[name], inventory.get_host(name)
     try:
-        response = _run_probe_program_on_host(
-            name, "collect_state", build_host_state_query(declared)
-        )
+        host_state = fetch_host_state(of, declared)
     except InspectionError as error:
         # On a host without Python the roles' probes return defaults meant for planning, which are
         # no evidence.
@@ -177,63 +168,11 @@ def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
         for item in declared.questions
         for answer in evaluate.evaluate_check(item.check, name, item.evaluate)
     ]
-    assets = declared.assets() + _scan_ports_for_tls_inventory(declared)
+    assets = declared.assets() + tls_port_crypto_assets.list_tls_inventory_entries(
+        declared, fetch_tls_support(of, declared)
+    )
     try:
-        host_state = dict(validate_probe_response("collect_state", response))
-        host_state["paths"] = _read_remote_path_states(
-            name, [item.path for item in declared.managed]
-        )
-        wire = validate_probe_response(
-            "peer_tls_port_scan",
-            _run_probe_program_on_host(
-                name, "peer_tls_port_scan", build_port_scan_query(declared, targets)
-            ),
-            len(targets),
-        )
-        return HostInspection(host_state, wire, answers, assets=assets)
+        wire = fetch_port_scans(of, declared, evaluate.list_ports_to_scan(hosts, name))
     except InspectionError as error:
         return HostInspection(answers=answers, problem=str(error), assets=assets)
-
-
-def _scan_ports_for_tls_inventory(declared: ExpectedHost) -> AssetListing:
-    """Return the inventory entries for the TLS versions and cipher suites of the host's ports."""
-    try:
-        response = _run_probe_program_on_host(
-            declared.name, "cipher_suites", tls_port_crypto_assets.build_cipher_scan_query(declared)
-        )
-    except InspectionError as error:
-        response = {"error": str(error)}
-    return tls_port_crypto_assets.list_tls_inventory_entries(declared, response)
-
-
-def _read_remote_path_states(name: str, paths: Sequence[str]) -> Mapping[str, Any]:
-    """Return the state of each path on a host, or an ``error`` entry as `host/collect_state.py`
-    does.
-    """
-    try:
-        return get_path_states(paths, name=name)
-    except PyinfraError as error:
-        return {"error": str(error)}
-
-
-def _run_probe_program_on_host(
-    name: str, program: str, asked: Mapping[str, Any]
-) -> Mapping[str, Any]:
-    """Run a program of ``host/`` on a host with `asked` as its input, and return its response.
-
-    :raises InspectionError: if the connection is lost or the program fails.
-    """
-    # A host that fails here gets a line in the report and does not end the run.
-    reply = inventory.get_host(name).get_fact(
-        EvidenceProbeFact, program=program, _stdin=json.dumps(asked), _ignore_errors=True
-    )
-    if reply is None:
-        raise InspectionError(
-            "the connection to the host was lost: check SSH access to it, then run again"
-        )
-    if "error" in reply:
-        raise InspectionError(
-            f"the Python probe failed on the host: {reply['error']}; check that python3 runs there "
-            "as root, then run again"
-        )
-    return dict(reply)
+    return HostInspection(host_state, wire, answers, assets=assets)

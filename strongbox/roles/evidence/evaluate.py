@@ -5,14 +5,14 @@ from __future__ import annotations
 import datetime
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
 from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.roles.evidence import broker_checks, file_checks, process_checks, tls_port_checks
 from strongbox.roles.evidence.check_definition import HostCheck, collect_checks_from_modules
+from strongbox.roles.evidence.host.port_scan_types import PortScan, UnreachablePort
+from strongbox.roles.evidence.host.port_scan_types import ScanTarget as ScanTarget
 from strongbox.roles.evidence.model import (
     Check,
     CheckAnswer,
@@ -32,29 +32,6 @@ REJECTION_TESTERS = 2
 CHECKS = collect_checks_from_modules(*map(vars, (file_checks, process_checks, broker_checks)))
 ALL = tuple(item.check for item in (*CHECKS, *tls_port_checks.CHECKS))
 CLEAN, COULD_NOT_TELL, FINDINGS = 0, 1, 2
-
-
-@dataclass(frozen=True)
-class ScanTarget:
-    """A port of another host, with the tests that `host/peer_tls_port_scan.py` runs against it.
-
-    :param only_13: the port must accept only TLS 1.3.
-    :param refusals: whether to also try the connections that the port must reject.
-    :param plaintext: whether to try a connection without TLS. If a ZooKeeper quorum port allows
-        that, the server waits for the rest of the greeting and serves nobody else, so only one host
-        of each service tries it.
-    :param roots: an external CA's root certificates, in PEM, to validate the port's chain against.
-    """
-
-    host: str
-    name: str
-    port: int
-    protocol: str
-    authority: str
-    only_13: bool
-    refusals: bool
-    plaintext: bool
-    roots: str = ""
 
 
 def list_ports_to_scan(declared: Mapping[str, ExpectedHost], asking: str) -> list[ScanTarget]:
@@ -117,13 +94,11 @@ def evaluate_all_checks(
     """Evaluate every check on every declared host, and return the outcomes with their evidence."""
     results: list[CheckAnswer] = []
     # by (host, port), then by scanning host
-    answers = defaultdict[tuple[str, int], dict[str, Any]](dict)
+    answers = defaultdict[tuple[str, int], dict[str, PortScan | UnreachablePort]](dict)
     for scanner, wire in (
         (name, observed.wire) for name, observed in looked.items() if observed.wire
     ):
-        for target, answer in zip(
-            list_ports_to_scan(declared, scanner), wire["answers"], strict=True
-        ):
+        for target, answer in zip(list_ports_to_scan(declared, scanner), wire, strict=True):
             answers[target.host, target.port][scanner] = answer
     for name, expected in sorted(declared.items()):
         observed = looked.get(name, HostInspection(problem="the host was not inspected"))

@@ -1,133 +1,117 @@
-"""Builds the input of the verification's probes, runs them and validates their responses."""
+"""Calls the verification's probes on a host, and requires each reply to be about what was asked.
+
+A call that fails raises `InspectionError`, and does not end the run for that host.
+"""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Mapping, Sequence
-from dataclasses import asdict
-from pathlib import Path
-from typing import Any
+from collections.abc import Sequence
+from typing import Any, TypeVar
 
-from pydantic import TypeAdapter, ValidationError
-from pyinfra.api.command import QuoteString, StringCommand
-from typing_extensions import TypedDict, override
-
-from strongbox.engine import bundler
-from strongbox.engine.facts import END, SentinelFact
 from strongbox.engine.file_plan import ManagedDirectory
+from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.roles.evidence import broker_checks
-from strongbox.roles.evidence.evaluate import ScanTarget
+from strongbox.roles.evidence.host.cipher_suites import LocalPort, TlsSupport, enumerate_local_ports
+from strongbox.roles.evidence.host.collect_state import inspect_host
+from strongbox.roles.evidence.host.host_state import HostState, HostStateQuery, TreeRule, Unreadable
+from strongbox.roles.evidence.host.peer_tls_port_scan import scan_peer_ports
+from strongbox.roles.evidence.host.port_scan_types import (
+    NO_CA,
+    PortScan,
+    ScanTarget,
+    UnreachablePort,
+)
 from strongbox.roles.evidence.model import ExpectedHost, InspectionError
 from strongbox.system.archive_spec import SOFTWARE, checksum_list_path
 
-_PROBES = Path(__file__).parent / "host"
-_AS_DECLARED = (
-    "unit", "user", "java", "software", "roots", "folders", "guard", "command", "stores",
-)  # fmt: skip
+T = TypeVar("T")
+#: A broker may have millions of files, and a firewall may let each port's connection time out.
+PROBE_LIMIT_S = 2 * 3600
 
 
-class _HostStateResponse(TypedDict):
-    """The part of the response of `host/collect_state.py` that a report needs. Checks handle the
-    rest.
-    """
-
-    versions: dict[str, str]
-
-
-class _PortScanResponse(TypedDict):
-    """The part of the response of `host/peer_tls_port_scan.py` that a report needs."""
-
-    answers: list[dict[str, Any]]
-
-
-_RESPONSE_SCHEMAS: dict[str, TypeAdapter[Any]] = {
-    "collect_state": TypeAdapter(_HostStateResponse),
-    "peer_tls_port_scan": TypeAdapter(_PortScanResponse),
-}
-
-
-def validate_probe_response(
-    program: str, said: Mapping[str, Any], answers: int = 0
-) -> Mapping[str, Any]:
-    """Return a probe's response after validating its structure, since hosts are not trusted.
-
-    :param answers: the number of ports that the port scan must report on.
-    :raises InspectionError: if the response is invalid.
-    """
-    try:
-        _RESPONSE_SCHEMAS[program].validate_python(said, strict=True)
-    except ValidationError as error:
-        problem = error.errors()[0]
-        where = ".".join(map(str, problem["loc"]))
-        raise InspectionError(
-            f"the host's response is invalid: {where}: {problem['msg']}; run again, and if it "
-            "persists, report it as a bug in strongbox"
-        ) from None
-    if program == "peer_tls_port_scan" and len(said["answers"]) != answers:
-        raise InspectionError(
-            f"the host reported on {len(said['answers'])} ports instead of {answers}; run again, "
-            "and if it persists, report it as a bug in strongbox"
-        )
-    return said
-
-
-def build_host_state_query(declared: ExpectedHost) -> dict[str, Any]:
-    """Return the input for `host/collect_state.py`: the unit, paths and services to inspect on a
-    host.
-    """
+def make_host_state_query(declared: ExpectedHost) -> HostStateQuery:
+    """Return the unit, paths and services to inspect on a host."""
     user = declared.user
-    service = {"users": [user], "groups": [user], "closed": 0o077}
-    return {
-        **{name: getattr(declared, name) for name in _AS_DECLARED},
-        "paths": [item.path for item in declared.managed],
-        "kafka": broker_checks.build_config_and_acl_requests(declared),
-        "zookeeper": broker_checks.build_znode_acl_query(declared),
+    trees = {
+        **{root: TreeRule(["root", user], ["root", user], 0o007) for root in declared.roots},
         # Folders that the service writes to must belong to it alone, as in `roles.hardening`.
-        "trees": {
-            **{
-                root: {"users": ["root", user], "groups": ["root", user], "closed": 0o007}
-                for root in declared.roots
-            },
-            **{
-                item.path: {**service, "closed": 0o777 & ~int(item.mode, 8)}
-                for item in declared.managed
-                if isinstance(item, ManagedDirectory) and item.owner == user
-            },
-            # This folder holds the pipe for the process's output.
-            f"/run/strongbox-{declared.unit}": {**service, "pipes": True},
-            "/etc/strongbox": {"users": ["root"], "groups": ["root", user], "closed": 0o022},
-            SOFTWARE: {"users": ["root"], "groups": ["root"], "closed": 0o022},
+        **{
+            item.path: TreeRule([user], [user], 0o777 & ~int(item.mode, 8))
+            for item in declared.managed
+            if isinstance(item, ManagedDirectory) and item.owner == user
         },
-        "installed": {folder: checksum_list_path(folder) for folder in declared.installed},
+        # This folder holds the pipe for the process's output.
+        f"/run/strongbox-{declared.unit}": TreeRule([user], [user], 0o077, pipes=True),
+        "/etc/strongbox": TreeRule(["root"], ["root", user], 0o022),
+        SOFTWARE: TreeRule(["root"], ["root"], 0o022),
     }
+    return HostStateQuery(
+        unit=declared.unit,
+        user=user,
+        java=declared.java,
+        software=declared.software,
+        roots=[*declared.roots],
+        folders=[*declared.folders],
+        guard=declared.guard,
+        command=[*declared.command],
+        stores=[*declared.stores],
+        paths=[item.path for item in declared.managed],
+        trees=trees,
+        installed={folder: checksum_list_path(folder) for folder in declared.installed},
+        kafka=broker_checks.make_broker_query(declared),
+        zookeeper=broker_checks.make_znode_query(declared),
+    )
 
 
-def build_port_scan_query(declared: ExpectedHost, targets: Sequence[ScanTarget]) -> dict[str, Any]:
-    """Return the input for `host/peer_tls_port_scan.py`: the host's keystores and target ports."""
-    return {
-        "identities": {name: asdict(item) for name, item in declared.identities.items()},
-        "targets": [asdict(item) for item in targets],
-    }
+def fetch_host_state(host: Any, declared: ExpectedHost) -> HostState:
+    """Return the state of a pyinfra host's service, process, files and sockets."""
+    query = make_host_state_query(declared)
+    state = _call_probe(host, host_call(inspect_host, query))
+    _require_requested(
+        "paths",
+        (isinstance(state.paths, Unreadable) or {*state.paths} == {*query.paths})
+        and (isinstance(state.installed, Unreadable) or {*state.installed} == {*query.installed})
+        and (isinstance(state.below, Unreadable) or {*state.below} <= {*query.trees}),
+    )
+    return state
 
 
-class EvidenceProbeFact(SentinelFact[Mapping[str, Any]]):
-    """A pyinfra fact that runs a read-only program of ``host/`` and parses its JSON output.
+def fetch_port_scans(
+    host: Any, declared: ExpectedHost, targets: Sequence[ScanTarget]
+) -> list[PortScan | UnreachablePort]:
+    """Have a host scan other hosts' ports, and return the results in the order of *targets*."""
+    identities = {name: (it.keystore, it.password) for name, it in declared.identities.items()}
+    scans = _call_probe(host, host_call(scan_peer_ports, identities, [*targets]))
+    _require_requested("ports", len(scans) == len(targets))
+    used = {it.other.authority for it in scans if isinstance(it, PortScan) and it.other}
+    _require_requested("CAs", used <= {*identities, NO_CA})
+    return scans
 
-    The program's input is passed as `_stdin`, because with many hosts it is too long for a command
-    line.
-    """
 
-    @override
-    def command(self, program: str) -> StringCommand:
-        text = bundler.bundle_program(_PROBES / f"{program}.py")
-        # Capture stderr too, so that a failure becomes the response.
-        return StringCommand("python3 -I -c", QuoteString(text), "2>&1; echo", END)
+def fetch_tls_support(host: Any, declared: ExpectedHost) -> list[TlsSupport]:
+    """Return what each of a host's own listeners accepts. A failure is each one's ``error``."""
+    ports = [LocalPort(declared.hostname, item.port, item.protocol) for item in declared.listeners]
+    try:
+        found = _call_probe(host, host_call(enumerate_local_ports, ports))
+        _require_requested("ports", len(found) == len(ports))
+    except InspectionError as error:
+        return [TlsSupport({}, error=str(error))] * len(ports)
+    return found
 
-    def read(self, lines: list[str]) -> Mapping[str, Any] | None:
-        if not lines:
-            return None
-        try:
-            response = json.loads(lines[-1])
-        except ValueError:
-            response = None
-        return response if isinstance(response, dict) else {"error": lines[-1][:300]}
+
+def _call_probe(host: Any, call: HostCall[T]) -> T:
+    try:
+        return call.within(PROBE_LIMIT_S).run_on(host)
+    except HostCallError as error:
+        raise InspectionError(
+            f"the probe failed on the host: {error.reason}; check SSH access to it and that "
+            "python3 runs there as root, then run again"
+        ) from None
+
+
+def _require_requested(what: str, is_requested: bool) -> None:
+    if not is_requested:
+        raise InspectionError(
+            f"the host reported on other {what} than were requested: run again, and if it "
+            "persists, examine the host"
+        )

@@ -8,10 +8,12 @@ from strongbox.compliance.check_types import PassEvidence
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.roles.evidence.check_definition import (
     CheckFunction,
-    ObservedHost,
     define_check,
     join_truncated,
-    unwrap_probe_value_or_raise,
+    require_readable,
+)
+from strongbox.roles.evidence.host.host_state import (
+    HostState,
 )
 from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
 from strongbox.system.archive_spec import SOFTWARE
@@ -20,18 +22,18 @@ Managed = ManagedDirectory | ManagedFile
 
 
 def _existing_managed_paths(
-    declared: ExpectedHost, seen: ObservedHost
+    declared: ExpectedHost, seen: HostState
 ) -> Iterator[tuple[Managed, PathState]]:
     """Yield each declared path with its observed state, unless it is absent or of another file
     type.
     """
     for item in declared.managed:
-        state = unwrap_probe_value_or_raise(seen["paths"])[item.path]
+        state = require_readable(seen.paths)[item.path]
         if state.kind is _expected_file_type(item):
             yield item, state
 
 
-def _count_managed_paths(declared: ExpectedHost, seen: ObservedHost, how: str = "") -> PassEvidence:
+def _count_managed_paths(declared: ExpectedHost, seen: HostState, how: str = "") -> PassEvidence:
     """Return a passed check's evidence text, "N files and folders", for the managed paths that
     exist. *how* is appended to it.
     """
@@ -47,10 +49,10 @@ def _expected_file_type(item: Managed) -> PathKind:
     "files.content", "Every file that strongbox writes exists and has the declared content",
     "PCI 11.5.2", "CM-6", "SI-7",
 )  # fmt: skip
-def check_file_content(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_file_content(declared: ExpectedHost, seen: HostState) -> CheckResult:
     findings = []
     for item in declared.managed:
-        state = unwrap_probe_value_or_raise(seen["paths"])[item.path]
+        state = require_readable(seen.paths)[item.path]
         if state.kind is PathKind.ABSENT:
             findings.append(f"{item.path} is missing")
         elif state.kind is not _expected_file_type(item):
@@ -66,7 +68,7 @@ def check_file_content(declared: ExpectedHost, seen: ObservedHost) -> CheckResul
     "files.owner", "Every file and folder that strongbox creates has its declared owner and group",
     "PCI 7.2.5", "AC-3", "AC-6",
 )  # fmt: skip
-def check_file_ownership(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_file_ownership(declared: ExpectedHost, seen: HostState) -> CheckResult:
     findings = [
         f"{item.path} belongs to {state.owner}:{state.group}, not {item.owner}:{item.group}"
         for item, state in _existing_managed_paths(declared, seen)
@@ -79,7 +81,7 @@ def check_file_ownership(declared: ExpectedHost, seen: ObservedHost) -> CheckRes
     "files.mode", "Every file and folder that strongbox creates has its declared mode",
     "PCI 7.2.5", "AC-3", "AC-6",
 )  # fmt: skip
-def check_file_modes(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_file_modes(declared: ExpectedHost, seen: HostState) -> CheckResult:
     findings = [
         f"{item.path} has mode {state.mode}, not {item.mode}"
         for item, state in _existing_managed_paths(declared, seen)
@@ -95,16 +97,15 @@ def _make_file_anomaly_check(kind: str, words: str) -> CheckFunction:
     :param words: the text of the finding.
     """
 
-    def check_anomaly(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+    def check_anomaly(declared: ExpectedHost, seen: HostState) -> CheckResult:
         findings, count = [], 0
-        trees = {tree: item for tree, item in seen["below"].items() if tree != SOFTWARE}
+        below = require_readable(seen.below)
+        trees = {tree: require_readable(below[tree]) for tree in below if tree != SOFTWARE}
         for scan in trees.values():
-            count += unwrap_probe_value_or_raise(scan)["count"]
-            anomalies = scan["odd"].get(kind)
+            count += scan.count
+            anomalies = scan.odd.get(kind)
             if anomalies:
-                findings.append(
-                    f"{words}: {join_truncated(anomalies['paths'], anomalies['count'])}"
-                )
+                findings.append(f"{words}: {join_truncated(anomalies.paths, anomalies.count)}")
         searched = tuple(f"{tree}/" for tree in trees)
         missing = [
             f"{root}: not found" for root in declared.roots if not f"{root}/".startswith(searched)
@@ -146,7 +147,7 @@ check_heap_dump_files = define_check(
     "files.acl", "No POSIX ACL grants access beyond a file's owner and mode",
     "PCI 7.2.5", "164.312(a)(1)", "AC-3",
 )  # fmt: skip
-def check_posix_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_posix_acls(declared: ExpectedHost, seen: HostState) -> CheckResult:
     managed = [item.path for item, state in _existing_managed_paths(declared, seen) if state.acl]
     tree_result = _make_file_anomaly_check("acl", "has a POSIX ACL")(declared, seen)
     managed_findings = [f"has a POSIX ACL: {join_truncated(managed)}"] if managed else []
@@ -160,14 +161,15 @@ def check_posix_acls(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     "The software that strongbox installed is unchanged, and only root can modify it",
     "PCI 11.5.2", "AC-3", "SI-7",
 )  # fmt: skip
-def check_software_integrity(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    if SOFTWARE not in seen["below"]:
+def check_software_integrity(declared: ExpectedHost, seen: HostState) -> CheckResult:
+    below = require_readable(seen.below)
+    if SOFTWARE not in below:
         raise InspectionError(
             f"{SOFTWARE}: not found: run deploys/site.py, which installs the software"
         )
-    anomalies = unwrap_probe_value_or_raise(seen["below"][SOFTWARE])["odd"]
+    anomalies = require_readable(below[SOFTWARE]).odd
     findings = [
-        f"{description}: {join_truncated(anomalies[kind]['paths'], anomalies[kind]['count'])}"
+        f"{description}: {join_truncated(anomalies[kind].paths, anomalies[kind].count)}"
         for kind, description in (
             ("open", "writable by other users"),
             ("foreign", "owned by another user or group"),
@@ -176,15 +178,15 @@ def check_software_integrity(declared: ExpectedHost, seen: ObservedHost) -> Chec
         if kind in anomalies
     ]
     installations = {
-        folder: unwrap_probe_value_or_raise(state)
-        for folder, state in unwrap_probe_value_or_raise(seen["installed"]).items()
+        folder: require_readable(state)
+        for folder, state in require_readable(seen.installed).items()
     }
     findings += [
-        f"changed since installation: {join_truncated(state['changed'])}"
+        f"changed since installation: {join_truncated(state.changed)}"
         for state in installations.values()
-        if state["changed"]
+        if state.changed
     ]
-    unrecorded = [folder for folder, state in installations.items() if not state["recorded"]]
+    unrecorded = [folder for folder, state in installations.items() if not state.recorded]
     if unrecorded and not findings:
         raise InspectionError(
             f"{join_truncated(unrecorded)}: no software manifest yet: run deploys/site.py"
@@ -201,12 +203,12 @@ def check_software_integrity(declared: ExpectedHost, seen: ObservedHost) -> Chec
     "PCI 3.5.1.3", "PCI 8.3.2", "164.312(a)(2)(iv)", "SC-28", "SC-28(1)",
     where=lambda declared: declared.guard,
 )  # fmt: skip
-def check_folders_encrypted(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    guard_result = unwrap_probe_value_or_raise(seen["guard"])
-    message = guard_result["said"].removeprefix("strongbox guard: ")
+def check_folders_encrypted(declared: ExpectedHost, seen: HostState) -> CheckResult:
+    guard_result = require_readable(seen.guard)
+    message = guard_result.said.removeprefix("strongbox guard: ")
     findings = (
-        [message or f"the start guard exited with {guard_result['status']}"]
-        if guard_result["status"]
+        [message or f"the start guard exited with {guard_result.status}"]
+        if guard_result.status
         else []
     )
     return CheckResult(findings, f"the devices below {', '.join(declared.folders)}")

@@ -6,7 +6,6 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any
 
 from cryptography import x509
 
@@ -19,6 +18,8 @@ from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.tls_port_spec import Listener
+from strongbox.roles.evidence.host.host_state import HostState
+from strongbox.roles.evidence.host.port_scan_types import PortScan, UnreachablePort
 
 
 class CheckOutcome(StrEnum):
@@ -156,17 +157,20 @@ def parse_setting_name(choice: str) -> str:
 class HostInspection:
     """The results of all probes on one host. ``host`` and ``wire`` are None if probing failed.
 
-    :param host: the response of `roles/evidence/host/collect_state.py`, with the state of the
-        declared paths under ``paths``.
-    :param wire: the response of `host/peer_tls_port_scan.py`, in the order of the scanned
-        ports.
+    :param wire: the host's scans of other hosts' ports, in the order of `list_ports_to_scan`.
     :param answers: the results of the checks that other roles contribute.
     :param problem: why the host could not be inspected.
     :param assets: the host's entries in the cryptographic inventory.
     """
 
-    host: Mapping[str, Any] | None = None
-    wire: Mapping[str, Any] | None = None
+    host: HostState | None = None
+    wire: Sequence[PortScan | UnreachablePort] | None = None
     answers: Sequence[CheckAnswer] = ()
     problem: str = ""
     assets: AssetListing = field(default_factory=AssetListing)
+
+    def __post_init__(self) -> None:
+        if isinstance(self.host, Mapping) or isinstance(self.wire, Mapping):  # as once released
+            from strongbox.compat.retired.evidence_mappings import convert_inspection
+
+            convert_inspection(self)

@@ -11,10 +11,13 @@ from strongbox.compliance.check_types import PassEvidence
 from strongbox.roles.evidence import open_cves
 from strongbox.roles.evidence.broker_checks import parse_live_broker_config
 from strongbox.roles.evidence.check_definition import (
-    ObservedHost,
     define_check,
     join_truncated,
-    unwrap_probe_value_or_raise,
+    require_readable,
+)
+from strongbox.roles.evidence.host.host_state import (
+    HostState,
+    ProcessState,
 )
 from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
 from strongbox.services import cve_advisories
@@ -30,43 +33,42 @@ def _missing_zookeeper_jar_error(declared: ExpectedHost) -> InspectionError:
     )
 
 
-def _get_running_process_or_raise(declared: ExpectedHost, seen: ObservedHost) -> Mapping[str, Any]:
+def _get_running_process_or_raise(declared: ExpectedHost, seen: HostState) -> ProcessState:
     """Return the observed state of the service's process, or raise `InspectionError` if
     none runs.
     """
-    process = unwrap_probe_value_or_raise(seen["process"])
-    if not process:
+    if seen.process is None:
         raise InspectionError(
             f"the service is not running: see `journalctl -u {declared.unit}`, and start it with "
             "deploys/site.py"
         )
-    return dict(process)
+    return require_readable(seen.process)
 
 
 @define_check("service.runs", "The service is running and enabled at boot", "CM-6")
-def check_service_running(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    unit = unwrap_probe_value_or_raise(seen["unit"])
+def check_service_running(declared: ExpectedHost, seen: HostState) -> CheckResult:
+    unit = require_readable(seen.unit)
     findings = []
-    if unit["ActiveState"] != "active":
-        findings.append(f"{declared.unit} is {unit['ActiveState']}")
-    if unit["UnitFileState"] != "enabled":
-        findings.append(f"{declared.unit} is {unit['UnitFileState'] or 'missing'}, not enabled")
-    return CheckResult(findings, f"process {unit['MainPID']}")
+    if unit.ActiveState != "active":
+        findings.append(f"{declared.unit} is {unit.ActiveState}")
+    if unit.UnitFileState != "enabled":
+        findings.append(f"{declared.unit} is {unit.UnitFileState or 'missing'}, not enabled")
+    return CheckResult(findings, f"process {unit.MainPID}")
 
 
 @define_check(
     "service.unit", "systemd uses the unit that strongbox wrote, without overrides",
     "PCI 11.5.2", "CM-6", "SI-7",
 )  # fmt: skip
-def check_systemd_unit(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    unit = unwrap_probe_value_or_raise(seen["unit"])
+def check_systemd_unit(declared: ExpectedHost, seen: HostState) -> CheckResult:
+    unit = require_readable(seen.unit)
     expected_path = f"/etc/systemd/system/{declared.unit}.service"
     findings = []
-    if unit["FragmentPath"] != expected_path:
-        findings.append(f"the unit is {unit['FragmentPath'] or 'missing'}, not {expected_path}")
-    if unit["DropInPaths"]:
-        findings.append(f"the unit is overridden by {unit['DropInPaths']}")
-    if unit["NeedDaemonReload"] == "yes":
+    if unit.FragmentPath != expected_path:
+        findings.append(f"the unit is {unit.FragmentPath or 'missing'}, not {expected_path}")
+    if unit.DropInPaths:
+        findings.append(f"the unit is overridden by {unit.DropInPaths}")
+    if unit.NeedDaemonReload == "yes":
         findings.append("the unit file was changed, and systemctl daemon-reload was not run")
     return CheckResult(findings, expected_path)
 
@@ -76,10 +78,10 @@ def check_systemd_unit(declared: ExpectedHost, seen: ObservedHost) -> CheckResul
     "Kafka and ZooKeeper, without their libraries, have no unmitigated CVE on strongbox's list",
     "PCI 6.3.3", "SI-2",
 )  # fmt: skip
-def check_known_cves(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_known_cves(declared: ExpectedHost, seen: HostState) -> CheckResult:
     arguments, versions = (
-        _get_running_process_or_raise(declared, seen)["arguments"],
-        unwrap_probe_value_or_raise(seen["versions"]),
+        _get_running_process_or_raise(declared, seen).arguments,
+        require_readable(seen.versions).by_software(),
     )
     in_use, off = {}, []
     if declared.unit != "zookeeper":
@@ -102,11 +104,9 @@ def check_known_cves(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     unclear = []
     if declared.broker:
         try:
-            found += open_cves.find_unsafe_record_limits(
-                arguments,
-                parse_live_broker_config(declared, seen),
-                dict(unwrap_probe_value_or_raise(seen["topic_overrides"])),
-            )
+            config = parse_live_broker_config(declared, seen)
+            overrides: Mapping[str, Any] = dict(require_readable(seen.topic_overrides))
+            found += open_cves.find_unsafe_record_limits(arguments, config, overrides)
         except InspectionError as error:  # must not hide the other findings
             unclear.append(str(error))
     findings, accepted = open_cves.split_off_accepted_cves(
@@ -125,8 +125,8 @@ def check_known_cves(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     "The installed ZooKeeper reloads certificates without a restart and does not trust reverse DNS",
     "PCI 6.3.3", "SI-2", where=lambda declared: "zookeeper" in declared.identities,
 )  # fmt: skip
-def check_zookeeper_version(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    version = unwrap_probe_value_or_raise(seen["versions"]).get("zookeeper", "")
+def check_zookeeper_version(declared: ExpectedHost, seen: HostState) -> CheckResult:
+    version = require_readable(seen.versions).zookeeper
     if not version:
         raise _missing_zookeeper_jar_error(declared)
     is_old = re.match(r"3\.([0-7]|8\.[0-5]|9\.[0-4])(\.|$)", version)
@@ -140,9 +140,9 @@ def check_zookeeper_version(declared: ExpectedHost, seen: ObservedHost) -> Check
     "The process was started with the declared configuration, and not an earlier one",
     "CM-6",
 )
-def check_running_config_is_current(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_running_config_is_current(declared: ExpectedHost, seen: HostState) -> CheckResult:
     _get_running_process_or_raise(declared, seen)
-    recorded = unwrap_probe_value_or_raise(seen["started_with"])
+    recorded = dict(require_readable(seen.started_with))
     findings = [
         f"the process was started with a different {name} and needs a restart: run deploys/site.py"
         for name, digest in declared.started_with.items()
@@ -158,11 +158,11 @@ def check_running_config_is_current(declared: ExpectedHost, seen: ObservedHost) 
     "Kafka and Connect report that they use the keystores and truststores on disk",
     "PCI 4.2.1", "SC-12", "SC-17", where=lambda declared: declared.stores,
 )  # fmt: skip
-def check_keystores_loaded(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_keystores_loaded(declared: ExpectedHost, seen: HostState) -> CheckResult:
     _get_running_process_or_raise(declared, seen)
     findings = [
         f"the stores on disk are not in use: {reason}"
-        for reason in unwrap_probe_value_or_raise(seen["unused_stores"])
+        for reason in require_readable(seen.unused_stores)
     ]
     return CheckResult(findings, "the stores that the process reports as loaded")
 
@@ -171,24 +171,22 @@ def check_keystores_loaded(declared: ExpectedHost, seen: ObservedHost) -> CheckR
     "service.account", "The process runs as its own user, has no capabilities and cannot gain any",
     "PCI 7.2.5", "AC-6", "SC-39",
 )  # fmt: skip
-def check_process_privileges(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_process_privileges(declared: ExpectedHost, seen: HostState) -> CheckResult:
     process = _get_running_process_or_raise(declared, seen)
-    status = process["status"]
+    status = process.status
     findings = []
-    if process["user"] != declared.user:
-        findings.append(f"the process runs as {process['user']}, not {declared.user}")
-    if process["groups"]:
+    if process.user != declared.user:
+        findings.append(f"the process runs as {process.user}, not {declared.user}")
+    if process.groups:
+        findings.append(f"the process has supplementary groups: {join_truncated(process.groups)}")
+    if int(status.CapEff, 16) or int(status.CapBnd, 16):
         findings.append(
-            f"the process has supplementary groups: {join_truncated(process['groups'])}"
+            f"the process has or can gain capabilities: effective {status.CapEff}, bounding "
+            f"set {status.CapBnd}"
         )
-    if int(status["CapEff"], 16) or int(status["CapBnd"], 16):
-        findings.append(
-            f"the process has or can gain capabilities: effective {status['CapEff']}, bounding "
-            f"set {status['CapBnd']}"
-        )
-    if status["NoNewPrivs"] != "1":
+    if status.NoNewPrivs != "1":
         findings.append("the process can gain privileges through setuid programs (NoNewPrivs is 0)")
-    return CheckResult(findings, f"user {process['user']}, capabilities {status['CapBnd']}")
+    return CheckResult(findings, f"user {process.user}, capabilities {status.CapBnd}")
 
 
 @define_check(
@@ -196,10 +194,10 @@ def check_process_privileges(declared: ExpectedHost, seen: ObservedHost) -> Chec
     "No other account is a member of the service's group, and its account is in no other group",
     "PCI 7.2.5", "AC-3", "AC-6",
 )  # fmt: skip
-def check_group_membership(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    memberships = unwrap_probe_value_or_raise(seen["account"])
-    findings = [f"{name} is in the group of {declared.user}" for name in memberships["members"]]
-    findings += [f"{declared.user} is in the group {name}" for name in memberships["groups"]]
+def check_group_membership(declared: ExpectedHost, seen: HostState) -> CheckResult:
+    memberships = require_readable(seen.account)
+    findings = [f"{name} is in the group of {declared.user}" for name in memberships.members]
+    findings += [f"{declared.user} is in the group {name}" for name in memberships.groups]
     return CheckResult(findings, f"accounts and groups of the host, for {declared.user}")
 
 
@@ -208,15 +206,15 @@ def check_group_membership(declared: ExpectedHost, seen: ObservedHost) -> CheckR
     "The process has a read-only root file system, a private /tmp and umask 0077",
     "AC-6", "SC-4", "SC-39",
 )  # fmt: skip
-def check_process_sandbox(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_process_sandbox(declared: ExpectedHost, seen: HostState) -> CheckResult:
     process = _get_running_process_or_raise(declared, seen)
     findings = []
-    if not process["root_read_only"]:
+    if not process.root_read_only:
         findings.append("the process can write to the root file system (ProtectSystem)")
-    if not process["private_tmp"]:
+    if not process.private_tmp:
         findings.append("the process shares /tmp with other processes (PrivateTmp)")
-    if process["status"]["Umask"] != "0077":
-        findings.append(f"the process's umask is {process['status']['Umask']}, not 0077")
+    if process.status.Umask != "0077":
+        findings.append(f"the process's umask is {process.status.Umask}, not 0077")
     return CheckResult(findings, "mounts and umask of the running process")
 
 
@@ -224,8 +222,8 @@ def check_process_sandbox(declared: ExpectedHost, seen: ObservedHost) -> CheckRe
     "service.writes", "The process has no file open for writing outside its folders",
     "164.312(a)(2)(iv)", "SC-28",
 )  # fmt: skip
-def check_write_locations(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    paths = _get_running_process_or_raise(declared, seen)["written"]
+def check_write_locations(declared: ExpectedHost, seen: HostState) -> CheckResult:
+    paths = _get_running_process_or_raise(declared, seen).written
     findings = [f"the process writes to {join_truncated(paths)}"] if paths else []
     return CheckResult(findings, "open files of the running process")
 
@@ -234,9 +232,9 @@ def check_write_locations(declared: ExpectedHost, seen: ObservedHost) -> CheckRe
     "service.options", "The process has exactly the declared arguments",
     "CM-6", "SI-7",
 )  # fmt: skip
-def check_process_arguments(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_process_arguments(declared: ExpectedHost, seen: HostState) -> CheckResult:
     actual, expected = (
-        _get_running_process_or_raise(declared, seen)["arguments"],
+        _get_running_process_or_raise(declared, seen).arguments,
         list(declared.command),
     )
     undeclared = [
@@ -290,18 +288,18 @@ _JVM_ACCESS_OPTIONS = re.compile(
     "The process writes no heap dump or core dump when it runs out of memory or crashes",
     "PCI 2.2.6", "SC-4", "SI-11",
 )  # fmt: skip
-def check_dumps_disabled(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_dumps_disabled(declared: ExpectedHost, seen: HostState) -> CheckResult:
     process = _get_running_process_or_raise(declared, seen)
-    arguments = process["arguments"]
+    arguments = process.arguments
     findings = _list_missing_jvm_flags(arguments, _DUMPS)
-    if process["core"] != ["0", "0"]:
-        findings.append(f"the process can write a core dump (limits {' '.join(process['core'])})")
+    if process.core != ["0", "0"]:
+        findings.append(f"the process can write a core dump (limits {' '.join(process.core)})")
     error_file = _effective_jvm_flag(arguments, "ErrorFile").partition("=")[2]
     if not error_file.startswith(tuple(f"{folder}/" for folder in declared.roots)):
         findings.append(
             "JVM crash reports are written outside the service's folders (-XX:ErrorFile)"
         )
-    return CheckResult(findings, f"{' '.join(_DUMPS)}, core limit {process['core'][0]}")
+    return CheckResult(findings, f"{' '.join(_DUMPS)}, core limit {process.core[0]}")
 
 
 @define_check(
@@ -309,8 +307,8 @@ def check_dumps_disabled(declared: ExpectedHost, seen: ObservedHost) -> CheckRes
     "The JVM allows no attach, debugger, agent, flight recording or remote JMX",
     "PCI 2.2.4", "PCI 2.2.6", "CM-7", "SC-39",
 )  # fmt: skip
-def check_jvm_attach_disabled(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    arguments = _get_running_process_or_raise(declared, seen)["arguments"]
+def check_jvm_attach_disabled(declared: ExpectedHost, seen: HostState) -> CheckResult:
+    arguments = _get_running_process_or_raise(declared, seen).arguments
     findings = _list_missing_jvm_flags(arguments, _ATTACH)
     findings += [
         f"{_jvm_option_name(item)} gives access to the JVM"
@@ -336,8 +334,8 @@ _SECRET = re.compile(
     "No environment variable of the process adds JVM options or code, or is named like a secret",
     "PCI 2.2.6", "CM-7",
 )  # fmt: skip
-def check_process_environment(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
-    names = _get_running_process_or_raise(declared, seen)["environment"]
+def check_process_environment(declared: ExpectedHost, seen: HostState) -> CheckResult:
+    names = _get_running_process_or_raise(declared, seen).environment
     findings = [
         f"{name} is set"
         for name in names
@@ -354,16 +352,16 @@ def _is_loopback(address: str) -> bool:
     "host.ports", "Only declared ports, SSH and DHCP are open to the network",
     "PCI 1.2.5", "PCI 2.2.4", "CM-7",
 )  # fmt: skip
-def check_open_ports(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_open_ports(declared: ExpectedHost, seen: HostState) -> CheckResult:
     expected = {f"tcp/{item.port}" for item in declared.listeners} | declared.ports
-    sockets = unwrap_probe_value_or_raise(seen["sockets"])
+    sockets = require_readable(seen.sockets)
     findings = {
-        f"{item['protocol']}/{item['port']} is open (user {item['user']}): stop the process that "
+        f"{item.protocol}/{item.port} is open (user {item.user}): stop the process that "
         "listens, or declare the port in evidence_open_ports"
         for item in sockets
-        if f"{item['protocol']}/{item['port']}" not in expected
+        if f"{item.protocol}/{item.port}" not in expected
         # Other users' loopback sockets are not open to the network.
-        and (not _is_loopback(item["address"]) or item["user"] == declared.user)
+        and (not _is_loopback(item.address) or item.user == declared.user)
     }
     allowed = ", ".join(sorted(expected, key=lambda text: (text[:4], int(text[4:]))))
     evidence = PassEvidence(len(sockets), f"{len(sockets)} sockets; allowed ports: {allowed}")
@@ -374,11 +372,11 @@ def check_open_ports(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
     "logs.redacted", "The process redacts secrets in its log, as tested at startup",
     "PCI 8.3.2", "SI-11", where=lambda declared: _REDACTION in declared.started_with,
 )  # fmt: skip
-def check_log_redaction(declared: ExpectedHost, seen: ObservedHost) -> CheckResult:
+def check_log_redaction(declared: ExpectedHost, seen: HostState) -> CheckResult:
     _get_running_process_or_raise(declared, seen)
     expected, recorded = (
         declared.started_with[_REDACTION],
-        unwrap_probe_value_or_raise(seen["started_with"]),
+        dict(require_readable(seen.started_with)),
     )
     findings = (
         []

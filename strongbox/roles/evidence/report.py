@@ -18,7 +18,6 @@ from rich.text import Text
 
 from strongbox import version
 from strongbox.compliance.crypto_assets import AssetListing
-from strongbox.engine.file_plan import PathState
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
 from strongbox.roles.evidence.cbom import render_cbom
@@ -28,6 +27,7 @@ from strongbox.roles.evidence.compliance_controls import (
 )
 from strongbox.roles.evidence.crypto_inventory import CryptoInventory
 from strongbox.roles.evidence.evaluate import CLEAN, COULD_NOT_TELL, compute_exit_code
+from strongbox.roles.evidence.host.host_state import Unreadable
 from strongbox.roles.evidence.key_age import FirstListed
 from strongbox.roles.evidence.model import (
     Check,
@@ -154,16 +154,17 @@ class VerificationReport:
                 short_of.setdefault(code, []).extend(settings)
             for choice in expected.weaker:
                 weaker.setdefault(choice, []).append(name)
-            observed = looked[name].host or {}
-            for software, release in observed.get("versions", {}).items():
-                by_version = versions.setdefault(escape_unprintable(software), {})
-                by_version.setdefault(escape_unprintable(release), []).append(name)
-            for path, state in observed.get("paths", {}).items():
-                # The probe may have returned an error in place of the paths.
-                if isinstance(state, PathState) and state.sha256:
+            if (observed := looked[name].host) is None:
+                continue
+            if not isinstance(observed.versions, Unreadable):
+                for software, release in observed.versions.by_software().items():
+                    by_version = versions.setdefault(software, {})
+                    by_version.setdefault(escape_unprintable(release), []).append(name)
+            paths = {} if isinstance(observed.paths, Unreadable) else observed.paths
+            for path, state in paths.items():
+                if state.sha256:
                     digest = escape_unprintable(state.sha256)
                     manifest.setdefault((escape_unprintable(path), digest), []).append(name)
-        versions.pop("error", None)
         escaped = tuple(
             replace(
                 answer,

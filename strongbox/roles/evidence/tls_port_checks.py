@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import base64
 import datetime
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -21,6 +20,7 @@ from strongbox.roles.evidence.check_definition import (
     define_check,
     join_truncated,
 )
+from strongbox.roles.evidence.host.port_scan_types import Attempt, PortScan, UnreachablePort
 from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
 
 _CIPHERS = {
@@ -41,18 +41,18 @@ _STAYS_CLASSICAL = (
 class ScannedPort:
     """A declared port with the results of the other hosts' scans of it.
 
-    :param answers: the scan results by scanning host; see `host/peer_tls_port_scan.py`.
+    :param answers: the scan results by scanning host.
     :param now: the time of the evaluation.
     """
 
     listener: Listener
-    answers: Mapping[str, Mapping[str, Any]]
+    answers: Mapping[str, PortScan | UnreachablePort]
     now: datetime.datetime
 
     @property
-    def connected_scans_by_host(self) -> dict[str, Mapping[str, Any]]:
+    def connected_scans_by_host(self) -> dict[str, PortScan]:
         """The scan results of the hosts that could connect to the port, by host name."""
-        return {name: item for name, item in self.answers.items() if "absent" not in item}
+        return {name: item for name, item in self.answers.items() if isinstance(item, PortScan)}
 
 
 @define_check("wire.open", "Every declared port is reachable from another host", "CM-6")
@@ -65,7 +65,7 @@ def _check_ports_reachable(declared: ExpectedHost, ports: Sequence[ScannedPort])
                 "inventory is reachable over SSH, and within --limit"
             )
         if not port.connected_scans_by_host and not port.listener.optional:
-            reasons = {str(item["absent"]) for item in port.answers.values()}
+            reasons = {it.absent for it in port.answers.values() if isinstance(it, UnreachablePort)}
             findings.append(f"port {port.listener.port}: {', '.join(sorted(reasons))}")
     reached_counts = [
         (port.listener.port, len(port.connected_scans_by_host))
@@ -86,14 +86,14 @@ class PortObservation(NamedTuple):
 
     declared: ExpectedHost
     port: ScannedPort
-    answer: Mapping[str, Any]
+    answer: PortScan
 
 
 PortCheckFunction = Callable[[PortObservation], Iterator[str]]
 
 
 def _apply_check_to_each_scan(
-    tell: Callable[[Mapping[str, Any]], str], about: Callable[[Listener], bool] = lambda _: True
+    tell: Callable[[PortScan], str], about: Callable[[Listener], bool] = lambda _: True
 ) -> Callable[[PortCheckFunction], CheckFunction]:
     """Return a decorator that turns a function that checks one port scan into a check of all scans
     of a host's ports.
@@ -118,7 +118,7 @@ def _apply_check_to_each_scan(
                         observations += [text] if (text := tell(answer)) else []
                     except InspectionError as error:
                         errors.append(f"port {number}: {error}")
-                    except Exception:  # a host's response can be malformed
+                    except Exception:  # a certificate can be malformed
                         errors.append(f"port {number}: the probe result from {name} is invalid")
                 unclear += dict.fromkeys(errors)
                 if observations:
@@ -147,9 +147,9 @@ def _apply_check_to_each_scan(
     "No declared port answers without TLS",
     "PCI 2.2.7", "PCI 4.2.1", "PCI 8.3.2", "164.312(e)(1)", "164.312(e)(2)(ii)", "SC-8", "SC-8(1)",
 )  # fmt: skip
-@_apply_check_to_each_scan(lambda answer: str(answer["plain"]["why"]) if "plain" in answer else "")
+@_apply_check_to_each_scan(lambda answer: answer.plain.why if answer.plain else "")
 def _check_plaintext_rejected(at: PortObservation) -> Iterator[str]:
-    if "plain" in at.answer and not _was_client_rejected(at.answer["plain"], "a plaintext request"):
+    if at.answer.plain and not _was_client_rejected(at.answer.plain, "a plaintext request"):
         yield "answers in plaintext"
 
 
@@ -159,50 +159,50 @@ def _check_plaintext_rejected(at: PortObservation) -> Iterator[str]:
     "PCI 4.2.1", "164.312(e)(2)(ii)", "SC-8(1)", "SC-13",
 )  # fmt: skip
 @_apply_check_to_each_scan(
-    lambda answer: (answer["met"].get("version") or "none") if "old" in answer else ""
+    lambda answer: (answer.met.version or "none") if answer.sent_hellos else ""
 )
 def _check_tls_versions(at: PortObservation) -> Iterator[str]:
-    old = at.answer.get("old")
+    old = at.answer.old
     if old:
         yield f"accepts {old}"
-    version = at.answer["met"].get("version")
+    version = at.answer.met.version
     if version == "" and at.port.listener.hybrid and not old:
         raise InspectionError(
-            f"no handshake ({at.answer['met']['why']}): the probing host needs OpenSSL 3.5"
+            f"no handshake ({at.answer.met.why}): the probing host needs OpenSSL 3.5"
         )
     if version == "":
-        yield f"does not accept TLS 1.2 or 1.3: {at.answer['met']['why']}"
+        yield f"does not accept TLS 1.2 or 1.3: {at.answer.met.why}"
     elif version and version not in at.port.listener.protocols and version != old:
         yield f"negotiates {version}"
-    if version is None or at.answer.get("old", "") is None:
+    if version is None or (at.answer.sent_hellos and old is None):
         raise InspectionError(
             "no response to a TLS ClientHello in time: check the service's load and any firewall "
             "in between, then run again"
         )
 
 
-def classify_scanned_key_exchange(answer: Mapping[str, Any]) -> str:
+def classify_scanned_key_exchange(answer: PortScan) -> str:
     """Classify a port's key exchange as "classical", "offers hybrid" or "hybrid only".
 
     The result is empty if the port named no group. The preferred group does not show that others
     are rejected: only a classical ClientHello does.
     """
-    if not (group := answer.get("group")):
+    if not (group := answer.group):
         return ""
     if group not in HYBRID_GROUPS.values():
         return "classical"
-    return "hybrid only" if answer.get("classical") == "" else "offers hybrid"
+    return "hybrid only" if answer.classical == "" else "offers hybrid"
 
 
-def _describe_key_exchange(answer: Mapping[str, Any]) -> str:
+def _describe_key_exchange(answer: PortScan) -> str:
     if kind := classify_scanned_key_exchange(answer):
-        return f"key exchange: {kind}, {answer['group']}"
-    return "key exchange: classical" if answer["met"].get("version") == "TLSv1.2" else ""
+        return f"key exchange: {kind}, {answer.group}"
+    return "key exchange: classical" if answer.met.version == "TLSv1.2" else ""
 
 
-def _describe_negotiated_cipher(answer: Mapping[str, Any]) -> str:
+def _describe_negotiated_cipher(answer: PortScan) -> str:
     exchange = _describe_key_exchange(answer)
-    return f"{answer['met'].get('cipher')}{f' ({exchange})' if exchange else ''}"
+    return f"{answer.met.cipher}{f' ({exchange})' if exchange else ''}"
 
 
 @define_check(
@@ -211,17 +211,17 @@ def _describe_negotiated_cipher(answer: Mapping[str, Any]) -> str:
     "PCI 4.2.1", "164.312(e)(2)(ii)", "SC-8(1)", "SC-13",
 )  # fmt: skip
 @_apply_check_to_each_scan(
-    lambda answer: _describe_negotiated_cipher(answer) if "weak" in answer else ""
+    lambda answer: _describe_negotiated_cipher(answer) if answer.sent_hellos else ""
 )
 def _check_cipher_suites(at: PortObservation) -> Iterator[str]:
-    if at.answer.get("weak"):
+    if at.answer.weak:
         yield "accepts ciphers without forward secrecy or authenticated encryption"
-    cipher = at.answer["met"].get("cipher")
+    cipher = at.answer.met.cipher
     if not cipher:
         raise InspectionError(_NO_HANDSHAKE)
     if cipher not in _CIPHERS:
         yield f"negotiates {cipher}"
-    if at.answer.get("weak", "") is None:
+    if at.answer.sent_hellos and at.answer.weak is None:
         raise InspectionError(
             "no response to a ClientHello with weak ciphers in time: check the service's load and "
             "any firewall in between, then run again"
@@ -229,15 +229,15 @@ def _check_cipher_suites(at: PortObservation) -> Iterator[str]:
 
 
 @_apply_check_to_each_scan(
-    lambda answer: _describe_key_exchange(answer) if "group" in answer else "",
+    lambda answer: _describe_key_exchange(answer) if answer.sent_hellos else "",
     lambda listener: listener.hybrid,
 )
 def _check_classical_kex_rejected(at: PortObservation) -> Iterator[str]:
-    if "group" not in at.answer:
+    if not at.answer.sent_hellos:
         return
     kind = classify_scanned_key_exchange(at.answer)
-    accepted = at.answer["group"] if kind == "classical" else at.answer.get("classical")
-    if accepted := accepted or at.answer.get("old"):
+    accepted = at.answer.group if kind == "classical" else at.answer.classical
+    if accepted := accepted or at.answer.old:
         yield (
             f"answers a classical ClientHello with {accepted}: remove any override that "
             "kafka.settings reports, and run deploys/site.py"
@@ -259,16 +259,15 @@ def _check_hybrid_key_exchange(declared: ExpectedHost, ports: Sequence[ScannedPo
     return replace(result, seen=f"{result.seen}; {_STAYS_CLASSICAL}") if result.seen else result
 
 
-def _parse_presented_certificate(answer: Mapping[str, Any]) -> x509.Certificate:
+def _parse_presented_certificate(answer: PortScan) -> x509.Certificate:
     """Return the certificate that a port presented in a scan.
 
     :raises InspectionError: if it presented none, or one that cannot be parsed.
     """
-    encoded = answer["met"].get("certificate")
-    if not encoded:
+    if not answer.met.certificate:
         raise InspectionError(_NO_HANDSHAKE)
     try:
-        return x509.load_der_x509_certificate(base64.b64decode(encoded))
+        return x509.load_der_x509_certificate(answer.met.certificate)
     except ValueError:
         raise InspectionError(
             "the presented certificate cannot be parsed: inspect it with openssl s_client"
@@ -313,7 +312,7 @@ def _check_external_ca_chain(at: PortObservation) -> Iterator[str]:
         )
     issuer, reason = (
         _parse_presented_certificate(at.answer).issuer.rfc4514_string(),
-        at.answer.get("untrusted"),
+        at.answer.untrusted,
     )
     if reason is None:
         raise InspectionError(
@@ -370,18 +369,18 @@ def _check_certificate_expiry(at: PortObservation) -> Iterator[str]:
         yield f"presents a certificate that expires on {end:%Y-%m-%d}: renewal is due"
 
 
-def _was_client_rejected(answer: Mapping[str, Any], what: str) -> bool:
+def _was_client_rejected(answer: Attempt, what: str) -> bool:
     """Return whether the port rejected a connection attempt.
 
     :param what: describes the attempt, for the error.
     :raises InspectionError: if the port neither accepted nor rejected it.
     """
-    if answer["let_in"] not in (True, False):
+    if answer.let_in is None:
         raise InspectionError(
-            f"the service neither accepted nor rejected {what}: {answer['why']}; check its log, "
+            f"the service neither accepted nor rejected {what}: {answer.why}; check its log, "
             "then run again"
         )
-    return not answer["let_in"]
+    return not answer.let_in
 
 
 def _has_mtls_port(declared: ExpectedHost) -> bool:
@@ -393,11 +392,9 @@ def _has_mtls_port(declared: ExpectedHost) -> bool:
     "Ports that require mTLS reject clients without a certificate",
     "PCI 7.3.3", "164.312(a)(1)", "164.312(d)", "AC-3", "IA-3", where=_has_mtls_port,
 )  # fmt: skip
-@_apply_check_to_each_scan(
-    lambda answer: str(answer["met"]["why"]), lambda listener: listener.certificate
-)
+@_apply_check_to_each_scan(lambda answer: answer.met.why, lambda listener: listener.certificate)
 def _check_client_cert_required(at: PortObservation) -> Iterator[str]:
-    if not _was_client_rejected(at.answer["met"], "a client without a certificate"):
+    if not _was_client_rejected(at.answer.met, "a client without a certificate"):
         yield "accepts clients without a certificate"
 
 
@@ -408,10 +405,10 @@ def _check_client_cert_required(at: PortObservation) -> Iterator[str]:
     where=lambda declared: any(item.protocol == LOGIN for item in declared.listeners),
 )  # fmt: skip
 @_apply_check_to_each_scan(
-    lambda answer: str(answer["met"]["why"]), lambda listener: listener.protocol == LOGIN
+    lambda answer: answer.met.why, lambda listener: listener.protocol == LOGIN
 )
 def _check_login_required(at: PortObservation) -> Iterator[str]:
-    if not _was_client_rejected(at.answer["met"], "an unauthenticated client"):
+    if not _was_client_rejected(at.answer.met, "an unauthenticated client"):
         yield "accepts unauthenticated clients"
 
 
@@ -421,13 +418,13 @@ def _check_login_required(at: PortObservation) -> Iterator[str]:
     "PCI 7.3.3", "164.312(a)(1)", "164.312(d)", "AC-3", "IA-3", where=_has_mtls_port,
 )  # fmt: skip
 @_apply_check_to_each_scan(
-    lambda answer: str(answer["other"]["why"]) if "other" in answer else "",
+    lambda answer: answer.other.why if answer.other else "",
     lambda listener: listener.certificate,
 )
 def _check_other_ca_rejected(at: PortObservation) -> Iterator[str]:
-    other = at.answer.get("other")
+    other = at.answer.other
     if other and not _was_client_rejected(other, "a certificate from another CA"):
-        yield f"accepts a client certificate from another CA ({other['authority']})"
+        yield f"accepts a client certificate from another CA ({other.authority})"
 
 
 CHECKS = collect_checks_from_modules(vars())

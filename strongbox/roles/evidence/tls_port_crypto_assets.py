@@ -5,42 +5,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from typing import Any
-
-from pydantic import BaseModel, ValidationError
+from collections.abc import Collection, Sequence
 
 from strongbox.compliance.crypto_assets import Algorithm, AssetListing, KeyExchange, ProtocolAsset
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
+from strongbox.roles.evidence.host.cipher_suites import TlsSupport, VersionSupport
 from strongbox.roles.evidence.model import ExpectedHost
 
 _PURPOSES = {"quorum": "ZooKeeper quorum", "zookeeper": "ZooKeeper clients", "https": "HTTPS"}
-
-
-class _TlsVersionSupport(BaseModel):
-    """The cipher suites and key exchange groups that a port accepts with one TLS version."""
-
-    suites: list[str]
-    groups: list[str]
-
-
-class _PortScanResult(BaseModel):
-    """The TLS versions that a port accepts, or the reason why it could not be scanned."""
-
-    versions: dict[str, _TlsVersionSupport] = {}
-    absent: str = ""
-    error: str = ""
-
-
-def build_cipher_scan_query(declared: ExpectedHost) -> dict[str, Any]:
-    """Return the input for `host/cipher_suites.py`: the host's own ports."""
-    return {
-        "ports": [
-            {"name": declared.hostname, "port": item.port, "protocol": item.protocol}
-            for item in declared.listeners
-        ]
-    }
 
 
 def classify_key_exchange(versions: Collection[str], groups: Collection[str]) -> KeyExchange:
@@ -56,30 +29,22 @@ def classify_key_exchange(versions: Collection[str], groups: Collection[str]) ->
     return KeyExchange.HYBRID_ONLY if is_only else KeyExchange.OFFERS_HYBRID
 
 
-def list_tls_inventory_entries(declared: ExpectedHost, said: Mapping[str, Any]) -> AssetListing:
+def list_tls_inventory_entries(declared: ExpectedHost, ports: Sequence[TlsSupport]) -> AssetListing:
     """Return an inventory entry for each TLS version that each of the host's ports accepts.
 
     A port that could not be probed is listed with its declared versions.
     """
-    answers = said.get("ports")
-    if not isinstance(answers, list) or len(answers) != len(declared.listeners):
-        answers = [{"error": said.get("error") or "the probe result is invalid"}]
-        answers *= len(declared.listeners)
     listing = AssetListing()
-    for listener, answer in zip(declared.listeners, answers, strict=True):
-        listing += _list_tls_entries_of_port(declared.name, listener, answer)
+    for listener, port in zip(declared.listeners, ports, strict=True):
+        listing += _list_tls_entries_of_port(declared.name, listener, port)
     return listing
 
 
-def _list_tls_entries_of_port(host: str, listener: Listener, answer: object) -> AssetListing:
-    try:
-        port = _PortScanResult.model_validate(answer)
-    except ValidationError:
-        port = _PortScanResult()
+def _list_tls_entries_of_port(host: str, listener: Listener, port: TlsSupport) -> AssetListing:
     if port.absent and listener.optional:
         return AssetListing()
     unprobed = {
-        protocol.removeprefix("TLSv"): _TlsVersionSupport(suites=[], groups=[])
+        protocol.removeprefix("TLSv"): VersionSupport(suites=[], groups=[])
         for protocol in listener.protocols
     }
     groups = [group for version in port.versions.values() for group in version.groups]

@@ -1,12 +1,19 @@
 """Released facts and host functions of verification, TLS, patching and the audit log still work."""
 
+import base64
+import io
 import json
 import os
 import subprocess
 import time
 
+import pytest
 from cryptography import x509
 
+from strongbox.protocol.connection import make_tls_client_context
+from strongbox.roles.audit.host import search
+from strongbox.roles.evidence import check_definition, evaluate, facts, model
+from strongbox.roles.evidence.host import canary_search, collect_state, peer_tls_port_scan
 from strongbox.roles.messages import facts as messages
 from strongbox.roles.patches import facts as patches
 from strongbox.roles.patches.host import pending_updates
@@ -14,6 +21,11 @@ from strongbox.roles.tls import facts as tls
 from strongbox.roles.tls.pki import certificate_profiles, keystores
 from tests.answers import answer
 from tests.speed import nobody
+from tests.unit.roles.audit.test_records import FILE
+from tests.unit.roles.evidence import test_wire
+from tests.unit.roles.evidence.test_checks import declared, seen
+from tests.unit.roles.evidence.test_peer_tls_port_scan import identities as identities
+from tests.unit.roles.evidence.test_peer_tls_port_scan import listener, strict
 
 
 def run_fact(fact, stdin="", **arguments):
@@ -70,3 +82,81 @@ def test_newest_messages(tmp_path, monkeypatch):
     install_tools(tmp_path, monkeypatch, **tools)
     found = run_fact(messages.NewestMessages(), topics="a", most=1, folder=str(tmp_path))
     assert found == [("a", b"x")]
+
+
+def test_audit_folders():
+    (chain,) = search.check_folders([str(FILE.parent)]).servers
+    assert chain.count == 8 and chain.is_intact
+
+
+def test_host_state(tmp_path):
+    (tmp_path / "libs").mkdir()
+    (tmp_path / "libs/zookeeper-3.8.6.jar").touch()
+    broker = model.ExpectedBroker(1, "localhost", 1, ("localhost", 1), "/kafka", "CN=b", {}, {})
+    host = declared(
+        user="root", unit="none", software=str(tmp_path), roots=[str(tmp_path)], managed=[],
+        guard="exit 3", broker=broker,
+        identities=dict.fromkeys(("cluster", "zookeeper"), model.KeyStore("/none")),
+    )  # fmt: skip
+    question = json.dumps(facts.question(host))
+    remote = facts.understood("look", run_fact(facts.Probe(), question, program="look"))
+    for said in (remote, collect_state.look(json.loads(question))):
+        assert said["guard"] == collect_state.guard("exit 3", []) == {"status": 3, "said": ""}
+        assert said["versions"] == collect_state.versions(host.java, host.software)
+        assert said["versions"]["zookeeper"] == "3.8.6" and "kafka" not in said["versions"]
+        assert said["account"] == collect_state.account_state("root")
+        assert (said["started_with"], said["below"][str(tmp_path)]["count"]) == ({}, 3)
+        with pytest.raises(model.CouldNotLook):
+            check_definition.read(said["kafka"])
+    with pytest.raises(model.CouldNotLook):
+        facts.understood("look", {"versions": ["x"]})
+
+
+def test_parts_of_the_host_state(tmp_path):
+    rules = {str(tmp_path): {"users": ["nobody"], "groups": [], "closed": 0}}
+    odd = {"foreign": {"count": 1, "paths": [str(tmp_path)]}}
+    assert collect_state.below(str(tmp_path), rules, set()) == {"count": 1, "odd": odd}
+    assert collect_state.installed("/none", "/none") == {"recorded": False, "changed": []}
+    assert "CapEff" in collect_state.process_state(os.getpid(), [], [])["status"]
+    assert all(item["port"] for item in collect_state.sockets())
+    with nobody() as (name, port):
+        asked = {"name": name, "port": port, "keystore": "", "password": ""}
+        asked |= {"frames": [], "nodes": [], "trees": [], "most": 1}
+        for ask in (collect_state.talk, collect_state.node_acls):
+            assert "refused" in collect_state.answered(lambda ask=ask: ask(asked))["error"]
+
+
+def test_port_scan(identities, monkeypatch, capsys):
+    context = make_tls_client_context()
+    with listener(strict(identities)) as typed:
+        question = json.dumps(facts.ports(declared(identities={}), [typed]))
+        (target,) = json.loads(question)["targets"]
+        (scan,) = facts.understood("ask", run_fact(facts.Probe(), question, program="ask"), 1)[
+            "answers"
+        ]
+        monkeypatch.setattr("sys.stdin", io.StringIO(question))
+        peer_tls_port_scan.main()
+        assert json.loads(capsys.readouterr().out)["answers"][0].keys() == scan.keys()
+        assert scan.keys() == {"met", "plain", "old", "weak", "group", "other"}
+        assert x509.load_der_x509_certificate(base64.b64decode(scan["met"]["certificate"]))
+        assert peer_tls_port_scan.ask(target, {"": context})["met"]["version"] == "TLSv1.3"
+        assert peer_tls_port_scan.shake(target, context)["let_in"] is False
+        assert peer_tls_port_scan.plain(target)["let_in"] is False
+        assert peer_tls_port_scan.greet(target, 0x0303, (0xC02B,)) == ""
+        assert peer_tls_port_scan.exchange(target) == scan["group"]
+
+
+def test_responses_as_mappings_are_evaluated():
+    scan = test_wire.answer()
+    scan["met"]["certificate"] = base64.b64encode(scan["met"]["certificate"]).decode()
+    del scan["sent_hellos"]
+    looked = {"kafka1": model.Looked(seen()), "zk1": model.Looked(wire={"answers": [scan]})}
+    answers = evaluate.judge(test_wire.hosts(), looked, test_wire.NOW)
+    assert {it.outcome for it in answers if it.host == "kafka1"} == {model.Outcome.HOLDS}
+
+
+def test_canary_search(tmp_path, monkeypatch):
+    install_tools(tmp_path, monkeypatch, journalctl="echo canary")
+    found = canary_search.files({"folders": [], "ago": 1}, b"canary")
+    assert found == {"holding": ["the journal"], "dumps": [], "read": 0, "journal": True}
+    assert canary_search.trace({"users": [], "pid": 0}, b"") == {}

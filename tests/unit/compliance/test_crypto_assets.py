@@ -6,8 +6,6 @@ import json
 import socket
 import ssl
 import struct
-import subprocess
-import sys
 import threading
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,7 +15,7 @@ import paramiko
 import pytest
 
 from strongbox.compliance.crypto_assets import AssetListing
-from strongbox.engine import bundler
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.protocol import tls_hello
 from strongbox.roles.evidence import (
@@ -25,15 +23,18 @@ from strongbox.roles.evidence import (
     stored_report_reader,
     tls_port_crypto_assets,
 )
+from strongbox.roles.evidence.facts import fetch_tls_support
 from strongbox.roles.evidence.host import cipher_suites, peer_tls_port_scan
 from strongbox.roles.evidence.model import HostInspection
 from strongbox.roles.evidence.report import VerificationReport, store_report
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.token import Purpose
 from strongbox.wiring import get_host_context
+from tests.answers import call_locally
 from tests.cbom import validated
+from tests.simulated_calls import local_host
 from tests.speed import HANGS_S
-from tests.unit.roles.evidence.test_checks import declared
+from tests.unit.roles.evidence.test_checks import declared, host_state, seen
 from tests.unit.roles.evidence.test_peer_tls_port_scan import identities as identities
 from tests.unit.roles.evidence.test_peer_tls_port_scan import listener, strict
 from tests.unit.roles.messages.test_bundles import ORDERS
@@ -47,12 +48,10 @@ AES_128, AES_256 = (f"ECDHE-ECDSA-AES{it}" for it in ("128-GCM-SHA256", "256-GCM
 def probed(context):
     """Run the program as a host does, and list the server as port 9093."""
     with listener(context) as target:
-        said = subprocess.run(
-            [sys.executable, "-I", "-c", bundler.bundle_program(Path(cipher_suites.__file__))],
-            input=json.dumps({"ports": [target]}), capture_output=True, text=True, check=True,
-        )  # fmt: skip
+        ports = [cipher_suites.LocalPort(target.name, target.port, target.protocol)]
+        said = call_locally(host_call(cipher_suites.enumerate_local_ports, ports))
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return tls_port_crypto_assets.list_tls_inventory_entries(host, json.loads(said.stdout))
+    return tls_port_crypto_assets.list_tls_inventory_entries(host, said)
 
 
 def server(identities, *ciphers):
@@ -65,7 +64,7 @@ def server(identities, *ciphers):
 
 
 def report(listing, time=NOW, problem="", **more):
-    looked = {"kafka1": HostInspection(host={}, assets=listing, problem=problem)}
+    looked = {"kafka1": HostInspection(host_state(seen()), assets=listing, problem=problem)}
     return VerificationReport.from_results(
         "payments", {"kafka1": declared("kafka1")}, looked, [], time, **more
     )
@@ -99,10 +98,11 @@ def test_a_port_that_cannot_be_probed_is_declared_and_a_gap(tmp_path):
     assert all(it in gaps for it in ("kafka1: port 9093", "kafka1: down", "kafka2: the host was"))
 
 
-@pytest.mark.parametrize("said", [{}, {"ports": [None]}, {"ports": [{"versions": {"1.3": 1}}]}])
+@pytest.mark.parametrize("said", [{}, [], [None], [{"versions": {"1.3": 1}}]])
 def test_an_invalid_probe_result_is_a_gap(said):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster")])
-    assert "invalid" in tls_port_crypto_assets.list_tls_inventory_entries(host, said).gaps[0]
+    ports = fetch_tls_support(local_host(lambda _: said), host)
+    assert "run again" in tls_port_crypto_assets.list_tls_inventory_entries(host, ports).gaps[0]
 
 
 @pytest.mark.parametrize(
@@ -215,7 +215,7 @@ def tls_13_server(groups, refusal, limit=99):
     thread = threading.Thread(target=serve, daemon=True)
     thread.start()
     try:
-        yield {"name": "localhost", "port": server.getsockname()[1], "protocol": "kafka"}, hellos
+        yield cipher_suites.LocalPort("localhost", server.getsockname()[1], "kafka"), hellos
     finally:
         server.shutdown(socket.SHUT_RDWR)
         server.close()
@@ -229,7 +229,7 @@ HYBRID, X25519 = 0x11EC, 0x001D
 def enumerated(target):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
     return tls_port_crypto_assets.list_tls_inventory_entries(
-        host, {"ports": [cipher_suites.enumerate_tls_support(target)]}
+        host, [cipher_suites.enumerate_tls_support(target)]
     )
 
 

@@ -15,14 +15,12 @@ from strongbox.engine.bundler import bundle_program
 from strongbox.roles.access.host import reconcile
 from strongbox.roles.clients.standalone import check_connection, oidc_login
 from strongbox.roles.custody.backend_base import list_boot_unwrap_modules
-from strongbox.roles.evidence import host
 from strongbox.roles.volumes.boot import unlock_key_server, verify_unlock_credential
 from strongbox.roles.volumes.boot.files import PIN_MODULES
 from strongbox.services.host import quorum_admin, zookeeper_migration_state
 from tests.speed import HANGS_S
 
 PROGRAMS = [
-    *(path for path in Path(host.__file__).parent.glob("*.py") if path.name != "__init__.py"),
     Path(quorum_admin.__file__),
     Path(zookeeper_migration_state.__file__),
     Path(reconcile.__file__),

@@ -25,6 +25,7 @@ from tests.speed import HANGS_S
 from tests.unit.roles.clients.test_check_connection import check, made
 from tests.unit.roles.clients.test_check_connection import cluster as cluster
 from tests.unit.roles.evidence import test_outcomes, test_wire
+from tests.unit.roles.evidence.test_peer_tls_port_scan import scan_target
 from tests.unit.roles.evidence.test_wire import LISTENER, answer, outcomes
 
 ALL, OLD_JAVA = ClientHybridSupport(True, True, True), ClientHybridSupport(False, True, True)
@@ -241,7 +242,7 @@ def port(*groups, tls12=False, drops=()):
     with socket.create_server(("127.0.0.1", 0)) as server:
         thread = threading.Thread(target=serve, daemon=True)
         thread.start()
-        yield {"name": "localhost", "port": server.getsockname()[1]}
+        yield scan_target(server.getsockname()[1])
         server.shutdown(socket.SHUT_RDWR)
         thread.join(HANGS_S)
 
@@ -259,10 +260,10 @@ def port(*groups, tls12=False, drops=()):
 def test_a_hybrid_port_that_answers_a_classical_client_hello_is_a_finding(groups, tls12, kind):
     with port(*groups, tls12=tls12) as target:
         said = answer() | {
-            "group": peer_tls_port_scan.find_preferred_tls_group(target),
+            "group": peer_tls_port_scan.negotiate_preferred_group(target),
             "classical": peer_tls_port_scan.try_classical_key_exchange(target),
         }
-    assert tls_port_checks.classify_scanned_key_exchange(said) == kind
+    assert tls_port_checks.classify_scanned_key_exchange(*test_wire.scans(said)) == kind
     assert outcomes(said, said) == {}
     expected = {} if kind == "hybrid only" else {"wire.hybrid": {CheckOutcome.FINDING}}
     assert outcomes(said, said, replace(LISTENER, hybrid=True)) == expected
@@ -278,24 +279,24 @@ def test_silence_is_no_pass(seen):
 def test_a_dropped_connection_is_no_refusal(groups, dropped):
     with port(*groups, tls12=dropped == 3, drops=[dropped]) as target:
         said = answer() | {
-            "group": peer_tls_port_scan.find_preferred_tls_group(target),
+            "group": peer_tls_port_scan.negotiate_preferred_group(target),
             "classical": peer_tls_port_scan.try_classical_key_exchange(target),
         }
-    assert tls_port_checks.classify_scanned_key_exchange(said) == "offers hybrid"
+    assert tls_port_checks.classify_scanned_key_exchange(*test_wire.scans(said)) == "offers hybrid"
     found = outcomes(said, said, replace(LISTENER, hybrid=True))
     assert found == {"wire.hybrid": {CheckOutcome.UNKNOWN}}
 
 
 def test_check_py_takes_no_dropped_connection_for_a_refusal():
     with port(MLKEM, X25519, drops=[2]) as target:
-        assert not requires_hybrid_key_exchange(f"localhost:{target['port']}")
+        assert not requires_hybrid_key_exchange(f"localhost:{target.port}")
 
 
 def test_the_report_names_what_stays_classical():
     said = answer() | {"group": "X25519MLKEM768", "classical": ""}
     hosts = test_wire.hosts(replace(LISTENER, hybrid=True))
     found = evaluate.evaluate_all_checks(
-        hosts, {"zk1": HostInspection(wire={"answers": [said]})}, test_wire.NOW
+        hosts, {"zk1": HostInspection(wire=test_wire.scans(said))}, test_wire.NOW
     )
     ((line,),) = [it.evidence for it in found if it.check.id == "wire.hybrid"]
     assert all(words in line for words in ("hybrid only", "SSH", "age", "signatures"))
@@ -306,7 +307,7 @@ def test_the_report_names_what_stays_classical():
 )
 def test_check_py_explains_the_alert(cluster, tmp_path):
     with port(MLKEM) as target:
-        bundle = made(cluster, tmp_path, target["port"])
+        bundle = made(cluster, tmp_path, target.port)
         code, told = check(bundle, str(bundle / "librdkafka.properties"))
     assert code == 1
     assert "it accepts only hybrid key exchange (X25519MLKEM768), which this Python's" in told

@@ -28,8 +28,8 @@ from strongbox.roles.audit.host.log_files import last_log_line
 
 #: In a service's audit folder: the losses that it has not been able to log yet.
 _PENDING = "lost"
-#: The most that the events of a result may take in a reply, which is limited to 32 MiB.
-RESULT_BYTES = 24 << 20
+#: The most that the events of a result may take. Encoded, they must fit into a reply's 32 MiB.
+RESULT_BYTES = 16 << 20
 
 
 @dataclass(frozen=True)
@@ -177,6 +177,17 @@ def search_audit_logs(folders: list[str], wanted: dict[str, Any], most: int) -> 
     return result
 
 
+def search_exact_events(
+    folders: list[str], wanted: EventFilter, most: int
+) -> tuple[bytes, AuditSearchResult]:
+    """Return the lines that `search_audit_logs` finds, and the rest of its result.
+
+    Hashes cover the lines, so they are bytes: a call escapes control characters in strings.
+    """
+    result = search_audit_logs(folders, vars(wanted), most)
+    return "".join(f"{line}\n" for line in result.lines).encode(), replace(result, lines=[])
+
+
 def _track_sequence_gaps(
     events: Iterable[AuditEvent | None], gaps: list[EventLoss]
 ) -> Iterator[AuditEvent | None]:
@@ -205,7 +216,7 @@ def filter_events(
     """Return the last *most* audit events that match an `EventFilter`, given as a dict, and the
     log's notices of lost events.
 
-    :param most_bytes: the most that those events may take as strings in JSON.
+    :param most_bytes: the most that those events may take as lines.
     """
     filter_, matching, count, invalid_lines = EventFilter(**wanted), deque[tuple[str, int]](), 0, 0
     size = 0
@@ -223,7 +234,7 @@ def filter_events(
             losses[key] = _merge_losses(losses[key], loss) if key in losses else loss
         if filter_.matches(event.fields):
             text = event.text.decode(errors="replace")
-            matching.append((text, len(json.dumps(text)) + len(", ")))
+            matching.append((text, len(text.encode()) + 1))
             count, size = count + 1, size + matching[-1][1]
             while len(matching) > most or size > most_bytes:
                 size -= matching.popleft()[1]

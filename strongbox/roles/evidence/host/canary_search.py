@@ -1,34 +1,62 @@
-"""Searches a host for a plaintext canary, and tests ptrace access. Prints one line of JSON.
+"""Searches a host for a plaintext canary, and tests ptrace access.
 
-Runs on hosts, as root, with Python's standard library only: ``python3 -I -c THIS MODE QUESTION``.
-The canary is read from standard input, so that it appears in no process's arguments. The modes are:
-
-- ``network``: captures packets until the end marker arrives, and counts those with the canary.
-- ``disks``: searches every raw disk except the named EBS volumes, and the folders that must contain
-  the canary.
-- ``files``: searches files and the journal, and lists files named like heap or core dumps.
-- ``trace``: tries to attach to a process as each given user, and detaches at once.
+The canary is an argument of a call, so it appears in no command line and in no log of sudo.
 """
 
 from __future__ import annotations
 
 import ctypes
-import json
 import os
 import pwd
 import re
 import socket
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+
+from strongbox.engine.host.probe_helpers import CallError
 
 _CHUNK = 4 * 1024 * 1024
 _ALL_PROTOCOLS = 0x0003
 _PTRACE_ATTACH, _PTRACE_DETACH = 16, 17
 _DUMPS = re.compile(r".*\.hprof|core(\.\d+)?|core\..*\.(zst|lz4|xz)|.*\.core|java_pid.*")
+
+
+@dataclass(frozen=True)
+class Capture:
+    """The number of captured packets, of those with the canary, and whether the marker arrived."""
+
+    packets: int
+    canary: int
+    complete: bool
+
+
+@dataclass(frozen=True)
+class DiskSearch:
+    """How often the canary occurs on each raw disk, and *inside* the folders that must contain it.
+
+    :param ebs: the volume ID of each disk that was left out.
+    """
+
+    disks: dict[str, int]
+    ebs: dict[str, str]
+    inside: int
+
+
+@dataclass(frozen=True)
+class FileSearch:
+    """The files *holding* the canary, and recent files that are named like heap or core *dumps*.
+
+    :param read: how many files were searched.
+    :param journal: whether the journal could be read.
+    """
+
+    holding: list[str]
+    dumps: list[str]
+    read: int
+    journal: bool
 
 
 def count_canaries_in_file(path: str, canary: bytes) -> int:
@@ -50,28 +78,36 @@ def walk_regular_files(folders: list[str]) -> Iterator[str]:
                     yield path
 
 
-def search_network_traffic(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
-    """Capture packets until the end marker or the deadline, and count those with the canary."""
-    ready, end_marker = Path(question["ready"]), question["last"].encode()
-    result = {"packets": 0, "canary": 0, "complete": False}
-    deadline = time.monotonic() + question["seconds"]
+def capture_packets(ready_path: str, end_marker: bytes, seconds: int, canary: bytes) -> Capture:
+    """Capture packets until the end marker or the deadline, and count those with the canary.
+
+    :param ready_path: a file that exists while the capture runs.
+    """
+    ready, deadline = Path(ready_path), time.monotonic() + seconds
+    packets, found, is_complete = 0, 0, False
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ALL_PROTOCOLS)) as capture:
         capture.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8 * _CHUNK)
         capture.settimeout(1)
         ready.touch(mode=0o600)
         try:
-            while time.monotonic() < deadline and not result["complete"]:
+            while time.monotonic() < deadline and not is_complete:
                 try:
                     packet = capture.recv(65536)
                 except socket.timeout:
                     continue
-                result["packets"] += 1
-                result["canary"] += canary in packet
+                packets += 1
+                found += canary in packet
                 # The end marker is plaintext, so it also proves that the capture sees such packets.
-                result["complete"] = end_marker in packet
+                is_complete = end_marker in packet
         finally:
             ready.unlink()
-    return result
+    return Capture(packets, found, is_complete)
+
+
+def send_end_marker(marker: bytes, hostname: str) -> None:
+    """Send the plaintext packet that ends another host's capture, to its discard port."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+        sender.sendto(marker, (hostname, 9))
 
 
 def find_ebs_disks(volumes: list[str]) -> dict[str, str]:
@@ -88,27 +124,28 @@ def find_ebs_disks(volumes: list[str]) -> dict[str, str]:
     return found
 
 
-def search_raw_disks(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
-    """Count the canary on each raw disk and, as a control, in the folders that must contain it."""
+def search_disks(holding: list[str], volumes: list[str], canary: bytes) -> DiskSearch:
+    """Count the canary on each raw disk and, as a control, in the folders that must contain it.
+
+    :param volumes: the IDs of the EBS volumes to leave out.
+    """
     os.sync()
-    counts, ebs = {}, find_ebs_disks(question["ebs"])
+    counts, ebs = {}, find_ebs_disks(volumes)
     for device in sorted(Path("/sys/block").iterdir()):
         node = f"/dev/{device.name}"
         if re.match(r"dm-|loop|ram|zram|sr|fd", device.name) or not Path(node).is_block_device():
             continue
         if node not in ebs:
             counts[node] = count_canaries_in_file(node, canary)
-    inside = sum(
-        count_canaries_in_file(path, canary) for path in walk_regular_files(question["holding"])
-    )
-    return {"disks": counts, "ebs": ebs, "inside": inside}
+    inside = sum(count_canaries_in_file(path, canary) for path in walk_regular_files(holding))
+    return DiskSearch(counts, ebs, inside)
 
 
-def search_files_and_journal(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
-    """Return the files, or the journal, that contain the canary, and any recent dump files."""
-    holding, dumps, since = [], [], int(time.time()) - question["ago"]
+def search_files(folders: list[str], ago_s: int, canary: bytes) -> FileSearch:
+    """Return the files, or the journal, that contain the canary, and dumps of the last *ago_s*."""
+    holding, dumps, since = [], [], int(time.time()) - ago_s
     read = 0
-    for path in walk_regular_files(question["folders"]):
+    for path in walk_regular_files(folders):
         if _DUMPS.fullmatch(Path(path).name) and Path(path).stat().st_mtime > since:
             dumps.append(path)
         try:
@@ -123,34 +160,27 @@ def search_files_and_journal(question: dict[str, Any], canary: bytes) -> dict[st
     )  # fmt: skip
     if canary in journal.stdout:
         holding.append("the journal")
-    return {"holding": holding, "dumps": dumps, "read": read, "journal": not journal.returncode}
+    return FileSearch(holding, dumps, read, journal=not journal.returncode)
 
 
-def try_ptrace_attach(question: dict[str, Any], canary: bytes) -> dict[str, Any]:
-    """Return, for each given user, whether that user can attach to the process with ptrace."""
-    can_attach = {}
-    for user in question["users"]:
-        child = os.fork()
-        if not child:
-            account = pwd.getpwnam(user)
+def can_user_attach(user: str, pid: int) -> bool:
+    """Return whether a user can attach to a process with ptrace, and detach at once."""
+    account = pwd.getpwnam(user)
+    child = os.fork()
+    if not child:
+        status = 2
+        try:
             os.setgroups([])
             os.setgid(account.pw_gid)
             os.setuid(account.pw_uid)
             libc = ctypes.CDLL(None, use_errno=True)
-            attached = libc.ptrace(_PTRACE_ATTACH, question["pid"], None, None) == 0
-            if attached:
-                os.waitpid(question["pid"], 0x40000000)  # __WALL
-                libc.ptrace(_PTRACE_DETACH, question["pid"], None, None)
-            os._exit(int(attached))
-        can_attach[user] = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) != 0
-    return can_attach
-
-
-if __name__ == "__main__":
-    act = {
-        "network": search_network_traffic,
-        "disks": search_raw_disks,
-        "files": search_files_and_journal,
-        "trace": try_ptrace_attach,
-    }[sys.argv[1]]
-    print(json.dumps(act(json.loads(sys.argv[2]), sys.stdin.buffer.read().strip())))
+            status = int(libc.ptrace(_PTRACE_ATTACH, pid, None, None) == 0)
+            if status:
+                os.waitpid(pid, 0x40000000)  # __WALL
+                libc.ptrace(_PTRACE_DETACH, pid, None, None)
+        finally:
+            os._exit(status)  # the child must not reply too
+    status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    if status not in (0, 1):
+        raise CallError(f"the attempt as {user} could not be made")
+    return bool(status)

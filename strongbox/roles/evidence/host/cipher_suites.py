@@ -1,12 +1,7 @@
-"""Lists the TLS versions, cipher suites and key exchange groups that ports accept, as JSON.
+"""Lists the TLS versions, cipher suites and key exchange groups that ports accept.
 
-Runs on hosts: ``python3 -I -c THIS``, see `engine.bundler`. Standard input has ``ports``,
-with targets as for `peer_tls_port_scan.py`. Each ClientHello offers only the options that the
-server has not chosen yet, until the server rejects one. No handshake is completed, so neither a
-certificate nor a recent OpenSSL is needed.
-
-For each port, ``versions`` has ``suites`` and ``groups`` by the version's name. Groups are listed
-for TLS 1.3 only. A port that cannot be enumerated has ``absent`` or ``error`` instead.
+Each ClientHello offers only the options that the server has not chosen yet, until the server
+rejects one. No handshake is completed, so neither a certificate nor a recent OpenSSL is needed.
 
 A port with S suites and G groups of TLS 1.3 takes S + G + 3 connections, and each older version two
 more than it has suites. Each host scans only its own ports, so the total grows linearly.
@@ -14,13 +9,12 @@ more than it has suites. Each host scans only its own ports, so the total grows 
 
 from __future__ import annotations
 
-import json
 import socket
 import struct
-import sys
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from typing import NamedTuple
 
 from strongbox.protocol.tls_hello import (
     ALL_GROUPS,
@@ -102,6 +96,36 @@ _ALERT = b"\x15"
 _TIMEOUT_S, _QUORUM_TIMEOUT_S = 20.0, 60.0
 
 
+@dataclass(frozen=True)
+class LocalPort:
+    """One of the host's own ports, with the host's name and the port's protocol."""
+
+    name: str
+    port: int
+    protocol: str
+
+
+@dataclass(frozen=True)
+class VersionSupport:
+    """The cipher suites that a port accepts with one TLS version, and for TLS 1.3 the groups."""
+
+    suites: list[str]
+    groups: list[str]
+
+
+@dataclass(frozen=True)
+class TlsSupport:
+    """What a port accepts, by TLS version.
+
+    :param absent: why no connection could be made.
+    :param error: why the port could not be enumerated otherwise.
+    """
+
+    versions: dict[str, VersionSupport]
+    absent: str = ""
+    error: str = ""
+
+
 class NoConnectionError(OSError):
     """No TCP connection to the port could be made."""
 
@@ -117,10 +141,10 @@ class ServerHello(NamedTuple):
 class ClientHelloSender:
     """Sends ClientHellos to one port, each on a new connection."""
 
-    def __init__(self, target: dict[str, Any]) -> None:
-        self.name: str = target["name"]
-        self._address = (target["name"], target["port"])
-        self._timeout = _QUORUM_TIMEOUT_S if target["protocol"] == "quorum" else _TIMEOUT_S
+    def __init__(self, target: LocalPort) -> None:
+        self.name = target.name
+        self._address = (target.name, target.port)
+        self._timeout = _QUORUM_TIMEOUT_S if target.protocol == "quorum" else _TIMEOUT_S
         self._last_accepted = b""
 
     def request_server_hello(self, hello: bytes) -> ServerHello | None:
@@ -190,7 +214,7 @@ def _enumerate_accepted_tls_offers(
     return sorted(chosen)
 
 
-def _enumerate_tls_13(port: ClientHelloSender) -> dict[str, list[str]]:
+def _enumerate_tls_13(port: ClientHelloSender) -> VersionSupport:
     """Return the cipher suites and key exchange groups that a port accepts with TLS 1.3."""
     names = ALL_GROUPS
 
@@ -208,10 +232,10 @@ def _enumerate_tls_13(port: ClientHelloSender) -> dict[str, list[str]]:
     )
     if suites and not groups:
         raise ValueError("it stopped answering")
-    return {"suites": [SUITES_13[it] for it in suites], "groups": [names[it] for it in groups]}
+    return VersionSupport([SUITES_13[it] for it in suites], [names[it] for it in groups])
 
 
-def _enumerate_older_tls(port: ClientHelloSender) -> dict[str, dict[str, list[str]]]:
+def _enumerate_older_tls(port: ClientHelloSender) -> dict[str, VersionSupport]:
     """Return the cipher suites that a port accepts with each TLS version before 1.3.
 
     A server answers with its newest version up to the offered one, so the next offer is the version
@@ -234,28 +258,25 @@ def _enumerate_older_tls(port: ClientHelloSender) -> dict[str, dict[str, list[st
         if first.version > newest or first.version not in _OLDER_VERSIONS:
             raise ValueError(f"it answers with the version 0x{first.version:04X}")
         names = [SUITES_12[it] for it in accepted_suites(first.version)]
-        by_version[_OLDER_VERSIONS[first.version]] = {"suites": names, "groups": []}
+        by_version[_OLDER_VERSIONS[first.version]] = VersionSupport(names, [])
         newest = first.version - 1
     return by_version
 
 
-def enumerate_tls_support(target: dict[str, Any]) -> dict[str, Any]:
+def enumerate_tls_support(target: LocalPort) -> TlsSupport:
     """Return the TLS versions, suites and groups that a port accepts, or why the scan failed."""
     port = ClientHelloSender(target)
     try:
         versions = {"1.3": _enumerate_tls_13(port), **_enumerate_older_tls(port)}
     except NoConnectionError as error:
-        return {"absent": str(error)}
+        return TlsSupport({}, absent=str(error))
     except (OSError, ValueError) as error:
-        return {"error": str(error)[:200]}
-    accepted = {name: item for name, item in versions.items() if item["suites"]}
-    return {"versions": accepted} if accepted else {"error": "it refused every ClientHello"}
+        return TlsSupport({}, error=str(error)[:200])
+    accepted = {name: item for name, item in versions.items() if item.suites}
+    return TlsSupport(accepted, error="" if accepted else "it refused every ClientHello")
 
 
-if __name__ == "__main__":
+def enumerate_local_ports(ports: list[LocalPort]) -> list[TlsSupport]:
+    """Return what each port accepts, in the same order."""
     with ThreadPoolExecutor(8) as workers:
-        print(
-            json.dumps(
-                {"ports": [*workers.map(enumerate_tls_support, json.load(sys.stdin)["ports"])]}
-            )
-        )
+        return [*workers.map(enumerate_tls_support, ports)]

@@ -1,38 +1,19 @@
 """Scans other hosts' ports for their certificates and for connections that they must reject.
 
-Runs on hosts, as root: ``python3 -I -c THIS``, see `engine.bundler`. Reads JSON from
-standard input, see `roles.evidence.facts.build_port_scan_query`, and prints one line of JSON. Every
-attempt sends data at once and ends within seconds, so that no port is kept busy. Rejected attempts
-appear in the scanned service's log.
-
-The result for each port has ``met``: the handshake of a client without a certificate, and whether
-that client is accepted. Where requested, it also has:
-
-- ``plain``: whether a client without TLS is accepted.
-- ``other``: whether a client with a certificate from another CA is accepted.
-- ``old`` and ``weak``: the version negotiated for a ClientHello with an old version, and for one
-  with only weak ciphers; empty if rejected.
-- ``untrusted``: why the presented chain does not lead to the external CA's roots; empty if it does.
-- ``group``: the key exchange group that the port prefers.
-- ``classical``: if that group is hybrid, what the port negotiates without hybrid groups.
-
-A rejection is a TLS alert, or a connection that is closed after data was sent. A value is None if
-the port neither accepted nor rejected the attempt, for example because its host is too busy.
+Every attempt sends data at once and ends within seconds, so that no port is kept busy. Rejected
+attempts appear in the scanned service's log.
 """
 
 from __future__ import annotations
 
-import base64
-import json
 import re
 import socket
 import ssl
 import struct
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any
+from dataclasses import replace
 
 from strongbox.protocol.connection import in_memory_pem_path, make_tls_client_context
 from strongbox.protocol.tls_hello import (
@@ -42,6 +23,15 @@ from strongbox.protocol.tls_hello import (
     probe_key_exchange_group,
 )
 from strongbox.protocol.tls_hello import build_client_hello as build_client_hello
+from strongbox.roles.evidence.host.port_scan_types import (
+    NO_CA,
+    Attempt,
+    Handshake,
+    OtherCaAttempt,
+    PortScan,
+    ScanTarget,
+    UnreachablePort,
+)
 
 # Allows for a busy host. Others accept or reject a client at once.
 SCAN_TIMEOUT_S = 20.0
@@ -79,7 +69,7 @@ _STRONG = (0xC02B, 0xC02C, 0xC02F, 0xC030, 0xCCA8, 0xCCA9)
 
 def _test_if_request_is_served(
     connection: socket.socket, protocol: str, asked: bool = False
-) -> dict[str, Any]:
+) -> Attempt:
     """Send a harmless request in the port's protocol, and return whether the server let the client
     in, with the reason.
 
@@ -95,24 +85,24 @@ def _test_if_request_is_served(
             chunk = connection.recv(4096)
         except socket.timeout:
             # A peer that never responds has accepted us if it neither closes nor sends an alert.
-            return {"let_in": None if expected else True, "why": "no answer"}
+            return Attempt(None if expected else True, "no answer")
         if not chunk:
             # Any unexpected response counts as access, except a TLS alert to a plaintext request.
-            return {"let_in": received[:1] not in (b"", _ALERT), "why": "closed"}
+            return Attempt(received[:1] not in (b"", _ALERT), "closed")
         received += chunk
         if received.startswith(_WANTS_TLS):
-            return {"let_in": False, "why": "wants TLS"}
-    return {"let_in": True, "why": "answered"}
+            return Attempt(False, "wants TLS")
+    return Attempt(True, "answered")
 
 
 class PortUnreachableError(OSError):
     """No connection could be made. Not a ConnectionError, which here means a rejection."""
 
 
-def _connect_to_target(target: dict[str, Any]) -> socket.socket:
-    timeout_s = _QUEUE_S if target.get("protocol") == "quorum" else SCAN_TIMEOUT_S
+def _connect_to_target(target: ScanTarget) -> socket.socket:
+    timeout_s = _QUEUE_S if target.protocol == "quorum" else SCAN_TIMEOUT_S
     try:
-        return socket.create_connection((target["name"], target["port"]), timeout_s)
+        return socket.create_connection((target.name, target.port), timeout_s)
     except OSError as error:
         raise PortUnreachableError(_describe_socket_error(error)) from None
 
@@ -127,42 +117,33 @@ def _is_tls_alert_or_disconnect(error: OSError) -> bool:
     return closed or "ALERT" in _describe_socket_error(error)
 
 
-def try_tls_handshake(target: dict[str, Any], using: ssl.SSLContext) -> dict[str, Any]:
-    """Connect with TLS. Return the version, cipher and certificate, and whether access is granted.
-
-    ``version`` is empty if the peer rejects the handshake, and missing if it does not respond.
-    """
-    handshake: dict[str, Any] = {}
+def attempt_tls_handshake(target: ScanTarget, using: ssl.SSLContext) -> Handshake | UnreachablePort:
+    """Connect with TLS. Return what was negotiated, and whether access is granted."""
+    met = None
     try:
         with (
             _connect_to_target(target) as raw,
-            using.wrap_socket(raw, server_hostname=target["name"]) as secure,
+            using.wrap_socket(raw, server_hostname=target.name) as secure,
         ):
-            cipher = secure.cipher()
-            handshake = {
-                "version": secure.version(),
-                "cipher": cipher[0] if cipher else "",
-                "certificate": base64.b64encode(secure.getpeercert(True) or b"").decode(),
-            }
-            return handshake | _test_if_request_is_served(secure, target["protocol"])
+            cipher, certificate = secure.cipher(), secure.getpeercert(True) or b""
+            met = Handshake(None, "", secure.version(), cipher[0] if cipher else "", certificate)
+            served = _test_if_request_is_served(secure, target.protocol)
+            return replace(met, let_in=served.let_in, why=served.why)
     except OSError as error:
         reason = _describe_socket_error(error)
         if isinstance(error, PortUnreachableError):
-            return {"absent": reason, "let_in": None, "why": reason}
-        if handshake:
-            return handshake | {
-                "let_in": False if _is_tls_alert_or_disconnect(error) else None,
-                "why": reason,
-            }
+            return UnreachablePort(reason)
+        if met:
+            is_rejected = _is_tls_alert_or_disconnect(error)
+            return replace(met, let_in=False if is_rejected else None, why=reason)
         # Before TLS 1.3, a certificate is rejected during the handshake. Any other handshake
         # failure says nothing about certificates.
         refused = re.search(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA)", reason)
-        if isinstance(error, (ssl.SSLError, ConnectionError)):
-            handshake = {"version": ""}
-        return handshake | {"let_in": False if refused else None, "why": reason}
+        version = "" if isinstance(error, (ssl.SSLError, ConnectionError)) else None
+        return Handshake(False if refused else None, reason, version)
 
 
-def validate_port_certificate_chain(target: dict[str, Any]) -> str | None:
+def validate_port_certificate_chain(target: ScanTarget) -> str | None:
     """Validate the port's certificate chain as a client does.
 
     Return the reason for a rejection, "" if the chain is valid, or None if the connection failed.
@@ -170,10 +151,10 @@ def validate_port_certificate_chain(target: dict[str, Any]) -> str | None:
     try:
         tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         tls_context.check_hostname = False  # another check compares the names
-        tls_context.load_verify_locations(cadata=target["roots"])
+        tls_context.load_verify_locations(cadata=target.roots)
         with (
             _connect_to_target(target) as raw,
-            tls_context.wrap_socket(raw, server_hostname=target["name"]),
+            tls_context.wrap_socket(raw, server_hostname=target.name),
         ):
             return ""
     except ssl.SSLCertVerificationError as error:
@@ -182,26 +163,24 @@ def validate_port_certificate_chain(target: dict[str, Any]) -> str | None:
         return None
 
 
-def try_plaintext_access(target: dict[str, Any]) -> dict[str, Any]:
+def attempt_plaintext_access(target: ScanTarget) -> Attempt:
     """Return whether the port serves a client without TLS, with the reason."""
     try:
         with _connect_to_target(target) as raw:
-            if target["protocol"] == "quorum":
+            if target.protocol == "quorum":
                 return _try_plaintext_on_quorum_port(raw)
-            if target["protocol"] == "zookeeper":
+            if target.protocol == "zookeeper":
                 # A server that expects TLS waits for more bytes than a four-letter command has.
                 raw.sendall(b"ruok" + b"\n" * 12)
             return _test_if_request_is_served(
-                raw, target["protocol"], asked=target["protocol"] == "zookeeper"
+                raw, target.protocol, asked=target.protocol == "zookeeper"
             )
     except OSError as error:
-        return {
-            "let_in": False if _is_tls_alert_or_disconnect(error) else None,
-            "why": _describe_socket_error(error),
-        }
+        is_rejected = _is_tls_alert_or_disconnect(error)
+        return Attempt(False if is_rejected else None, _describe_socket_error(error))
 
 
-def _try_plaintext_on_quorum_port(raw: socket.socket) -> dict[str, Any]:
+def _try_plaintext_on_quorum_port(raw: socket.socket) -> Attempt:
     """Test whether a quorum port accepts plaintext by slowly sending part of an election greeting.
 
     A complete greeting could take a member's place. A server that expects TLS closes at once. Any
@@ -212,14 +191,14 @@ def _try_plaintext_on_quorum_port(raw: socket.socket) -> dict[str, Any]:
     raw.settimeout(_TURN_S / _GREETING_BYTES)
     for _ in range(_GREETING_BYTES):
         try:
-            return {"let_in": bool(raw.recv(1)), "why": "closed"}
+            return Attempt(bool(raw.recv(1)), "closed")
         except socket.timeout:
             raw.sendall(b"\0")
-    return {"let_in": True, "why": "waits for more"}
+    return Attempt(True, "waits for more")
 
 
-def try_client_hello(
-    target: dict[str, Any], version: int, ciphers: tuple[int, ...], closed: str | None = ""
+def offer_client_hello(
+    target: ScanTarget, version: int, ciphers: tuple[int, ...], closed: str | None = ""
 ) -> str | None:
     """Send a ClientHello and return the TLS version negotiated: "" if rejected, None if unclear.
 
@@ -228,7 +207,7 @@ def try_client_hello(
     answer = b""
     try:
         with _connect_to_target(target) as raw:
-            raw.sendall(build_client_hello(version, ciphers, target["name"]))
+            raw.sendall(build_client_hello(version, ciphers, target.name))
             while len(answer) < 11 and answer[:1] != _ALERT and (chunk := raw.recv(4096)):
                 answer += chunk
     except OSError as error:
@@ -241,23 +220,23 @@ def try_client_hello(
     return _VERSIONS.get(agreed, hex(agreed))
 
 
-def _negotiate_key_exchange_group(target: dict[str, Any], groups: tuple[int, ...]) -> str | None:
+def _negotiate_key_exchange_group(target: ScanTarget, groups: tuple[int, ...]) -> str | None:
     """Return the key exchange group that the port selects from `groups`; None on a socket error."""
     try:
         with _connect_to_target(target) as raw:
-            return probe_key_exchange_group(raw, target["name"], groups)
+            return probe_key_exchange_group(raw, target.name, groups)
     except OSError:
         return None
 
 
-def find_preferred_tls_group(target: dict[str, Any]) -> str:
+def negotiate_preferred_group(target: ScanTarget) -> str:
     """Return the key exchange group that the port selects when offered all; empty if it
     names none.
     """
     return _negotiate_key_exchange_group(target, tuple(ALL_GROUPS)) or ""
 
 
-def try_classical_key_exchange(target: dict[str, Any]) -> str | None:
+def try_classical_key_exchange(target: ScanTarget) -> str | None:
     """Test whether a port accepts a client without post-quantum (hybrid) key exchange. Return the
     TLS 1.3 group, or the older TLS version, that it negotiates.
 
@@ -266,7 +245,7 @@ def try_classical_key_exchange(target: dict[str, Any]) -> str | None:
     """
     if group := _negotiate_key_exchange_group(target, tuple(CLASSICAL_GROUPS)):
         return group
-    version = try_client_hello(target, 0x0303, (*_STRONG, *_WEAK), closed=None)
+    version = offer_client_hello(target, 0x0303, (*_STRONG, *_WEAK), closed=None)
     return version or (None if None in (group, version) else "")
 
 
@@ -283,7 +262,9 @@ def make_self_signed_context() -> ssl.SSLContext:
     return tls_context
 
 
-def scan_port(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> dict[str, Any]:
+def scan_target(
+    target: ScanTarget, contexts: dict[str, ssl.SSLContext]
+) -> PortScan | UnreachablePort:
     """Try a TLS handshake with one port, without a client certificate; return the results by test.
 
     As *target* requests, also validate the port's chain, find its key exchange group, and test
@@ -291,52 +272,51 @@ def scan_port(target: dict[str, Any], contexts: dict[str, ssl.SSLContext]) -> di
 
     :param contexts: TLS client contexts by the CA of their certificate; "" has no certificate.
     """
-    anonymous = try_tls_handshake(target, contexts[""])
-    if "absent" in anonymous:
-        return anonymous
-    result: dict[str, Any] = {"met": anonymous}
-    if target.get("roots"):
-        result["untrusted"] = validate_port_certificate_chain(target)
-    if not target["refusals"]:
-        return result
-    old_hello = (0x0303 if target["only_13"] else 0x0302, (*_STRONG, *_WEAK))
-    if target["plaintext"]:
-        result["plain"] = try_plaintext_access(target)
-    old = try_client_hello(target, *old_hello)
-    result |= {
-        "old": old,
-        # For a port with only TLS 1.3, the old ClientHello has already offered the weak ciphers, so
-        # its rejection or timeout counts for both tests.
-        "weak": old if target["only_13"] and not old else try_client_hello(target, 0x0303, _WEAK),
-        "group": find_preferred_tls_group(target),
-    }
-    if result["group"] in HYBRID_GROUPS.values():
-        result["classical"] = try_classical_key_exchange(target)
-    others = [name for name in contexts if name not in ("", target["authority"])]
-    if others:
-        attempt = try_tls_handshake(target, contexts[others[0]])
-        result["other"] = {
-            "authority": others[0],
-            "let_in": attempt["let_in"],
-            "why": attempt["why"],
-        }
-    return result
+    met = attempt_tls_handshake(target, contexts[""])
+    if isinstance(met, UnreachablePort):
+        return met
+    untrusted = validate_port_certificate_chain(target) if target.roots else None
+    if not target.refusals:
+        return PortScan(met, untrusted)
+    plain = attempt_plaintext_access(target) if target.plaintext else None
+    old = offer_client_hello(target, 0x0303 if target.only_13 else 0x0302, (*_STRONG, *_WEAK))
+    # For a port with only TLS 1.3, the old ClientHello has already offered the weak ciphers, so its
+    # rejection or timeout counts for both tests.
+    weak = old if target.only_13 and not old else offer_client_hello(target, 0x0303, _WEAK)
+    group = negotiate_preferred_group(target)
+    classical = try_classical_key_exchange(target) if group in HYBRID_GROUPS.values() else None
+    return PortScan(
+        met, untrusted, plain, _attempt_with_other_ca(target, contexts),
+        sent_hellos=True, old=old, weak=weak, group=group, classical=classical,
+    )  # fmt: skip
 
 
-def main() -> None:
-    question = json.load(sys.stdin)
+def _attempt_with_other_ca(
+    target: ScanTarget, contexts: dict[str, ssl.SSLContext]
+) -> OtherCaAttempt | None:
+    authority = next((name for name in contexts if name not in ("", target.authority)), None)
+    if authority is None:
+        return None
+    attempt = attempt_tls_handshake(target, contexts[authority])
+    if isinstance(attempt, UnreachablePort):
+        return OtherCaAttempt(None, attempt.absent, authority)
+    return OtherCaAttempt(attempt.let_in, attempt.why, authority)
+
+
+def scan_peer_ports(
+    identities: dict[str, tuple[str, str]], targets: list[ScanTarget]
+) -> list[PortScan | UnreachablePort]:
+    """Scan the ports, and return their results in the same order.
+
+    :param identities: the paths of this host's keystores and of their password files, by CA.
+    """
     contexts = {"": make_tls_client_context()}
-    for authority, identity in question["identities"].items():
+    for authority, identity in identities.items():
         # If no host can present a certificate, the port's check reports that.
         with suppress(OSError):
-            contexts[authority] = make_tls_client_context(**identity)
+            contexts[authority] = make_tls_client_context(*identity)
     if len(contexts) < 3:  # ports of the only CA would get no certificate from another one
         with suppress(OSError, subprocess.SubprocessError):
-            contexts["nobody"] = make_self_signed_context()
+            contexts[NO_CA] = make_self_signed_context()
     with ThreadPoolExecutor(8) as pool:
-        answers = list(pool.map(lambda target: scan_port(target, contexts), question["targets"]))
-    print(json.dumps({"answers": answers}))
-
-
-if __name__ == "__main__":
-    main()
+        return list(pool.map(lambda target: scan_target(target, contexts), targets))

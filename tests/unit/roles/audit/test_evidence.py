@@ -28,7 +28,7 @@ from strongbox.roles.audit.remote_chain import verify_remote_chain
 from strongbox.roles.audit.role import AuditRole
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.redaction.rules import load_redaction_rules
-from tests.unit.roles.audit.test_remote_chain import local_host
+from tests.simulated_calls import local_host
 
 CHAINS = {"kafka": ChainReport([ChainSummary("a kafka", count=3, newest=(3, "ab" * 32))], 0)}
 RIGHT = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None, logs=1, files=1)

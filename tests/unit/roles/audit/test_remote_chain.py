@@ -4,10 +4,8 @@ import gzip
 import hashlib
 import os
 import zlib
-from types import SimpleNamespace
 
 import pytest
-from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.roles.audit import remote_chain
@@ -17,21 +15,12 @@ from strongbox.roles.audit.host.hash_chain import DIFFERS, MATCHES, verify_log_c
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
 from strongbox.roles.audit.host.log_pages import PAGE_BYTES, LogPage, read_log_page
 from strongbox.roles.audit.remote_chain import verify_remote_chain
-from tests.answers import answer, call_locally
+from tests.answers import call_locally
+from tests.simulated_calls import local_host
 from tests.unit.roles.audit.test_records import LINES
 
 EVENT = {"class_uid": 0, "activity_id": 99, "status_id": 1, "time": 1}
 LOG = "kafka-1.example.com kafka"
-
-
-def local_host(reply=lambda call: call.function(*call.arguments)):
-    """Return a host whose calls are answered by *reply*: by default, in this process."""
-
-    def run_shell_command(command, **_):
-        lines = answer(reply(*command.calls))
-        return True, CommandOutput([OutputLine("stdout", line) for line in lines])
-
-    return SimpleNamespace(name="a", run_shell_command=run_shell_command)
 
 
 def digest(line):

@@ -86,11 +86,12 @@ def test_two_logs_cannot_share_a_checkpoint(run):
 
 def test_a_large_result_fits_into_a_reply(tmp_path):
     writer = HashChainWriter(str(tmp_path), "kafka1", 1)
-    event = {"class_uid": 0, "activity_id": 99, "status_id": 1, "message": "é" * 3500}
-    writer.append([event | {"time": time} for time in range(2000)], "")
-    found = call_locally(host_call(search.search_audit_logs, [str(tmp_path)], {}, 100_000))
-    assert found.is_too_large and json.loads(found.lines[-1])["time"] == 1999
-    assert len(found.lines) + found.left_out == 2000
+    event = {"class_uid": 0, "activity_id": 99, "status_id": 1, "message": "\x9b" * 3500}
+    writer.append([event | {"time": time} for time in range(5000)], "")
+    call = host_call(search.search_exact_events, [str(tmp_path)], search.EventFilter(), 100_000)
+    lines, found = call_locally(call)
+    assert found.is_too_large and lines.count(b"\n") + found.left_out == 5000
+    assert lines and writer.file.read_bytes().endswith(lines)
 
 
 def test_a_result_that_was_cut_for_its_size_says_so(run, monkeypatch):

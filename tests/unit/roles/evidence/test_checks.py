@@ -8,11 +8,14 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from strongbox.engine.call_codec import decode_reply
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.protocol import kafka_api
 from strongbox.roles.evidence import broker_checks, compliance_controls, evaluate
 from strongbox.roles.evidence.compliance_controls import REQUIREMENTS
-from strongbox.roles.evidence.facts import build_host_state_query
+from strongbox.roles.evidence.facts import make_host_state_query
+from strongbox.roles.evidence.host.collect_state import inspect_host
+from strongbox.roles.evidence.host.host_state import TreeRule
 from strongbox.roles.evidence.model import (
     Check,
     CheckAnswer,
@@ -27,6 +30,7 @@ from strongbox.roles.evidence.model import (
 from strongbox.roles.evidence.process_checks import check_known_cves
 from strongbox.services import cve_advisories
 from strongbox.wiring import verification_inputs
+from tests import answers as replies
 
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)
 ARGUMENTS = [
@@ -49,6 +53,7 @@ def declared(name="kafka1", **more):
         "listeners": [Listener(9093, "kafka", "cluster")],
         "identities": {"zookeeper": IDENTITY},
         "guard": "#!/bin/sh", "ports": frozenset({"tcp/22"}), "stores": ["/x.pem"],
+        "installed": ["/opt/strongbox/dist/0a"],
     }  # fmt: skip
     return ExpectedHost(**values | more)
 
@@ -85,13 +90,24 @@ def seen():
             {"protocol": "tcp", "address": "127.0.0.1", "port": 25, "user": "root"},
         ],
         "guard": {"status": 0, "said": ""},
-        "versions": {"kafka": "3.9.2", "zookeeper": "3.8.6"},
+        "versions": {"system": "Debian", "kernel": "6.1", "kafka": "3.9.2", "zookeeper": "3.8.6"},
     }  # fmt: skip
+
+
+def state_reply(said):
+    """Return the reply of a host without a broker, from a variation of `seen`."""
+    digests = said["started_with"]
+    more = {"started_with": digests if "error" in digests else [*digests.items()]}
+    return {"kafka": None, "zookeeper": None, "topic_overrides": []} | said | more
+
+
+def host_state(said):
+    return decode_reply(inspect_host, replies.answer(state_reply(said))[0])
 
 
 def answers(said):
     found = evaluate.evaluate_all_checks(
-        {"kafka1": declared()}, {"kafka1": HostInspection(host=said)}, NOW
+        {"kafka1": declared()}, {"kafka1": HostInspection(host=host_state(said))}, NOW
     )
     return [item for item in found if not item.check.id.startswith("wire.")]
 
@@ -224,18 +240,13 @@ def test_what_could_not_be_read_is_never_taken_for_well(part):
     assert len(unknown) < len(answers(said))
 
 
-def test_a_host_that_answers_nonsense_is_told_and_nothing_fails():
-    found = answers({"paths": 1, "process": "?"})
-    assert {item.outcome for item in found} == {CheckOutcome.UNKNOWN}
-
-
 def test_what_a_service_writes_to_is_its_own_and_its_keys_are_for_its_group():
     data = ManagedDirectory("/srv/x/kafka/data", "kafka", "kafka")
-    trees = build_host_state_query(declared(managed=[FOLDER, data]))["trees"]
-    own = {"users": ["kafka"], "groups": ["kafka"], "closed": 0o077}
+    trees = make_host_state_query(declared(managed=[FOLDER, data])).trees
+    own = TreeRule(["kafka"], ["kafka"], 0o077)
     assert trees["/srv/x/kafka/data"] == own
-    assert trees["/run/strongbox-kafka"] == own | {"pipes": True}
-    assert trees["/srv/x/kafka"]["closed"] == 0o007
+    assert trees["/run/strongbox-kafka"] == replace(own, pipes=True)
+    assert trees["/srv/x/kafka"].closed == 0o007
 
 
 @pytest.mark.parametrize(
@@ -250,11 +261,11 @@ def test_what_a_service_writes_to_is_its_own_and_its_keys_are_for_its_group():
 def test_who_may_change_nodes_of_zookeeper(nodes, outcome):
     broker = ExpectedBroker(1, "kafka1.test", 9093, ("zk1.test", 2182), "/kafka", "CN=b", {}, {})
     host = declared(broker=broker, identities=dict.fromkeys(("cluster", "zookeeper"), IDENTITY))
-    asked = build_host_state_query(host)["zookeeper"]
-    assert "/kafka/kafka-acl" in asked["trees"]
+    asked = make_host_state_query(host).zookeeper
+    assert "/kafka/kafka-acl" in asked.trees
     said = seen() | {"zookeeper": {"acls": nodes, "more": False}, "kafka": []}
     found = evaluate.evaluate_all_checks(
-        {"kafka1": host}, {"kafka1": HostInspection(host=said)}, NOW
+        {"kafka1": host}, {"kafka1": HostInspection(host=host_state(said))}, NOW
     )
     assert [item.outcome for item in found if item.check.id == "zookeeper.acls"] == [outcome]
 
@@ -288,9 +299,9 @@ def test_workers_have_faults_of_their_own():
     said = seen()
     said["process"]["arguments"].remove("strongbox.Start")
     said["process"]["arguments"].append(cve_advisories.NO_OAUTH_URLS)
-    said["versions"] = {"kafka": "3.9.2"}
+    del said["versions"]["zookeeper"]
     broker, worker = (
-        check_known_cves.judge(declared(unit=unit, identities={}), said)
+        check_known_cves.judge(declared(unit=unit, identities={}), host_state(said))
         for unit in ("kafka", "kafka-connect")
     )
     assert broker.wrong
@@ -326,7 +337,7 @@ def test_a_kafka_of_unknown_version_does_not_pass_as_free_of_cves():
 def test_a_data_directory_that_was_not_searched_is_unknown():
     host = declared(roots=["/srv/x/kafka", "/srv/x-data/kafka"])
     found = evaluate.evaluate_all_checks(
-        {"kafka1": host}, {"kafka1": HostInspection(host=seen())}, NOW
+        {"kafka1": host}, {"kafka1": HostInspection(host=host_state(seen()))}, NOW
     )
     unknown = {it.check.id for it in found if it.evidence == ("/srv/x-data/kafka: not found",)}
     assert unknown >= {"files.private", "files.acl", "files.dumps"}
@@ -334,7 +345,7 @@ def test_a_data_directory_that_was_not_searched_is_unknown():
 
 def test_software_is_compared_with_what_was_written_down():
     folders = "/opt/strongbox/dist/0a-x-3.8.6", "/opt/strongbox/plugins/2c/a"
-    assert build_host_state_query(declared(installed=folders))["installed"] == {
+    assert make_host_state_query(declared(installed=folders)).installed == {
         folders[0]: "/etc/strongbox/dist-0a-x-3.8.6.sha256",
         folders[1]: "/etc/strongbox/plugins-2c-a.sha256",
     }
@@ -360,7 +371,7 @@ def test_a_value_in_an_unknown_argument_is_not_shown():
 def test_a_host_that_is_down_is_unknown_in_all():
     hosts = {"kafka1": declared(), "kafka2": declared("kafka2")}
     looked = {
-        "kafka1": HostInspection(host=seen()),
+        "kafka1": HostInspection(host=host_state(seen())),
         "kafka2": HostInspection(problem="it cannot be reached"),
     }
     found = [

@@ -1,21 +1,33 @@
 """The program that looks at a host, on folders and processes of this machine."""
 
 import grp
-import json
 import os
 import pwd
 import struct
 import subprocess
 import sys
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.path_probes import read_path_state
-from strongbox.roles.evidence.facts import EvidenceProbeFact
+from strongbox.engine.host_calls import host_call
 from strongbox.roles.evidence.host import collect_state
+from strongbox.roles.evidence.host.host_state import (
+    Anomalies,
+    GuardResult,
+    HostStateQuery,
+    Memberships,
+    SoftwareState,
+    TreeRule,
+    TreeScan,
+    Unreadable,
+    ZnodeQuery,
+)
 from strongbox.system.archive_spec import LISTING
+from tests.answers import call_locally
 
 ROOT = os.geteuid() == 0
 # user::rw- user:nobody:r-- group::r-- mask::r-- other::---
@@ -36,34 +48,28 @@ def folder(tmp_path):
     return made
 
 
-def rule(closed=0o077):
+def rule(closed=0o077, pipes=False):
     user, group = pwd.getpwuid(os.geteuid()).pw_name, grp.getgrgid(os.getegid()).gr_name
-    return {"users": [user], "groups": [group], "closed": closed}
+    return TreeRule([user], [group], closed, pipes)
 
 
 def odd(folder):
-    found = collect_state.find_file_permission_anomalies(str(folder), {str(folder): rule()}, set())
-    return {kind: item["paths"] for kind, item in found["odd"].items()}
+    found = collect_state.scan_folder_tree(str(folder), {str(folder): rule()}, set())
+    return {kind: item.paths for kind, item in found.odd.items()}
 
 
 def test_nothing_is_odd_in_a_folder_as_it_should_be(folder):
-    assert collect_state.find_file_permission_anomalies(
-        str(folder), {str(folder): rule()}, set()
-    ) == {
-        "count": 4,
-        "odd": {},
-    }
+    assert collect_state.scan_folder_tree(str(folder), {str(folder): rule()}, set()) == TreeScan(
+        4, {}
+    )
 
 
 def test_each_folder_has_its_own_rule_and_what_is_declared_has_none(folder):
     for path in (folder, folder / "log", folder / "b", folder / "log/a"):
         path.chmod(0o750)
     rules = {str(folder): rule(0o007), str(folder / "log"): rule()}
-    found = collect_state.find_file_permission_anomalies(str(folder), rules, {str(folder / "log")})
-    assert found == {
-        "count": 3,
-        "odd": {"open": {"count": 1, "paths": [str(folder / "log/a")]}},
-    }
+    found = collect_state.scan_folder_tree(str(folder), rules, {str(folder / "log")})
+    assert found == TreeScan(3, {"open": Anomalies(1, [str(folder / "log/a")])})
 
 
 def test_what_is_odd_is_found_at_any_depth(folder):
@@ -106,11 +112,9 @@ def test_an_acl_is_found(folder):
 def test_many_are_counted_and_a_few_are_named(folder):
     for number in range(50):
         (folder / f"link{number}").symlink_to("x")
-    found = collect_state.find_file_permission_anomalies(str(folder), {str(folder): rule()}, set())[
-        "odd"
-    ]["link"]
-    assert found["count"] == 50
-    assert len(found["paths"]) == 20
+    found = collect_state.scan_folder_tree(str(folder), {str(folder): rule()}, set()).odd["link"]
+    assert found.count == 50
+    assert len(found.paths) == 20
 
 
 def test_links_without_a_file_are_on_record_like_others(folder, tmp_path):
@@ -118,32 +122,26 @@ def test_links_without_a_file_are_on_record_like_others(folder, tmp_path):
         (folder / name).symlink_to(target)
     record = tmp_path / "record"
     record.write_bytes(subprocess.check_output(["sh", "-c", LISTING], cwd=folder))
-    assert collect_state.find_modified_software(str(folder), str(record))["changed"] == []
+    assert collect_state.compare_software(str(folder), str(record)).changed == []
     (folder / "dangling").unlink()
-    assert collect_state.find_modified_software(str(folder), str(record))["changed"] == [
+    assert collect_state.compare_software(str(folder), str(record)).changed == [
         f"{folder}/dangling"
     ]
 
 
 def test_software_that_was_changed_is_found_and_what_was_only_touched_is_not(folder, tmp_path):
     record = tmp_path / "record"
-    assert collect_state.find_modified_software(str(folder), str(record)) == {
-        "recorded": False,
-        "changed": [],
-    }
+    assert collect_state.compare_software(str(folder), str(record)) == SoftwareState(False, [])
     record.write_bytes(subprocess.check_output(["sh", "-c", LISTING], cwd=folder))
-    assert collect_state.find_modified_software(str(folder), str(record)) == {
-        "recorded": True,
-        "changed": [],
-    }
+    assert collect_state.compare_software(str(folder), str(record)) == SoftwareState(True, [])
     (folder / "b").chmod(0o644)
-    assert collect_state.find_modified_software(str(folder), str(record))["changed"] == []
+    assert collect_state.compare_software(str(folder), str(record)).changed == []
     before = (folder / "b").stat()
     (folder / "b").write_text("y")
     os.utime(folder / "b", ns=(before.st_atime_ns, before.st_mtime_ns))
     (folder / "log/a").unlink()
     (folder / "log/planted.jar").symlink_to("/etc/passwd")
-    assert collect_state.find_modified_software(str(folder), str(record))["changed"] == [
+    assert collect_state.compare_software(str(folder), str(record)).changed == [
         f"{folder}/b", f"{folder}/log/a", f"{folder}/log/planted.jar",
     ]  # fmt: skip
 
@@ -165,18 +163,18 @@ def test_of_an_environment_and_of_undeclared_arguments_only_names_are_told(tmp_p
     )  # fmt: skip
     try:
         child.stdout.readline()
-        found = collect_state.inspect_service_process(child.pid, ["/srv"], ["-Xmx1g"])
-        inside = collect_state.inspect_service_process(child.pid, [str(tmp_path)], [])
+        found = collect_state.inspect_process(child.pid, ["/srv"], ["-Xmx1g"])
+        inside = collect_state.inspect_process(child.pid, [str(tmp_path)], [])
     finally:
         child.communicate()
-    assert "STORE_PASSWORD" in found["environment"]
-    assert "CANARY" not in json.dumps(found)
-    assert found["arguments"][-6:] == [
+    assert "STORE_PASSWORD" in found.environment
+    assert "CANARY" not in repr(found)
+    assert found.arguments[-6:] == [
         "-Dx.password", "-XX:ErrorFile", "-agentlib:", "--secret", "-Xmx1g", "",
     ]  # fmt: skip
-    assert str(tmp_path / "written") in found["written"]
-    assert str(tmp_path / "written") not in inside["written"]
-    assert found["private_tmp"] is False
+    assert str(tmp_path / "written") in found.written
+    assert str(tmp_path / "written") not in inside.written
+    assert found.private_tmp is False
 
 
 def test_who_shares_a_group_is_told_however_he_came_into_it(monkeypatch):
@@ -193,18 +191,15 @@ def test_who_shares_a_group_is_told_however_he_came_into_it(monkeypatch):
     monkeypatch.setattr(grp, "getgrall", lambda: groups)
     monkeypatch.setattr(grp, "getgrgid", lambda number: groups[number - 990])
     monkeypatch.setattr(os, "getgrouplist", lambda name, group: [990, 991])
-    assert collect_state.read_group_memberships("kafka") == {
-        "members": ["alice", "bob"],
-        "groups": ["docker"],
-    }
+    assert collect_state.inspect_account("kafka") == Memberships(["alice", "bob"], ["docker"])
 
 
 @pytest.mark.skipif(not ROOT, reason="only root can take groups")
 def test_groups_of_a_process_are_told_but_for_its_own():
     with subprocess.Popen(["sleep", "60"], group=65534, extra_groups=[65534, 4]) as child:
-        found = collect_state.inspect_service_process(child.pid, ["/srv"], [])
+        found = collect_state.inspect_process(child.pid, ["/srv"], [])
         child.kill()
-    assert found["groups"] == [grp.getgrgid(4).gr_name]
+    assert found.groups == [grp.getgrgid(4).gr_name]
 
 
 def test_nodes_of_zookeeper_are_looked_at_with_what_is_below_them(monkeypatch):
@@ -231,23 +226,22 @@ def test_nodes_of_zookeeper_are_looked_at_with_what_is_below_them(monkeypatch):
         yield answer
 
     monkeypatch.setattr(collect_state, "open_transport", conversation)
-    asked = {"name": "zk1", "port": 2182, "keystore": "", "password": "", "most": 9,
-             "nodes": ["/k", "/k/none"], "trees": ["/k/acl", "/k/data"]}  # fmt: skip
-    found = collect_state.read_znode_acls(asked)
-    assert list(found["acls"]) == [
+    asked = ZnodeQuery("zk1", 2182, "", "", ["/k", "/k/none"], ["/k/acl", "/k/data"], most=9)
+    found = collect_state.collect_znode_acls(asked)
+    assert list(found.acls) == [
         "/k", "/k/acl", "/k/acl/Cluster", "/k/acl/Cluster/kafka", "/k/data",
     ]  # fmt: skip
-    assert found["acls"]["/k"] == [(31, "digest", "")]
-    assert found["more"] is False
-    assert collect_state.read_znode_acls(asked | {"most": 2})["more"] is True
+    assert found.acls["/k"] == [(31, "digest", "")]
+    assert found.more is False
+    assert collect_state.collect_znode_acls(replace(asked, most=2)).more is True
 
 
 def test_pipes_are_found_but_where_there_may_be_some(folder):
     os.mkfifo(folder / "log/pipe", 0o600)
     os.mkfifo(folder / "pipe", 0o600)
-    rules = {str(folder): rule(), str(folder / "log"): rule() | {"pipes": True}}
-    found = collect_state.find_file_permission_anomalies(str(folder), rules, set())["odd"]
-    assert found == {"special": {"count": 1, "paths": [str(folder / "pipe")]}}
+    rules = {str(folder): rule(), str(folder / "log"): rule(pipes=True)}
+    found = collect_state.scan_folder_tree(str(folder), rules, set()).odd
+    assert found == {"special": Anomalies(1, [str(folder / "pipe")])}
 
 
 def test_a_heap_dump_is_found(folder):
@@ -261,8 +255,8 @@ def test_open_ports_are_told_with_their_address():
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-        found = [item for item in collect_state.list_listening_sockets() if item["port"] == port]
-    assert [(item["protocol"], item["address"]) for item in found] == [("tcp", "127.0.0.1")]
+        found = [item for item in collect_state.list_open_sockets() if item.port == port]
+    assert [(item.protocol, item.address) for item in found] == [("tcp", "127.0.0.1")]
 
 
 def test_a_process_uses_its_stores_only_when_it_says_so(tmp_path, monkeypatch):
@@ -283,29 +277,14 @@ def test_a_process_uses_its_stores_only_when_it_says_so(tmp_path, monkeypatch):
 
 
 def test_what_cannot_be_read_is_told_beside_the_rest(folder):
-    question = {
-        "unit": "no-such-unit", "paths": ["/etc/passwd"], "roots": ["/none"], "user": "root",
-        "folders": ["/none"], "guard": "echo refused >&2; exit 1",
-        "java": "/none", "software": "/none",
-        "trees": {str(folder): rule(), str(folder / "log"): rule(), "/none": rule()},
-        "installed": {"/none": "/none"}, "command": [], "kafka": None, "zookeeper": None,
-    }  # fmt: skip
-    said = collect_state.collect_host_state(question)
-    assert said["below"] == {str(folder): {"count": 4, "odd": {}}}
-    assert said["guard"] == {"status": 1, "said": "refused"}
-    assert "error" in said["versions"]
-
-
-@pytest.mark.parametrize(
-    ("output", "said"),
-    [
-        (['{"a": 1}', "--end--"], {"a": 1}),
-        (["Traceback…", "KeyError: 'x'", "--end--"], {"error": "KeyError: 'x'"}),
-        (["sh: 1: python3: not found", "--end--"], {"error": "sh: 1: python3: not found"}),
-        (['{"a": 1}'], None),
-        ([], None),
-        (["--end--"], None),
-    ],
-)
-def test_how_a_probe_ends(output, said):
-    assert EvidenceProbeFact().process(output) == said
+    query = HostStateQuery(
+        unit="no-such-unit", paths=["/etc/passwd"], roots=["/none"], user="root", folders=["/none"],
+        guard="echo refused >&2; exit 1", java="/none", software="/none", stores=[],
+        trees={str(folder): rule(), str(folder / "log"): rule(), "/none": rule()},
+        installed={"/none": "/none"}, command=[], kafka=None, zookeeper=None,
+    )  # fmt: skip
+    said = call_locally(host_call(collect_state.inspect_host, query))
+    assert said.below == {str(folder): TreeScan(4, {})}
+    assert said.guard == GuardResult(1, "refused")
+    assert said.paths["/etc/passwd"].kind is PathKind.FILE
+    assert isinstance(said.versions, Unreadable)

@@ -1,12 +1,14 @@
 """proof.disks on hosts with EBS volumes, which a host can read only decrypted."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from strongbox.roles.evidence import canary_crash_proof
 from strongbox.roles.evidence.host import canary_search
 from strongbox.roles.evidence.model import CheckOutcome
+from tests.simulated_calls import local_host
 from tests.unit.roles.evidence.test_outcomes import DISK, EBS, hosts
 
 CANARY = "canary-0123456789abcdef"
@@ -21,16 +23,15 @@ def search(tmp_path, monkeypatch):
     def relocated(path):
         return tmp_path / path[1:] if path.startswith(("/sys", "/dev")) else Path(path)
 
-    def run(_host, mode, question, canary):
-        if mode != "disks":
+    def run(call):
+        if call.function is not canary_search.search_disks:
             return {}
-        question = question | {"holding": [str(tmp_path / "data")]}
-        return canary_search.search_raw_disks(question, canary.encode())
+        return call.function([str(tmp_path / "data")], *call.arguments[1:])
 
     monkeypatch.setattr(canary_search, "Path", relocated)
     monkeypatch.setattr(canary_search.os, "sync", lambda: None)
     monkeypatch.setattr(Path, "is_block_device", Path.is_file)
-    monkeypatch.setattr(canary_crash_proof, "_run_canary_search_on_host", run)
+    monkeypatch.setattr(canary_crash_proof, "inventory", Mock(get_host=lambda _: local_host(run)))
 
     def search(*disks, layout=LAYOUT):
         """:param disks: each one's serial number, and whether it has the canary."""
@@ -66,6 +67,11 @@ def test_the_other_disks_are_still_searched(search, leaking):
 
 def test_no_disk_is_exempt_by_a_serial_number_that_two_have(search):
     assert list(search((DATA, True), (DATA, False))) == [CheckOutcome.FINDING]
+
+
+def test_a_host_cannot_exempt_an_undeclared_volume(search, monkeypatch):
+    monkeypatch.setattr(canary_search, "find_ebs_disks", lambda _: {"/dev/nvme1n1": "vol-other"})
+    assert list(search((ROOT, False), (MAIN, True))) == [CheckOutcome.UNKNOWN]
 
 
 def test_luks_on_ebs_can_pass(search):

@@ -1,34 +1,41 @@
 """What a verification makes of a host that answers something else than it was asked."""
 
 import datetime
+import os
 from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
 from paramiko import SSHException
+from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.compliance.crypto_assets import AssetListing
+from strongbox.engine.facts import END
+from strongbox.engine.host_calls import NEW_HOST
 from strongbox.roles.evidence import canary_crash_proof, deploy, evaluate
 from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
 from strongbox.roles.evidence.model import Check, CheckOutcome, HostInspection, RoleCheck
 from strongbox.roles.evidence.report import VerificationReport
-from tests.unit.roles.evidence.test_checks import NOW, declared, seen
+from tests.answers import call_locally
+from tests.simulated_calls import local_host
+from tests.unit.roles.evidence.test_checks import NOW, declared, seen, state_reply
 from tests.unit.roles.evidence.test_wire import answer
 
 HOSTS = {"kafka1": declared(), "kafka2": declared("kafka2")}
-ASKED = {"answers": [answer()]}
+ASKED, STATE = [answer()], state_reply(seen())
 
 
 def report(monkeypatch, look, ask):
     """After kafka2 answered so, and kafka1 as it should."""
     said = {
-        "kafka1": {"collect_state": seen(), "peer_tls_port_scan": ASKED},
-        "kafka2": {"collect_state": look, "peer_tls_port_scan": ask},
+        "kafka1": {"inspect_host": STATE, "scan_peer_ports": ASKED},
+        "kafka2": {"inspect_host": look, "scan_peer_ports": ask},
     }
-    monkeypatch.setattr(
-        deploy, "_run_probe_program_on_host", lambda name, program, _: said[name].get(program, {})
-    )
-    monkeypatch.setattr(deploy, "get_path_states", lambda paths, name: seen()["paths"])
+
+    def get_host(name):
+        return local_host(lambda call: said[name].get(call.function.__name__))
+
+    monkeypatch.setattr(deploy, "inventory", Mock(get_host=get_host))
     looked = {name: deploy._inspect_host(name, HOSTS) for name in HOSTS}
     now = datetime.datetime.now(datetime.UTC)
     return VerificationReport.from_results(
@@ -40,8 +47,8 @@ def test_a_host_without_python_is_no_evidence(monkeypatch):
     """Its roles are answered by what a plan goes by, and one that is down answers nothing."""
     claim = Check("host.swap", "x", ())
     hosts = {"kafka1": replace(declared(), questions=[RoleCheck(claim, list, "no swap")])}
-    said = {"error": "sh: 1: python3: not found"}
-    of = Mock(get_fact=Mock(return_value=said))
+    said = CommandOutput([OutputLine("stdout", NEW_HOST)])
+    of = Mock(run_shell_command=Mock(return_value=(True, said)))
     monkeypatch.setattr(deploy, "inventory", Mock(get_host=Mock(return_value=of)))
     for looked in (deploy._inspect_host("kafka1", hosts), HostInspection(problem="it is down")):
         found = evaluate.evaluate_all_checks(hosts, {"kafka1": looked}, NOW)
@@ -60,19 +67,26 @@ def unknown(of, host):
 
 
 def test_hosts_that_answer_what_they_were_asked(monkeypatch):
-    found = report(monkeypatch, seen(), ASKED)
+    found = report(monkeypatch, STATE, ASKED)
     assert not unknown(found, "kafka1") | unknown(found, "kafka2")
 
 
 @pytest.mark.parametrize(
     ("look", "ask"),
     [
-        (seen(), ASKED | {"answers": []}),
-        (seen(), ASKED | {"answers": [answer(), answer()]}),
-        (seen(), ASKED | {"answers": [7]}),
-        (seen(), {}),
+        (STATE, []),
+        (STATE, [answer(), answer()]),
+        (STATE, [7]),
+        (STATE, [{}]),
+        (STATE, {}),
+        (STATE, [answer() | {"met": {"let_in": "maybe", "why": ""}}]),
+        (STATE, [answer() | {"other": {"let_in": True, "why": "", "authority": "undeclared"}}]),
         ({}, ASKED),
-        (seen() | {"versions": ["x"]}, ASKED),
+        ({"paths": 1, "process": "?"}, ASKED),
+        (STATE | {"versions": ["x"]}, ASKED),
+        (STATE | {"installed": {"/other": {"recorded": True, "changed": []}}}, ASKED),
+        (STATE | {"below": STATE["below"] | {"/other": {"count": 1, "odd": {}}}}, ASKED),
+        (STATE | {"paths": STATE["paths"] | {"/other": {"kind": "file"}}}, ASKED),
     ],
 )
 def test_a_host_that_answers_something_else_spoils_only_its_own_claims(monkeypatch, look, ask):
@@ -81,12 +95,30 @@ def test_a_host_that_answers_something_else_spoils_only_its_own_claims(monkeypat
     assert not unknown(found, "kafka1")
 
 
-@pytest.mark.parametrize("said", [{}, answer() | {"met": {"let_in": "no", "why": ""}}])
+@pytest.mark.parametrize("said", [{"met": {"let_in": False, "why": ""}}, {"met": {}}])
 def test_what_makes_no_sense_is_no_finding_of_the_port_that_it_is_about(monkeypatch, said):
-    found = report(monkeypatch, seen(), {"answers": [said]})
-    assert not unknown(found, "kafka1") | unknown(found, "kafka2")
+    found = report(monkeypatch, STATE, [said])
+    assert not unknown(found, "kafka1")
     (item,) = [it for it in found.answers if (it.host, it.check.id) == ("kafka1", "wire.expiry")]
     assert item.outcome is CheckOutcome.UNKNOWN
+
+
+@pytest.mark.parametrize(
+    ("succeeded", "lines", "reason"),
+    [
+        (True, ['{"answer": {"paths"'], "incomplete"),
+        (True, [], "incomplete"),
+        (True, [END], "incomplete"),
+        (True, ['{"problem": "KeyError: x"}', END], "KeyError: x"),
+        (False, [], "the probe failed on the host"),
+    ],
+)
+def test_a_probe_that_fails_is_one_problem(monkeypatch, succeeded, lines, reason):
+    output = CommandOutput([OutputLine("stdout", line) for line in lines])
+    of = Mock(run_shell_command=Mock(return_value=(succeeded, output)))
+    monkeypatch.setattr(deploy, "inventory", Mock(get_host=Mock(return_value=of)))
+    looked = deploy._inspect_host("kafka1", HOSTS)
+    assert looked.host is None and reason in looked.problem
 
 
 def test_a_host_that_is_lost_ends_neither_a_proof_nor_a_verification(monkeypatch):
@@ -100,6 +132,15 @@ def test_a_host_that_is_lost_ends_neither_a_proof_nor_a_verification(monkeypatch
         "SSH session not active; see `journalctl -u kafka` there, then run again"
     )
     deploy._write_verification_metrics(declared(metrics="/x"), [], AssetListing(), NOW)
+
+
+def test_metrics_are_written_through_a_call(monkeypatch, tmp_path):
+    if os.geteuid():
+        pytest.skip("the file is written as root")
+    monkeypatch.setattr(deploy, "inventory", Mock(get_host=lambda _: local_host(call_locally)))
+    host = declared(metrics=str(tmp_path), user="root")
+    deploy._write_verification_metrics(host, [], AssetListing(), NOW)
+    assert "strongbox_verification_findings 0\n" in (tmp_path / "verified.prom").read_text()
 
 
 def test_a_host_whose_probe_failed_does_not_keep_the_metrics_of_its_last_pass(

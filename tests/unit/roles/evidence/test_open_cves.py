@@ -13,7 +13,7 @@ from strongbox.roles.evidence.process_checks import check_known_cves
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.services.cve_advisories import START, find_open_cves
 from strongbox.services.record_size_limit import KAFKA_3_OPTION, PROPERTY
-from tests.unit.roles.evidence.test_checks import declared, seen
+from tests.unit.roles.evidence.test_checks import declared, host_state, seen
 from tests.unit.roles.evidence.test_report import report, shown
 
 SAFE, UNSAFE = "59652323", "59652324"  # with a heap of 1g and Kafka's 9 threads
@@ -43,7 +43,7 @@ def answers(host):
     state = seen() | {"kafka": {"error": "timed out"}}
     state["versions"]["kafka"] = "3.9.0"
     return evaluate.evaluate_check(
-        check_known_cves.check, host.name, lambda: check_known_cves.judge(host, state)
+        check_known_cves.check, host.name, lambda: check_known_cves.judge(host, host_state(state))
     )
 
 
@@ -114,6 +114,6 @@ def test_an_unpatched_java_needs_the_base64_intrinsic_off(java, is_affected, fla
     state = seen()
     state["process"]["arguments"] = [*(f"-XX:{sign}UseBASE64Intrinsics" for sign in flags), START]
     state["versions"] |= {"java": java} if java else {}
-    findings = check_known_cves.judge(declared(), state).wrong
+    findings = check_known_cves.judge(declared(), host_state(state)).wrong
     is_open = is_affected and flags != ["-"]
     assert ["CVE-2026-114938" in line for line in findings] == [True] * is_open

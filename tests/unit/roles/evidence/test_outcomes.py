@@ -6,6 +6,7 @@ import json
 import sys
 import tarfile
 from itertools import product
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,6 +19,8 @@ from strongbox.roles.evidence import (
     compliance_controls,
     evaluate,
 )
+from strongbox.roles.evidence.host.canary_search import Capture
+from strongbox.roles.evidence.host.crash_steps import can_attach_to_broker
 from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport
 from strongbox.roles.tls.pki import certificate_profiles
@@ -26,7 +29,8 @@ from strongbox.services import cve_advisories
 from strongbox.wiring import verification_inputs
 from strongbox.wiring.host_context import HOST_ROLES
 from tests import signing_ca
-from tests.unit.roles.evidence.test_checks import seen
+from tests.simulated_calls import local_host
+from tests.unit.roles.evidence.test_checks import host_state, seen
 from tests.unit.wiring.test_sidecar_certificates import issued
 
 NOW = datetime.datetime(2030, 5, 1, tzinfo=datetime.UTC)
@@ -162,13 +166,11 @@ def test_no_check_of_a_role_passes_on_missing_or_empty_evidence(tmp_path, monkey
 @pytest.mark.parametrize(
     "said",
     [{}, {"packets": 0, "canary": 0, "complete": True, "holding": [], "dumps": [], "read": 0,
-          "journal": True, "disks": {}, "inside": 0}],
+          "journal": True, "disks": {}, "ebs": {}, "inside": 0}],
 )  # fmt: skip
 def test_no_proof_passes_on_empty_evidence(tmp_path, monkeypatch, said):
-    monkeypatch.setattr(canary_crash_proof, "_run_canary_search_on_host", lambda *_: said)
-    monkeypatch.setattr(
-        canary_crash_proof, "run_crash_test_script", lambda *_: ["0"]
-    )  # the process id of a stopped unit
+    host = local_host(lambda call: None if call.function is can_attach_to_broker else said)
+    monkeypatch.setattr(canary_crash_proof, "inventory", Mock(get_host=lambda _: host))
     answers = [
         *canary_crash_proof._search_host_for_leaks(
             hosts(tmp_path)["brokers1"], "canary", 0, crashed=True
@@ -176,7 +178,7 @@ def test_no_proof_passes_on_empty_evidence(tmp_path, monkeypatch, said):
         *evaluate.evaluate_check(
             canary_crash_proof.NETWORK,
             "a",
-            lambda: canary_crash_proof._check_no_canary_in_capture(said),
+            lambda: canary_crash_proof._check_no_canary_in_capture(Capture(0, 0, True)),
         ),
         *evaluate.evaluate_check(
             canary_crash_proof.TRACE,
@@ -201,7 +203,7 @@ def best_report(declared, monkeypatch):
     monkeypatch.setattr(evaluate, "_evaluate_applicable_checks", judged)
     looked = {
         name: HostInspection(
-            host={},
+            host=host_state(seen()),
             answers=[
                 answer
                 for claim in map(passing, item.questions)

@@ -1,24 +1,28 @@
 """The program that asks ports, against real listeners of all kinds on this machine."""
 
-import base64
 import datetime
 import re
 import socket
 import ssl
 import threading
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 from cryptography import x509
 
+from strongbox.engine.host_calls import host_call
 from strongbox.protocol.connection import make_tls_client_context
-from strongbox.roles.evidence.facts import validate_probe_response
 from strongbox.roles.evidence.host import collect_state, peer_tls_port_scan
+from strongbox.roles.evidence.host.host_state import BrokerQuery, Unreadable
+from strongbox.roles.evidence.host.port_scan_types import ScanTarget, UnreachablePort
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.keystores import encode_pem_certificates, encode_pem_keystore
 from tests import signing_ca
+from tests.answers import call_locally
 from tests.speed import HANGS_S, nobody
+from tests.unit.roles.evidence.test_wire import scans
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 
@@ -42,6 +46,10 @@ def identities(tmp_path_factory):
         encode_pem_certificates(authorities.trusted_certificates(CaName.CLUSTER, now))
     )
     return made | {"trust": str(trust)}
+
+
+def scan_target(port, name="localhost", protocol="kafka", only_13=False):
+    return ScanTarget("kafka1", name, port, protocol, "cluster", only_13, True, True)
 
 
 def strict(identities):
@@ -76,10 +84,7 @@ def listener(context):
     thread = threading.Thread(target=serve, daemon=True)
     thread.start()
     try:
-        yield {
-            "name": "localhost", "port": server.getsockname()[1], "protocol": "zookeeper",
-            "authority": "cluster", "only_13": True, "refusals": True, "plaintext": True,
-        }  # fmt: skip
+        yield scan_target(server.getsockname()[1], protocol="zookeeper", only_13=True)
     finally:
         server.shutdown(socket.SHUT_RDWR)
         server.close()
@@ -92,8 +97,8 @@ def asked(target, identities, stranger=None):
         if stranger
         else {"zookeeper": make_tls_client_context(identities["zookeeper"])}
     )
-    answer = peer_tls_port_scan.scan_port(target, {"": make_tls_client_context(), **other})
-    validate_probe_response("peer_tls_port_scan", {"answers": [answer]}, 1)
+    answer = peer_tls_port_scan.scan_target(target, {"": make_tls_client_context(), **other})
+    assert scans(answer) == [answer]
     return answer
 
 
@@ -117,19 +122,19 @@ def test_the_chain_of_an_external_ca_is_validated(
     (tmp_path / "broker.pem").write_bytes(store)
     with listener(strict(identities | {"cluster": tmp_path / "broker.pem"})) as target:
         trusted = signing_ca.pem(roots[trusts].root).decode()
-        found = asked(target | {"roots": trusted}, identities)["untrusted"]
+        found = asked(replace(target, roots=trusted), identities).untrusted
     assert re.match(reason or "$", found)
 
 
 def test_a_listener_that_refuses_all_it_must(identities):
     with listener(strict(identities)) as target:
         answer = asked(target, identities)
-    assert answer["met"]["version"] == "TLSv1.3"
-    assert not answer["met"]["let_in"]
-    assert not answer["plain"]["let_in"]
-    assert not answer["other"]["let_in"]
-    assert answer["other"]["authority"] == "zookeeper"
-    assert answer["old"] == answer["weak"] == ""
+    assert answer.met.version == "TLSv1.3"
+    assert not answer.met.let_in
+    assert not answer.plain.let_in
+    assert not answer.other.let_in
+    assert answer.other.authority == "zookeeper"
+    assert answer.old == answer.weak == ""
 
 
 @pytest.mark.parametrize(
@@ -139,34 +144,30 @@ def test_the_exchange_of_keys_is_told(identities, curve, group):
     using = strict(identities)
     using.set_ecdh_curve(curve)
     with listener(using) as target:
-        assert asked(target, identities)["group"] == group
+        assert asked(target, identities).group == group
     using.minimum_version = ssl.TLSVersion.TLSv1_2
     using.maximum_version = ssl.TLSVersion.TLSv1_2
     with listener(using) as target:
-        assert peer_tls_port_scan.find_preferred_tls_group(target) == ""
+        assert peer_tls_port_scan.negotiate_preferred_group(target) == ""
 
 
 def test_a_host_of_one_authority_shows_a_certificate_that_nobody_signed(identities):
     with listener(strict(identities)) as target:
         assert (
-            asked(target, identities, peer_tls_port_scan.make_self_signed_context())["other"][
-                "let_in"
-            ]
+            asked(target, identities, peer_tls_port_scan.make_self_signed_context()).other.let_in
             is False
         )
     welcoming = strict(identities)
     welcoming.verify_mode = ssl.CERT_NONE
     with listener(welcoming) as target:
-        assert asked(target, identities, peer_tls_port_scan.make_self_signed_context())["other"][
-            "let_in"
-        ]
+        assert asked(target, identities, peer_tls_port_scan.make_self_signed_context()).other.let_in
 
 
 def test_the_right_identity_is_let_in(identities):
     """The control of the refusals."""
     right = make_tls_client_context(identities["cluster"])
     with listener(strict(identities)) as target:
-        assert peer_tls_port_scan.try_tls_handshake(target, right)["let_in"]
+        assert peer_tls_port_scan.attempt_tls_handshake(target, right).let_in
 
 
 def test_a_listener_that_asks_for_no_certificate(identities):
@@ -174,15 +175,15 @@ def test_a_listener_that_asks_for_no_certificate(identities):
     context.verify_mode = ssl.CERT_NONE
     with listener(context) as target:
         answer = asked(target, identities)
-    assert answer["met"]["let_in"]
-    assert answer["other"]["let_in"]
+    assert answer.met.let_in
+    assert answer.other.let_in
 
 
 def test_a_listener_without_tls(identities):
     with listener(None) as target:
         answer = asked(target, identities)
-    assert answer["plain"]["let_in"]
-    assert answer["met"]["version"] == ""
+    assert answer.plain.let_in
+    assert answer.met.version == ""
 
 
 @pytest.mark.parametrize("secure", [True, False])
@@ -203,11 +204,11 @@ def test_a_member_of_the_quorum_that_closes_on_the_silent(identities, monkeypatc
         thread = threading.Thread(target=serve, args=(server,), daemon=True)
         thread.start()
         port = server.getsockname()[1]
-        answer = peer_tls_port_scan.try_plaintext_access(
-            {"name": "127.0.0.1", "port": port, "protocol": "quorum"}
+        answer = peer_tls_port_scan.attempt_plaintext_access(
+            scan_target(port, "127.0.0.1", "quorum")
         )
         thread.join(HANGS_S)
-    assert answer["let_in"] is not secure
+    assert answer.let_in is not secure
     assert len(b"".join(received)) == (8 if secure else 15)
 
 
@@ -216,11 +217,11 @@ def test_old_versions_and_weak_ciphers(identities):
     context.minimum_version = ssl.TLSVersion.TLSv1
     context.set_ciphers("ALL:@SECLEVEL=0")
     with listener(context) as target:
-        assert asked(target, identities)["old"] == "TLSv1.2"
+        assert asked(target, identities).old == "TLSv1.2"
         # Where TLS 1.2 is declared, older ones and weak ciphers are looked for.
-        answer = asked(target | {"only_13": False}, identities)
-    assert answer["old"] == "TLSv1.1"
-    assert answer["weak"] == "TLSv1.2"
+        answer = asked(replace(target, only_13=False), identities)
+    assert answer.old == "TLSv1.1"
+    assert answer.weak == "TLSv1.2"
 
 
 def test_weak_ciphers_are_tried_on_a_port_that_accepts_an_undeclared_version(identities):
@@ -228,7 +229,7 @@ def test_weak_ciphers_are_tried_on_a_port_that_accepts_an_undeclared_version(ide
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_ciphers("ECDHE-ECDSA-AES128-SHA:@SECLEVEL=0")
     with listener(context) as target:
-        assert asked(target | {"only_13": True}, identities)["weak"] == "TLSv1.2"
+        assert asked(replace(target, only_13=True), identities).weak == "TLSv1.2"
 
 
 def test_every_weak_cipher_of_java_is_tried():
@@ -252,7 +253,7 @@ def test_one_weak_cipher_is_enough(identities, cipher):
     context.set_ciphers(f"{cipher}:@SECLEVEL=0")
     with listener(context) as target:
         assert (
-            peer_tls_port_scan.try_client_hello(target, 0x0303, peer_tls_port_scan._WEAK)
+            peer_tls_port_scan.offer_client_hello(target, 0x0303, peer_tls_port_scan._WEAK)
             == "TLSv1.2"
         )
 
@@ -275,10 +276,7 @@ def speechless(end):
     with socket.create_server(("127.0.0.1", 0)) as server:
         thread = threading.Thread(target=serve, daemon=True)
         thread.start()
-        yield {
-            "name": "127.0.0.1", "port": server.getsockname()[1], "protocol": "kafka",
-            "authority": "cluster", "only_13": False, "refusals": True, "plaintext": True,
-        }  # fmt: skip
+        yield scan_target(server.getsockname()[1], "127.0.0.1")
         server.shutdown(socket.SHUT_RDWR)
         thread.join(HANGS_S)
         for raw in held:
@@ -289,19 +287,19 @@ def test_silence_is_not_taken_for_a_refusal(identities, monkeypatch):
     monkeypatch.setattr(peer_tls_port_scan, "SCAN_TIMEOUT_S", 0.3)
     with speechless(lambda raw: None) as target:
         answer = asked(target, identities)
-    assert answer["met"]["let_in"] is answer["plain"]["let_in"] is answer["other"]["let_in"] is None
-    assert "version" not in answer["met"]
-    assert answer["old"] is answer["weak"] is None
+    assert answer.met.let_in is answer.plain.let_in is answer.other.let_in is None
+    assert answer.met.version is None
+    assert answer.old is answer.weak is None
 
 
 def test_one_who_closes_has_refused_what_was_said(identities):
     """With bytes unread that is a reset."""
     with speechless(socket.socket.close) as target:
         answer = asked(target, identities)
-    assert answer["plain"]["let_in"] is False
-    assert answer["old"] == answer["weak"] == answer["met"]["version"] == ""
+    assert answer.plain.let_in is False
+    assert answer.old == answer.weak == answer.met.version == ""
     # What it thinks of certificates did not show.
-    assert answer["met"]["let_in"] is answer["other"]["let_in"] is None
+    assert answer.met.let_in is answer.other.let_in is None
 
 
 def test_any_words_in_plaintext_are_an_answer(identities):
@@ -312,7 +310,9 @@ def test_any_words_in_plaintext_are_an_answer(identities):
 
     with speechless(complain) as target:
         assert (
-            peer_tls_port_scan.try_plaintext_access(target | {"protocol": "zookeeper"})["let_in"]
+            peer_tls_port_scan.attempt_plaintext_access(
+                replace(target, protocol="zookeeper")
+            ).let_in
             is True
         )
 
@@ -322,24 +322,20 @@ def test_a_port_that_wants_https_and_says_so_has_refused(identities):
     said = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
     with speechless(lambda peer: peer.sendall(said)) as target:
         assert (
-            peer_tls_port_scan.try_plaintext_access(target | {"protocol": "https"})["let_in"]
+            peer_tls_port_scan.attempt_plaintext_access(replace(target, protocol="https")).let_in
             is False
         )
 
 
 def test_nobody_there():
     with nobody() as (host, port):
-        target = {"name": host, "port": port, "protocol": "kafka", "authority": "cluster"}
-        assert (
-            "refused"
-            in peer_tls_port_scan.scan_port(target, {"": make_tls_client_context()})["absent"]
+        target, context = scan_target(port, host), make_tls_client_context()
+        assert "refused" in peer_tls_port_scan.scan_target(target, {"": context}).absent
+        assert peer_tls_port_scan.attempt_plaintext_access(target).let_in is None
+        assert isinstance(
+            peer_tls_port_scan.attempt_tls_handshake(target, context), UnreachablePort
         )
-        assert (
-            peer_tls_port_scan.try_plaintext_access(target)["let_in"]
-            is peer_tls_port_scan.try_tls_handshake(target, make_tls_client_context())["let_in"]
-            is None
-        )
-        assert peer_tls_port_scan.try_client_hello(target, 0x0303, (0xC02B,)) is None
+        assert peer_tls_port_scan.offer_client_hello(target, 0x0303, (0xC02B,)) is None
 
 
 @pytest.mark.parametrize("count", [2, 3])
@@ -356,11 +352,17 @@ def test_a_broker_answers_frames_in_turn_or_not_at_all(identities, count):
 
     thread = threading.Thread(target=echo, daemon=True)
     thread.start()
-    sent = [base64.b64encode(item).decode() for item in (b"one", b"three", b"more")][:count]
-    asked = {"name": "localhost", "port": server.getsockname()[1], "frames": sent}
+    sent = [b"one", b"three", b"more"][:count]
+    asked = BrokerQuery("localhost", server.getsockname()[1], identities["cluster"], "", sent)
     with server:
-        said = collect_state.call_returning_error_dict(lambda: collect_state.send_broker_requests({
-            **asked, "keystore": identities["cluster"], "password": "",
-        }))  # fmt: skip
+        said = collect_state.read_or_explain(lambda: collect_state.exchange_broker_frames(asked))
         thread.join(HANGS_S)
-    assert said == sent if count == 2 else "error" in said
+    assert said == sent if count == 2 else isinstance(said, Unreadable)
+
+
+def test_a_scan_works_as_a_call(identities):
+    stores = {name: (identities[name], "") for name in ("cluster", "zookeeper")}
+    with listener(strict(identities)) as target:
+        (scan,) = call_locally(host_call(peer_tls_port_scan.scan_peer_ports, stores, [target]))
+    assert x509.load_der_x509_certificate(scan.met.certificate)
+    assert (scan.met.let_in, scan.other.let_in, scan.other.authority) == (False, False, "zookeeper")

@@ -5,6 +5,7 @@ import io
 import json
 import re
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,10 +13,11 @@ from rich.console import Console
 
 from strongbox import version
 from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.roles.evidence.host.host_state import Unreadable
 from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport, print_report, store_report
 from strongbox.roles.evidence.stored_report_reader import load_stored_reports
-from tests.unit.roles.evidence.test_checks import declared
+from tests.unit.roles.evidence.test_checks import declared, host_state, seen
 
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)
 MODE = Check("files.mode", "Every mode is right", ("AC-3",))
@@ -23,9 +25,15 @@ OPEN = Check("wire.open", "Every port answers", ("CM-6",))
 HOSTS = ("kafka1", "kafka2")
 
 
+def inspected(versions=None, **parts):
+    state = host_state(seen())
+    versions = replace(state.versions, zookeeper=None, **versions or {})
+    return HostInspection(replace(state, versions=versions, **parts))
+
+
 def report(*answers, weaker=(), left_out=()):
     paths = {"/etc/x": PathState(PathKind.FILE, sha256="a" * 64)}
-    looked = HostInspection(host={"versions": {"kafka": "3.9.2"}, "paths": paths})
+    looked = inspected(paths=paths)
     return VerificationReport.from_results(
         "payments",
         {name: declared(name, weaker=weaker) for name in HOSTS},
@@ -71,7 +79,7 @@ def test_claims_that_hold_are_counted_and_listed_when_asked_for():
 
 
 def test_a_host_that_is_down_reads_as_unknown_not_as_failed():
-    looked = {"kafka1": HostInspection(host={}), "kafka2": HostInspection(problem="down")}
+    looked = {"kafka1": inspected(), "kafka2": HostInspection(problem="down")}
     found = VerificationReport.from_results(
         "payments", dict.fromkeys(HOSTS, declared()), looked, FOUND, NOW
     )
@@ -81,7 +89,7 @@ def test_a_host_that_is_down_reads_as_unknown_not_as_failed():
 
 
 def test_one_host_is_singular_and_unreadable_paths_do_not_end_the_report():
-    looked = {"kafka1": HostInspection(host={"paths": {"error": "lost"}})}
+    looked = {"kafka1": inspected(paths=Unreadable("lost"))}
     found = VerificationReport.from_results(
         "payments", {"kafka1": declared()}, looked, FOUND[2:3], NOW
     )
@@ -145,14 +153,17 @@ def test_as_data():
     data = json.loads(report(*FOUND).as_json())
     assert (data["cluster"], data["exit_code"]) == ("payments", 1)
     assert data["claims"][0]["id"] == "files.mode"
-    assert data["versions"] == {"kafka": {"3.9.2": list(HOSTS)}}
+    assert data["versions"] == {
+        name: {version: list(HOSTS)}
+        for name, version in (("system", "Debian"), ("kernel", "6.1"), ("kafka", "3.9.2"))
+    }
     assert data["files"] == [{"path": "/etc/x", "sha256": "a" * 64, "hosts": list(HOSTS)}]
 
 
 def test_what_a_requirement_is_shown_by_and_what_not():
     choice = "volumes_unencrypted = True: for tests"
     why = {"volumes_unencrypted": {"reason": "the disks are late", "until": "2030-06-01"}}
-    paths = HostInspection(host={"versions": {}, "paths": {}})
+    paths = inspected(paths={})
     found = VerificationReport.from_results(
         "payments",
         {"kafka1": declared(weaker=[choice], accepted=why, texts=["nis2", "hipaa"])},
@@ -213,9 +224,9 @@ def test_a_name_that_was_made_to_confuse_is_shown_as_it_is(tmp_path):
     """A service names the files in its folders, and a host says what it wants."""
     odd = "/srv/x[/b] [red]y[/] :smile: \udcff\x1b[2J\x07\n\u202e"
     paths = {odd: PathState(PathKind.FILE, sha256=odd)}
-    seen = HostInspection(host={"versions": {"kafka": odd}, "paths": paths})
+    hostile = inspected({"kafka": odd}, paths=paths)
     found = VerificationReport.from_results(
-        "payments", {"kafka1": declared()}, {"kafka1": seen},
+        "payments", {"kafka1": declared()}, {"kafka1": hostile},
         [answer(MODE, "kafka1", CheckOutcome.FINDING, odd)], NOW,
     )  # fmt: skip
     plain = r"/srv/x[/b] [red]y[/] :smile: \udcff\x1b[2J\x07\n\u202e"

@@ -1,17 +1,19 @@
 """What each check makes of the answers that ports gave to other hosts."""
 
-import base64
 import copy
 from dataclasses import replace
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from strongbox.engine.call_codec import decode_reply
 from strongbox.engine.tls_port_spec import LOGIN, Listener
 from strongbox.roles.evidence import evaluate
+from strongbox.roles.evidence.host.peer_tls_port_scan import scan_peer_ports
 from strongbox.roles.evidence.model import CheckOutcome, HostInspection, KeyStore
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.certificate_profiles import CaName
+from tests import answers
 from tests.unit.roles.evidence.test_checks import declared
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
 
@@ -28,7 +30,7 @@ def certificate(spec, now=NOW):
     made = certificate_profiles.issue_leaf_certificate(
         spec, issuer.certificate, KEYRING.get_private_key(issuer), YEAR, now
     ).certificate
-    return base64.b64encode(made.public_bytes(Encoding.DER)).decode()
+    return made.public_bytes(Encoding.DER)
 
 
 RIGHT = certificate(certificate_profiles.broker_internal(CLUSTER, "kafka1.test"))
@@ -40,8 +42,13 @@ def answer():
         "met": {"version": "TLSv1.3", "cipher": "TLS_AES_256_GCM_SHA384", "certificate": RIGHT}
         | REFUSED,
         "plain": {"let_in": False, "why": "closed"},
-        "old": "", "weak": "", "other": {"authority": "zookeeper"} | REFUSED,
+        "sent_hellos": True, "old": "", "weak": "", "other": {"authority": "zookeeper"} | REFUSED,
     }  # fmt: skip
+
+
+def scans(*said):
+    """Return the result of a host's reply that has these scans."""
+    return decode_reply(scan_peer_ports, answers.answer(said)[0])
 
 
 def hosts(listener=LISTENER):
@@ -56,7 +63,7 @@ def hosts(listener=LISTENER):
 def outcomes(first, second=None, listener=LISTENER):
     """Of the checks that do not hold, when zk1 and zk2 got these answers."""
     looked = {
-        name: HostInspection(wire={"answers": [said]})
+        name: HostInspection(wire=scans(said))
         for name, said in (("zk1", first), ("zk2", second or answer()))
     }
     found = {}
@@ -110,7 +117,7 @@ def test_with_an_external_ca_the_validation_of_the_chain_decides(roots, untruste
     cluster = hosts(replace(LISTENER, authority="clients"))
     cluster["kafka1"] = replace(cluster["kafka1"], external_roots={"clients": roots})
     assert [target.roots for target in evaluate.list_ports_to_scan(cluster, "zk1")] == [roots]
-    looked = {"zk1": HostInspection(wire={"answers": [answer() | {"untrusted": untrusted}]})}
+    looked = {"zk1": HostInspection(wire=scans(answer() | {"untrusted": untrusted}))}
     found = [
         it
         for it in evaluate.evaluate_all_checks(cluster, looked, NOW)
@@ -120,7 +127,7 @@ def test_with_an_external_ca_the_validation_of_the_chain_decides(roots, untruste
 
 
 def test_a_key_exchange_group_is_reported_as_a_preference():
-    looked = {"zk1": HostInspection(wire={"answers": [answer() | {"group": "X25519MLKEM768"}]})}
+    looked = {"zk1": HostInspection(wire=scans(answer() | {"group": "X25519MLKEM768"}))}
     found = next(
         it
         for it in evaluate.evaluate_all_checks(hosts(), looked, NOW)
@@ -189,7 +196,7 @@ def test_what_one_host_saw_is_a_finding(change, check):
     change(said)
     assert outcomes(said) == {check: {CheckOutcome.FINDING}}
     # Nor is it hidden by a host to which the port said nothing, or hides that one.
-    quiet = {"met": SILENT, "plain": SILENT, "old": None, "weak": None,
+    quiet = {"met": SILENT, "plain": SILENT, "old": None, "weak": None, "sent_hellos": True,
              "other": {"authority": "zookeeper"} | SILENT}  # fmt: skip
     assert outcomes(said, quiet)[check] == {CheckOutcome.FINDING, CheckOutcome.UNKNOWN}
 
@@ -240,7 +247,7 @@ def test_without_a_handshake_nothing_is_said_of_certificates_and_ciphers():
 
 def test_what_nobody_tried_is_unknown():
     said = answer()
-    for name in ("plain", "other", "old", "weak"):
+    for name in ("plain", "other", "sent_hellos", "old", "weak"):
         said.pop(name)
     assert outcomes(said, said) == {
         f"wire.{name}": {CheckOutcome.UNKNOWN}
@@ -258,7 +265,7 @@ def test_a_port_that_is_declared_to_demand_nothing():
 def test_without_the_authorities_nothing_is_said_of_issuers():
     declared_hosts = hosts()
     declared_hosts["kafka1"] = declared(listeners=[LISTENER])
-    looked = {"zk1": HostInspection(wire={"answers": [answer()]})}
+    looked = {"zk1": HostInspection(wire=scans(answer()))}
     (found,) = [
         item
         for item in evaluate.evaluate_all_checks(declared_hosts, looked, NOW)

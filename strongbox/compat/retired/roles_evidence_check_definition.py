@@ -1,0 +1,17 @@
+"""Retired from `strongbox.roles.evidence.check_definition`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from strongbox.roles.evidence.check_definition import require_readable
+from strongbox.roles.evidence.model import InspectionError
+
+ObservedHost = Mapping[str, Any]
+
+
+def unwrap_probe_value_or_raise(value: Any) -> Any:
+    if isinstance(value, dict) and "error" in value:
+        raise InspectionError(str(value["error"]))
+    return None if value is None else require_readable(value)

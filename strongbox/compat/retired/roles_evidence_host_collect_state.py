@@ -1,0 +1,61 @@
+"""Retired from `strongbox.roles.evidence.host.collect_state`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import asdict
+from typing import Any
+
+from pydantic import TypeAdapter
+
+from strongbox.compat.retired import evidence_mappings as mappings
+from strongbox.roles.evidence.host import collect_state as typed
+from strongbox.roles.evidence.host.host_state import TreeRule, Unreadable, ZnodeQuery
+
+
+def call_returning_error_dict(look: Callable[[], Any]) -> Any:
+    value = typed.read_or_explain(look)
+    return asdict(value) if isinstance(value, Unreadable) else value
+
+
+def find_file_permission_anomalies(
+    root: str, rules: dict[str, dict[str, Any]], declared: set[str]
+) -> dict[str, Any]:
+    parsed = {folder: TreeRule(**rule) for folder, rule in rules.items()}
+    return asdict(typed.scan_folder_tree(root, parsed, declared))
+
+
+def find_modified_software(folder: str, record: str) -> dict[str, Any]:
+    return asdict(typed.compare_software(folder, record))
+
+
+def read_group_memberships(name: str) -> dict[str, list[str]]:
+    return asdict(typed.inspect_account(name))
+
+
+def inspect_service_process(pid: int, roots: list[str], declared: list[str]) -> dict[str, Any]:
+    return asdict(typed.inspect_process(pid, roots, declared))
+
+
+def list_listening_sockets() -> list[dict[str, Any]]:
+    return [*map(asdict, typed.list_open_sockets())]
+
+
+def run_encrypted_volume_guard(script: str, folders: list[str]) -> dict[str, Any]:
+    return asdict(typed.run_start_guard(script, folders))
+
+
+def read_software_versions(java: str, software: str) -> dict[str, str]:
+    return typed.detect_versions(java, software).by_software()
+
+
+def send_broker_requests(asked: dict[str, Any]) -> list[str]:
+    return mappings.encode_base64(typed.exchange_broker_frames(mappings.parse_broker_query(asked)))
+
+
+def read_znode_acls(asked: dict[str, Any]) -> dict[str, Any]:
+    return asdict(typed.collect_znode_acls(TypeAdapter(ZnodeQuery).validate_python(asked)))
+
+
+def collect_host_state(question: dict[str, Any]) -> dict[str, Any]:
+    return mappings.host_state_to_mapping(typed.inspect_host(mappings.parse_host_query(question)))
