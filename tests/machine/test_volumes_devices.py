@@ -24,6 +24,7 @@ import pytest
 
 from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.roles.custody.protocol import WrappedKey
+from strongbox.roles.volumes.host import setup_records
 from strongbox.roles.volumes.host.block_device import ObservedDisk
 from strongbox.roles.volumes.host.format_and_mount import (
     FormatRequest,
@@ -527,3 +528,30 @@ def test_formatting_that_was_killed_begins_again(write: int, disk: MakeDisk) -> 
     assert again is None
     seen = look(made)
     assert seen.luks is not None and seen.luks.keys.machine_key_token == TOKEN
+
+
+@pytest.mark.parametrize("write", [9, 17, 20, 24] if THOROUGH else [9])
+def test_killed_formatting_of_a_striped_device_begins_again(write, disk, monkeypatch):
+    """cryptsetup aligns the data to three stripes of 64 KiB, and so wipes the format marker."""
+    made = disk(SIZE)
+    monkeypatch.setattr(setup_records, "RECORD_DIR", str(etc_of(made.path) / "new-volumes"))
+    striped = [("*FORMAT, ", "*FORMAT, '--align-payload=384', ")]
+    kill = (*STRACE, "-P", made.path, "-e", f"inject=write,pwrite64:signal=KILL:when={write}")
+    request = format_request(made, "empty")
+    assert run(format_luks_volume, request, KEY, TOKEN.to_json(), under=kill, replacing=striped)
+    assert why(made) is VolumeStepReason.INTERRUPTED
+    assert format_disk(made, "interrupted") is None
+
+
+@pytest.mark.parametrize(
+    ("serial", "data_at"), [("another disk", 0), (None, MARK_AT), (None, (SIZE - 1) * MIB)]
+)
+def test_a_record_of_formatting_covers_only_this_disks_header(serial, data_at, disk, monkeypatch):
+    made = disk(SIZE)
+    monkeypatch.setattr(setup_records, "RECORD_DIR", str(etc_of(made.path) / "new-volumes"))
+    setup_records.write_setup_record(UUID, serial or str(made.backing), setup_records.FORMAT_BEGUN)
+    assert why(made) is VolumeStepReason.EMPTY
+    made.write(0, b"data")
+    made.write(data_at, b"data")
+    assert why(made) is VolumeRefusalReason.DATA_WITHOUT_SIGNATURE
+    assert "not formatted" in format_disk(made, "interrupted").reason

@@ -21,7 +21,7 @@ from typing import Any, NoReturn
 
 from strongbox.engine.host.probe_helpers import CallError, command_stdout, read_file_lines
 from strongbox.roles.volumes.header_digest_check import DECLARED
-from strongbox.roles.volumes.host.setup_records import MKFS_BEGUN, read_setup_records
+from strongbox.roles.volumes.host.setup_records import FORMAT_BEGUN, MKFS_BEGUN, read_setup_records
 from strongbox.roles.volumes.host.trusted_header_digests import read_header_pins
 from strongbox.roles.volumes.luks2_header import (
     AREA,
@@ -283,8 +283,9 @@ class Disk:
             (seen.uuid, seen.signatures) == (begun, ("0x0 xfs",))
             and self.read_exactly(_XFS_IN_PROGRESS, 1) != b"\0"
         )
+        never_mounted = tuple(uuid for uuid, stage in stages.items() if stage != FORMAT_BEGUN)
         return replace(
-            seen, never_mounted=tuple(stages), unfinished_filesystem=begun if is_unfinished else ""
+            seen, never_mounted=never_mounted, unfinished_filesystem=begun if is_unfinished else ""
         )
 
     def read_luks_header(self, probed: tuple[int, dict[str, str]] | None = None) -> LuksHeader:
@@ -365,9 +366,15 @@ class Disk:
             self.read_exactly(LUKS_DATA_OFFSET, 4096).replace(b"\0", b"").decode(errors="replace")
         )
         mark = text.removeprefix(FORMAT_MARKER) if text.startswith(FORMAT_MARKER) else ""
+        head_zero = is_zero((at, MIB) for at in range(0, LUKS_DATA_OFFSET, MIB))
+        if not text and not head_zero and seen.serial:
+            # On a striped device, luksFormat moves the data to the next full stripe, and zeroes
+            # the marker with all else before it.
+            stages = read_setup_records(seen.serial)
+            mark = next((uuid for uuid, stage in stages.items() if stage == FORMAT_BEGUN), "")
         return replace(
             seen,
-            head_zero=is_zero((at, MIB) for at in range(0, LUKS_DATA_OFFSET, MIB)),
+            head_zero=head_zero,
             tail_zero=bool(mark or not text) and is_zero(list_sampled_blocks(seen.size, samples)),
             mark=mark,
         )

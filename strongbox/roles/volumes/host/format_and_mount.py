@@ -44,6 +44,7 @@ from strongbox.roles.volumes.host.block_device import (
     write_and_sync,
 )
 from strongbox.roles.volumes.host.setup_records import (
+    FORMAT_BEGUN,
     MKFS_BEGUN,
     MKFS_DONE,
     remove_setup_records,
@@ -174,6 +175,7 @@ def format_luks_volume(request: FormatRequest, key: bytes, token: str) -> None:
     disk.write_or_exit(
         "marking it", f"{FORMAT_MARKER}{uuid}".encode().ljust(4096, b"\0"), at=LUKS_DATA_OFFSET
     )
+    write_setup_record(uuid, serial, FORMAT_BEGUN)
     # a partition's size need not be a multiple of 4096
     sector = 512 if observed.size % 4096 else 4096
     options = ("--sector-size", str(sector), "--label", label, "--uuid", uuid)

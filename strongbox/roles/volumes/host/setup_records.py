@@ -17,8 +17,8 @@ from strongbox.roles.volumes.host.trusted_header_digests import (
 RECORD_DIR = "/etc/strongbox/new-volumes"
 #: Where deploys/ebs.py records the EBS volumes that it has requested, by volume name.
 EBS_REQUEST_DIR = "/etc/strongbox/ebs-requested"
-#: The stages in a record: mkfs has begun, and it has finished.
-MKFS_BEGUN, MKFS_DONE = "begun", "done"
+#: The stages in a record: luksFormat has begun, mkfs has begun, and mkfs has finished.
+FORMAT_BEGUN, MKFS_BEGUN, MKFS_DONE = "formatting", "begun", "done"
 
 
 def read_setup_records(serial: str) -> dict[str, str]:
