@@ -550,15 +550,26 @@ def ensure_archive_installed(archive: Archive) -> Commands:
             _warn_of_old_zookeeper(archive)
         host.noop(f"{archive.directory} is installed")
         return
-    if not archive.is_url:
-        try:
-            once_per_run(f"digest of {archive.source}", lambda: verify_local_archive(archive))
-        except ArchiveError as error:
-            raise host_error(str(error)) from None
+    check_archive_before_upload(archive)
     report_change(f"install {archive.source} into {archive.directory}")
     yield from install_archive_commands(archive)
     if state.is_executing:
         _warn_of_old_zookeeper(archive)
+
+
+def check_archive_before_upload(archive: Archive) -> None:
+    """Raise OperationError if a local archive is absent or has the wrong digest.
+
+    A dry run only warns of an absent archive, so that it can report the drift.
+    """
+    if archive.is_absent and not state.is_executing:
+        warning = f"{archive.source} is not on this machine: download it before you install it"
+        once_per_run(warning, lambda: logger.warning(warning))
+    elif not archive.is_url:
+        try:
+            once_per_run(f"digest of {archive.source}", lambda: verify_local_archive(archive))
+        except ArchiveError as error:
+            raise host_error(str(error)) from None
 
 
 def install_archive_commands(archive: Archive) -> Commands:

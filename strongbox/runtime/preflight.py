@@ -35,6 +35,7 @@ from strongbox.runtime.core_dump_and_env_protection import (
 )
 from strongbox.runtime.ssh import client, known_hosts
 from strongbox.runtime.terminal import print_message
+from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring import (
     archive_problems,
     authentication_problems,
@@ -51,6 +52,12 @@ _VERIFICATION, _PROOF = "verify", "prove"
 _ROTATION, _MIGRATION, _MOVES = "rotate_certs", "migrate_to_kraft", "move_partitions"
 # Each setting that names hosts which are down or leaving, with the only deploy that accepts it.
 _MAY_LEAVE_OUT = {"rotate_without": _ROTATION, "volumes_without": "unlock", "move_off": _MOVES}
+# Deploys that install no software. Any other, such as an operator's own, may do so.
+_NEEDING_NO_ARCHIVE = {
+    "access", "connectors", "ebs", "erase_volumes", _MOVES, "reencrypt_volumes", "restore_header",
+    _ROTATION, "rotate_volume_keys", "try_keys", "unlock",
+}  # fmt: skip
+_NEEDING_DIGESTS = {"ebs_reencrypt", "heap_dump", "patch_hosts", _PROOF, _VERIFICATION}
 
 
 class PreflightError(PyinfraError):
@@ -169,10 +176,10 @@ def _validate_options_and_inventory(state: Any) -> None:
     problems += find_lax_host_key_checking(state.inventory)
     if cluster is not None:
         remove_passphrase_from_env(cluster)
-        setting_problems = (
-            archive_problems(cluster) + plugin_problems(cluster) + redaction_rule_problems(cluster)
-        )
-        setting_problems += authentication_problems(cluster) + siem_file_problems(cluster)
+        need = _find_archive_need(params["operations"], deploys, bool(params.get("dry")))
+        setting_problems = archive_problems(cluster, need) + plugin_problems(cluster, need)
+        setting_problems += redaction_rule_problems(cluster) + authentication_problems(cluster)
+        setting_problems += [] if need is ArchiveNeed.NOTHING else siem_file_problems(cluster)
         problems += map(cluster.restore_former_keys_in_message, setting_problems)
         problems += _find_skipped_host_problems(cluster, state, deploys)
         problems += crash_test_problems(cluster) if _PROOF in deploys else []
@@ -202,6 +209,14 @@ def _validate_options_and_inventory(state: Any) -> None:
             for item in state.inventory
             if item.name not in cluster.excluded_down_hosts and state.is_host_in_limit(item)
         ]
+
+
+def _find_archive_need(operations: Sequence[str], deploys: Sequence[str], dry: bool) -> ArchiveNeed:
+    """Return what the run needs of the archives, which a fresh clone does not have."""
+    others = {*deploys} - _NEEDING_NO_ARCHIVE
+    if not others or not deploys_on_command_line.is_deploy_invocation(operations):
+        return ArchiveNeed.NOTHING
+    return ArchiveNeed.DIGEST if dry or others <= _NEEDING_DIGESTS else ArchiveNeed.FILE
 
 
 def _find_unreachable_leaving_hosts(state: Any, leaving: Sequence[str]) -> frozenset[str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
 from typing import Annotated, Any, ClassVar, Protocol
@@ -163,6 +163,8 @@ class JavaServiceHost(ABC):
     :param settings: the service's own settings.
     :param software: the unpacked archive, with ``libs/`` in it.
     :param metrics: the file to which the process writes its metrics; empty for none.
+    :param is_software_known: False if an archive is absent and cannot be identified. Then
+        `software` is no real path, and the host's files cannot be compared with the declared ones.
     """
 
     folders: ClassVar[type[ServiceFolders]]
@@ -173,6 +175,7 @@ class JavaServiceHost(ABC):
     guard: UnitGuard | None = None
     metrics: str = ""
     recorded: AuditOptions = AuditOptions()
+    is_software_known: bool = field(default=True, kw_only=True)
 
     def __str__(self) -> str:
         """Return the host name, which pyinfra prints among the arguments of a fact."""

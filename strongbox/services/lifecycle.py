@@ -190,9 +190,12 @@ class ServiceLifecycle(Generic[Node, Seen]):
         )
 
     def needs_restart(self, seen: Seen, node: Node) -> bool:
-        """Return whether the service is running with a configuration other than the
+        """Return whether the service is known to run with a configuration other than the
         declared one.
         """
+        return node.is_software_known and self._may_be_outdated(seen, node)
+
+    def _may_be_outdated(self, seen: Seen, node: Node) -> bool:
         return seen.running and seen.configuration != self.started_with(node)
 
     def needs_restart_to_load_keystores(self, seen: Seen, node: Node) -> bool:
@@ -202,7 +205,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
         That is so if an earlier release started it, or its listeners differ from the declared ones.
         """
         renews = RENEWED in seen.started_with and seen.has_current_keystores
-        return self.renews and self.needs_restart(seen, node) and not renews
+        return self.renews and self._may_be_outdated(seen, node) and not renews
 
     @accepts_former_args(**_HOSTS)
     def require_safe_to_stop(self, name: str, hosts: Mapping[str, Node]) -> None:
@@ -517,6 +520,11 @@ def ensure_service_started(
     if state.is_executing and not seen.running:
         if was_closed and not seen.has_data:
             raise OperationError(empty_volumes_error_message(host.name))
+        if not (seen.has_data or node.is_software_known):
+            raise OperationError(
+                f"{host.name}: {service.title} has no data, and its first start needs Kafka's "
+                "archive: download it, then run again"
+            )
         if not seen.has_data:
             yield from service.prepare(hosts, after_others)
         if why := service.overfills(host.name, hosts):

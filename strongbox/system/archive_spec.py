@@ -12,6 +12,7 @@ import re
 import tarfile
 import zlib
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from functools import cached_property
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -41,10 +42,19 @@ _OLD_ZOOKEEPER = re.compile(r"[^/]+/libs/zookeeper-3\.8\.[0-5]\.jar")
 # The Kafka version of Apache's archives for Scala 2.13, by the first digits of their SHA-512. All
 # contain ZooKeeper 3.8.4.
 _APACHE = {"5324c1f44d4c84ea": "3.9.0", "1ea204ba73411737": "3.9.1", "01186a5086b5ae75": "3.9.2"}
+_KAFKA_3_NAME = re.compile(r"\bkafka_2\.\d+-3\.[^/]*$")
 
 
 class ArchiveError(ValueError):
     """An archive or digest that cannot be used."""
+
+
+class ArchiveNeed(Enum):
+    """What a run needs of the declared archives on the operator's machine."""
+
+    NOTHING = auto()
+    DIGEST = auto()  # it compares the hosts' software with the declared one
+    FILE = auto()  # it may install them
 
 
 def is_url(source: str) -> bool:
@@ -94,6 +104,7 @@ def validate_digest_setting(text: str) -> str:
 class Archive:
     """A software archive to install: a gzipped tar file with one top folder.
 
+    :param sha512: empty if the archive is absent and no digest is declared.
     :param holds: an entry that the top folder must contain.
     :param outdated: its ZooKeeper jars are replaced by the bundled `ZOOKEEPER`.
     :param names: the archive's members; empty if only the hosts can read it, or they are not
@@ -111,6 +122,11 @@ class Archive:
         return is_url(self.source)
 
     @property
+    def is_absent(self) -> bool:
+        """Whether it is a local file that does not exist, as in a fresh clone."""
+        return not self.is_url and not Path(self.source).is_file()
+
+    @property
     def version_by_digest(self) -> str:
         """The Kafka version, if the digest is that of a known Apache archive; else empty."""
         return _APACHE.get(self.sha512[:16], "")
@@ -123,9 +139,8 @@ class Archive:
     @property
     def directory(self) -> str:
         """The installation folder on a host. It is named after its content, so it never changes."""
-        return (
-            f"{self.install_base_dir}/{self.sha512[:16]}{f'-{ZOOKEEPER}' if self.outdated else ''}"
-        )
+        name = self.sha512[:16] or "unknown"
+        return f"{self.install_base_dir}/{name}{f'-{ZOOKEEPER}' if self.outdated else ''}"
 
     @property
     def installed_marker_path(self) -> str:
@@ -220,10 +235,36 @@ def resolve_archive(source: str, sha512: str | None, holds: str = "libs") -> Arc
 
     :raises ArchiveError: with the fix, if the archive or its digest cannot be found.
     """
-    digest = _find_sha512(source, sha512)
+    require_archive(Archive(source, ""), ArchiveNeed.FILE)
+    return describe_archive(source, sha512, holds)
+
+
+def require_archive(archive: Archive, need: ArchiveNeed) -> None:
+    """Raise ArchiveError, with the fix, if an archive is absent and a run cannot do without it."""
+    if not archive.is_absent or need is ArchiveNeed.NOTHING:
+        return
+    problem = f"{archive.source} does not exist on this machine: download it, or correct the path"
+    if need is ArchiveNeed.FILE:
+        raise ArchiveError(problem)
+    if not archive.sha512:
+        raise ArchiveError(
+            f"{problem}. Its digest is enough for this run: commit it with `git add -f "
+            f"{archive.source}.sha512`, or give it in the matching *archive_sha512 setting"
+        )
+
+
+def describe_archive(source: str, sha512: str | None, holds: str = "libs") -> Archive:
+    """Like `resolve_archive`, but a local archive may be absent, and then its digest too.
+
+    Its digest and its file name then stand in for its contents. See `require_archive`.
+    """
+    is_absent = Archive(source, "").is_absent
+    given = sha512 or f"{source}.sha512"
+    has_digest = _HEX.fullmatch(given.strip().lower()) or Path(given).is_file()
+    digest = _find_sha512(source, sha512) if has_digest or not is_absent else ""
     if holds != "libs":
         return Archive(source, digest, holds=holds)
-    if digest[:16] in _APACHE:
+    if digest[:16] in _APACHE or (is_absent and _KAFKA_3_NAME.search(source)):
         return Archive(source, digest, outdated=True)
     names = _list_tar_members(source)
     return Archive(source, digest, any(map(_OLD_ZOOKEEPER.fullmatch, names)), names)
@@ -239,10 +280,6 @@ def _list_tar_members(source: str) -> frozenset[str]:
 
 
 def _find_sha512(source: str, sha512: str | None) -> str:
-    if not is_url(source) and not Path(source).is_file():
-        raise ArchiveError(
-            f"{source} does not exist on this machine: download it, or correct the path"
-        )
     if sha512 is None:
         beside = Path(f"{source}.sha512")
         if is_url(source) or not beside.is_file():
@@ -277,6 +314,7 @@ def verify_local_archive(archive: Archive) -> None:
 
     :raises ArchiveError: naming both digests.
     """
+    require_archive(archive, ArchiveNeed.FILE)
     with Path(archive.source).open("rb") as file:
         actual = hashlib.file_digest(file, "sha512").hexdigest()
     if actual != archive.sha512:

@@ -16,6 +16,7 @@ from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from strongbox.roles.tls.store_specs import StoreSpec
+from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring import connectors, shared_role_inputs
 
 unit, life = USER, CONNECT
@@ -25,7 +26,8 @@ def host(cluster: Cluster, node: DeclaredHost) -> ConnectHost:
     """Return the connect role's input for one worker."""
     assert cluster.kafka is not None
     plugins = [
-        item.install_base_dir for item in connectors.resolve_plugin_archives(cluster).values()
+        item.install_base_dir
+        for item in connectors.resolve_plugin_archives(cluster, ArchiveNeed.NOTHING).values()
     ]
     if converter := connectors.encryption_converter_to_compile(cluster, node):
         plugins.append(converter.base)

@@ -33,7 +33,12 @@ from strongbox.roles.tls.pki import issued_client_certs
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.signed_directory_manifest import CaManifest
 from strongbox.roles.tls.store_specs import HostCertificates
-from strongbox.system.archive_spec import ArchiveError, resolve_archive
+from strongbox.system.archive_spec import (
+    ArchiveError,
+    ArchiveNeed,
+    describe_archive,
+    require_archive,
+)
 from strongbox.wiring import shared_role_inputs
 from strongbox.wiring.message_encryption_config import (
     ApplicationEncryption,
@@ -56,15 +61,18 @@ def build_connect_workers(cluster: Cluster) -> dict[str, ConnectWorker]:
     }
 
 
-def resolve_plugin_archives(cluster: Cluster) -> dict[str, PluginArchive]:
+def resolve_plugin_archives(
+    cluster: Cluster, need: ArchiveNeed = ArchiveNeed.FILE
+) -> dict[str, PluginArchive]:
     """Return the archive of each declared Connect plugin, by its name in connect_plugins.
 
-    :raises SettingsError: if an archive or its digest cannot be found.
+    :raises SettingsError: if an archive or its digest is needed and cannot be found.
     """
     archives = {}
     for name, plugin in cluster.connector_settings.plugins.items():
         try:
-            resolved = resolve_archive(plugin.archive, plugin.archive_sha512, holds=".")
+            resolved = describe_archive(plugin.archive, plugin.archive_sha512, holds=".")
+            require_archive(resolved, need)
         except ArchiveError as error:
             raise SettingsError(f"connect_plugins: {name}: {error}") from None
         archives[name] = PluginArchive(
@@ -83,21 +91,24 @@ def encryption_converter_to_compile(
     """
     if not any(item.encrypted for item in cluster.all_connectors.values()):
         return None
-    if any(item.has_encryption_converter for item in resolve_plugin_archives(cluster).values()):
+    if any(
+        item.has_encryption_converter
+        for item in resolve_plugin_archives(cluster, ArchiveNeed.NOTHING).values()
+    ):
         return None
     return EncryptionConverter(
         node.common.java, shared_role_inputs.resolve_node_archive(node).libs_directory
     )
 
 
-def plugin_problems(cluster: Cluster) -> list[str]:
+def plugin_problems(cluster: Cluster, need: ArchiveNeed = ArchiveNeed.FILE) -> list[str]:
     """Return an error line if a plugin's archive or digest cannot be found.
 
     It is also an error if a connector uses an AWS KMS key and no plugin can have a converter for
     it.
     """
     try:
-        declared = resolve_plugin_archives(cluster).values()
+        declared = resolve_plugin_archives(cluster, need).values()
     except SettingsError as error:
         return [str(error)]
     on_aws = sorted(
@@ -107,7 +118,9 @@ def plugin_problems(cluster: Cluster) -> list[str]:
         for name, item in cluster.all_connectors.items()
         if item.encrypted and name in (*topic.writers, *topic.readers)
     )
-    if on_aws and not any(item.is_url or item.has_encryption_converter for item in declared):
+    if on_aws and not any(
+        item.is_url or item.is_absent or item.has_encryption_converter for item in declared
+    ):
         return [
             f"connectors: {on_aws[0]} uses an aws-kms key, but the built-in converter has only age "
             "and Vault: declare a build with the AWS SDK in connect_plugins (strongbox help "
@@ -133,7 +146,7 @@ def build_connectors_host(cluster: Cluster, node: DeclaredHost) -> ConnectorsHos
     return ConnectorsHost(
         worker=build_connect_worker(cluster, node),
         names=[*cluster.all_connectors],
-        plugins=lambda: [*resolve_plugin_archives(cluster).values()],
+        plugins=lambda: [*resolve_plugin_archives(cluster, ArchiveNeed.NOTHING).values()],
         question=rest_inputs[node.name] if node.name == next(iter(rest_inputs)) else None,
         configs=lambda: build_connector_configs(cluster, {}),
         converter=lambda: encryption_converter_to_compile(cluster, node),

@@ -501,8 +501,7 @@ _site = lru_cache(maxsize=1)(_ClusterContext)
 def get_host_context(cluster: Cluster, name: str) -> HostContext:
     """Return the `HostContext` of the named host.
 
-    :raises SettingsError: if an archive, its digest or a listener's CA certificates cannot be
-        found.
+    :raises SettingsError: if an archive's digest or a listener's CA certificates cannot be used.
     """
     return _site(cluster).hosts[name]
 

@@ -47,7 +47,7 @@ from strongbox.roles.volumes.files import VolumesHost
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from strongbox.services.java_service import AuditOptions, ServiceFolders, UnitGuard
 from strongbox.system import archive_spec
-from strongbox.system.archive_spec import Archive, ArchiveError
+from strongbox.system.archive_spec import Archive, ArchiveError, ArchiveNeed, require_archive
 
 _WORKER_PRINCIPAL_ERROR = (
     f"{PRINCIPAL} is the principal of the Kafka Connect workers, and can make them run any "
@@ -56,9 +56,9 @@ _WORKER_PRINCIPAL_ERROR = (
 
 
 def resolve_node_archive(node: DeclaredHost) -> Archive:
-    """Return the Kafka archive of a node's service, with its digest.
+    """Return the Kafka archive of a node's service, with its digest. Both may be absent.
 
-    :raises SettingsError: if the archive or its digest cannot be found.
+    :raises SettingsError: if its digest cannot be used.
     """
     try:
         return _archive(node.service.archive, node.service.archive_sha512)
@@ -66,13 +66,13 @@ def resolve_node_archive(node: DeclaredHost) -> Archive:
         raise SettingsError(f"{node.name}: {error}") from None
 
 
-_archive = cache(archive_spec.resolve_archive)
+_archive = cache(archive_spec.describe_archive)
 
 
 def node_kafka_release(node: DeclaredHost) -> KafkaRelease:
     """Return the Kafka release in a node's archive.
 
-    :raises SettingsError: if the release is not supported, or the archive cannot be found.
+    :raises SettingsError: if the release is not supported, or the digest cannot be used.
     """
     try:
         return detect_kafka_release(resolve_node_archive(node))
@@ -80,17 +80,26 @@ def node_kafka_release(node: DeclaredHost) -> KafkaRelease:
         raise SettingsError(f"{node.name}: {error}") from None
 
 
-def archive_problems(cluster: Cluster) -> list[str]:
-    """Return an error line for each missing archive or digest and each unsuitable Kafka release."""
+def archive_problems(cluster: Cluster, need: ArchiveNeed = ArchiveNeed.FILE) -> list[str]:
+    """Return an error line for each archive or digest that is needed and missing, and for each
+    unsuitable Kafka release.
+    """
     hosts: dict[str, list[str]] = {}
     for name, node in cluster.nodes.items():
         setting = node.service.full_key("archive")
         try:
-            problems = _release_problems(cluster, node, setting)
-        except SettingsError as error:
+            archive = resolve_node_archive(node)
+            is_unknown = archive.is_absent and not is_release_identifiable(archive)
+            # Without the release, the digest alone does not say what a host should have.
+            require_archive(
+                archive, ArchiveNeed.FILE if is_unknown and need is ArchiveNeed.DIGEST else need
+            )
+            problems = [] if is_unknown else _release_problems(cluster, node, setting)
+        except (ArchiveError, SettingsError) as error:
             problems = [f"{setting}: {str(error).removeprefix(f'{name}: ')}"]
         try:
-            resolve_exporter_archive(node.metrics)
+            if exporter := resolve_exporter_archive(node.metrics):
+                require_archive(exporter, need)
         except ArchiveError as error:
             problems.append(f"metrics_archive: {error}")
         for problem in problems:
@@ -369,10 +378,15 @@ def java_service_arguments(
     """
     folders = (own.root, own.data, own.logs, own.tmp, own.tls, *data)
     exports_metrics = node.metrics.port and not node.zookeeper
+    archive = resolve_node_archive(node)
+    plugins = cluster.connector_settings.plugins.values() if node.connect else ()
+    archives = [archive, *(_archive(item.archive, item.archive_sha512, ".") for item in plugins)]
     return {
         "settings": node.service,
         "common": node.common,
-        "software": resolve_node_archive(node).directory,
+        "software": archive.directory,
+        "is_software_known": all(item.sha512 for item in archives)
+        and (not archive.is_absent or is_release_identifiable(archive)),
         "log": build_log_redactor(node).make_log4j_config(node.unit, node.redaction),
         "guard": build_start_guard(cluster, node, folders),
         "metrics": f"{exporter_directory_paths(own.root)[1]}/kafka.prom" if exports_metrics else "",

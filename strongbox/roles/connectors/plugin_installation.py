@@ -14,6 +14,7 @@ from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.operations import (
     Commands,
+    check_archive_before_upload,
     get_path_states,
     host_error,
     install_archive_commands,
@@ -33,7 +34,7 @@ from strongbox.roles.connectors.host.unpack_plugin import (
 )
 from strongbox.roles.connectors.missing_kafka_classes import find_missing_kafka_classes
 from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
-from strongbox.system.archive_spec import Archive, ArchiveError, verify_local_archive
+from strongbox.system.archive_spec import Archive
 
 _UNIT = f"/etc/systemd/system/{USER}.service"
 _UNPACK_LIMIT_S = 600
@@ -57,9 +58,9 @@ def check_plugin_compatibility(plugin: PluginArchive, kafka: Archive) -> None:
         return
     name = f"connect_plugins: {plugin.plugin}"
     try:
-        if not plugin.is_url:
+        if not (plugin.is_url or plugin.is_absent):
             detect_archive_layout(plugin.source, plugin.is_jar)
-        if plugin.is_url or kafka.is_url:
+        if any(item.is_url or item.is_absent for item in (plugin, kafka)):
             _warn_once(
                 f"{name}: it was not checked against {kafka.source}, as only archives on this "
                 "machine can be: make sure that it supports that Kafka release"
@@ -102,11 +103,7 @@ def install_plugin(plugin: PluginArchive) -> Commands:
     if _exists_on_host(marker) or _exists_on_host(marker, now=True):
         host.noop(f"{plugin.directory} is installed")
         return
-    if not plugin.is_url:
-        try:
-            once_per_run(f"digest of {plugin.source}", lambda: verify_local_archive(plugin))
-        except ArchiveError as error:
-            raise host_error(str(error)) from None
+    check_archive_before_upload(plugin)
     report_change(f"install {plugin.source} into {plugin.directory}")
     yield from install_archive_commands(plugin.staged)
     call = host_call(

@@ -12,7 +12,7 @@ from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.roles.metrics.settings import MetricsSettings
 from strongbox.services.java_service import load_role_templates
-from strongbox.system.archive_spec import Archive, resolve_archive
+from strongbox.system.archive_spec import Archive, describe_archive
 from strongbox.system.distros import PackageNeed
 
 PACKAGES = (PackageNeed.EXPORTER, PackageNeed.BUS)
@@ -81,12 +81,12 @@ class MetricsHost:
 
 
 def resolve_exporter_archive(settings: MetricsSettings) -> Archive | None:
-    """Return the node_exporter archive that the settings declare, or None.
+    """Return the node_exporter archive that the settings declare, or None. It may be absent.
 
-    :raises ArchiveError: if the archive or its digest cannot be found.
+    :raises ArchiveError: if its digest cannot be used.
     """
     source, digest = settings.archive, settings.archive_sha512
-    return resolve_archive(source, digest, holds="node_exporter") if source else None
+    return describe_archive(source, digest, holds="node_exporter") if source else None
 
 
 def exporter_directory_paths(root: str) -> tuple[str, str]:
